@@ -97,6 +97,7 @@ def a_server(certificate: Path, key: Path, version: ssl.TLSVersion) -> Iterator[
         thread.join(10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("old", [False, True])
 def test_the_edge_is_seen_as_visitors_see_it(old: bool, tmp_path: Path) -> None:
     certificate, key = tmp_path / "own.crt", tmp_path / "own.key"

@@ -44,6 +44,7 @@ def carried(folder: Path) -> str:
     return str(folder)
 
 
+@pytest.mark.slow
 def test_an_audit_ends_with_a_report_and_knows_the_last_one(desk: Desk, tmp_path: Path) -> None:
     folder = carried(tmp_path / "usb")
     code, printed, said = desk.holdfast("audit", "--lists", folder, "-o", "json")
@@ -60,6 +61,7 @@ def test_an_audit_ends_with_a_report_and_knows_the_last_one(desk: Desk, tmp_path
     assert "0 new, 1 gone" in printed
 
 
+@pytest.mark.slow
 def test_what_cannot_be_known_is_told(desk: Desk) -> None:
     desk.down = {"b"}
     for host in "ac":

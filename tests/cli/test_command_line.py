@@ -54,6 +54,7 @@ def test_a_plan_that_nobody_answers_is_none(deserted: Desk) -> None:
     assert not (deserted.folder / "p.json").exists()
 
 
+@pytest.mark.slow
 def test_a_plan_that_misses_a_host_is_not_saved(desk: Desk) -> None:
     desk.down = {"c"}
     code, _, said = desk.holdfast("plan", "--out", "p.json")
@@ -68,6 +69,7 @@ def test_a_silent_cluster_has_one_exit_code(deserted: Desk, words: tuple[str, ..
     assert deserted.holdfast(*words)[0] == Exit.DEGRADED
 
 
+@pytest.mark.slow
 def test_a_plan_tells_ci_whether_something_changes(desk: Desk) -> None:
     assert desk.holdfast("plan", "--exit-code")[0] == Exit.OK
     desk.machines["a"].live = "/opt/holdfast/app/releases/other"
@@ -103,6 +105,7 @@ def test_every_verb_with_data_has_its_errors_as_data(desk: Desk) -> None:
     assert tried > 8
 
 
+@pytest.mark.slow
 def test_a_wrong_word_is_answered_with_the_right_ones(desk: Desk) -> None:
     assert "'status'" in desk.holdfast("staus")[2]
     code, _, said = desk.holdfast("drill", "run", "leader-krash")
@@ -172,6 +175,7 @@ def opened(pid: int) -> Iterator[str]:
             yield str(each.readlink())
 
 
+@pytest.mark.slow
 def test_ctrl_c_is_one_sentence(desk: Desk) -> None:
     """A folder that is watched has an address where nobody answers, so that the verb waits when it is interrupted."""
     watching = subprocess.Popen(

@@ -90,6 +90,7 @@ def test_a_cluster_with_its_own_application_has_every_operation(live: Path) -> N
     assert set(found) == {SWITCHOVER, RELEASE, BAD_RELEASE, APPLY}
 
 
+@pytest.mark.slow
 def test_a_release_of_a_drill_is_the_live_version_with_a_note_and_never_pinned(live: Path, cluster: Cluster) -> None:
     releases, before = Releases.beside(live), open_design(live).digest
     pinned = releases.line("app")
@@ -106,6 +107,7 @@ def test_a_release_of_a_drill_is_the_live_version_with_a_note_and_never_pinned(l
     assert [path.name for path in (releases.folder / "releases").iterdir()] == [f"{pinned[0]}.tar.gz"]
 
 
+@pytest.mark.slow
 def test_a_bad_release_is_refused_and_the_one_before_comes_back(live: Path, cluster: Cluster) -> None:
     before = cluster.in_force
     words = asyncio.run(cast("Any", maintenance_of(live, open_design(live))[BAD_RELEASE].do(print)))
@@ -114,12 +116,14 @@ def test_a_bad_release_is_refused_and_the_one_before_comes_back(live: Path, clus
     assert cluster.in_force == before
 
 
+@pytest.mark.slow
 def test_a_bad_release_that_nobody_notices_is_a_failure(live: Path, cluster: Cluster) -> None:
     cluster.sees_sickness = False
     with pytest.raises(RunError, match="its health check proves nothing"):
         asyncio.run(cast("Any", maintenance_of(live, open_design(live))[BAD_RELEASE].do(print)))
 
 
+@pytest.mark.slow
 def test_no_operation_begins_while_other_changes_wait(live: Path, cluster: Cluster) -> None:
     cluster.in_force = "something else"
     for name in (RELEASE, BAD_RELEASE, APPLY):

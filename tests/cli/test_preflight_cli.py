@@ -38,6 +38,7 @@ def test_warnings_and_what_may_be_taken_over_stop_no_plan(desk: Desk) -> None:
     assert "x runs" not in said
 
 
+@pytest.mark.slow
 def test_an_operator_can_overrule_a_refusal(desk: Desk) -> None:
     finding(desk, refusal(Check.DISK, "b", "it is full", "empty it"))
     assert "--skip-preflight" in desk.holdfast("apply", "-y")[2]

@@ -59,6 +59,7 @@ def programs(host: str) -> dict[str, str]:
     }
 
 
+@pytest.mark.slow
 def test_every_program_finds_what_it_imports(tmp_path: Path) -> None:
     found = programs("a")
     assert {

@@ -218,6 +218,7 @@ _EDITS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(_EDITS)
 @settings(max_examples=tries(200))
 def test_the_example_with_slips_gives_a_spec_or_an_error_in_words(edits: list[tuple[int, int, str]]) -> None:

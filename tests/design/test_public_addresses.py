@@ -73,6 +73,7 @@ def test_an_advert_that_is_too_short_ends_no_watch() -> None:
     lines.peers.hear.assert_not_called()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [["B" * 43 + "="], KEYS])
 def test_no_host_gives_the_others_keys_that_they_cannot_load(keys: list[str], tmp_path: Path) -> None:
     mesh = Mesh(tmp_path)

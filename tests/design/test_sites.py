@@ -139,6 +139,7 @@ def test_the_archive_is_the_second_way_for_as_long_as_the_gap_shrinks() -> None:
     assert not standby.CatchUp().goes_on(replace(own, position=[1, 1000]), writer, 0.0), "it needs a rewind"
 
 
+@pytest.mark.slow
 def test_health_is_that_of_the_site_in_charge() -> None:
     well = dict.fromkeys(design().members, Reading(State.OK)) | {
         Member("keepalived", "a"): Reading(State.OK, "holder")

@@ -72,11 +72,11 @@ def test_one_server_talks_to_nobody_and_needs_no_tunnel() -> None:
     ],
 )
 def test_one_fault_is_told_with_its_place(hosts: str, more: str, words: str) -> None:
-    with pytest.raises(SpecError, match=f"^f:2:.*{words}.*$"):
+    with pytest.raises(SpecError, match=f"^cluster.yaml:2:.*{words}.*$"):
         read(hosts, more)
 
 
 def test_a_floating_address_inside_the_tunnel_is_refused() -> None:
     layers = "edge: {vip: 10.213.0.100}, app: {source: shop, command: shop}"
-    with pytest.raises(SpecError, match=r"^f:4:\d+: vip 10.213.0.100 lies inside the tunnel.*$"):
+    with pytest.raises(SpecError, match=r"^cluster.yaml:4:\d+: vip 10.213.0.100 lies inside the tunnel.*$"):
         build_spec(f"name: shop\nwireguard: true\nhosts: {{{THREE}}}\nlayers: {{{layers}}}\n")

@@ -91,6 +91,7 @@ def test_nobody_is_asked_for_health_while_the_monitor_pauses(tmp_path: Path, mon
     assert looked_after_s >= 1.0
 
 
+@pytest.mark.slow
 def test_two_leaders_are_seen(tmp_path: Path) -> None:
     machines = Machines(tmp_path)
     machines.say("a", "leader 1")
@@ -173,6 +174,7 @@ def test_an_unreadable_answer_is_no_answer(tmp_path: Path) -> None:
     assert nobody.startswith("nobody leads the store, as far as could be seen (a"), nobody
 
 
+@pytest.mark.slow
 def test_all_of_it_ends_when_the_block_fails(tmp_path: Path) -> None:
     machines = Machines(tmp_path)
 

@@ -46,6 +46,7 @@ def vault() -> Vault:
     return Vault.beside(Path("cluster.yaml"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("command", "code"), [("lab up", Exit.USAGE), ("demo", Exit.USAGE), ("lab down", Exit.OK)])
 def test_lab_commands_change_nothing_in_a_production_folder(production: Desk, command: str, code: Exit) -> None:
     before = production.files()
@@ -77,6 +78,7 @@ def test_a_lab_does_not_get_secrets_that_were_set_before_it(desk: Desk) -> None:
     assert "not set for a lab" in desk.holdfast("lab", "up")[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("removed_by_version_1_0", [False, True])
 def test_real_servers_get_no_secret_of_an_earlier_lab(desk: Desk, removed_by_version_1_0: bool) -> None:
     succeed(desk, "lab up")
@@ -94,6 +96,7 @@ def test_real_servers_get_no_secret_of_an_earlier_lab(desk: Desk, removed_by_ver
     assert lab_secrets.isdisjoint(vault().hidden())
 
 
+@pytest.mark.slow
 def test_one_lab_may_follow_another(desk: Desk) -> None:
     succeed(desk, "lab up")
     deploy(desk)

@@ -284,6 +284,7 @@ def test_a_transaction_ends_only_when_all_is_loaded() -> None:
 # The command
 
 
+@pytest.mark.slow
 def test_nobody_is_asked_for_a_dump_that_cannot_be_loaded(desk: Desk) -> None:
     desk.down = set("abc")
     whole = (DATA / "shop.sql").read_bytes()

@@ -16,6 +16,7 @@ from holdfast.moving.uploads import Size, assign_to_folders, open_uploads
 from tests.support.cli import Desk, a_shop
 
 
+@pytest.mark.slow
 def test_an_export_that_fails_leaves_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -60,6 +60,7 @@ def live(tmp_path: Path) -> Path:
     return tmp_path / "uploads"
 
 
+@pytest.mark.slow
 def test_a_second_import_sends_only_what_changed(old: Path, live: Path) -> None:
     write(old, dict.fromkeys(ODD_NAMES, "odd"))
     assert len(import_files(old, live)) == 200 + len(ODD_NAMES)
@@ -74,6 +75,7 @@ def test_a_second_import_sends_only_what_changed(old: Path, live: Path) -> None:
     assert import_files(old, live) == []
 
 
+@pytest.mark.slow
 def test_an_interrupted_import_changes_nothing_and_is_continued(old: Path, live: Path) -> None:
     write(live, {"present": "kept"})
     import_files(old, live, publishes=False)

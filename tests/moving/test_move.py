@@ -157,6 +157,7 @@ def as_if_imported(desk: Desk) -> None:
     vault.save()
 
 
+@pytest.mark.slow
 def test_a_move_writes_all_files_and_the_site_is_closed_until_its_import(desk: Desk) -> None:
     old, file, site = desk.files(), desk.folder / "cluster.yaml", desk.folder / "site"
     (desk.folder / "mail.password").write_text("sesame")
@@ -192,6 +193,7 @@ def test_the_old_hosters_place_for_sessions_stays_behind(desk: Desk, tmp_path: P
     assert (tmp_path / "site/.htaccess").read_text() == "\n"
 
 
+@pytest.mark.slow
 def test_cron_never_runs_on_the_data_of_a_rehearsal(desk: Desk) -> None:
     desk.holdfast("move", "old", "old.sql.gz", "10.1.0.1", "10.1.0.2", "10.1.0.3", "--vip", "10.1.0.9", "--rehearse")
     as_if_imported(desk)
@@ -299,6 +301,7 @@ def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:
     assert (site.code, site.tools) == (kept, (".git", ".mise.toml", ".vscode", "a/.GIT", "a/.husky", "b/HEAD"))
 
 
+@pytest.mark.slow
 def test_data_that_came_while_the_question_waited_is_not_replaced(desk: Desk) -> None:
     desk.holdfast("move", "old", "old.sql.gz")
     seen = [ExistingData("", ()), ExistingData("database app has 12 tables", ())]
@@ -306,6 +309,7 @@ def test_data_that_came_while_the_question_waited_is_not_replaced(desk: Desk) ->
     assert "has got data meanwhile" in desk.holdfast("import", "old.sql.gz", "--replace", answer="y")[2]
 
 
+@pytest.mark.slow
 def test_an_older_folder_imports_nothing(desk: Desk) -> None:
     desk.holdfast("move", "old", "old.sql.gz")
     desk.down.clear()

@@ -183,6 +183,7 @@ def test_a_folder_may_become_a_file_and_a_second_run_changes_nothing(tmp_path: P
     assert {each.name: each.read_text() for each in source.rglob("*") if each.is_file()} == {"b.php": "3", "old": "2"}
 
 
+@pytest.mark.slow
 def test_the_server_lists_links_and_pipes_without_reading_them(tmp_path: Path) -> None:
     (tmp_path / "code/uploads").mkdir(parents=True)
     for name in ("a.php", "uploads/b.jpg"):

@@ -98,6 +98,7 @@ def findings(scripts: Scripts, folder: Path, ignored: tuple[str, ...] = ()) -> s
 
 
 # The stand-in for values is no list (SC2043) and no number (SC2170).
+@pytest.mark.slow
 @pytest.mark.parametrize(("scripts", "ignored"), [(templates, ("SC2043", "SC2170")), (files, ()), (commands, ())])
 def test_shellcheck_finds_nothing(scripts: Callable[[], Scripts], ignored: tuple[str, ...], tmp_path: Path) -> None:
     if found := findings(scripts(), tmp_path, ignored):

@@ -62,6 +62,7 @@ async def says(wire: Wire, script: str) -> str:
     return str((await agent.ask(wire, "observe", {"probes": [probe]}))["k"]["stdout"])
 
 
+@pytest.mark.slow
 def test_one_helper_answers_one_request_after_the_other(tmp_path: Path) -> None:
     async def story() -> None:
         async with here(tmp_path) as wire:
@@ -73,6 +74,7 @@ def test_one_helper_answers_one_request_after_the_other(tmp_path: Path) -> None:
     asyncio.run(story())
 
 
+@pytest.mark.slow
 def test_an_answer_reaches_only_the_one_who_asked(tmp_path: Path) -> None:
     async def story() -> None:
         async with here(tmp_path) as wire:
@@ -84,6 +86,7 @@ def test_an_answer_reaches_only_the_one_who_asked(tmp_path: Path) -> None:
     asyncio.run(story())
 
 
+@pytest.mark.slow
 def test_a_helper_that_was_killed_is_replaced(tmp_path: Path) -> None:
     async def story() -> None:
         async with here(tmp_path) as wire:

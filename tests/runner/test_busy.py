@@ -13,6 +13,7 @@ def lab(tmp_path: Path) -> Lab:
     return Lab(tmp_path)
 
 
+@pytest.mark.slow
 def test_who_is_in_the_middle_of_something_comes_late_and_may_finish_it(lab: Lab) -> None:
     lab.apply()
     lab.roles(a="replica", b="replica busy 0.2", c="replica")

@@ -20,6 +20,7 @@ from tests.support.fake_wire import FakeWire
 from tests.support.toy_engines import TOYS, spec
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "drains"), [("file:/etc/store.conf", ["drain b", "undrain b"]), ("unit:store.service", ["drain b"])]
 )

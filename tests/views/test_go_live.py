@@ -180,6 +180,7 @@ def only(desk: Desk, *names: str) -> tuple[int, set[str]]:
     return code, {each["result"] for each in json.loads(printed)["items"] if each["name"] in names}
 
 
+@pytest.mark.slow
 def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
     desk.down = {"c"}
     code, printed, _ = desk.holdfast("go-live", "--skip", "certificate", "--skip", "ransomware")
@@ -192,6 +193,7 @@ def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
     assert desk.holdfast("go-live", "--skip", "all")[0] == Exit.USAGE
 
 
+@pytest.mark.slow
 def test_a_test_alert_and_a_test_mail_are_remembered(desk: Desk) -> None:
     assert only(desk, "alerts", "mail") == (Exit.DEGRADED, {"open"})
     desk.monkeypatch.setattr(Cluster, "try_alerts", AsyncMock(return_value="a"))

@@ -78,6 +78,7 @@ def test_a_host_gets_its_own_lock_only(
         Broker(tmp_path / "settings", tmp_path).answer(["10.5.0.4", "127.0.0.1"], path, request_)
 
 
+@pytest.mark.slow
 def test_a_flood_of_writes_is_limited_for_its_host_alone() -> None:
     limit, passed = RateLimit(Path("/proc/unwritable")), 0
     for tick in range(10_000):
@@ -88,6 +89,7 @@ def test_a_flood_of_writes_is_limited_for_its_host_alone() -> None:
     limit.spend("e", 99.99)
 
 
+@pytest.mark.slow
 def test_a_restart_refills_no_bucket_and_empties_none(tmp_path: Path) -> None:
     for host in "de":
         limit = RateLimit(tmp_path / "notes")

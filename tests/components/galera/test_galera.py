@@ -147,6 +147,7 @@ class Machines:
         }
 
 
+@pytest.mark.slow
 def test_whatever_happened_before_a_power_cut_one_member_starts_with_all_that_was_saved() -> None:
     dice = random.Random(1)
     for _ in range(tries(20_000)):

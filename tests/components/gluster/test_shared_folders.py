@@ -183,6 +183,7 @@ def lead(design: Design, place: Path, *command: str) -> "subprocess.CompletedPro
     return subprocess.run(["sh", "-c", text, "folders", *command], capture_output=True, text=True, check=False)
 
 
+@pytest.mark.slow
 def test_the_application_finds_the_shared_folder_where_its_own_was(design: Design, place: Path) -> None:
     own = place / "own/uploads"
     for _ in range(2):
@@ -206,6 +207,7 @@ def write(path: Path, text: str, changed_s: int = 0) -> None:
     os.utime(path, (changed_s, changed_s))
 
 
+@pytest.mark.slow
 def test_files_that_one_host_has_are_shared_at_its_start_and_none_is_lost(
     design: Design, place: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -233,6 +235,7 @@ def test_what_stands_in_the_place_of_a_note_fails_nothing(tmp_path: Path) -> Non
     assert not (tmp_path / "bytes.untold").exists()
 
 
+@pytest.mark.slow
 def test_an_sqlite_file_is_never_shared(design: Design, place: Path) -> None:
     write(place / "own/uploads/deep/any-name", "SQLite format 3".ljust(4096, "\0"))
     with pytest.raises(Failed, match="any-name is an SQLite database"):

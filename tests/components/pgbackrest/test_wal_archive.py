@@ -42,6 +42,7 @@ def store(config: Path, archive_id: str, name: str, at: int = 1) -> None:
     os.utime(path, (0, at))
 
 
+@pytest.mark.slow
 def test_whole_segments_of_the_newest_database_are_listed_with_their_times(config: Path) -> None:
     assert segments(config, "postgres", 2) == {}
     # More than a server sends in one answer, in three folders.

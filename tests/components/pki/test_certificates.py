@@ -236,6 +236,7 @@ def test_on_most_days_nothing_happens(host: Host) -> None:
     assert (host.served(), host.reloaded) == (before, [])
 
 
+@pytest.mark.slow
 def test_an_apply_renews_what_the_host_could_not(host: Host) -> None:
     host.apply(now() - timedelta(days=61))
     found = host.look()["states"]

@@ -62,6 +62,7 @@ def test_a_host_has_identities_for_what_its_members_need_only(design: Design) ->
     }
 
 
+@pytest.mark.slow
 def test_whoever_lets_somebody_in_trusts_the_authority_of_one_purpose(design: Design) -> None:
     trusted = {
         (member.component, *values_in(files(design)[member.host][path].content))
@@ -146,6 +147,7 @@ def test_servers_of_both_versions_understand_each_other_until_the_last_is_change
     assert former.certificate == apart["pki/ca.crt"]
 
 
+@pytest.mark.slow
 def test_the_apply_that_changes_the_last_server_ends_the_old_trust(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
     earlier(lab)
@@ -158,6 +160,7 @@ def test_the_apply_that_changes_the_last_server_ends_the_old_trust(tmp_path: Pat
     assert lab.plan().empty
 
 
+@pytest.mark.slow
 def test_an_apply_that_was_cut_off_in_between_is_finished_by_the_next(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
     earlier(lab)

@@ -146,6 +146,7 @@ def test_all_patches_fit_the_known_patroni(tmp_path: Path) -> None:
     assert not read_postgres(Output(0, LEADER)).warnings
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "lost", "words"),
     [
@@ -178,6 +179,7 @@ def replica(timeline: int, lsn: int) -> dict[str, object]:
     return {"role": "replica", "timeline": timeline, "xlog": {"received_location": lsn, "replayed_location": 1}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("other", "known", "may_lead"),
     [

@@ -24,6 +24,7 @@ def test_with_three_hosts_nobody_can_acknowledge_beside_the_new_leader() -> None
     assert 50_000 < count < ENOUGH, f"all of it was tried, and it was not little: {count} states"
 
 
+@pytest.mark.slow
 def test_without_the_fence_the_old_leader_can_still_acknowledge() -> None:
     why, path, _ = explore(Bounds(cuts=False), ENOUGH)
     assert why, "the hole of a vote that is a read and not a promise"

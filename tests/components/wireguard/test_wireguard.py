@@ -93,16 +93,19 @@ def test_a_plan_makes_no_key(tmp_path: Path) -> None:
     assert not any(each.keys for each in mesh.keyed.values())
 
 
+@pytest.mark.slow
 def test_one_apply_introduces_all_hosts(mesh: Mesh) -> None:
     mesh.assert_all_know_each_other()
     assert mesh.plan(meshed()).empty
 
 
+@pytest.mark.slow
 def test_the_key_of_a_host_that_is_away_stays(mesh: Mesh) -> None:
     mesh.down.add("c")
     assert asyncio.run(replace(mesh.cluster(meshed()), without=frozenset("c")).plan()).empty
 
 
+@pytest.mark.slow
 def test_a_new_host_does_not_wait_for_those_that_are_left_out(
     mesh: Mesh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -117,6 +120,7 @@ def test_a_new_host_does_not_wait_for_those_that_are_left_out(
     assert tunnel.GREETED.exists()
 
 
+@pytest.mark.slow
 def test_a_replaced_host_has_a_new_key_and_nobody_the_old_one(mesh: Mesh) -> None:
     mesh.rent("b")
     assert {each.member.host for each in mesh.plan(meshed()).changes if each.key == f"file:{SETTINGS}"} == set("abc")
@@ -124,6 +128,7 @@ def test_a_replaced_host_has_a_new_key_and_nobody_the_old_one(mesh: Mesh) -> Non
     mesh.assert_all_know_each_other()
 
 
+@pytest.mark.slow
 def test_hosts_that_come_and_go_are_learnt_and_forgotten(mesh: Mesh) -> None:
     mesh.rent("d")
     mesh.apply(meshed("bcd"))
@@ -131,6 +136,7 @@ def test_hosts_that_come_and_go_are_learnt_and_forgotten(mesh: Mesh) -> None:
     assert mesh.plan(meshed("bcd")).empty
 
 
+@pytest.mark.slow
 def test_a_rotation_that_is_cut_off_goes_on_one_host_at_a_time(mesh: Mesh) -> None:
     old = {host: each.keys[0] for host, each in mesh.keyed.items()}
     mesh.apply(meshed(phase=Phase.ACCEPT))
@@ -147,6 +153,7 @@ def test_a_rotation_that_is_cut_off_goes_on_one_host_at_a_time(mesh: Mesh) -> No
     assert not any(old[host] in each.keys or FOLLOWER in each.running for host, each in mesh.keyed.items())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", ["a and b have the same key", "something else than public keys"])
 def test_a_host_cannot_write_what_it_likes_into_the_files_of_others(mesh: Mesh, words: str) -> None:
     mesh.keyed["b"].keys = mesh.keyed["a"].keys if "same" in words else ['", "address": "10.213.0.1']
@@ -154,12 +161,14 @@ def test_a_host_cannot_write_what_it_likes_into_the_files_of_others(mesh: Mesh, 
         mesh.plan(meshed())
 
 
+@pytest.mark.slow
 def test_a_host_cannot_claim_the_key_of_an_absent_one(mesh: Mesh) -> None:
     mesh.keyed["c"].keys = mesh.keyed["b"].keys
     with pytest.raises(RunError, match="b and c have the same key"):
         asyncio.run(replace(mesh.cluster(meshed()), without=frozenset("b")).plan())
 
 
+@pytest.mark.slow
 def test_a_running_cluster_cannot_leave_its_tunnel(mesh: Mesh) -> None:
     with pytest.raises(RunError, match="cannot be switched off"):
         mesh.plan(replace(meshed(), wireguard=False))
