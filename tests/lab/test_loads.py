@@ -21,10 +21,10 @@ from holdfast.runner import authority
 from holdfast.wire.base import UnansweredError
 from holdfast.wire.sql import SqlSession
 from holdfast.workflows.clusters import cluster_of
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 LENGTH_S = 8.0
 PATHS = {"read page", "read static", "write order", "sql write", "sql read", "sql read replica"}

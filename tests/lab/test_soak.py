@@ -1,84 +1,27 @@
 """The soak test on the cluster file of a seed, and a proof that it can fail. See CONTRIBUTING.md."""
 
 import os
-import shutil
-import subprocess
-import sys
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Sequence
 from pathlib import Path
-from tempfile import mkdtemp
 
 import pytest
 from scripts.long_tests import differs, git
-from scripts.soak.cluster_file import TILL_SOURCE, with_tills
 from scripts.soak.errors import UnsafeError
-from scripts.soak.operator import Operator
 from scripts.soak.record import read_record
 from scripts.soak.run import set_up_cluster, verify_cluster
-from scripts.soak.till_source import write_source
+from scripts.soak_matrix import record_run
 
-from holdfast.lab.plan import gateway
-from holdfast.lab.topology import OUTSIDE_ADDRESS
-from lab.cluster import KEPT_LAB, ROOT, LabCluster
-from lab.providers import TOKEN
-from lab.soak_files import CONTAINER, PHP, PLAIN, PROGRAM, SoakFile, file_of
-from lab.storage import s3_storage, sftp_storage
-from soak_matrix import record_run
+from tests.support.lab.soak import lab_for, operator_of, soak_argv, streamed
+from tests.support.lab.soak_files import CONTAINER, PHP, PLAIN, PROGRAM, SoakFile, file_of
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-STORAGES = {"s3": s3_storage, "sftp": sftp_storage}
 SMALLEST = (
     SoakFile(PLAIN, 1, PROGRAM, "postgres files"),
     SoakFile(PLAIN, 1, PHP, "postgres galera files"),
     SoakFile(PLAIN, 1, CONTAINER, "postgres galera"),
 )
-
-
-def operator_of(cluster: LabCluster) -> Operator:
-    return Operator(cluster.file, cluster.folder / "commands.log", lambda: cluster.lab)
-
-
-@contextmanager
-def lab_for(file: SoakFile, tmp_path: Path) -> Iterator[LabCluster]:
-    """Make the machines and the storage of a file. The block runs where the operator is."""
-    parent = Path(KEPT_LAB or tmp_path).resolve()
-    parent.mkdir(parents=True, exist_ok=True)
-    folder = Path(mkdtemp(prefix="soak-", dir=parent))
-    write_source(folder / TILL_SOURCE, file.runtime)
-    shutil.copytree(folder / TILL_SOURCE, folder / "app")
-    (folder / "app/edition").write_text("no till")
-    (folder / "provider.token").write_text(f"{TOKEN}\n")
-    cluster, stays = LabCluster(folder, file.text()), bool(KEPT_LAB)
-    # So that the machines' image has the packages of the tills.
-    operator_of(cluster).edit(lambda document: with_tills(document, file.spec))
-    try:
-        cluster.holdfast("lab", "up", "--network", file.network, timeout_s=1800)
-        address = OUTSIDE_ADDRESS if cluster.lab.plan.plays_provider else gateway(cluster.lab.plan)
-        storage = STORAGES[file.storage](address, folder / "storage", folder) if file.storage else nullcontext("")
-        with cluster.lab.outside(), storage as place:
-            cluster.file.write_text(file.text(place))
-            yield cluster
-        stays = False
-    finally:
-        if not stays:
-            cluster.holdfast("lab", "down")
-
-
-def soak_argv(cluster: LabCluster, *options: str) -> list[str]:
-    """Return the command that runs the soak test on a cluster. It must be run in the repository's root."""
-    return [sys.executable, "-m", "scripts.soak", *options, "-y", "--file", str(cluster.file)]
-
-
-def streamed(argv: list[str]) -> tuple[int, str]:
-    """Run a command, and print its output as it comes; return its exit code and that output."""
-    lines = []
-    with subprocess.Popen(argv, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
-        for line in process.stdout or ():
-            print(line, end="", flush=True)
-            lines.append(line)
-    return process.returncode, "".join(lines)
 
 
 @pytest.mark.parametrize("file", SMALLEST, ids=lambda each: each.runtime.value)
@@ -104,6 +47,17 @@ def test_a_lost_order_and_a_damaged_upload_are_found(file: SoakFile, tmp_path: P
 def test_a_seed_passes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     seed = int(os.environ.get("HOLDFAST_SOAK_SEED") or max(each.seed for each in read_record().runs) + 1)
     length = ("--steps", steps) if (steps := os.environ.get("HOLDFAST_SOAK_STEPS")) else ()
+    assert_soak_passes(seed, length, tmp_path, capsys)
+
+
+@pytest.mark.flaky(reruns=0)
+def test_a_short_seed_passes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """For `make test-release`. The seed is fixed, so that the result and the duration do not depend on luck."""
+    assert_soak_passes(240, ("--steps", "10"), tmp_path, capsys)
+
+
+def assert_soak_passes(seed: int, length: Sequence[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Run the soak test of a seed and record the run. ``length`` is the option that sets the number of steps."""
     commit = git(ROOT, "rev-parse", "--short=10", "HEAD")
     was_dirty = differs(ROOT, commit)
     with capsys.disabled(), lab_for(file_of(seed), tmp_path) as cluster:

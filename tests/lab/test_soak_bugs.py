@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.old_bugs import BUGS, OldBug
-from lab.test_soak import lab_for, soak_argv, streamed
+from tests.support.lab.old_bugs import BUGS, OldBug
+from tests.support.lab.soak import lab_for, soak_argv, streamed
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

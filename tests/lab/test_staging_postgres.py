@@ -2,9 +2,9 @@
 
 import pytest
 
-from lab.cluster import LabCluster
-from lab.engines import only
-from lab.test_staging import password, remove, visit
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.engines import only
+from tests.support.lab.staging import password, remove, visit
 
 pytestmark = [
     pytest.mark.lab,

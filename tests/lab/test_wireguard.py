@@ -9,12 +9,13 @@ import pytest
 from holdfast.components.wireguard.build import KEYS, PORT, PROGRAM, UNIT
 from holdfast.lab.plan import Topology
 from holdfast.model.component import TUNNEL
-from lab.cluster import LabCluster
-from lab.customers import Customers
-from lab.edges import seconds_until
-from lab.measurements import Measured
-from lab.providers import rented
-from lab.test_database_sites import (
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.credentials import rotate_until
+from tests.support.lab.customers import Customers
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.measurements import Measured
+from tests.support.lab.providers import rented
+from tests.support.lab.sites import (
     APPLY_S,
     FOLLOWS_S,
     assert_loss_as_announced,
@@ -22,7 +23,6 @@ from lab.test_database_sites import (
     hosts_at,
     switch,
 )
-from lab.test_people import rotate_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

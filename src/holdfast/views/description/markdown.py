@@ -20,9 +20,9 @@ from holdfast.views.text import capitalize_first, unique
 
 NEXT_STEPS = (
     "`holdfast check` names a remedy for each weakness.",
-    "`holdfast prove` measures the failure times in a lab.",
-    "`holdfast import --plan` lists the steps of moving an existing site in.",
-    "`holdfast go-live` says what is still missing, and which tests have passed.",
+    "`holdfast drill prove` measures the failure times in a lab.",
+    "`holdfast app import --plan` lists the steps of moving an existing site in.",
+    "`holdfast check go-live` says what is still missing, and which tests have passed.",
 )
 
 

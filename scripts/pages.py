@@ -1,0 +1,350 @@
+"""The generated reference pages, as text: verbs with their options, and components."""
+
+import ast
+import inspect
+import re
+import textwrap
+from collections import Counter
+from collections.abc import Iterable
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from typer.core import TyperArgument
+
+from holdfast.cli.dispatch import load_command
+from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS
+from holdfast.components import registry
+from holdfast.design.design import Design, make_design, weaknesses
+from holdfast.design.planning import questions
+from holdfast.design.planning.choices import format_menu
+from holdfast.design.planning.first_file import spec_of
+from holdfast.design.planning.prices import read_prices
+from holdfast.design.planning.propose import assess, propose
+from holdfast.design.planning.reading import format_answer, interpret_answers, read_answers
+from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
+from holdfast.drills.faults.targets import words
+from holdfast.model.aliases import ALIASES
+from holdfast.model.component import Declaration
+from holdfast.model.contract import Component
+from holdfast.model.errors import Exit
+from holdfast.model.fault import Fault
+from holdfast.views.description.markdown import render_description
+from holdfast.views.description.subject import Subject
+from holdfast.workflows.measurements import estimate_move
+from tests.support import project
+from tests.support.layouts import home
+
+FRESH = "<!-- Written by tests/repository/test_docs.py: `make docs` after a change. -->"
+# What a page would repeat so often, it says once.
+COMMON = 5
+EXIT_MEANINGS = {
+    Exit.OK: "done; healthy; nothing to report",
+    Exit.ERROR: "invalid input, or an operation failed: the message says what, where and why",
+    Exit.USAGE: "the command line itself is wrong",
+    Exit.DEGRADED: "the cluster is degraded or down, a host does not answer, "
+    "an audit found something, or `check go-live` has an open item",
+    Exit.UNSAFE: "safety is violated: two leaders, two holders of the address, an acknowledged write lost",
+    Exit.UNKNOWN: "unknown: no host answers, or too little happened for a verdict",
+    Exit.DRIFT: "servers differ from what Holdfast left there (`check drift`), or from the file (`plan --exit-code`)",
+    Exit.UNFIT: "Holdfast does not fit your answers (`init`), or the preflight has refused a server",
+    Exit.LOCKED: "somebody else is changing the cluster; the message says who",
+    Exit.INTERRUPTED: "interrupted by Ctrl-C",
+}
+
+
+# Section of verbs → what they do to servers.
+SERVERS = {
+    FIRST: "no server is asked",
+    LOOK: "servers are read, nothing changes",
+    CHANGE: "servers change",
+    PROVE: "machines of a lab on this computer; drills also run on your own servers, where the file allows them",
+}
+
+UNIT_FAULTS = {
+    "kill": "kills it with all its processes",
+    "down": "kills it and keeps it from starting",
+    "hang": "pauses it (SIGSTOP)",
+    "restart": "restarts it",
+}
+
+# The library's own types for these are not public.
+Command = Any
+Parameter = Any
+
+
+@cache
+def verbs() -> dict[str, Command]:
+    """Return every command by its words: ``lab power off``."""
+    return {words: load_command(words) for words, verb in VERBS.items() if verb.examples}
+
+
+def cli_page() -> str:
+    """Return docs/reference/cli.md."""
+    text = (
+        "Data goes to stdout, and messages to stderr. `-o json` prints JSON with a `schema_version`. `NO_COLOR` is "
+        "honoured, and output is animated only on a terminal. `holdfast --install-completion` sets up shell "
+        "completion. Add `-h` to any verb to see its help."
+    )
+    sections = [_section(words, command) for words, command in sorted(verbs().items())]
+    common = ["## Common options", "", "| option | meaning |", "|---|---|", *_common_rows()]
+    head = ["# The command line", "", FRESH, "", *_verbs_tables(), _wrapped(text), ""]
+    return "\n".join([*head, *_exit_codes(), "", *common, "", *sections, *_aliases(), ""])
+
+
+def _aliases() -> list[str]:
+    text = (
+        "The spellings of version 1.0 keep working, and so do three names that other tools use. "
+        "`logs -f` follows the logs unless `-` or a name that ends in `.yaml` or `.yml` comes next."
+    )
+    rows = [f"| `{alias}` | `{command}` |" for alias, command in ALIASES.items()]
+    return ["## Other spellings", "", _wrapped(text), "", "| you may write | for |", "|---|---|", *rows]
+
+
+def _wrapped(text: str) -> str:
+    return textwrap.fill(text, 120, break_on_hyphens=False)
+
+
+def _verbs_tables() -> list[str]:
+    """Return a table for each section of the list of verbs, where each verb links to its part of the page."""
+    lines = list[str]()
+    for section, servers in SERVERS.items():
+        lines += [f"**{section}** ({servers})", "", "| verb | what it does |", "|---|---|"]
+        lines += [
+            f"| [`{words}`](#holdfast-{words.replace(' ', '-')}) | {verb.summary} |"
+            for words, verb in VERBS.items()
+            if verb.section == section and verb.examples
+        ]
+        lines.append("")
+    return lines
+
+
+def _exit_codes() -> list[str]:
+    rows = [f"| {code.value} | {meaning} |" for code, meaning in EXIT_MEANINGS.items()]
+    return ["## Exit codes", "", "| code | meaning |", "|---|---|", *rows]
+
+
+@cache
+def _common_rows() -> tuple[str, ...]:
+    """Return the rows of options that many verbs share word for word."""
+    options = (each for command in verbs().values() for each in command.params if not isinstance(each, TyperArgument))
+    return tuple(row for row, count in Counter(map(_row, options)).most_common() if row and count >= COMMON)
+
+
+def _section(words: str, command: Command) -> str:
+    rows = [row for each in command.params if (row := _row(each)) and row not in _common_rows()]
+    shared = ", ".join(f"`{each.opts[0]}`" for each in command.params if _row(each) in _common_rows())
+    common = ["", f"[Common options](#common-options): {shared}."] if shared else []
+    table = ["", "| argument or option | meaning |", "|---|---|", *rows] if rows else []
+    examples = ["", "```", *VERBS[words].examples, "```"]
+    return "\n".join([f"## holdfast {words}", "", _help(command), *examples, *table, *common, ""])
+
+
+def _help(command: Command) -> str:
+    return inspect.cleandoc(command.help or "")
+
+
+def _row(parameter: Parameter) -> str:
+    if parameter.name in ("help", "install_completion", "show_completion"):
+        return ""
+    help_text = (getattr(parameter, "help", None) or "").replace("|", "\\|")
+    return f"| {_name(parameter)} | {help_text}{_default(parameter)} |"
+
+
+def _name(parameter: Parameter) -> str:
+    if isinstance(parameter, TyperArgument):
+        word = (parameter.name or "").removesuffix("_s").upper()
+        return f"`{word}`" if parameter.required else f"`[{word}]`"
+    return ", ".join(f"`{name}`" for name in (*parameter.opts, *parameter.secondary_opts))
+
+
+def _default(parameter: Parameter) -> str:
+    default = parameter.default
+    hidden = default is None or callable(default) or isinstance(default, bool) or str(default) == ""
+    shown = getattr(default, "value", default)
+    return "" if hidden or isinstance(parameter, TyperArgument) else f" Default: `{shown}`."
+
+
+def answers_page() -> str:
+    """Return docs/reference/answers.md."""
+    intro = (
+        "The questions of `holdfast init`. Answer them on the terminal, in `answers.yaml`, or as options "
+        "(`-a data=5GB`); `horizon`, `servers` and `page_ms` are never asked. Values marked with * depend on other "
+        "answers. Where a question has choices, give a number, a name, or one of the examples beside it. "
+        "[How to plan](../how-to/plan.md) explains the result."
+    )
+    lines = ["| key | question | examples | if you don't say |", "|---|---|---|---|"]
+    for key, it in questions.QUESTIONS.items():
+        examples = "; ".join(filter(None, (f"[choices](#{key})" * bool(it.menu), it.examples)))
+        lines.append(
+            f"| `{key}` | {it.text} | {examples} | {it.usual or format_answer(interpret_answers({}), key) + ' *'} |"
+        )
+    for key, it in questions.QUESTIONS.items():
+        lines += ["", f"## {key}", "", "```text", *format_menu(it.menu), "```"] * bool(it.menu)
+    return "\n".join(["# Answers for holdfast init", "", FRESH, "", _wrapped(intro), "", *lines, ""])
+
+
+def plan_page(answers: Path) -> str:
+    """Return the plan that follows from a file with answers."""
+    given, prices = read_answers(answers.read_text(), answers.name), read_prices()
+    design = make_design(spec_of(propose(given, prices, answers.stem)[1]))
+    moves = {
+        it.name: estimate_move(it.name, (), given if given.app_count == 1 else None)
+        for it in design.spec.of_kind("app")
+    }
+    text = render_description(
+        Subject(design, weaknesses(design.spec), assess(given, prices, design), moves=moves), "DAY"
+    )
+    # Date, digest and version would make the page stale with every commit.
+    return re.sub("(?m)^DAY .*", FRESH, text)
+
+
+def components_page() -> str:
+    """Return docs/reference/components.md, for the design of the example."""
+    intro = (
+        "Holdfast builds a cluster from these components. Each page covers ports, files, the reasons for its "
+        "settings, failures and limits. Components connect through the kinds of service that they offer and need "
+        "(see ARCHITECTURE.md)."
+    )
+    head = ["| component | what it is | kind of layer | offers | needs |", "|---|---|---|---|---|"]
+    rows = [_component_row(each) for each in registry().values()]
+    return "\n".join(["# Components", "", FRESH, "", _wrapped(intro), "", *head, *rows, ""])
+
+
+def _component_row(component: Component) -> str:
+    link = f"[{component.name}](../../src/holdfast/components/{component.name}/README.md)"
+    offers, needs = _meetings(component)
+    cells = (link, _purpose(component.name), component.kind, _listed(offers), _listed(needs))
+    return f"| {' | '.join(cells)} |"
+
+
+def _purpose(name: str) -> str:
+    doc = ast.get_docstring(project.tree(project.COMPONENTS / name / "__init__.py")) or ""
+    return doc.splitlines()[0].rstrip(".")
+
+
+def _meetings(component: Component) -> tuple[set[str], set[str]]:
+    design = home(component.name)
+    declared = next((design.declarations[each] for each in design.of(component.name)), Declaration())
+    return {f"`{each.kind}`" for each in declared.offers}, {f"`{each.kind}`" for each in declared.needs}
+
+
+def _listed(words: set[str]) -> str:
+    return ", ".join(sorted(words))
+
+
+def faults_page(design: Design) -> str:
+    """Return docs/reference/faults.md, for the design of the example."""
+    intro = (
+        "These are the faults that drills can inject into the example cluster. Yours depend on your cluster file. "
+        "Faults that need only SSH also work on real servers; the others need the lab. Codes identify known "
+        "disasters, and the last table lists the main ones."
+    )
+    meanings = [f"| `{word}` | {meaning} |" for word, meaning in words().items()]
+    parts = (
+        "# Faults and drills",
+        FRESH,
+        _wrapped(intro),
+        "## Faults\n\n" + _faults_table(faults_of(design)),
+        "## Targets\n\n" + "\n".join(["| word | hosts |", "|---|---|", *meanings]),
+        "## Drills\n\n" + _scenarios_table(design),
+        "## Known disasters\n\n" + _disasters_table(design),
+    )
+    return "\n\n".join(part.strip("\n") for part in parts) + "\n"
+
+
+def _faults_table(faults: Iterable[Fault]) -> str:
+    """Return a Markdown table of faults."""
+    head = ["| fault | what is done | aimed at | needs | codes |", "|---|---|---|---|---|"]
+    named = {fault.name: fault for fault in faults}
+    stems = (name.removesuffix("-kill") for name in named if name.endswith("-kill"))
+    services = [stem for stem in stems if all(f"{stem}-{way}" in named for way in UNIT_FAULTS)]
+    alike = {stem: [named.pop(f"{stem}-{way}") for way in UNIT_FAULTS] for stem in services}
+    lines = ["Each of these services has four faults, all done over SSH:", ""]
+    lines += [f"- `SERVICE-{way}` {meaning}." for way, meaning in UNIT_FAULTS.items()]
+    lines += ["", "| service | aimed at | codes |", "|---|---|---|"]
+    for stem, own in alike.items():
+        codes = ", ".join(sorted({code for each in own for code in each.codes}))
+        lines.append(f"| `{stem}` | {own[0].target.replace('_', ' ')} | {codes} |")
+    return "\n".join([*lines, "", "The other faults:", "", *head, *map(_fault_row, named.values())]) + "\n"
+
+
+def _fault_row(fault: Fault) -> str:
+    needs = ", ".join(fault.needs) or "SSH"
+    title = fault.title.format(hosts="{hosts}").replace("{hosts}", "*hosts*")
+    return f"| `{fault.name}` | {title} | {fault.target.replace('_', ' ')} | {needs} | {', '.join(fault.codes)} |"
+
+
+def _scenarios_table(design: Design) -> str:
+    """Return a Markdown table of the drills that a design allows; the fast suite is marked."""
+    ((usual, _),) = Counter(each.promise for each in scenarios(design)).most_common(1)
+    head = [
+        f"Unless a row says otherwise, {usual}.",
+        "",
+        "| drill | what happens | what must hold | fast | codes |",
+        "|---|---|---|---|---|",
+    ]
+    rows = (
+        f"| `{each.name}` | {each.title} | {'' if each.promise == usual else each.promise} | "
+        f"{'yes' if each.fast else ''} | {', '.join(each.codes)} |"
+        for each in scenarios(design)
+    )
+    return "\n".join([*head, *rows]) + "\n"
+
+
+def _disasters_table(design: Design) -> str:
+    """Return a Markdown table of the first set of known disasters, and how each is played."""
+    head = ["| code | disaster | drills |", "|---|---|---|"]
+    drills = {
+        code: ", ".join(f"`{each.name}`" for each in scenarios(design) if code in each.codes) for code in DISASTERS
+    }
+    told = {each.name: (each.title, f"unsupported: {each.reason}") for each in unsupported(design)}
+    told |= {code: (title, drills[code]) for code, title in DISASTERS.items()}
+    rows = (f"| {code} | {title} | {how} |" for code, (title, how) in sorted(told.items(), key=_by_code))
+    return "\n".join([*head, *rows]) + "\n"
+
+
+def _by_code(row: tuple[str, object]) -> tuple[str, int]:
+    """Return what sorts C11 after C7."""
+    return row[0][0], int(row[0][1:])
+
+
+# The known disasters of the first set that can be played, by their code.
+DISASTERS = {
+    "A1": "the database's server process crashes",
+    "A3": "the database's server process hangs",
+    "A4": "the database's supervisor dies or hangs while the database lives",
+    "A6": "a router dies or hangs",
+    "A8": "the keeper of the floating address is killed with all its processes",
+    "A9": "the cache's primary is killed",
+    "B1": "the leader's machine loses power",
+    "B2": "the leader's machine freezes and wakes later",
+    "B4": "all machines lose power and come back",
+    "B6": "memory runs out",
+    "B8": "all connections are used up",
+    "B9": "a replication slot that nobody reads fills the disk",
+    "C1": "the leader is cut off from everybody",
+    "C2": "the leader is cut off together with clients that hold open sessions",
+    "C3": "one direction of the leader's network is lost",
+    "C4": "leader and standby do not reach each other, all else works",
+    "C5": "a half-dead switch between two members of the dcs",
+    "C7": "5 % and 30 % of all packets are lost",
+    "C11": "only the adverts of the floating address are lost",
+    "C12": "neighbours remember the old holder of the floating address",
+    "C14": "names cannot be resolved",
+    "C16": "a whole site is lost",
+    "D1": "the database's disk is full",
+    "D2": "the disk of the logs is full",
+    "D3": "the leader's disk is slow",
+    "D4": "the disk of the leader of the dcs is slow",
+    "D7": "a page of data is damaged",
+    "D9": "an old leader cannot be rewound",
+    "D10": "all data of a server are deleted",
+    "E1": "the dcs loses its quorum",
+    "E6": "a certificate has expired",
+    "F1": "a wrong configuration is pushed",
+    "F2": "a bad version is released",
+    "H1": "the cache's primary is cut off with clients",
+    "I1": "the leader's machine and the synchronous standby die together",
+    "I5": "a fault during a switchover",
+}

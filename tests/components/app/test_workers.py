@@ -1,0 +1,179 @@
+"""What an application runs beside its web server: on every host, or on one at a time."""
+
+import json
+import threading
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from holdfast.components.app.readings import read_single, read_workers
+from holdfast.components.app.service import single
+from holdfast.components.app.service.single import ended, next_due, start_record
+from holdfast.design.design import Design
+from holdfast.design.errors import SpecError
+from holdfast.host.errors import Failed
+from holdfast.model.member import Member
+from holdfast.model.parts import File, Unit
+from holdfast.model.probes import Output, State
+from tests.support.workers import TEXT, design
+
+
+def files(made: Design) -> dict[str, str]:
+    parts = made.parts[Member("app", "a")]
+    return {Path(part.path).name: part.content for part in parts if isinstance(part, File)}
+
+
+def test_what_runs_once_is_started_by_the_guard_only() -> None:
+    made = design()
+    units = {part.name for part in made.parts[Member("app", "a")] if isinstance(part, Unit)}
+    assert units == {"app.service", "app-worker-mail.service", "app-single.service"}
+    found = files(made)
+    assert "Wants=app-worker-import.service app-job-clean.timer\n" in found["app-single.target"]
+    for name in ("app-worker-import.service", "app-job-clean.service"):
+        assert "PartOf=app-single.target\n" in found[name]
+        assert "[Install]" not in found[name]
+    assert "PartOf=app.service\n" in found["app-worker-mail.service"]
+    assert made.of("etcd")
+
+
+def test_two_applications_have_guards_of_their_own() -> None:
+    whole = TEXT.replace("  app:\n", "  app:\n    domains: [a.example.org]\n")
+    own = TEXT.partition("  app:\n")[2]
+    made = design(f"{whole}  news:\n    kind: app\n    domains: [b.example.org]\n{own}")
+    assert len({json.loads(each.content)["lock"] for each in made_settings(made)}) == 2
+
+
+def made_settings(made: Design) -> list[File]:
+    parts = (part for member in ("app", "news") for part in made.parts[Member(member, "a")])
+    return [part for part in parts if isinstance(part, File) and part.path.endswith("settings.json")]
+
+
+def test_without_single_workers_nobody_has_to_agree() -> None:
+    made = design(TEXT.partition("    workers:")[0] + "    workers: {mail: {command: python3 mail.py}}\n")
+    assert "app-single.service" not in files(made)
+    assert not made.of("etcd")
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "why"),
+    [('at: "03:00"', 'at: "3 o\'clock"', "a time such as 03:00"), ("clean:", "Clean!:", "a name of small letters")],
+)
+def test_what_systemd_could_not_read_is_refused(before: str, after: str, why: str) -> None:
+    with pytest.raises(SpecError, match=why):
+        design(TEXT.replace(before, after))
+
+
+def told(**words: object) -> Output:
+    last = {"began": "2026-12-24T03:00:01+00:00", "ended": "x", "result": "success", "status": "0", "host": "b"}
+    units = [{"Id": "app-worker-import.service", "ActiveState": "active", "SubState": "running"}]
+    return Output(0, json.dumps({"host": "a", "here": True, "units": units, "jobs": {"clean": last}} | words))
+
+
+def test_the_host_that_runs_them_says_how_they_are() -> None:
+    assert (read_single(told()).state, read_single(told()).role) == (State.OK, "workers")
+    assert read_single(told(here=False)).role == ""
+    assert read_single(told(host="")).state is State.DEGRADED
+    failed = {"began": "2026-12-24T03:00:01+00:00", "ended": "x", "result": "success", "status": "1", "host": "b"}
+    assert read_single(told(jobs={"clean": failed})).warning == (
+        "job clean failed at 2026-12-24 03:00 UTC on b (exit code 1)"
+    )
+    cut = read_single(told(jobs={"clean": failed | {"result": "cut off"}}))
+    assert (cut.state, "was interrupted on b" in cut.warning) == (State.OK, True)
+
+
+def test_a_worker_that_does_not_run_is_named() -> None:
+    output = "Id=app-worker-mail.service\nActiveState=activating\nSubState=auto-restart\n"
+    found = read_workers(Output(0, output))
+    assert (found.state, found.reason) == (State.DEGRADED, "app-worker-mail.service does not run (auto-restart)")
+
+
+def test_one_that_ends_again_and_again_is_called_ill() -> None:
+    output = (
+        "Id=app-worker-mail.service\nActiveState=activating\nSubState=auto-restart\nNRestarts=9\nExecMainStatus=3\n"
+    )
+    assert "it has ended 9 times, the last time with 3" in read_workers(Output(0, output)).reason
+    text = files(design())["app-worker-mail.service"]
+    assert "RestartSteps=8\nRestartMaxDelaySec=1min\n" in text
+
+
+def test_each_says_how_long_it_needs_to_end() -> None:
+    """A worker is told to end and gets that time; a job is waited for before anybody tells it."""
+    text = TEXT.replace("mail.py", "mail.py, stop_within: 5min").replace('"03:00"', '"03:00", stop_within: 2h')
+    made = design(text)
+    found = files(made)
+    assert "TimeoutStopSec=300\n" in found["app-worker-mail.service"]
+    assert json.loads(found["settings.json"])["jobs"]["clean"]["stop_within_s"] == 7200
+    patience = {part.timeout_s for part in made.parts[Member("app", "a")] if isinstance(part, Unit)}
+    assert patience == {420.0}
+    with pytest.raises(SpecError, match="a time such as 30s, 5min or 2h"):
+        design(text.replace("2h", "2 days"))
+    assert read_single(told(busy={"clean": 7200})).busy == {"job clean": 7200.0}
+
+
+def test_a_guard_that_cannot_kill_its_workers_ends(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """Its unit then kills them."""
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(Failed, match="systemctl"):
+        single.systemctl("kill", "nothing.service")
+
+
+@pytest.mark.parametrize(("result", "again"), [("stopped", True), ("success", False), ("exit-code", False)])
+def test_a_job_that_a_release_cut_off_runs_again_right_after_it(
+    monkeypatch: pytest.MonkeyPatch, result: str, again: bool
+) -> None:
+    monkeypatch.setattr(single, "next_due", lambda *_: datetime.max.replace(tzinfo=UTC))
+    last = {"began": "x", "ended": "y", "due": "2026-12-24T03:00:00+00:00", "host": "a", "result": result}
+
+    class Store:
+        def read(self, _name: str) -> str:
+            return json.dumps(last)
+
+        def write(self, _name: str, _text: str) -> None:
+            """Nobody asks for it."""
+
+    settings = single.GuardSettings(
+        "k", "a", "", [], "t", [], {"clean": single.Job("03:00", "app-job-clean.service", 60)}
+    )
+    assert single.find_overdue_jobs(Store(), settings) == (["app-job-clean.service"] if again else [])  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(("held", "answer_s", "starts"), [(True, 1, True), (False, 1, False), (True, 8, False)])
+def test_workers_start_only_under_a_fresh_lease(
+    monkeypatch: pytest.MonkeyPatch, held: bool, answer_s: float, starts: bool
+) -> None:
+    verbs, over = list[str](), threading.Event()
+    monkeypatch.setattr(single, "systemctl", lambda verb, *_: verbs.append(verb))
+    monkeypatch.setattr(single, "time", SimpleNamespace(monotonic=iter((0, answer_s)).__next__))
+    store: Any = SimpleNamespace(renew=lambda _: held, release=lambda _: None)
+    over.set()
+    single.hold_lease(store, single.GuardSettings("k", "a", "", [], "t", [], {}), "7", over)
+    assert ("start" in verbs) == starts
+
+
+def test_a_missed_time_is_known(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """As systemd-analyze of Debian 13 prints it."""
+    program = tmp_path / "systemd-analyze"
+    said = "Normalized form: *-*-* 03:00:00\\n    Next elapse: Thu 2026-12-24 03:00:00 UTC\\n"
+    program.write_text(f"#!/bin/sh\nprintf '{said}'\n")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
+    assert next_due("03:00", datetime(2026, 12, 23, 12, tzinfo=UTC)).isoformat() == "2026-12-24T03:00:00+00:00"
+
+
+def test_late_and_overlapping_runs_are_told(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A job of every full hour, whose host died, and which then took longer than an hour."""
+    monkeypatch.setattr(single, "next_due", lambda _, after: after.replace(minute=0) + timedelta(hours=1))
+    eight, nine, eleven = (datetime(2026, 12, 24, *time, tzinfo=UTC) for time in ((8, 0), (9, 7), (11, 9)))
+    late = start_record({"due": eight.isoformat()}, "hourly", nine)
+    assert late["late_s"] == 7 * 60
+    end = late | ended(late, "hourly", eleven) | {"result": "success", "status": "0", "host": "a"}
+    assert read_single(told(jobs={"clean": end})).warning == (
+        "job clean was still running when it was due at 2026-12-24 10:00 UTC; "
+        "job clean started 7 min late, at 2026-12-24 09:07 UTC"
+    )
+    well = start_record(end, "hourly", datetime(2026, 12, 24, 10, 0, tzinfo=UTC))
+    assert well["late_s"] == 0
+    assert "left_out" not in ended(well, "hourly", datetime(2026, 12, 24, 10, 1, tzinfo=UTC))

@@ -1,0 +1,186 @@
+"""Patching: who goes when, what the gates refuse, what a rollback covers, and what status says."""
+
+import json
+from dataclasses import asdict, replace
+
+import pytest
+
+from holdfast.components.base.readings import read_host
+from holdfast.components.patcher.readings import DAY_S, read_patching
+from holdfast.components.patcher.service import gate
+from holdfast.components.patcher.service.apt import Installed
+from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth
+from holdfast.components.patcher.service.patch_steps import merge_updates
+from holdfast.components.patcher.service.pending import filter_unfixed
+from holdfast.host import records
+from holdfast.model.errors import KnownError
+from holdfast.model.member import Member
+from holdfast.model.probes import Output, Reading, State
+from holdfast.model.updates import Order, Pending, Phase, Turn, Update, read_updates
+from holdfast.runner.patching import find_hosts_to_roll_back, plan_patch_steps
+from tests.support.patching import design
+
+TLS, ZONES = Update("libssl3t64", "1", "2"), Update("tzdata", "1", "2")
+WELL = ClusterHealth("a", [MemberHealth("sql", host, True, "ok", standby=host != "a") for host in "abc"])
+
+
+def down(*hosts: str) -> ClusterHealth:
+    return ClusterHealth("a", [replace(each, state="down") if each.host in hosts else each for each in WELL.members])
+
+
+def test_a_simulation_of_apt_is_read() -> None:
+    found = read_updates(
+        [
+            "Inst tzdata [1] (2 Debian:13.8/stable, Debian-Security:13/stable-security [all]) []",
+            "Inst linux-image-6 (6.1 Debian:13.8/stable [amd64])",
+            "Remv socat [1.8] [other:amd64 ]",
+            "Conf tzdata (2 Debian:13.8/stable [all])",
+        ]
+    )
+    assert [(each.old, each.new, each.security) for each in found] == [
+        ("1", "2", True),
+        ("", "6.1", False),
+        ("1.8", "", False),
+    ]
+    assert records.parse(Turn, json.dumps(asdict(Turn(updates=found)))).updates == found
+
+
+def test_an_unfinished_host_goes_first_and_the_leader_last() -> None:
+    made = design()
+    readings = dict.fromkeys(made.members, Reading(State.OK)) | {Member("postgres", "a"): Reading(State.OK, "leader")}
+    pending = {
+        "a": Pending((TLS,)),
+        "b": Pending((TLS,)),
+        "c": Pending(last=Turn("first", 1, Phase.FAILED)),
+        "d": Pending(),
+    }
+    found = plan_patch_steps(made, pending, readings, Order("second"))
+    assert [(each.host, bool(each.interrupts)) for each in found] == [("c", False), ("b", False), ("a", True)]
+    assert found[-1].order == Order("first", ("libssl3t64=2",))
+
+
+def test_a_schedule_gives_no_further_host_access_to_the_dcs() -> None:
+    assert design().contexts[Member("patcher", "d")].identities == ("patch",)
+
+
+@pytest.mark.parametrize(
+    ("layers", "every", "words"),
+    [("database: {}", "Sunday 3am", "such as Sun 03:00"), ("cache: {hosts: [a, b, c]}", "03:00", "dcs: {hosts")],
+)
+def test_a_schedule_that_cannot_work_is_refused(layers: str, every: str, words: str) -> None:
+    with pytest.raises(KnownError, match=words):
+        design(layers, every)
+
+
+def test_a_rollback_covers_the_latest_run_and_no_earlier_one() -> None:
+    turns = {
+        "old": Turn("last week", 1, updates=(ZONES,)),
+        "before the cut": Turn("today", 2, updates=(TLS,)),
+        "after the cut": Turn("again", 3, updates=(TLS,)),
+        "back already": Turn("again", 4, updates=(TLS,), back=True),
+        "never": Turn(),
+    }
+    assert find_hosts_to_roll_back({host: Pending(last=turn) for host, turn in turns.items()}) == [
+        "before the cut",
+        "after the cut",
+    ]
+
+
+def test_a_second_try_keeps_the_way_back_to_before_the_first() -> None:
+    assert merge_updates([TLS], [Update(TLS.name, "2", "3"), ZONES]) == (Update(TLS.name, "1", "3"), ZONES)
+
+
+def test_a_turn_begins_only_in_a_healthy_cluster_where_nobody_else_works() -> None:
+    locked = replace(WELL, locked=["b"])
+    assert not gate.objections_to_begin(WELL, scheduled=True)
+    assert not gate.objections_to_begin(locked, scheduled=False)
+    others = (replace(WELL, silent=["b is silent"]), replace(WELL, patching=["b"]), replace(WELL, failed=["b"]))
+    assert all(gate.objections_to_begin(view, scheduled=True) for view in (locked, down("b"), *others))
+
+
+def test_a_broken_host_may_leave_but_not_one_that_stands_in_for_another() -> None:
+    assert not gate.objections_to_leave(down("a"))
+    assert not gate.objections_to_leave(down("a", "b"))
+    assert gate.objections_to_leave(down("b")) == ["sql@b: down"]
+
+
+def test_a_turn_ends_when_the_host_counts_again() -> None:
+    assert not gate.objections_to_finish(WELL, Turn(standbys={"sql": 2}))
+    assert gate.objections_to_finish(WELL, Turn(standbys={"sql": 3})) == ["sql has 2 of 3 standbys"]
+    rollback = Turn(excused=gate.find_excused(down("a", "b"), Turn()))
+    assert gate.objections_to_finish(down("a", "b"), rollback) == ["sql@a: down"]
+
+
+def wiki(states: str) -> ClusterHealth:
+    pairs = zip("abc", states.split(), strict=True)
+    return ClusterHealth("a", [MemberHealth("app", host, True, state, application="wiki") for host, state in pairs])
+
+
+def begun(view: ClusterHealth) -> Turn:
+    return Turn(updates=(TLS,), excused=gate.find_excused(view, Turn()), ailing=view.ailing)
+
+
+@pytest.mark.parametrize("states", ["down down down", "unknown unknown unknown", "ok down ok", "degraded ok ok"])
+def test_an_application_that_was_sick_blocks_nothing(states: str) -> None:
+    turn = begun(view := wiki(states))
+    assert (
+        not gate.objections_to_begin(view, True)
+        + gate.objections_to_leave(view)
+        + gate.objections_to_finish(view, turn)
+    )
+    assert gate.find_excused(view, turn, back=True) == turn.excused
+    assert gate.with_suspects(view.members, turn) == view.members
+
+
+def test_a_broken_worker_may_move() -> None:
+    assert not gate.objections_to_finish(wiki("ok degraded ok"), begun(wiki("degraded ok ok")))
+
+
+@pytest.mark.parametrize("before", ["ok ok ok", "degraded ok ok", "ok down ok"])
+def test_only_the_operator_excuses_what_an_update_broke(before: str) -> None:
+    turn, view = replace(begun(wiki(before)), phase=Phase.FAILED), wiki("down ok ok")
+    assert (
+        "--despite wiki" in gate.objections_to_finish(view, replace(turn, excused=gate.find_excused(view, turn)))[0]
+    )
+    assert not gate.objections_to_finish(view, replace(turn, excused=gate.find_excused(view, turn, despite=["wiki"])))
+
+
+def test_harm_that_shows_late_keeps_that_update_from_the_next_host() -> None:
+    view = ClusterHealth("b", gate.with_suspects(wiki("down ok ok").members, begun(wiki("ok ok ok"))))
+    assert gate.objections_to_begin(view, True, versions=[TLS.pinned])
+    assert not gate.objections_to_begin(view, True, versions=[ZONES.pinned])
+
+
+def test_the_last_server_of_an_application_leaves_only_at_the_operators_word() -> None:
+    view = wiki("ok down down")
+    assert gate.objections_to_begin(view, False) == gate.objections_to_leave(view) != []
+    assert not gate.objections_to_begin(view, False, ["wiki"]) + gate.objections_to_leave(view, ["wiki"])
+
+
+def test_a_vulnerability_of_the_kernel_is_open_until_the_reboot() -> None:
+    holes = {"linux": {"version": "6.12.1-amd64"}, "openssl": {"version": "1"}}
+    assert list(filter_unfixed(holes, [Installed("openssl", "2", "libssl3t64", "2")], "6.12.1-amd64")) == ["linux"]
+
+
+def test_status_says_what_is_open_and_that_old_lists_tell_nothing() -> None:
+    holes = {"openssl": {"exploited": ["CVE-1"], "remote": [], "as_of": "2026-12-01"}}
+    found = {"fetched_s": 6 * DAY_S, "since_s": {"libssl3t64": 0, "tzdata": DAY_S}, "holes": holes}
+    reading = read_patching(Output(0, f"{9 * DAY_S}\nopen.json:{json.dumps(found)}\n"))
+    assert (reading.state, reading.facts["days unpatched"], reading.facts["exploited vulnerabilities"]) == (
+        State.OK,
+        "9",
+        "1",
+    )
+    for words in ("are 3 days old", "pending for 9 days", "exploited, as of 2026-12-01: CVE-1 in openssl"):
+        assert words in reading.warning
+
+
+def test_only_the_units_that_had_failed_before_are_excused() -> None:
+    def host(failed: str, disk: str = "") -> ClusterHealth:
+        found = read_host(Output(0, f"container=lxc\nfailed={failed}\ndisk={disk}"))
+        return ClusterHealth("a", [MemberHealth("base", "a", not found.minor, found.state, minor=found.minor)])
+
+    turn = begun(host("old.service older.service"))
+    assert not gate.objections_to_finish(host("old.service"), turn)
+    assert gate.objections_to_finish(host("old.service cron.service"), turn)
+    assert gate.objections_to_finish(host("old.service", "/:100:1:0MB"), turn)

@@ -1,0 +1,159 @@
+"""What every component has agreed to: probes that read real answers, and golden files."""
+
+import json
+import os
+import re
+from dataclasses import replace
+from difflib import unified_diff
+from pathlib import Path
+
+import pytest
+
+from holdfast.components import registry
+from holdfast.design.render import describe_part
+from holdfast.model.member import Member
+from holdfast.model.parts import File
+from holdfast.model.probes import Output, State, reading_of
+from holdfast.model.templates import program_source
+from tests.support import project
+from tests.support.layouts import (
+    SAMPLES,
+    home,
+    probe_of,
+    probes,
+    samples,
+)
+
+UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"
+# The golden files must not change with every line of a program that services share.
+PROGRAM_DIGEST = re.compile('(?<="program": ")[0-9a-f]{12}')
+
+
+def test_no_command_of_root_keeps_the_environment_of_a_service() -> None:
+    bare = re.compile(r"^Exec\w+=[-@:]*\+", re.MULTILINE)
+    found = [each.name for each in project.COMPONENTS.glob("*/templates/*.j2") if bare.search(each.read_text())]
+    assert found == [], "write {{ as_root }}"
+
+
+# Probes
+
+
+PROBES = [pytest.param(name, probe, id=f"{name}/{probe}") for name in registry() for probe in probes(name)]
+
+
+@pytest.mark.parametrize(("component", "sample"), SAMPLES)
+def test_a_captured_answer_reads_as_expected(component: str, sample: Path) -> None:
+    data = json.loads(sample.read_text())
+    expected = data.pop("expect")
+    reading = reading_of(probes(component)[probe_of(sample)], Output(**data))
+    got = {"state": reading.state.value, "role": reading.role, "reason": reading.reason, "facts": dict(reading.facts)}
+    assert {key: got[key] for key in expected} == expected
+    assert reading.state.value == "ok" or reading.reason, "a member that is not well says why"
+
+
+@pytest.mark.parametrize(("component", "probe"), PROBES)
+def test_a_probe_has_a_healthy_and_a_sick_sample(component: str, probe: str) -> None:
+    own = [path for path in samples(component) if probe_of(path) == probe]
+    states = {json.loads(path.read_text())["expect"]["state"] for path in own}
+    assert "ok" in states, f"{component}/samples has no healthy answer for probe {probe}"
+    assert states - {"ok"}, f"{component}/samples has no sick answer for probe {probe}"
+
+
+@pytest.mark.parametrize(("component", "probe"), PROBES)
+@pytest.mark.parametrize(
+    "output",
+    [
+        Output(1, stderr="No such file or directory"),
+        Output(0, "\0\ufffd]{"),
+        Output(0, "[1, 2]\n{}\n"),
+    ],
+    ids=["failed", "garbage", "strange"],
+)
+def test_a_reader_survives_nonsense_and_never_takes_it_for_health(component: str, probe: str, output: Output) -> None:
+    try:
+        reading = probes(component)[probe].read(output)
+    except (ValueError, KeyError, IndexError, TypeError, AttributeError):
+        return  # the runner reads this as unknown
+    assert output.exit_code == 0 or reading.state.value != "ok"
+
+
+@pytest.mark.parametrize(("component", "name"), PROBES)
+@pytest.mark.parametrize("exit_code", [124, 28], ids=["ours", "curl's"])
+def test_a_probe_that_timed_out_is_unknown_whatever_it_had_said(component: str, name: str, exit_code: int) -> None:
+    probe = probes(component)[name]
+    said = [json.loads(path.read_text()).get("stdout", "") for path in samples(component) if probe_of(path) == name]
+    (reading,) = {repr(reading_of(probe, Output(exit_code, stdout))) for stdout in ("", *said)}
+    bare = reading_of(replace(probe, read=lambda _: pytest.fail("it reached the reader")), Output(exit_code))
+    assert reading == repr(bare)
+    assert (bare.state, bare.timed_out, bare.role, bare.facts) == (State.UNKNOWN, True, "", {})
+    assert "timed out" in bare.reason
+
+
+@pytest.mark.parametrize(("component", "name"), PROBES)
+def test_a_probe_has_no_time_limit_of_its_own(component: str, name: str) -> None:
+    """A slow host could not stretch it, and a script would go on with half an answer."""
+    argv = probes(component)[name].argv
+    parts = home(component).parts[Member(component, "a")]
+    scripts = [part.content for part in parts if isinstance(part, File) and part.path == argv[0]]
+    assert not re.findall(r"--max-time|--connect-timeout|\btimeout [-$\"0-9]", "\n".join([" ".join(argv), *scripts]))
+
+
+# Golden files
+
+
+def rendered(component: str) -> dict[str, str]:
+    """The files of a component on host a, and its other parts in words."""
+    parts = home(component).parts[Member(component, "a")]
+    own = programs(component)
+    files = [part for part in parts if isinstance(part, File)]
+    words = [line for part in parts if (line := describe_part(part))]
+    words += [f"{each.path} is {own[each.content]} as it is" for each in files if each.content in own]
+    texts = {
+        each.path.lstrip("/"): PROGRAM_DIGEST.sub("…", each.content) for each in files if each.content not in own
+    }
+    return texts | {"PARTS.txt": "".join(f"{line}\n" for line in words)}
+
+
+def programs(component: str) -> dict[str, str]:
+    """Text → name of what a component ships as it is: a golden copy would show nothing that the file does not."""
+    folder, every = project.COMPONENTS / component, project.COMPONENTS.glob("*/readings.py")
+    readers = {path.read_text(): f"readings.py of {path.parent.name}" for path in every}
+    modules = (path for floor in ("host", "model") for path in (project.SRC / floor).glob("*.py"))
+    shared = {path.read_text(): f"{path.parent.name}/{path.name}" for path in modules}
+    # A template that takes no values is a program like any other.
+    kinds = ("service/*.py", *(f"templates/*.{kind}.j2" for kind in ("sh", "js", "html", "css")))
+    own = (path for kind in kinds for path in sorted(folder.glob(kind)))
+    package = f"holdfast.components.{component}"
+    shipped = {path: program_source(package, path.stem) if path.suffix == ".py" else path.read_text() for path in own}
+    return {text: path.relative_to(folder).as_posix() for path, text in shipped.items()} | readers | shared
+
+
+def golden(component: str) -> dict[str, str]:
+    folder = project.COMPONENTS / component / "golden"
+    return {path.relative_to(folder).as_posix(): path.read_text() for path in folder.rglob("*") if path.is_file()}
+
+
+def rewrite(component: str, files: dict[str, str]) -> None:
+    folder = project.COMPONENTS / component / "golden"
+    for name in golden(component).keys() - files.keys():
+        (folder / name).unlink()
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+
+
+def difference(before: dict[str, str], after: dict[str, str]) -> str:
+    """What changed, as a diff over all files."""
+    return "\n".join(
+        line
+        for name in sorted(before.keys() | after.keys())
+        for line in unified_diff(before.get(name, "").splitlines(), after.get(name, "").splitlines(), name, name, n=1)
+    )
+
+
+@pytest.mark.parametrize("component", list(registry()))
+def test_files_are_as_they_were_looked_at(component: str) -> None:
+    if UPDATE:
+        rewrite(component, rendered(component))
+    changes = difference(golden(component), rendered(component))
+    assert not changes, f"look at this change; `make docs` accepts it\n{changes}"

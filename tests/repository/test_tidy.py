@@ -1,0 +1,382 @@
+"""The house is held together here. Every rule says why it is one; see STYLE.md and ARCHITECTURE.md."""
+
+import ast
+import json
+import re
+from collections.abc import Iterable
+from functools import cache
+from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
+
+import pytest
+
+from tests.support import project
+from tests.support.rules import core_files, must_be_empty, texts_of
+
+# `python -m holdfast` stands right of everything: it only calls the command line.
+ORDER = (
+    "model",
+    "host",
+    "components",
+    "design",
+    "wire",
+    "runner",
+    "lab",
+    "drills",
+    "capacity",
+    "audit",
+    "moving",
+    "views",
+    "workflows",
+    "cli",
+    "__main__",
+)
+# Doors to the world outside: they know the words of the vocabulary, and nothing of clusters.
+NARROW = {"wire": {"host", "model"}, "lab": {"host", "model", "wire"}}
+# Drills run on anything with a wire: what needs a lab is handed to them.
+FORBIDDEN = {("drills", "lab")}
+
+PURE = ("model", "components", "design")
+IMPURE = {"subprocess", "socket", "os", "time", "random", "secrets", "asyncio", "threading", "aiohttp", "asyncssh"}
+# What turns JSON into values; the rest of `host/` is for programs.
+PARSES = {"holdfast.host.records"}
+# It takes `encoded` and `decoded` from there, and asks nobody.
+ENCODES = ("src/holdfast/components/watcher/service/dcs_json.py", "holdfast.host.dcs")
+# The one file of design that reads the disk, and programs that run on servers, which a design only ships as text.
+READERS = {"src/holdfast/design/load.py"}
+PROGRAMS = re.compile(r"src/holdfast/components/[a-z]+/service/")
+# They import nothing and hold only values, which the commands of a design need too.
+CONSTANTS = {f"holdfast.components.postgres.service.{name}" for name in ("limits", "pinned")}
+# Its own parts that decide are pure all the same.
+DECIDING = {
+    f"src/holdfast/components/{component}/service/{name}.py"
+    for component, names in {
+        "watcher": ("protocol", "values", "dcs_json"),
+        "galera": ("decision", "metrics", "roles"),
+    }.items()
+    for name in names
+}
+# Imports inside functions that are tolerated, each with its reason.
+LAZY = {
+    "aiohttp": "takes 300 ms, and only clients from outside the cluster need it",
+    "aiomysql": "takes 100 ms, and only drills need it",
+    "psycopg": "takes 100 ms, and only drills need it",
+    "redis": "takes 100 ms, and only drills need it",
+    "holdfast.views.runbook": "loads a Markdown parser, and only plans for a console need it",
+    "holdfast.wire.ssh": "takes 130 ms, and only verbs that ask servers need it",
+    "holdfast.components.nginx.tls": "reads certificates with a library of 100 ms; few bring their own",
+}
+
+# Names of engines that live in the folder of a component with another name.
+LODGERS = {
+    "mariadb": "galera",
+    "patroni": "postgres",
+    "postgresql": "postgres",
+    "redis": "valkey",
+    "sentinel": "valkey",
+}
+# Names of components that are ordinary words or words of the spec: these may be said anywhere.
+ORDINARY = {"app", "base", "pki", "firewall", "hardware", "staging", "watcher", "wireguard"}
+
+LINES_OF_FUNCTION = 70
+LINES_OF_FILE = 400
+
+
+def ours() -> list[project.Import]:
+    return [
+        each for path in project.modules().values() for each in project.imports(path) if project.layer(each.target)
+    ]
+
+
+def may_import(source: str, target: str) -> bool:
+    if source == target:
+        return True
+    if (source, target) in FORBIDDEN:
+        return False
+    return target in NARROW.get(source, set(ORDER[: ORDER.index(source)]))
+
+
+def test_every_module_has_its_place_in_the_order() -> None:
+    strange = {project.layer(name) for name in project.modules()} - {"", *ORDER}
+    must_be_empty(strange, f"a new top-level part must get its place in the order {' ← '.join(ORDER)}")
+
+
+def test_imports_go_leftward_only() -> None:
+    wrong = [each for each in ours() if not may_import(project.layer(each.source), project.layer(each.target))]
+    must_be_empty(
+        (f"{each.source}:{each.line} imports {each.target}" for each in wrong),
+        f"a part may know what stands left of it only: {' ← '.join(ORDER)}; else no part can be understood alone",
+    )
+
+
+def test_no_import_cycles() -> None:
+    graph: dict[str, set[str]] = {name: set() for name in project.modules()}
+    for each in ours():
+        if each.target != each.source and each.target in graph:
+            graph[each.source].add(each.target)
+    try:
+        TopologicalSorter(graph).prepare()
+    except CycleError as error:
+        pytest.fail(f"modules that import each other can only be understood together: {' → '.join(error.args[1])}")
+
+
+def test_no_imports_inside_functions() -> None:
+    lazy = [each for path in project.modules().values() for each in project.imports(path) if each.lazy]
+    must_be_empty(
+        (
+            f"{each.source}:{each.line} imports {each.target}"
+            for each in lazy
+            if not {each.target, each.target.split(".")[0]} & LAZY.keys()
+        ),
+        "an import inside a function hides what a module needs",
+    )
+
+
+def component_of(name: str) -> str:
+    """The component to which a module belongs; "" for one that any of them may use."""
+    words = name.split(".")
+    return words[2] if words[:2] == ["holdfast", "components"] and set(words[2:3]) & component_names() else ""
+
+
+def test_no_component_imports_another() -> None:
+    wrong = [each for each in ours() if component_of(each.source) and component_of(each.target)]
+    must_be_empty(
+        (
+            f"{each.source}:{each.line} imports {each.target}"
+            for each in wrong
+            if component_of(each.source) != component_of(each.target)
+            # A staging copy is an application, and must be built as one is.
+            if (component_of(each.source), component_of(each.target)) != ("staging", "app")
+        ),
+        "components meet in kinds, so that one can be added or taken away without touching another",
+    )
+
+
+@cache
+def component_names() -> frozenset[str]:
+    return frozenset(path.name for path in project.COMPONENTS.iterdir() if (path / "__init__.py").exists())
+
+
+def home_of(path: Path) -> str:
+    inside = path.is_relative_to(project.COMPONENTS) and path.parent != project.COMPONENTS
+    return path.relative_to(project.COMPONENTS).parts[0] if inside else ""
+
+
+@cache
+def homes() -> dict[str, str]:
+    return {name: name for name in component_names() - ORDINARY} | LODGERS
+
+
+def said_outside(path: Path, text: str) -> set[str]:
+    """The names of engines in a text that stands outside their folder."""
+    said = project.words(text) & homes().keys()
+    strays = {word for word in said if homes()[word] != home_of(path)}
+    return {word for word in strays if (project.name(path), word) not in project.SAID_OUTSIDE}
+
+
+def test_an_engine_is_named_in_its_own_folder_only() -> None:
+    must_be_empty(
+        (
+            f"{project.name(path)}:{line} says {', '.join(sorted(said))}"
+            for path in core_files()
+            for line, text in texts_of(path)
+            if (said := said_outside(path, text))
+        ),
+        "one grep for an engine must find one folder; elsewhere speak of kinds and layers (sql, cache, entry, dcs)",
+    )
+
+
+def test_core_never_asks_for_a_component_by_its_name() -> None:
+    # These are keys of the cluster file, or verbs, as well.
+    names = ORDINARY - {"app", "staging", "wireguard"}
+    must_be_empty(
+        (
+            f"{project.name(path)}:{line} has the string {text!r}"
+            for path in core_files()
+            if path.suffix == ".py" and not home_of(path)
+            for line, text in project.strings(path)
+            if text in names or any(text.startswith(f"{name}@") for name in component_names())
+        ),
+        "a core file that knows a component by name has a special case that belongs into the contract",
+    )
+
+
+def is_program(path: Path) -> bool:
+    return PROGRAMS.match(project.name(path)) is not None
+
+
+def test_pure_parts_touch_nothing_outside() -> None:
+    must_be_empty(
+        (
+            f"{project.name(path)}:{each.line} imports {each.target}"
+            for path in project.modules().values()
+            for each in project.imports(path)
+            if project.layer(each.source) in PURE and project.name(path) not in READERS
+            if not is_program(path) or project.name(path) in DECIDING
+            if each.target.split(".")[0] in IMPURE or project.layer(each.target) == "host"
+            if each.target not in PARSES and (project.name(path), each.target) != ENCODES
+        ),
+        "the same spec must give the same design anywhere: pure parts ask no clock, no disk, no network, no dice",
+    )
+
+
+def test_programs_for_servers_are_never_run_while_a_design_is_made() -> None:
+    def program(module: str) -> str:
+        found = PROGRAMS.match(f"src/{module.replace('.', '/')}/")
+        return found.group() if found else ""
+
+    must_be_empty(
+        (
+            f"{each.source}:{each.line} imports {each.target}"
+            for each in ours()
+            if program(each.target) and program(each.source) != program(each.target) and each.target not in CONSTANTS
+        ),
+        "what runs on a server is text to everybody else",
+    )
+
+
+def test_functions_are_short() -> None:
+    must_be_empty(
+        (
+            f"{project.name(path)}:{node.lineno} {node.name} has {project.length(node)} lines"
+            for path in project.ruled()
+            if path.suffix == ".py"
+            for node in project.functions(path)
+            if project.length(node) >= LINES_OF_FUNCTION
+        ),
+        f"a function of {LINES_OF_FUNCTION} lines does more than one thing; the value is in keeping small ones small",
+    )
+
+
+def test_files_are_short() -> None:
+    sizes = {path: path.read_text().count("\n") for path in project.ruled()}
+    must_be_empty(
+        (f"{project.name(path)} has {lines} lines" for path, lines in sizes.items() if lines >= LINES_OF_FILE),
+        f"a file of {LINES_OF_FILE} lines has more than one subject; the file of the central noun boils over first",
+    )
+
+
+def unannotated(node: project.Function) -> list[str]:
+    arguments = node.args
+    named = [*arguments.posonlyargs, *arguments.args, *arguments.kwonlyargs, arguments.vararg, arguments.kwarg]
+    bare = [each.arg for each in named if each and not each.annotation and each.arg not in ("self", "cls")]
+    return bare + ([] if node.returns else ["its result"])
+
+
+def test_everything_is_annotated() -> None:
+    must_be_empty(
+        (
+            f"{project.name(path)}:{node.lineno} {node.name}: {', '.join(bare)}"
+            for path in project.ruled()
+            if path.suffix == ".py"
+            for node in project.functions(path)
+            if (bare := unannotated(node))
+        ),
+        "types are the documentation that is checked",
+    )
+
+
+def test_every_public_thing_is_explained() -> None:
+    bare = [path for path in project.python("src") if not ast.get_docstring(project.tree(path))]
+    must_be_empty((f"{project.name(path)} has no docstring" for path in bare), "a module says what it is for")
+    must_be_empty(
+        (
+            f"{project.name(path)}:{node.lineno} {node.name} has no docstring"
+            for path in project.python("src")
+            for node in project.public(path)
+            if not ast.get_docstring(node)
+        ),
+        "a public name says its meaning, its units and the errors it raises",
+    )
+
+
+def samples(component: str) -> list[Path]:
+    return sorted((project.COMPONENTS / component / "samples").glob("*.json"))
+
+
+@pytest.mark.parametrize("component", sorted(component_names()))
+def test_a_component_is_complete(component: str) -> None:
+    folder = project.COMPONENTS / component
+    states = {json.loads(path.read_text())["expect"]["state"] for path in samples(component)}
+    missing = [] if (folder / "README.md").exists() else ["README.md: what it composes, why so, how it fails"]
+    missing += (
+        [] if any(path.is_file() for path in folder.glob("golden/**/*")) else ["golden/: its files as rendered"]
+    )
+    missing += [] if "ok" in states else ["samples/: a healthy answer of its engine"]
+    missing += [] if states - {"ok"} else ["samples/: a sick answer of its engine"]
+    must_be_empty(missing, f"src/holdfast/components/{component} lacks what every component brings")
+
+
+@pytest.mark.parametrize("component", sorted(component_names()))
+def test_golden_files_hold_no_python(component: str) -> None:
+    """scripts/setup and packagers compile every ``.py`` below src, and what they write there is no golden file."""
+    found = [project.name(path) for path in (project.COMPONENTS / component / "golden").glob("**/*.py")]
+    must_be_empty(found, "a program belongs into service/, where it is shipped as it is")
+
+
+def test_templates_hold_no_python() -> None:
+    found = [
+        project.name(path)
+        for path in project.COMPONENTS.glob("*/templates/*")
+        if "python3\n" in path.read_text()[:40]
+    ]
+    found += [project.name(path) for path in project.COMPONENTS.glob("*/templates/*.py.j2")]
+    must_be_empty(
+        found, "a program is a module in service/, with types and tests; what it must know is a file of facts"
+    )
+
+
+def joined(*words: str) -> str:
+    return ".".join(words)
+
+
+# Written in pieces, so that this file does not break its own rule.
+REGISTRIES = {
+    joined("pypi", "org"),
+    joined("pythonhosted", "org"),
+    joined("deb", "debian", "org"),
+    joined("ftp", "debian", "org"),
+    joined("security", "debian", "org"),
+    joined("snapshot", "debian", "org"),
+    joined("archive", "ubuntu", "com"),
+    joined("npmjs", "org"),
+    joined("docker", "io"),
+    joined("ghcr", "io"),
+    joined("quay", "io"),
+    joined("crates", "io"),
+    joined("golang", "org"),
+    joined("rubygems", "org"),
+    joined("githubusercontent", "com"),
+    joined("jsdelivr", "net"),
+    joined("unpkg", "com"),
+    joined("cloudflare", "com"),
+    joined("googleapis", "com"),
+}
+HERE = {"/".join(("", "work", "")), "/".join(("..", "shared")), "/".join(("", "opt", "pypi"))}
+UNFINISHED = re.compile(r"\b(" + "|".join(("TO" + "DO", "FIX" + "ME", "X" + "XX")) + r")\b")
+
+
+def lines_that(found: re.Pattern[str]) -> list[str]:
+    return [
+        f"{project.name(path)}:{number}: {line.strip()[:80]}"
+        for path in project.committed()
+        if found.search(project.text(path))
+        for number, line in enumerate(project.text(path).splitlines(), 1)
+        if found.search(line)
+    ]
+
+
+def any_of(texts: Iterable[str]) -> re.Pattern[str]:
+    return re.compile("|".join(re.escape(text) for text in sorted(texts)))
+
+
+def test_no_registry_is_named() -> None:
+    must_be_empty(lines_that(any_of(REGISTRIES)), "where packages come from is the business of each machine's owner")
+
+
+def test_no_path_of_one_machine_is_named() -> None:
+    must_be_empty(lines_that(any_of(HERE)), "a path of one computer means nothing on another")
+
+
+def test_nothing_is_left_unfinished() -> None:
+    must_be_empty(lines_that(UNFINISHED), "do it, or write an issue with its reason")

@@ -1,0 +1,142 @@
+"""The house rules of the ground floor, `host/`: what it needs, and what nobody else may do."""
+
+import ast
+import re
+import sys
+from pathlib import Path
+
+from holdfast.model.programs import with_imports
+from holdfast.model.templates import submodules
+from tests.support import project
+from tests.support.rules import core_files, must_be_empty, texts_of
+
+# Who renames by itself, each with its reason.
+RENAMES_ITSELF = {
+    "host/files.py": "the one way",
+    "model/templates.py": "a cache that checks what it reads, of a part that may not import `host`",
+    "runner/onhost/switch.py": "a program that has nothing of ours beside it, in a folder on tmpfs",
+    "components/base/service/put_aside.py": "damaged data, perhaps to another disk; what comes back goes again",
+    "components/restic/service/placing.py": "thousands of files, perhaps to another disk, flushed once at the end",
+    "moving/service/publish.py": "thousands of files, flushed before and after; it has nothing of ours beside it",
+    "lab/": "machines that are thrown away",
+}
+# Shell that moves files and need not flush them.
+MOVES_UNFLUSHED = {
+    "components/base/templates/probe.sh.j2": "an answer that is kept on tmpfs",
+    "components/pki/templates/probe.sh.j2": "an answer that is kept on tmpfs",
+    "components/pgbackrest/faults.py": "a drill's own damage",
+}
+
+
+def test_the_library_and_what_it_takes_of_the_model_need_the_standard_library_only() -> None:
+    shipped = {each for name in submodules("holdfast.host") for each in with_imports(name)}
+    must_be_empty(
+        (
+            f"{each.source}:{each.line} imports {each.target}"
+            for name in shipped
+            for each in project.imports(project.modules()[name])
+            if each.target.split(".")[0] not in sys.stdlib_module_names and each.target not in shipped
+        ),
+        "it runs on servers that have nothing but Python",
+    )
+
+
+def is_among(path: Path, names: dict[str, str]) -> bool:
+    return path.relative_to(project.SRC).as_posix().startswith(tuple(names))
+
+
+def renames(node: ast.AST) -> bool:
+    if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute):
+        return False
+    if ast.unparse(node.func) in ("os.replace", "os.renames", "shutil.move"):
+        return True
+    # The `replace` of a path has one argument, that of a text two, that of a moment only named ones.
+    return node.func.attr == "rename" or (node.func.attr == "replace" and len(node.args) == 1 and not node.keywords)
+
+
+def test_nobody_else_renames_a_file_into_place() -> None:
+    must_be_empty(
+        (
+            f"{project.name(path)}:{node.lineno}"
+            for path in project.modules().values()
+            if not is_among(path, RENAMES_ITSELF)
+            for node in project.nodes(path)
+            if isinstance(node, ast.Call) and renames(node)
+        ),
+        "a rename may reach the disk before the data, or never: use replace, move or link of holdfast.host.files",
+    )
+
+
+def test_shell_that_moves_files_flushes_them() -> None:
+    def says(path: Path, command: str) -> bool:
+        return any(re.search(rf"(^|\s){command} [-\w\"{{]", text) for _, text in texts_of(path))
+
+    must_be_empty(
+        (
+            project.name(path)
+            for path in core_files()
+            if says(path, "mv") and not says(path, "sync") and not is_among(path, MOVES_UNFLUSHED)
+        ),
+        "mv flushes nothing: sync the file before it, and the folder after it",
+    )
+
+
+# What `host/` has one way for: the names that do it otherwise, and the way.
+ONE_WAY = {
+    r"subprocess\.\w+|os\.(system|popen|spawn\w+|posix_spawnp?)": "host.commands, which demands a timeout",
+    r"fcntl\.(flock|lockf)": "host.locks",
+}
+# Who does one of those by itself, each with its reason.
+DOES_IT_ITSELF = {
+    "host/": "the one way",
+    "moving/service/publish.py": "it imports nothing of ours, and its flush takes as long as the data need",
+    "runner/onhost/switch.py": "it undoes a fault when nothing else of ours may work, so it imports nothing of ours",
+}
+# Who sleeps in a loop by itself, each with its reason.
+PACES_ITSELF = {
+    **DOES_IT_ITSELF,
+    "components/keepalived/service/__main__.py": "checks at a fixed rate, with real-time priority",
+    "components/watcher/service/heartbeats.py": "sleeps until a peer falls silent, then asks at the rate of beats",
+    "components/watcher/service/self_fencing.py": "looks four times as often while a peer is silent",
+    "components/watcher/service/hangs.py": "counts time in slices, so that a pause of this host is no timeout",
+    "components/watcher/service/local_dcs.py": "looks sooner on a suspicion, and rests after it has acted",
+    "components/app/service/before_release.py": "a backoff: it announces each pause, and a list of them ends it",
+}
+
+
+def server_code() -> list[Path]:
+    return [
+        path for path in project.modules().values() if {"service", "onhost", "host"} & set(path.parent.parts[-2:])
+    ]
+
+
+def calls(node: ast.AST, names: str) -> list[ast.Call]:
+    found = (each for each in ast.walk(node) if isinstance(each, ast.Call))
+    return [each for each in found if re.fullmatch(names, ast.unparse(each.func))]
+
+
+def test_code_on_servers_runs_commands_and_takes_locks_in_one_way() -> None:
+    must_be_empty(
+        (
+            f"{project.name(path)}:{call.lineno}: use {way}"
+            for path in server_code()
+            if not is_among(path, DOES_IT_ITSELF)
+            for names, way in ONE_WAY.items()
+            for call in calls(project.tree(path), names)
+        ),
+        "what is written twice is mended once",
+    )
+
+
+def test_code_on_servers_waits_in_one_way() -> None:
+    must_be_empty(
+        (
+            f"{project.name(path)}:{call.lineno}"
+            for path in server_code()
+            if not is_among(path, PACES_ITSELF)
+            for loop in project.nodes(path)
+            if isinstance(loop, ast.While | ast.For)
+            for call in calls(loop, r"(time\.)?sleep")
+        ),
+        "a wait has an end, and says what it waits for: use host.waiting",
+    )

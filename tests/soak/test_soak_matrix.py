@@ -1,0 +1,127 @@
+"""The cluster files of soak tests cover every pair of features, and the record says which have run."""
+
+import json
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from ruamel.yaml import YAML
+from scripts.soak.cluster_file import TILL_SOURCE, till_databases, with_host, with_tills, without_added_hosts
+from scripts.soak.features import Runtime, feature_pairs, features_of, runtime_of
+from scripts.soak.operator import Operator
+from scripts.soak.plan import Kind, plan_steps, unsupported_reason
+from scripts.soak.record import MATRIX_PAGE, Bug, Record, SoakRun, read_record
+from scripts.soak.till_source import write_code
+from scripts.soak_matrix import all_features, names, page, reported_run
+
+import holdfast.cli
+from holdfast.components import registry
+from holdfast.design.design import make_design
+from holdfast.design.errors import SpecError
+from holdfast.design.planning.first_file import spec_of
+from holdfast.lab import topology
+from holdfast.lab.plan import LabError
+from holdfast.model.errors import Exit
+from holdfast.workflows.clusters import open_design, refuse_exits
+from holdfast.workflows.lab import lab_of
+from tests.support.generated_pages import must_be_fresh
+from tests.support.lab.soak_files import (
+    CONTAINER,
+    FILES,
+    IMPOSSIBLE,
+    NOWHERE,
+    PLAIN,
+    PROGRAM,
+    ROUTED,
+    SoakFile,
+    file_of,
+)
+from tests.support.project import ROOT
+
+RUN = SoakRun(7, "abc", "2026-01-01", ("galera", "PHP"), ("patch", "rotate"))
+
+
+def exit_code(verb: str, file: Path) -> int:
+    with pytest.raises(SystemExit) as ended:
+        holdfast.cli.app([verb, "--file", str(file)])
+    return int(ended.value.code or 0)
+
+
+def test_the_page_is_fresh() -> None:
+    must_be_fresh(ROOT / MATRIX_PAGE, page(read_record()))
+
+
+def test_the_files_cover_every_pair() -> None:
+    every = all_features()
+    for kind in ("database", "cache"):
+        assert set(every[kind]) == {name for name, each in registry().items() if each.kind == kind}
+    assert set(every["application"]) == set(Runtime)
+    assert [len(every[factor]) for factor in ("network", "backups", "size", "monitoring")] == [3, 3, 3, 2]
+    covered = {pair for each in FILES for pair in feature_pairs(features_of(each.spec))}
+    assert set(feature_pairs(every)) - covered == set(IMPOSSIBLE)
+
+
+def test_the_pairs_that_are_left_out_are_still_impossible(tmp_path: Path) -> None:
+    with pytest.raises(SpecError, match="cannot be replicated"):
+        spec_of(SoakFile(PLAIN, 3, PROGRAM, "galera memcached sites").text())
+    with pytest.raises(SpecError, match="cannot use the shared folder"):
+        spec_of(SoakFile(PLAIN, 3, CONTAINER, "galera files").text())
+    text = SoakFile(ROUTED, 1, PROGRAM, "galera sites").text().replace("standby:", "vip: 203.0.113.100, standby:")
+    with pytest.raises(LabError, match="has one site"):
+        topology.check(lab_of(tmp_path / "cluster.yaml", make_design(spec_of(text)), topology=ROUTED).plan)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, len(FILES) + 1))
+def test_a_file_fits_a_lab_with_tills_and_one_more_host(seed: int, tmp_path: Path) -> None:
+    file, path = file_of(seed), tmp_path / "cluster.yaml"
+    path.write_text(file.text(NOWHERE.get(file.storage, "")))
+    for name in ("app", TILL_SOURCE):
+        write_code(tmp_path / name, file.runtime)
+    for name in ("a", "provider.token"):
+        (tmp_path / name).write_text("secret")
+    operator = Operator(path, tmp_path / "log", lambda: lab_of(path, open_design(path), topology=file.network))
+    operator.edit(lambda document: with_tills(document, operator.spec))
+    before = operator.spec
+    assert {runtime_of(before.layers[each]) for each in till_databases(before)} == {file.runtime}
+    assert exit_code("check", path) == Exit.OK
+    refuse_exits(path, before)
+    if not unsupported_reason(Kind.ADD_HOST, before):
+        operator.edit(lambda document: with_host(document, before, 2))
+        assert exit_code("check", path) == Exit.OK
+        assert "soak-2" in operator.spec.by_site[0].hosts_of("database")
+    if (lab := operator.lab().plan).plays_provider:
+        topology.check(lab)
+    operator.edit(without_added_hosts)
+    assert operator.spec == before
+
+
+def test_the_till_in_php_knows_the_verbs_of_its_twin() -> None:
+    python, php = ((ROOT / "scripts/soak/till" / name).read_text() for name in ("till.py", "till.php"))
+    assert set(re.findall(r"'(\w+)' =>", php)) == {"rename", *re.findall(r'verb == "(\w+)"', python)}
+
+
+def test_a_run_is_recorded_with_the_hosts_that_it_began_with(tmp_path: Path) -> None:
+    file, path, steps = file_of(1), tmp_path / "cluster.yaml", plan_steps(11, list(Kind), 120)
+    path.write_text(json.dumps(with_host(YAML(typ="safe").load(file.text()), file.spec, 1)))
+    output = "\n".join(map(str, ("seed 11", *steps, *(f"{each}: 9 orders are there" for each in steps))))
+    with pytest.raises(ValueError, match="has passed"):
+        reported_run(path, output, "abc")
+    run = reported_run(path, f"{output}\nseed 11 has passed.", "abc")
+    assert (run.seed, run.features) == (11, names(features_of(file.spec)))
+    assert list(run.steps) == [each.kind for each in steps]
+    failed = reported_run(path, f"{output}\nerror: step 121  patch; killed after 3 s: lost", "abc")
+    assert failed == replace(run, failed="patch")
+
+
+def test_the_page_counts_steps_in_their_order() -> None:
+    back = replace(RUN, steps=RUN.steps[::-1])
+    text = page(Record((RUN, RUN, back), (Bug(7, "an order was lost"),)))
+    assert re.findall(r"(\d+) of \d+ pairs", text) == ["1", "2"]
+    assert re.findall(r"^\| ([a-z]+) .* (\d) \|", text, re.MULTILINE) == [
+        ("galera", "3"),
+        ("patch", "2"),
+        ("rotate", "3"),
+    ]
+    assert "| 7 | an order was lost | not yet |" in text

@@ -1,0 +1,60 @@
+"""A small cluster without a database, for tests of how customers find their way in."""
+
+import json
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from holdfast.design.design import make_design
+from holdfast.design.load import load
+from holdfast.lab.computer import run_unchecked
+from holdfast.lab.lab import Lab
+from holdfast.workflows.lab import new_lab
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.traces import traces
+from tests.support.project import ROOT
+
+NAME = "shop.example.org"
+APP = f"{{source: mirror, command: python3 mirror.py, domains: [{NAME}]}}"
+
+
+class SmallCluster(LabCluster):
+    """Its machines come from the image of the shared cluster: another one would have to be built."""
+
+    def make_machines(self) -> None:
+        example = make_design(load(ROOT / "cluster.yaml"))
+        Lab(replace(new_lab(self.file, self.design).plan, packages=example.packages()), print).up()
+
+
+@contextmanager
+def machines(folder: Path, spec: str) -> Iterator[LabCluster]:
+    """Yield a cluster whose machines are there while the block runs."""
+    shutil.copytree(ROOT / "tests/data/mirror", folder / "mirror")
+    made = SmallCluster(folder, spec)
+    lab = new_lab(made.file, made.design)
+    try:
+        made.make_machines()
+        yield made
+    finally:
+        lab.down()
+    assert traces(lab) == []
+
+
+def visit(cluster: LabCluster, address: str, *options: str, stdin: str = "") -> dict[str, Any]:
+    """Return what the application says to a visitor of an address, or curl's ``error``."""
+    where = ("--cacert", str(cluster.authority), "--resolve", f"{NAME}:443:{address}", f"https://{NAME}/a%2Fb?c")
+    done = run_unchecked(("curl", "-fsS", "--noproxy", "*", "--max-time", "10", *where, *options), stdin)
+    return {"error": done.stderr} if done.returncode else dict(json.loads(done.stdout))
+
+
+def seconds_until(holds: Callable[[], object], within_s: float = 60.0) -> float:
+    """Wait for a condition; return how long that took."""
+    begun = time.monotonic()
+    while not holds():
+        assert time.monotonic() - begun < within_s
+        time.sleep(0.1)
+    return time.monotonic() - begun
