@@ -7,7 +7,6 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from scripts.soak.steps import find_missing_backups
 
 from holdfast.components.pgbackrest.service.backups import Progress, Upkeep, progress_in_term
 from holdfast.components.postgres.service.lineage import Heartbeat, check_lineage, lineage_options
@@ -25,6 +24,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.site_switch import build_backup_start_commands
 from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import forget_layout, read_layout, write_layout
+from scripts.soak.steps import find_missing_backups
 from tests.support.cluster_files import build_design
 
 BOTH = "sites: {north: {}, south: {standby: true}}\nhosts: {a: 10.0.0.1, z: {address: 10.1.0.1, site: south}}"

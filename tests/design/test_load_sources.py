@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from scripts.cluster_yaml_page import reference
 
 from holdfast.components import registry
 from holdfast.design.document import Document
@@ -20,6 +19,7 @@ from holdfast.design.parse import parse
 from holdfast.design.schema import DIALECT, keys_at, schema
 from holdfast.design.yamltext import read, to_plain_data
 from holdfast.model.spec import Spec
+from scripts.cluster_yaml_page import reference
 from tests.support.effort import tries
 from tests.support.project import ROOT
 

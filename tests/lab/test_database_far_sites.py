@@ -9,13 +9,13 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from scripts.soak.receipts import CREATE_TABLES, describe_order_errors, place_order
 
 from holdfast.components.valkey.names import names_of
 from holdfast.lab.router import ROUND_TRIP_VARIABLE
 from holdfast.lab.topology import OUTSIDE_ADDRESS
 from holdfast.model.programs import LIBRARY
 from holdfast.wire.http import HttpDoor
+from scripts.soak.receipts import CREATE_TABLES, describe_order_errors, place_order
 from tests.support.lab.checkout import requests
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import seconds_until

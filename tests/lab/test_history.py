@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 import pytest
-from scripts.soak.receipts import Rewind, describe_order_errors
 
 from holdfast.components.pgbackrest.build import REPOSITORY
 from holdfast.components.restic.build import PROGRAM
 from holdfast.host.waiting import wait_until
+from scripts.soak.receipts import Rewind, describe_order_errors
 from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, Record, clients, open_tills, sql
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.history import assert_metrics, write_block, write_lines, writers

@@ -17,9 +17,9 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from scripts.soak.receipts import Rewind
 
 from holdfast.runner.operation import plan_backup
+from scripts.soak.receipts import Rewind
 from tests.support.cpu_steal import LateError, LossError
 from tests.support.lab import inventory
 from tests.support.lab.checkout import (

@@ -5,12 +5,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
+
 from scripts.long_tests import differs, git
 from scripts.soak.errors import UnsafeError
 from scripts.soak.record import read_record
 from scripts.soak.run import set_up_cluster, verify_cluster
 from scripts.soak_matrix import record_run
-
 from tests.support.lab.soak import lab_for, operator_of, soak_argv, streamed
 from tests.support.lab.soak_files import CONTAINER, PHP, PLAIN, PROGRAM, SoakFile, file_of
 from tests.support.project import ROOT

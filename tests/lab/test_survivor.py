@@ -11,12 +11,12 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
 import pytest
-from scripts.soak.receipts import Receipt
 
 from holdfast.host.waiting import wait_until
 from holdfast.lab import network
 from holdfast.lab.plan import gateway, link_name
 from holdfast.workflows.lab import lab_of
+from scripts.soak.receipts import Receipt
 from tests.support.lab import checkout
 from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, UPLOADS, Record
 from tests.support.lab.cluster import LabCluster, own_cluster

@@ -5,9 +5,9 @@ from collections import Counter
 from dataclasses import replace
 
 import pytest
-from scripts.soak.receipts import Receipt, Rewind, describe_order_errors
 
 from holdfast.runner.sealing import seal
+from scripts.soak.receipts import Receipt, Rewind, describe_order_errors
 from tests.support.lab.disks import EMPTY, NEEDED, Disk, torn_files
 from tests.support.lab.power_cuts import COMMANDS, cases
 

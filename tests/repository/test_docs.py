@@ -9,8 +9,6 @@ from functools import cache
 from pathlib import Path
 
 import pytest
-from scripts import alerts_page, pages
-from scripts.databases_page import databases_page
 
 import holdfast.components
 from holdfast.components import registry
@@ -22,6 +20,8 @@ from holdfast.model.errors import Exit
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
 from holdfast.views.go_live import ITEMS
+from scripts import alerts_page, pages
+from scripts.databases_page import databases_page
 from tests.support import project
 from tests.support.cluster_files import example_design
 from tests.support.generated_pages import must_be_fresh

@@ -6,9 +6,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+
 from scripts.long_tests import LAB_S, PAGE, TEST_S, Row, expected_s, git, in_step, longest_waiting, page, rows_of
 from scripts.release_tests import LIMIT_S, RELEASE_TESTS, is_release_test
-
 from tests.support.generated_pages import must_be_fresh
 from tests.support.project import ROOT
 

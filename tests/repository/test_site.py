@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 from markdown_it import MarkdownIt
-from scripts.site_hooks import pages, translated
 
 from holdfast.components import registry
+from scripts.site_hooks import pages, translated
 from tests.support.project import ROOT
 
 

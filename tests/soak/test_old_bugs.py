@@ -5,9 +5,9 @@ import sys
 from pathlib import Path
 
 import pytest
+
 from scripts.soak.plan import plan_steps, unsupported_reason
 from scripts.soak.till_source import write_code
-
 from tests.support.lab.old_bugs import BUGS, OldBug
 from tests.support.project import ROOT
 

@@ -8,11 +8,6 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from scripts.soak import cluster_file
-from scripts.soak.growth import Usage, find_leaks
-from scripts.soak.operator import Operator
-from scripts.soak.plan import Kind, plan_steps
-from scripts.soak.steps import STEP_ACTIONS
 
 from holdfast.cli.lab import lab_copy
 from holdfast.design.lab_copy import rewrite_for_lab
@@ -20,6 +15,11 @@ from holdfast.design.planning.first_file import spec_of
 from holdfast.model.errors import Exit, UsageError
 from holdfast.workflows.clusters import open_design
 from holdfast.workflows.lab import lab_of
+from scripts.soak import cluster_file
+from scripts.soak.growth import Usage, find_leaks
+from scripts.soak.operator import Operator
+from scripts.soak.plan import Kind, plan_steps
+from scripts.soak.steps import STEP_ACTIONS
 from tests.support.cli import Desk
 from tests.support.project import ROOT
 

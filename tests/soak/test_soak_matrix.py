@@ -7,13 +7,6 @@ from pathlib import Path
 
 import pytest
 from ruamel.yaml import YAML
-from scripts.soak.cluster_file import TILL_SOURCE, till_databases, with_host, with_tills, without_added_hosts
-from scripts.soak.features import Runtime, feature_pairs, features_of, runtime_of
-from scripts.soak.operator import Operator
-from scripts.soak.plan import Kind, plan_steps, unsupported_reason
-from scripts.soak.record import MATRIX_PAGE, Bug, Record, SoakRun, read_record
-from scripts.soak.till_source import write_code
-from scripts.soak_matrix import all_features, names, page, reported_run
 
 import holdfast.cli
 from holdfast.components import registry
@@ -25,6 +18,13 @@ from holdfast.lab.plan import LabError
 from holdfast.model.errors import Exit
 from holdfast.workflows.clusters import open_design, refuse_exits
 from holdfast.workflows.lab import lab_of
+from scripts.soak.cluster_file import TILL_SOURCE, till_databases, with_host, with_tills, without_added_hosts
+from scripts.soak.features import Runtime, feature_pairs, features_of, runtime_of
+from scripts.soak.operator import Operator
+from scripts.soak.plan import Kind, plan_steps, unsupported_reason
+from scripts.soak.record import MATRIX_PAGE, Bug, Record, SoakRun, read_record
+from scripts.soak.till_source import write_code
+from scripts.soak_matrix import all_features, names, page, reported_run
 from tests.support.generated_pages import must_be_fresh
 from tests.support.lab.soak_files import (
     CONTAINER,

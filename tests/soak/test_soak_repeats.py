@@ -4,6 +4,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+
 from scripts.soak.errors import SoakError
 from scripts.soak.operator import Operator
 from scripts.soak.plan import Disturbance, Kind, Step

@@ -5,7 +5,6 @@ import shlex
 from pathlib import Path
 
 import pytest
-from scripts import alerts_page
 from typer.testing import CliRunner
 
 from holdfast.cli import app
@@ -19,6 +18,7 @@ from holdfast.model.warnings import Code
 from holdfast.views.runbook import DOCS, PAGES, runbook_page, sections
 from holdfast.views.status import problem_report
 from holdfast.workflows.clusters import cluster_of
+from scripts import alerts_page
 from tests.support import project
 from tests.support.alerts import TEXT, design, settings
 from tests.support.runbook import commands

@@ -3,12 +3,12 @@
 import re
 
 import pytest
-from scripts.pages import DISASTERS
 
 from holdfast.drills.faults.catalogue import scenarios, unsupported
 from holdfast.drills.faults.targets import words
 from holdfast.drills.monitoring.journals import component_milestones
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
+from scripts.pages import DISASTERS
 from tests.support.faults import design, faults
 from tests.support.layouts import LAYOUTS, units
 

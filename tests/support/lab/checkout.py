@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 
+from holdfast.wire.http import HttpDoor
 from scripts.soak.receipts import (
     CREATE_TABLES,
     NOT_ACKNOWLEDGED,
@@ -27,8 +28,6 @@ from scripts.soak.receipts import (
     summarize_names,
     upload_file,
 )
-
-from holdfast.wire.http import HttpDoor
 from tests.support.cpu_steal import LateError
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.customers import HASTY_S

@@ -5,10 +5,9 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
-from scripts.soak.plan import Disturbance, Kind
-
 import holdfast
 from holdfast.runner.operation import NO_BACKUPS
+from scripts.soak.plan import Disturbance, Kind
 from tests.support.lab.soak_files import PLAIN, PROGRAM, ROUTED, SoakFile
 
 PACKAGE = Path(holdfast.__file__).parent

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from scripts.soak.receipts import Rewind
 
 from holdfast.runner.runs import runs_folder
+from scripts.soak.receipts import Rewind
 from tests.support.lab.checkout import TILLS, Till
 from tests.support.lab.cluster import LabCluster, short
 

@@ -8,12 +8,11 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from tempfile import mkdtemp
 
+from holdfast.lab.plan import gateway
+from holdfast.lab.topology import OUTSIDE_ADDRESS
 from scripts.soak.cluster_file import TILL_SOURCE, with_tills
 from scripts.soak.operator import Operator
 from scripts.soak.till_source import write_source
-
-from holdfast.lab.plan import gateway
-from holdfast.lab.topology import OUTSIDE_ADDRESS
 from tests.support.lab.cluster import KEPT_LAB, LabCluster
 from tests.support.lab.providers import TOKEN
 from tests.support.lab.soak_files import SoakFile

@@ -4,14 +4,13 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
-from scripts.soak.features import Runtime
-from scripts.soak.till_source import till_options
-
 from holdfast.design.lab_copy import HEADING
 from holdfast.design.planning.first_file import spec_of
 from holdfast.lab.plan import Topology
 from holdfast.lab.topology import ENDPOINT
 from holdfast.model.spec import Spec
+from scripts.soak.features import Runtime
+from scripts.soak.till_source import till_options
 
 PLAIN, ROUTED, PUBLIC = Topology.PLAIN, Topology.ROUTED, Topology.PUBLIC
 PROGRAM, PHP, CONTAINER = Runtime.PROGRAM, Runtime.PHP, Runtime.CONTAINER

@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 
 from scripts.soak.updates import PUBLISH_UPDATE_SCRIPT
-
 from tests.support.lab.cluster import LabCluster
 
 KERNEL = "mkdir -p boot; date > boot/vmlinuz-lab"
