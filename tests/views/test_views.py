@@ -209,9 +209,9 @@ def test_history_ends_with_the_latest_run_and_names_one_that_was_cut_off() -> No
         ),
     )
     assert shown(history_lines(past)) == (
-        "run     begun (UTC)          who  what         design        result\n"
-        "3f9c2a  2026-01-02 03:04:05  ann  apply        0123456789ab  failed: b: full\n"
-        "07be11  2026-01-02 03:04:05  bob  restart app  0123456789ab  still running, or interrupted\n"
+        "run     begun (UTC)          who  what                     design        result\n"
+        "3f9c2a  2026-01-02 03:04:05  ann  apply                    0123456789ab  failed: b: full\n"
+        "07be11  2026-01-02 03:04:05  bob  app restart --layer app  0123456789ab  still running, or interrupted\n"
     )
 
 
