@@ -10,11 +10,13 @@ from holdfast.design.failures import cost_of, double_failures, single_failures
 from holdfast.design.site_findings import site_weaknesses
 from holdfast.model.errors import Exit
 from holdfast.model.finding import Finding
+from holdfast.moving.uploads import Size
 from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
 from holdfast.views.description.move import move_plan
 from holdfast.views.description.page import render_description_html
 from holdfast.views.topology import format_spread
+from holdfast.workflows.measurements import estimate_move
 from tests.support.cli import Desk
 from tests.support.description import FILES, document, row, rows, subject
 
@@ -174,17 +176,22 @@ def plan_of_move(name: str, answers: str = "") -> str:
 
 
 def test_the_document_has_the_outage_of_the_move() -> None:
-    assert "for about 95 minutes" in document("galera", "{software: wordpress, data: 1 GB, uploads: 15 GB}")
+    assert "for about 100 minutes" in document("galera", "{software: wordpress, data: 1 GB, uploads: 15 GB}")
 
 
 def test_the_move_names_the_tools_of_its_database_and_what_shortens_it() -> None:
     text = plan_of_move("galera", "{software: wordpress, data: 1 GB, uploads: 15 GB}")
     assert "`mysqldump " in text
-    assert "for about 95 minutes (a rough estimate" in text
-    assert "shrinks to about 20 minutes" in text
+    assert "for about 100 minutes (a rough estimate" in text
+    assert "shrinks to about 25 minutes" in text
     assert "more than a night" in plan_of_move("usual", "data: 600 GB")
     assert "shrinks" not in plan_of_move("galera", "{data: 600 GB, uploads: 5 GB}")
     assert "nothing to import" in plan_of_move("no database")
+
+
+def test_many_small_files_take_longer_than_their_size_suggests() -> None:
+    move = estimate_move("app", (), None, uploads=Size(files=1_000_000, size_bytes=10**9))
+    assert move.files.import_s > 10 * estimate_move("app", (), None, uploads=Size(1, 10**9)).files.import_s
 
 
 def test_only_a_full_rehearsal_on_real_servers_replaces_the_estimate(desk: Desk) -> None:
@@ -197,7 +204,7 @@ def test_only_a_full_rehearsal_on_real_servers_replaces_the_estimate(desk: Desk)
 
     desk.down |= set("abc")
     (desk.folder / "answers.yaml").write_text("data: 10 GB")
-    assert "65 minutes (a rough estimate" in plan_after(1000, 1)
+    assert "81 minutes (a rough estimate" in plan_after(1000, 1)
     assert "30 minutes (based on the rehearsal)" in plan_after(2 * 10**9, 600)
     key = desk.folder / FOLDER / LAB_KEY_FILE
     key.parent.mkdir()

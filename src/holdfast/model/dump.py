@@ -98,6 +98,7 @@ class Dumps:
 
     - ``known``: recognises the engine's dumps by their first bytes. ``takes``: describes the accepted format.
     - ``export``: the command that prints a dump on the old server.
+    - ``import_bytes_per_s``: how fast an uncompressed dump is imported; see "Real data sizes" in docs/measured.md.
     - ``read``: summarises a whole dump. Raises DumpError.
     - ``portable``: converts the output of `SqlTerms.dump_command` into an export without client commands; returns
       None if no conversion is needed. Raises DumpError.
@@ -116,6 +117,7 @@ class Dumps:
     known: Callable[[bytes], bool]
     takes: str
     export: str
+    import_bytes_per_s: float
     read: Callable[[Iterable[bytes]], DumpContents]
     portable: Callable[[Iterable[bytes]], Iterator[bytes] | None]
     server_address: bytes

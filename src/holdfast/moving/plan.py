@@ -1,10 +1,12 @@
-"""Estimate how long a move takes: by rule of thumb at first, and from the measured time after a rehearsal."""
+"""Estimate how long a move takes: from the size benchmark at first, and from a rehearsal once there is one."""
 
 from dataclasses import dataclass
 
-# Rules of thumb. An import is limited by a 50 Mbit/s link or by one database session, which are about equally fast.
-IMPORT_BYTES_PER_S = 5e6
-# Exporting and downloading, as a share of the import's time: they build no indexes and wait for no replica.
+# Assumed: the operator has a link of 50 Mbit/s.
+LINK_BYTES_PER_S = 5e6
+# Measured, see "Real data sizes" in docs/measured.md. The rates of dumps are in `Dumps` of each engine.
+FILES_PER_S = 200.0
+# Assumed: exporting and downloading, as a share of the import's time: they build no indexes and wait for no replica.
 FETCH_SHARE = 0.5
 # Time to check the new site, and to wait for DNS records with a TTL of five minutes.
 SWITCH_S = 900.0
@@ -21,17 +23,19 @@ class Rehearsal:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """The transfer of the database or of the uploads. ``size_bytes`` is 0 if the size is unknown."""
+    """The transfer of the database or of the uploads. ``size_bytes`` and ``files`` are 0 if they are unknown."""
 
     size_bytes: float = 0
     rehearsal: Rehearsal | None = None
+    files: int = 0
+    bytes_per_s: float = LINK_BYTES_PER_S
 
     @property
     def import_s(self) -> float:
         """The estimated duration of the import; 0 without a size or a rehearsal."""
         if self.rehearsal:
             return self.rehearsal.took_s * max(1.0, self.size_bytes / max(self.rehearsal.size_bytes, 1))
-        return self.size_bytes / IMPORT_BYTES_PER_S
+        return self.size_bytes / self.bytes_per_s + self.files / FILES_PER_S
 
 
 @dataclass(frozen=True, slots=True)

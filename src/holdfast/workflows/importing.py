@@ -130,7 +130,9 @@ def import_site(
             return
         answers = load_answers(file)
         app_answers = answers if len(design.spec.of_kind("app")) == 1 else None
-        move = estimate_move(layer, read_run_records(file), app_answers, _sizes(data, uploads))
+        dump_bytes, upload_bytes = _sizes(data, uploads)
+        upload_size = Size(sum(upload.tree.size.files for upload in uploads), upload_bytes)
+        move = estimate_move(layer, read_run_records(file), app_answers, dump_bytes, upload_size)
         show_plain(wrap_blocks(move_plan(design, layer, move, answers)).removesuffix("\n"))
         if data or uploads:
             _dry_run(file, design, data, uploads)

@@ -1,15 +1,18 @@
 """Measurements from the earlier runs in this folder."""
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from holdfast.design.planning.answers import Answers
 from holdfast.moving.plan import Move, Rehearsal, Transfer
+from holdfast.moving.uploads import Size
 from holdfast.runner.runs import RESULT_FILES, past_runs, read_json
 from holdfast.views.description.subject import Record
 
 # Dumps are compressed and have no indexes, but one smaller than this share of the data was only a sample.
 SAMPLE_THRESHOLD = 0.02
+UNKNOWN = Size()
 
 
 def read_run_records(file: Path) -> Iterator[Record]:
@@ -19,9 +22,9 @@ def read_run_records(file: Path) -> Iterator[Record]:
 
 
 def estimate_move(
-    application: str, past: Iterable[Record], answers: Answers | None, sizes: tuple[int, int] = (0, 0)
+    application: str, past: Iterable[Record], answers: Answers | None, dump_bytes: int = 0, uploads: Size = UNKNOWN
 ) -> Move:
-    """Estimate the move of an application. ``sizes`` are the bytes of the given dump and uploads, 0 for none."""
+    """Estimate the move of an application. The sizes are those of the given dump and uploads, 0 for none."""
     imports = [
         record
         for record in past
@@ -29,8 +32,8 @@ def estimate_move(
     ]
     data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb * answers.on_disk) if answers else (0, 0)
     return Move(
-        _estimate_transfer(imports, "dump", sizes[0], data_gb),
-        _estimate_transfer(imports, "files", sizes[1], uploads_gb),
+        _estimate_transfer(imports, "dump", dump_bytes, data_gb),
+        replace(_estimate_transfer(imports, "files", uploads.size_bytes, uploads_gb), files=uploads.files),
     )
 
 

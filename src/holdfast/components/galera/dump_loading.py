@@ -168,6 +168,7 @@ DUMPS = Dumps(
     known=is_mysql_dump,
     takes="what mysqldump, mariadb-dump, phpMyAdmin and Adminer write as SQL",
     export="mysqldump --single-transaction --routines --triggers NAME",
+    import_bytes_per_s=2.5e6,
     read=read_contents,
     portable=make_portable,
     server_address=b"SELECT @@wsrep_node_address",

@@ -234,6 +234,7 @@ DUMPS = Dumps(
     known=is_postgres_dump,
     takes="what pg_dump writes as plain text, or with --format=custom",
     export="pg_dump -Fc NAME",
+    import_bytes_per_s=3.8e6,
     read=read_contents,
     present=list_tables,
     load=load_dump,

@@ -1,15 +1,17 @@
 """The plan for moving from the old system: the schedule for copying data, the outage, and the rollback."""
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
 from holdfast.design.design import Design
 from holdfast.design.planning.answers import Answers
 from holdfast.design.planning.size import estimate_load
 from holdfast.design.planning.units import format_rough_duration
+from holdfast.model.dump import Dumps
 from holdfast.model.progress import size_words
 from holdfast.model.spec import SiteOptions
 from holdfast.model.sql import SqlTerms
-from holdfast.moving.plan import FETCH_SHARE, IMPORT_BYTES_PER_S, SWITCH_S, Move, Transfer, estimate_outage_s
+from holdfast.moving.plan import FETCH_SHARE, FILES_PER_S, SWITCH_S, Move, Transfer, estimate_outage_s
 from holdfast.views.report.markdown import bullets
 from holdfast.views.text import join_names
 
@@ -52,14 +54,15 @@ def move_plan(design: Design, application: str, move: Move, answers: Answers | N
 
 def describe_move_outage(design: Design, application: str, move: Move) -> str:
     """Describe how long the move takes the site offline. Returns "" if nothing has to be copied."""
-    parts = _transfers(design, application, move).values()
+    transfers = _transfers(design, application, move)
+    parts = transfers.values()
     if not parts:
         return ""
     if not all(part.import_s for part in parts):
         return "Moving in takes the service offline once; a rehearsal will show for how long."
     basis = "based on the rehearsal" if all(part.rehearsal for part in parts) else "a rough estimate until rehearsed"
-    advice = " A database specialist can shorten that." if _exceeds_night(move.dump) else ""
-    if any(_exceeds_night(part) for part in parts if part is not move.dump):
+    advice = " A database specialist can shorten that." if _exceeds_night(transfers.get(DATABASE, Transfer())) else ""
+    if _exceeds_night(transfers.get(UPLOADS, Transfer())):
         advice += " Copying the files beforehand shortens that."
     return (
         f"Moving in takes the service offline once, for about {format_rough_duration(estimate_outage_s(*parts))} "
@@ -75,7 +78,7 @@ def describe_bucket_copy(answers: Answers) -> str:
     return (
         f"Unless they are there already, copy the {answers.uploads_gb:,g} GB of uploads to object storage while the "
         f"old site still runs. Allow {format_rough_duration(copy.import_s)}, "
-        f"at {size_words(IMPORT_BYTES_PER_S)} a second."
+        f"at {size_words(copy.bytes_per_s)} a second."
     )
 
 
@@ -83,10 +86,10 @@ def _exceeds_night(transfer: Transfer) -> bool:
     return estimate_outage_s(transfer) > NIGHT_S
 
 
-def _dump_command(design: Design, application: str) -> str:
-    """Return the command that dumps an application's old database, or "" if it has no database in the cluster."""
+def _find_dumps(design: Design, application: str) -> Dumps | None:
+    """Return how an application's database is imported, or None if it has no database in the cluster."""
     servers = design.contexts[design.of(design.serving(application))[0]].bound(SqlTerms)
-    return next((server.offer.terms.dumps.export for server in servers if server.offer.terms.dumps), "")
+    return next((server.offer.terms.dumps for server in servers if server.offer.terms.dumps), None)
 
 
 def _upload_folders(design: Design, application: str) -> tuple[str, ...]:
@@ -98,7 +101,8 @@ def _app_option(design: Design, application: str) -> str:
 
 
 def _transfers(design: Design, application: str, move: Move) -> dict[str, Transfer]:
-    database = {DATABASE: move.dump} if _dump_command(design, application) else {}
+    dumps = _find_dumps(design, application)
+    database = {DATABASE: replace(move.dump, bytes_per_s=dumps.import_bytes_per_s)} if dumps else {}
     return database | ({UPLOADS: move.files} if _upload_folders(design, application) else {})
 
 
@@ -114,10 +118,11 @@ def _explain_estimate(parts: Mapping[str, Transfer]) -> Iterator[str]:
                 f"took {format_rough_duration(trial.took_s)}."
             )
         elif part.size_bytes:
-            yield f"{estimate}, assuming {size_words(IMPORT_BYTES_PER_S)} a second, uncompressed."
+            per_file = f", and a second for every {FILES_PER_S:g} files" if part.files else ""
+            yield f"{estimate}, assuming {size_words(part.bytes_per_s)} a second, uncompressed{per_file}."
         else:
             yield (
-                f"Allow {format_rough_duration(1e9 / IMPORT_BYTES_PER_S)} "
+                f"Allow {format_rough_duration(1e9 / part.bytes_per_s)} "
                 f"for each GB that this application has in {name}."
             )
     yield (
@@ -141,7 +146,8 @@ def _explain_estimate(parts: Mapping[str, Transfer]) -> Iterator[str]:
 
 
 def _move_steps(design: Design, application: str, contents: str) -> Iterator[str]:
-    export, folders = _dump_command(design, application), _upload_folders(design, application)
+    dumps, folders = _find_dumps(design, application), _upload_folders(design, application)
+    export = dumps.export if dumps else ""
     options = (
         f"{' old.dump' if export else ''}{' --files FOLDER' if folders else ''}{_app_option(design, application)}"
     )
