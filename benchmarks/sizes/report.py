@@ -72,8 +72,9 @@ def import_rates(results: Sequence[Result]) -> Iterator[str]:
     for first in results:
         if first.operation == "import" and first.seconds:
             rate = REFERENCE_FILES * first.scale / first.seconds
-            share = ratio(second_s.get(first.scale), first.seconds)
-            yield f"{first.data}: {number(rate)} a second. The second import takes {share} the first."
+            yield f"{first.data}: {number(rate)} a second."
+            if first.scale in second_s:
+                yield f"The second import takes {ratio(second_s[first.scale], first.seconds)} the first."
 
 
 def scaled_section(part: str, results: Sequence[Result]) -> Iterator[str]:
@@ -88,6 +89,8 @@ def scaled_section(part: str, results: Sequence[Result]) -> Iterator[str]:
         rows.append(scaled_row(small, large, target_scale))
     sizes = (saved["import", scale].data for scale in scales if ("import", scale) in saved)
     yield f"### {part}: {', and '.join(sizes)}"
+    if not scales[0]:
+        yield f"Measured at one size only: {scales[1]:g} times the reference size."
     head = ("operation", "both sizes (s)", "plain tool (s)", "ratio", "memory (MB)", "gap (s)", "growth of time")
     yield page.table((*head, "of memory", f"*{target}*"), rows)
     if part == "files":
