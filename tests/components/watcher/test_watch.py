@@ -62,7 +62,7 @@ def test_a_silent_leader_is_doubted_first_and_only_under_its_present_revision() 
         (replace(ME, synchronous=False), VIEW, "commits wait for no replica"),
         (ME, replace(VIEW, paused=True), "paused"),
         (ME, replace(VIEW, sync=replace(SYNC, voters=())), "it wrote alone"),
-        (ME, replace(VIEW, sync=replace(SYNC, leader="c")), "has not yet said"),
+        (ME, replace(VIEW, sync=replace(SYNC, leader="c")), "has not yet published"),
         (ME, replace(VIEW, sync=None), "it wrote alone"),
         (ME, replace(VIEW, doubts={"b": DOUBTS["b"]}), "no majority"),
         (ME, replace(VIEW, doubts={"b": DOUBTS["b"], "z": DOUBTS["c"]}), "no majority"),

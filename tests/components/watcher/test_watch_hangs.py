@@ -48,8 +48,8 @@ time.sleep(600)
         (replace(LEADER, leads=False), ""),
         (replace(LEADER, paused=True), "paused"),
         (replace(LEADER, spare=False), "no replica could take over"),
-        (replace(LEADER, leads=False, spare=False), "commits wait for it"),
-        (replace(LEADER, leader="", leads=False), "nobody leads"),
+        (replace(LEADER, leads=False, spare=False), "commits depend on"),
+        (replace(LEADER, leader="", leads=False), "there is no leader"),
         (replace(LEADER, at=NOW - 7), "the dcs does not answer"),
         (DatabaseRole(), "the dcs does not answer"),
     ],
@@ -150,7 +150,7 @@ class Bench:
         self.unanswered: dict[str, tuple[float, str]] = {}
         self.kills = 0
         self.said: list[str] = []
-        self.say = self.said.append
+        self.log = self.said.append
 
 
 @pytest.fixture
@@ -177,7 +177,7 @@ def test_a_database_that_is_left_alone_is_spoken_of_once_and_shown(bench: Bench)
 def test_a_slow_host_is_no_reason_to_kill(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hangs, "SLOW_S", 0.0)
     hangs.kill_database(cast(LocalDatabase, bench), 1, "greeting", "has greeted nobody for 6 s")
-    assert "this host has no time" in bench.said[0]
+    assert "CPU is overloaded" in bench.said[0]
     assert bench.kills == 0
 
 

@@ -105,7 +105,7 @@ def test_it_is_turned_back_once_and_the_rules_are_gone_afterwards(
     host = Host(monkeypatch, tmp_path).watched()
     assert [text.count("reject") for text in host.loaded] == [1, 0]
     assert len(host.said) == 1
-    assert "asks the dcs of 10.78.3.12, though this host's is well" in host.said[0]
+    assert "uses the dcs on 10.78.3.12, though the local member is healthy" in host.said[0]
     assert host.local.turns == 1
 
 
@@ -153,4 +153,4 @@ def test_rules_that_cannot_be_loaded_are_told_and_end_nothing(
     host = Host(monkeypatch, tmp_path)
     monkeypatch.setattr(local_dcs, "load_rules", fails)
     force_manager_local(host.local, frozenset({B}))
-    assert host.said[1:] == ["the database's manager could not be turned back: no such table"]
+    assert host.said[1:] == ["the database's manager could not be redirected: no such table"]

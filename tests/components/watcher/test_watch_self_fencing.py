@@ -32,7 +32,7 @@ class Api:
         self.standing = {"role": "primary"}
         self.pid = 0
 
-    def api(self, _method: str, _path: str) -> dict[str, str]:
+    def request(self, _method: str, _path: str) -> dict[str, str]:
         return self.standing
 
 
@@ -212,7 +212,7 @@ def test_a_leader_that_slept_while_another_was_elected_is_stopped_at_once(
     place.passes(self_fencing.STEP_S)
     assert len(stopped) == at_once, "its manager slept as well, and needs a second or more"
     place.passes(self_fencing.DEPOSED_S)
-    assert sum("leads no longer" in why for why in stopped) == 1
+    assert sum("no longer leads" in why for why in stopped) == 1
 
 
 @pytest.mark.parametrize("hindrance", ["", "stopped itself", "reached", "led on"])

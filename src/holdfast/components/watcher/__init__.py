@@ -6,7 +6,7 @@ from holdfast.model.contract import Component, Membership
 
 component = Component(
     name="watcher",
-    purpose="has another server lead the database within seconds when the leader dies",
+    purpose="fails the database over within seconds when the leader dies",
     beside="database",
     place=place,
     declare=declare,

@@ -16,7 +16,7 @@ REPORT_KILL_FOR_S = 3600.0
 def read_watch(output: Output) -> Reading:
     """Read the host's time from the first line, and the watcher's status from the rest."""
     if output.exit_code:
-        reason = "does not run: a dead leader's host is noticed at the end of its lease only"
+        reason = "does not run: a dead leader is detected only when its lease expires"
         return Reading(State.DOWN, reason=f"{reason} ({output.stderr.strip() or 'no answer'})")
     host_time, _, status_json = output.stdout.partition("\n")
     status: dict[str, Any] = json.loads(status_json)
@@ -34,7 +34,7 @@ def _describe_problem(status: dict[str, Any], now: float) -> str:
         return _describe_fence(fence, str(status["why"]))
     if status.get("self_fenced_s"):
         description = "reaches neither a majority of the hosts nor the dcs, so clients of its database must wait"
-        return f"{description} (since {status['self_fenced_s']:.0f} s)"
+        return f"{description} (for {status['self_fenced_s']:.0f} s)"
     if hang := status.get("hang"):
         return f"since {hang['since']}: {hang['why']}"
     if status.get("dcs_silent_s", 0) > DCS_SILENT_S:

@@ -140,7 +140,7 @@ def wait_until_reaped(pid: int, proc: Path = Path("/proc")) -> None:
 
 def _wake_manager(local: LocalDatabase, pid: int, died_at: float, connection: ApiConnection | None) -> None:
     """Wake the manager with a no-op request, over the open ``connection`` if possible, and log the outcome."""
-    error = _send_wake_request(local, connection) if connection else "no line"
+    error = _send_wake_request(local, connection) if connection else "no connection"
     if error:
         error = _send_wake_request(local, local.line())
     if error:

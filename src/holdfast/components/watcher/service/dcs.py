@@ -51,7 +51,7 @@ class Dcs(Gateway):
         try:
             return parse_snapshot(response, self.prefix, self.ours)
         except (KeyError, ValueError, TypeError) as error:
-            raise DcsError(f"the dcs answers strangely: {error!r}") from error
+            raise DcsError(f"unexpected response from the dcs: {error!r}") from error
 
     def run(self, txn: Txn) -> bool:
         """Run a transaction and return whether its guards held. After a DcsError it may or may not have run."""

@@ -51,9 +51,9 @@ def reason_to_spare(role: DatabaseRole, now: float, killed_ago_s: float) -> str:
     if role.paused:
         return "an operator has paused automatic failover"
     if not role.leader:
-        return "nobody leads, and an election may need it"
+        return "there is no leader, and an election may need it"
     if not role.spare:
-        return "no replica could take over" if role.leads else "commits wait for it, and for nobody else"
+        return "no replica could take over" if role.leads else "commits depend on this replica"
     if killed_ago_s < KILL_EVERY_S:
         return f"it was killed already, which is done at most once in {KILL_EVERY_S:.0f} s"
     return ""
@@ -124,7 +124,8 @@ def guard_logins(local: LocalDatabase) -> None:
         time.sleep(LOGIN_RETRY_S if failures else LOGIN_EVERY_S)
         pid = local.pid
         should_check = local.role.leads and pid and (pid == known_pid or not failures)
-        failures, known_pid = (failures + 1 if should_check and not completes_login(local) else 0), pid
+        failures = failures + 1 if should_check and not completes_login(local) else 0
+        known_pid = pid
         if failures == 0:
             record_success(local, "login")
         elif failures >= LOGIN_FAILS and local.pid == pid:
@@ -183,10 +184,10 @@ def describe_slow_host() -> str:
     # This service has a raised priority, so nice puts the test program below the database.
     commands.run(("nice", "-n", "15", "true"), COMMAND_TIMEOUT_S)
     if time.monotonic() - started_at > SLOW_S:
-        return "this host has no time for any program"
+        return "this host's CPU is overloaded"
     started_at = time.monotonic()
     if not _can_write():
-        return "this host's disk does not take a small file"
+        return "a small test write to this host's disk failed"
     return "this host's disk is slow" if time.monotonic() - started_at > SLOW_DISK_S else ""
 
 

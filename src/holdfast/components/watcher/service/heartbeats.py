@@ -125,7 +125,10 @@ def exchange_heartbeats(heartbeats: Heartbeats) -> None:
                 next_beat = now + HEARTBEAT_S
                 _send(datagrams, heartbeats)
                 healthy = heartbeats.reaches_majority(SUSPECT_S) and not heartbeats.silent(SUSPECT_S)
-                heartbeats.odd.clear() if healthy else heartbeats.odd.set()
+                if healthy:
+                    heartbeats.odd.clear()
+                else:
+                    heartbeats.odd.set()
 
 
 def _bind_socket(kind: socket.SocketKind, heartbeats: Heartbeats) -> socket.socket:

@@ -128,13 +128,13 @@ def force_manager_local(local: LocalDatabase, used_members: frozenset[tuple[str,
     """Briefly refuse the manager's connections to ``used_members``, so that it switches to the local member."""
     local.turns += 1
     hosts = ", ".join(sorted(address for address, _ in used_members))
-    local.say(f"the database's manager asks the dcs of {hosts}, though this host's is well: it is turned back")
+    local.say(f"the database's manager uses the dcs on {hosts}, though the local member is healthy: redirecting it")
     try:
         load_rules(reject_rules(used_members, _database_uid(local)))
         time.sleep(REFUSED_S)
         load_rules(removal_rules(TABLE))
     except Failed as error:
-        local.say(f"the database's manager could not be turned back: {error}")
+        local.say(f"the database's manager could not be redirected: {error}")
 
 
 def reject_rules(used_members: frozenset[tuple[str, int]], uid: int) -> str:
@@ -187,7 +187,7 @@ def _move_dcs_leader(local: LocalDatabase, leader: str) -> bool:
             target = status["header"]["member_id"]
             ask_dcs(local, store.near, "/maintenance/transfer-leadership", {"targetID": target})
             local.moves += 1
-            local.say(f"the dcs's leader was moved from this host to {endpoint}: here is the database's")
+            local.say(f"moved the dcs leader to {endpoint}, because this host leads the database")
             return True
     return False
 

@@ -48,7 +48,7 @@ def decide(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Obse
             "fence", f"a promise to fence {promise.about} stands without a fence", None, promise.about, promise.under
         )
     if view.lead is None:
-        return Decision("rest", "nobody leads: the election is the database's own affair")
+        return Decision("rest", "there is no leader: the database runs its own election")
     if view.lead.name == me.name:
         return _decide_as_leader(me, view, observed)
     return _decide_as_replica(me, view, observed)
@@ -64,9 +64,9 @@ def _decide_as_leader(me: HostIdentity, view: Snapshot, observed: Observed) -> D
     if lead is None or not doubts:
         return Decision("rest", "this host leads and nobody doubts it")
     if observed.isolated and _is_stuck(me, view, doubts):
-        return _resign(me, view, f"reaches the dcs, but not {_join_names(doubts)}, without whom no commit ends")
+        return _resign(me, view, f"reaches the dcs, but not {_join_names(doubts)}, without which no commit completes")
     if answer.revision > max(doubt.revision for doubt in doubts.values()):
-        return Decision("rest", "this host leads and nobody doubts it unanswered")
+        return Decision("rest", "this host leads and has answered all doubts")
     txn = Txn(
         (Compare("db:leader", lead.revision),), ((f"our:{ANSWERS}{me.name}", _encode_record(me.name, lead.revision)),)
     )
@@ -105,9 +105,9 @@ def _decide_as_replica(me: HostIdentity, view: Snapshot, observed: Observed) -> 
         if doubt.about:
             key = f"our:{DOUBTS}{me.name}"
             return Decision(
-                "withdraw", f"{doubt.about} is heard again", Txn((Compare(key, doubt.revision),), (), (key,))
+                "withdraw", f"{doubt.about} is reachable again", Txn((Compare(key, doubt.revision),), (), (key,))
             )
-        return Decision("rest", f"{lead.name} leads and is heard")
+        return Decision("rest", f"{lead.name} leads and is reachable")
     if reason := _reason_to_await_lease(me, view):
         return Decision("rest", reason)
     if not doubted:
@@ -135,11 +135,11 @@ def _reason_to_await_lease(me: HostIdentity, view: Snapshot) -> str:
     if view.paused:
         return f"{name} is silent, but an operator has paused automatic failover"
     if not me.synchronous:
-        return f"{name} is silent, but commits wait for no replica: only the end of its lease is safe"
+        return f"{name} is silent, but commits wait for no replica: failover is safe only after its lease expires"
     if sync is None or not sync.voters:
         return f"{name} is silent, but it wrote alone: no other host has all of its commits"
     if sync.leader != name:
-        return f"{name} is silent, but has not yet said whom its commits wait for"
+        return f"{name} is silent, but has not yet published its synchronous replicas"
     return ""
 
 
@@ -194,7 +194,7 @@ def _decide_before_deposing(
 ) -> Decision:
     lead = Compare("db:leader", fence.under)
     if fence.target not in observed.silent:
-        return _retract_or_unfence(me, fence, promise, f"{fence.target} is heard again", (lead,))
+        return _retract_or_unfence(me, fence, promise, f"{fence.target} is reachable again", (lead,))
     if observed.expired:
         return _retract_or_unfence(me, fence, promise, f"{fence.target} could not be deposed in time", (lead,))
     if reason := _reason_to_await_lease(me, view) or _reason_to_wait(me, view, observed):
@@ -203,12 +203,12 @@ def _decide_before_deposing(
         return _depose(me, view)
     if not observed.secured:
         return Decision(
-            "fence", f"the fence against {fence.target} is not yet seen in force", None, fence.target, fence.under
+            "fence", f"the fence against {fence.target} is not verified yet", None, fence.target, fence.under
         )
     key = f"our:{PROMISES}{me.name}"
     promise_json = _encode_record(fence.target, fence.under)
     txn = Txn((lead, Compare(key, promise.revision)), ((key, promise_json),))
-    return Decision("promise", f"nothing of this host's database reaches {fence.target} any more", txn)
+    return Decision("promise", f"this host's database can no longer reach {fence.target}", txn)
 
 
 def _depose(me: HostIdentity, view: Snapshot) -> Decision:
@@ -233,7 +233,7 @@ def _depose(me: HostIdentity, view: Snapshot) -> Decision:
         ("db:sync", narrow_sync_key(sync, tuple(promised))),
         (f"our:{VERDICT}", _encode_record(lead.name, lead.revision)),
     )
-    reason = f"{_join_names(promised)} have fenced {lead.name}, it can acknowledge nothing any more: deposing it"
+    reason = f"{_join_names(promised)} have fenced {lead.name}, which can no longer acknowledge commits: deposing it"
     return Decision("depose", reason, Txn(guards, puts, ("db:leader",)), lead.name, lead.revision)
 
 
@@ -287,7 +287,7 @@ def _retract_or_unfence(
     if promise.about or promise.revision == fence.asked:
         key = f"our:{PROMISES}{me.name}"
         txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_record("", 0)),))
-        return Decision("retract", f"{reason}: taking the promise back", txn)
+        return Decision("retract", f"{reason}: retracting the promise", txn)
     return Decision("unfence", f"{reason}: lifting the fence", None, fence.target, fence.under)
 
 

@@ -76,19 +76,19 @@ class SelfFencing:
             self.near_at, self.stops_seen = now, self.heartbeats.stops
         if self.deposed and self.acts and 0.0 < self.stop_at <= now:
             self.stop_at = 0.0
-            self._stop("the dcs says that this host leads no longer, but its database was not stopped")
+            self._stop("the dcs says that this host no longer leads, but its database was not stopped")
         if self.since and self.stops == self.heartbeats.stops and now - self.since >= self._hope_s():
             self.stops = -1
             if not self.heartbeats.reached_since(self.since):
-                self._stop("nobody is reached from here any more")
+                self._stop("no peer is reachable any more")
         if self.leading and (self.since or self.deposed) and now - self.asked >= ROLE_POLL_S:
             self.asked = now
             if self._standing() == STREAMING_REPLICA:
                 self.leading = self.deposed = False
         if self.since and not self.leading:
-            self._end("the database here follows another leader now: clients are let in again")
+            self._end("the database here follows another leader now: clients are unblocked")
         elif self.since and self.confirmed > self.since:
-            self._end("the dcs says that this host still leads: clients are let in again")
+            self._end("the dcs says that this host still leads: clients are unblocked")
         elif not self.since and self.leading and self.acts and not self.entitled(now):
             self._begin(now)
 
@@ -101,7 +101,7 @@ class SelfFencing:
         load_rules(self_fence_rules(self.settings.database.port))
         self.since, self.heartbeats.alone, self.stops = now, True, self.heartbeats.stops
         self.times += 1
-        self.say("no majority of the hosts and no dcs is reached from here: another may lead, clients must wait")
+        self.say("neither a majority of the hosts nor the dcs is reachable: another may lead, clients must wait")
 
     def _end(self, reason: str) -> None:
         load_rules(removal_rules(TABLE))

@@ -80,7 +80,7 @@ class Watcher:
             self.say(f"the fence against {self.fence.target} is in force again")
         elif saved:
             fencing.lift()
-            self.say(f"the fence against {saved[0].target} is lifted: it is no host of the database any more")
+            self.say(f"the fence against {saved[0].target} is lifted: it is no longer a host of the database")
 
     def run(self) -> None:
         """Run the loop until ``leaving`` is set, then lift a fence that deposed no leader."""
@@ -91,7 +91,7 @@ class Watcher:
         while self.fence and time.monotonic() < deadline and self._step(Observed()).act in ("retract", "unfence"):
             continue
         if self.fence:
-            self.say(f"this service stops; the fence against {self.fence.target} stays, it deposed a leader")
+            self.say(f"this service stops; the fence against {self.fence.target} stays, because it deposed a leader")
 
     def _busy(self) -> bool:
         lead = self.view.lead
@@ -152,7 +152,7 @@ class Watcher:
             self.dcs_silent_since = self.dcs_silent_since or time.monotonic()
             decision = Decision("rest", f"without the dcs nothing is decided: {error}")
             # Log one line per outage. The status shows which member was tried last.
-            self.say("the dcs does not answer: until it does nothing is decided")
+            self.say("the dcs does not answer: no decision is made until it does")
         except Failed as error:
             # After a timeout, the state of the kernel's rules is unknown.
             self.secured = False
@@ -234,7 +234,7 @@ class Watcher:
             self.fence = replace(self.fence, asked=asked_revision)
             fencing.save(self.fence, self.since)
         succeeded = self.dcs.run(decision.txn)
-        self.say(f"{decision.why}{'' if succeeded else ' (somebody was faster)'}")
+        self.say(f"{decision.why}{'' if succeeded else ' (lost to a concurrent change)'}")
         self.changed.set()
 
     # Reporting
@@ -272,7 +272,7 @@ class Watcher:
 
     def _metrics(self) -> list[tuple[str, str, str, float]]:
         action_counters = [
-            (f"{name}s_total", "counter", f"Times this host did: {name}.", count)
+            (f"{name}s_total", "counter", f"Number of {name} actions by this host.", count)
             for name, count in self.counts.items()
         ]
         local = self.local
@@ -292,9 +292,9 @@ class Watcher:
                 "Times clients of this host's database had to wait.",
                 self.self_fencing.times,
             ),
-            ("stops_total", "counter", "Times this service itself was stopped for a while.", self.heartbeats.stops),
-            ("process_deaths_total", "counter", "Deaths of the database's process seen.", local.deaths),
+            ("stops_total", "counter", "Times this service itself was paused.", self.heartbeats.stops),
+            ("process_deaths_total", "counter", "Observed exits of the database's process.", local.deaths),
             ("kills_total", "counter", "Databases killed: hung, or out of reach.", local.kills),
             ("store_leader_moves_total", "counter", "Times the dcs's leader was moved away.", local.moves),
-            ("manager_turns_total", "counter", "Times the manager was turned back to its own dcs.", local.turns),
+            ("manager_turns_total", "counter", "Times the manager was redirected to its local dcs.", local.turns),
         ]
