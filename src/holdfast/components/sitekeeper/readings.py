@@ -25,7 +25,9 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
     clock, _, text = output.stdout.partition("\n")
     now, view = float(clock), records.parse(SiteView, text)
     if now - view.at > site_state.FRESH_S:
-        return Reading(State.DOWN, reason=f"has not looked for {now - view.at:.0f} s: it would miss a switch")
+        return Reading(
+            State.DOWN, reason=f"has not updated its view for {now - view.at:.0f} s: it would miss a switch"
+        )
     is_active_site = view.term.site == site
     standby = far if is_active_site else near
     writing = [
@@ -72,7 +74,7 @@ def _not_ready_reasons(view: SiteView, standby: Layers, files: Sequence[str]) ->
         reports, ready_s = view.reports(layer, hosts), FILES_READY_S if layer in files else READY_S
         for host in hosts:
             if host not in reports:
-                yield f"nothing is heard of {layer} on {host}"
+                yield f"no report from {layer} on {host}"
             elif not reports[host].follows or reports[host].term != view.term.number:
                 yield f"{layer} on {host} does not follow"
             elif view.at - reports[host].until > ready_s:
