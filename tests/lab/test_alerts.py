@@ -117,7 +117,7 @@ def test_people_are_told_by_mail_and_in_chats_and_somebody_outside_that_all_live
             cluster.holdfast("alert", "test")
             # The command has waited until everybody had it.
             told = [mails[0], safe_mails[0], str(web.by("/slack")[0]), str(web.by("/teams")[0])]
-            assert all("this is a trial: alerts reach you" in each for each in told), told
+            assert all("this is a test: alerts reach you" in each for each in told), told
             assert mails[0].startswith("to ops@example.org\n")
             wait_for(lambda: [web.by("/alive")], 100)
             (cluster.folder / "mail.key").write_text("another one\n")

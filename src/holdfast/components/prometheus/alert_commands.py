@@ -16,23 +16,23 @@ from holdfast.model.quoting import shell_argv
 # receivers accept, and logs their errors to the journal.
 TEST_ALERT_SCRIPT = """
 receivers=$1 address=$2; shift 2
-taken() {
+accepted() {
     "$@" "$address/metrics" | awk -v who='receiver_name="people"' '
         index($0, who) && /^alertmanager_notification_requests_total/ { n += $2 }
         index($0, who) && /^alertmanager_notification_requests_failed_total/ { n -= $2 }
         END { print n + 0 }'
 }
 begun=$(date +%s) now=$(date -u +%FT%TZ) end=$(date -u -d '+40 seconds' +%FT%TZ)
-wanted=$(($(taken "$@") + receivers))
+wanted=$(($(accepted "$@") + receivers))
 "$@" --fail --header 'Content-Type: application/json' --data "[{
     \\"labels\\": {\\"alertname\\": \\"Trial\\", \\"severity\\": \\"warning\\"},
-    \\"annotations\\": {\\"what\\": \\"this is a trial: alerts reach you\\", \\"remedy\\": \\"nothing\\"},
+    \\"annotations\\": {\\"what\\": \\"this is a test: alerts reach you\\", \\"remedy\\": \\"nothing\\"},
     \\"startsAt\\": \\"$now\\", \\"endsAt\\": \\"$end\\"}]" "$address/api/v2/alerts" || exit
-while [ "$(taken "$@")" -lt "$wanted" ]; do
-    said=$(journalctl --unit prometheus-alertmanager --since "@$begun" --output cat --quiet |
+while [ "$(accepted "$@")" -lt "$wanted" ]; do
+    errors=$(journalctl --unit prometheus-alertmanager --since "@$begun" --output cat --quiet |
         sed -n 's/.*Notify.* err=//p' | sort --unique)
-    [ -z "$said" ] || { echo "not everybody took it: $said" >&2; exit 1; }
-    [ $(($(date +%s) - begun)) -lt 75 ] || { echo 'not everybody took it within 75 s' >&2; exit 1; }
+    [ -z "$errors" ] || { echo "not all receivers accepted the alert: $errors" >&2; exit 1; }
+    [ $(($(date +%s) - begun)) -lt 75 ] || { echo 'not all receivers accepted the alert within 75 s' >&2; exit 1; }
     sleep 1
 done
 """

@@ -44,7 +44,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Offer(MetricsStoreTerms(), SERVER_PORT),
         ),
         needs=(Need("metrics", first=False), Need("alerts", first=False)),
-        peers=(Peer(MESH_PORT, "who tells people of an alert"),),
+        peers=(Peer(MESH_PORT, "deduplication of alert notifications"),),
         identities=("metrics",),
     )
 
@@ -86,7 +86,7 @@ def _secret_file(path: str, name: str) -> File:
 
 
 def _unit_files(name: str, arguments: str, pre_start: str = "") -> Iterable[Part]:
-    """Yield the arguments file and the drop-in of a packaged unit. ``before`` is its ``ExecStartPre`` line."""
+    """Yield the arguments file and the drop-in of a packaged unit. ``pre_start`` is its ``ExecStartPre`` line."""
     yield File(f"/etc/default/{name.removesuffix('.service')}", arguments, unit=name, effect=Effect.RESTART)
     yield systemd_drop_in(name, render(__package__, "service.j2", before=pre_start))
 

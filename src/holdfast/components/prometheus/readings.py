@@ -9,7 +9,7 @@ def read_code(output: Output) -> Reading:
     if output.exit_code:
         return Reading(State.DOWN, reason=output.stderr.strip() or "no answer")
     if code == "503":
-        return Reading(State.STARTING, reason="reads what it had written before")
+        return Reading(State.STARTING, reason="is loading its stored data")
     return Reading(State.OK) if code == "200" else Reading(State.DOWN, reason=f"answers {code or 'nothing'}")
 
 
@@ -17,4 +17,4 @@ def read_refusal(output: Output) -> Reading:
     """Interpret a request without a client certificate: an exporter that demands one is healthy."""
     if "certificate required" in output.stderr:
         return Reading(State.OK)
-    return Reading(State.DOWN, reason=output.stderr.strip() or "lets in whoever asks")
+    return Reading(State.DOWN, reason=output.stderr.strip() or "accepts clients without a certificate")

@@ -21,10 +21,10 @@ Mailbox = Annotated[str, matching(r"[^@\s,]+@[^@\s,]+", "a mail address such as 
 class Mail(Section):
     """Mail, sent by the cluster's mail service, or by another server."""
 
-    to: tuple[Mailbox, ...] = Field(min_length=1, description="Who gets it.")
+    to: tuple[Mailbox, ...] = Field(min_length=1, description="Recipients.")
     server: Server = Field(default="", description="NAME:PORT of a server other than that of `mail` at the top.")
-    sender: Mailbox = Field(default="", description="From whom it comes; required with `server`.")
-    user: Word = Field(default="", description="Who logs in there.")
+    sender: Mailbox = Field(default="", description="Sender address; required with `server`.")
+    user: Word = Field(default="", description="User name for that server.")
     password: str = Field(default="", description="File beside this one with the password.")
 
 
@@ -34,11 +34,11 @@ class Receiver(Section):
     mail: Mail | None = Field(default=None, description="By mail.")
     slack: str = Field(
         default="",
-        description="Or: file with the address of an incoming webhook (Slack, Mattermost, Rocket.Chat).",
+        description="Or: file with the URL of an incoming webhook (Slack, Mattermost, Rocket.Chat).",
     )
-    teams: str = Field(default="", description="Or: file with the address of a workflow of Microsoft Teams.")
+    teams: str = Field(default="", description="Or: file with the URL of a Microsoft Teams workflow.")
     webhook: str = Field(
-        default="", description="Or: file with any other address; it gets JSON as Prometheus' Alertmanager sends it."
+        default="", description="Or: file with any other URL; it receives JSON in Alertmanager's webhook format."
     )
 
 
@@ -46,7 +46,7 @@ class MetricsOptions(MonitoringOptions):
     """Options of the layer."""
 
     keep: Days = Field(default="30d", description="Retention: how long metrics are kept.")
-    alerts: tuple[Receiver, ...] = Field(default=(), description="Who is told when something is wrong.")
+    alerts: tuple[Receiver, ...] = Field(default=(), description="Receivers of alerts.")
     heartbeat: str = Field(
         default="",
         description="File with a URL to call every minute. Use a service that alerts you when the calls stop, such "
@@ -95,9 +95,13 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for index, receiver in enumerate(MetricsOptions.of(layer).alerts):
         path = ("layers", layer.name, "alerts", index)
         if sum(map(bool, (getattr(receiver, name) for name in Receiver.model_fields))) != 1:
-            yield Problem(path, "it is one of mail, slack, teams and webhook", "write each as an item of its own")
+            yield Problem(
+                path,
+                "a receiver needs exactly one of mail, slack, teams and webhook",
+                "write each as a separate item",
+            )
         if receiver.mail and bool(receiver.mail.user) != bool(receiver.mail.password):
-            yield Problem((*path, "mail"), "a user needs a password, and a password a user", "give both or none")
+            yield Problem((*path, "mail"), "user and password must be given together", "give both or none")
         if receiver.mail and receiver.mail.server and not receiver.mail.sender:
             yield Problem((*path, "mail"), "a server needs a sender", "add sender: holdfast@example.org")
         if receiver.mail and not receiver.mail.server and (receiver.mail.user or not spec.mail):
@@ -115,7 +119,7 @@ def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) 
                 layer.name,
                 *(int(segment) if segment.isdigit() else segment for segment in option.split(".")),
             ),
-            "there is no address in this file",
+            "this file contains no URL",
             "one line that begins with https://",
         )
         for option, text in texts.items()
@@ -134,10 +138,10 @@ def _weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[F
             option_path = f"layers.{layer.name}.{option}"
             if option == "heartbeat" and url["host"] in cluster_addresses:
                 yield Finding(
-                    "this address is in the cluster, and goes down with it", option_path, "use a service outside"
+                    "this URL is in the cluster, and goes down with it", option_path, "use an external service"
                 )
             elif url["scheme"] == "http" and url["host"] not in loopback:
-                message = "this address is not encrypted: anybody on the way can read it, and send false messages"
+                message = "this URL is not encrypted: an eavesdropper can read it, and send forged messages"
                 yield Finding(message, option_path, "use https://")
 
 
@@ -145,15 +149,15 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Yield the failures of which nobody would be notified."""
     options = MetricsOptions.of(layer)
     if len(layer.hosts) == 1 < len(spec.hosts) and options.alerts and not options.heartbeat:
-        message = f"only {layer.hosts[0]} sends alerts: nobody is told when it dies"
+        message = f"only {layer.hosts[0]} sends alerts: nobody is notified when it dies"
         yield Finding(message, f"layers.{layer.name}.hosts", "name two hosts")
     elif layer.hosts and not options.alerts:
         option_path = f"layers.{layer.name}.alerts"
         yield Finding(
-            "nobody is told when something is wrong", option_path, "add alerts: [{mail: {…}}], or slack, teams"
+            "nobody is notified when something is wrong", option_path, "add alerts: [{mail: {…}}], or slack, teams"
         )
     elif layer.hosts and not options.heartbeat:
-        message = "when all servers that send alerts are dead, nobody is told"
+        message = "when all servers that send alerts are down, nobody is notified"
         yield Finding(
-            message, f"layers.{layer.name}", "heartbeat: a file with an address outside", severity=Severity.LOW
+            message, f"layers.{layer.name}", "heartbeat: a file with an external URL", severity=Severity.LOW
         )

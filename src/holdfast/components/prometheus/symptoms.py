@@ -3,7 +3,7 @@
 from holdfast.model.diagnosis import Rank, Symptom
 
 _MESSAGE = "{member} on {host}: {reason}"
-_REMEDY = "holdfast status says how it is now, and what helps"
+_REMEDY = "holdfast status shows the current state and the remedy"
 _MEMBERS_UNIT = "prometheus-members.service"
 SYMPTOMS = (
     Symptom(Rank.DOWN, r"^(?P<member>\S+) is down: (?P<reason>.+)", _MESSAGE, _REMEDY, _MEMBERS_UNIT),
