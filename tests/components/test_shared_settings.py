@@ -34,7 +34,7 @@ class Patroni:
     def wanted(self) -> str:
         return str(self.config["postgresql"]["parameters"]["shared_preload_libraries"])
 
-    def ask(self, path: str, method: str = "GET", body: Any = None, timeout: float = 5) -> Any:
+    def request(self, path: str, method: str = "GET", body: Any = None, timeout: float = 5) -> Any:
         if path == "/restart":
             self.runs_with = self.wanted()
             if self.runs_with == BAD:
@@ -49,8 +49,8 @@ class Patroni:
         state = "start failed" if self.runs_with == BAD else "running"
         return {"role": "leader", "state": state, "pending_restart": self.runs_with != self.wanted()}
 
-    def try_to_ask(self, path: str) -> Any:
-        return self.ask(path)
+    def try_get(self, path: str) -> Any:
+        return self.request(path)
 
 
 @pytest.fixture
@@ -104,14 +104,14 @@ def test_a_corrected_file_needs_no_member_that_runs(settings: dict[str, Any], tm
 
 def test_a_member_that_is_only_just_starting_is_waited_for(settings: dict[str, Any], tmp_path: Path) -> None:
     api = Patroni(config(GOOD), GOOD)
-    answer, refused = api.ask, iter(range(3))
+    answer, refused = api.request, iter(range(3))
 
     def ask(path: str, *more: Any) -> Any:
         if next(refused, None) is not None:
             raise urllib.error.URLError(ConnectionRefusedError(111, "Connection refused"))
         return answer(path, *more)
 
-    api.ask = ask  # type: ignore[method-assign, assignment]
+    api.request = ask  # type: ignore[method-assign, assignment]
     settings["configure"](api, *files(tmp_path, "pg_stat_statements"))
     assert api.wanted() == "pg_stat_statements"
 

@@ -237,10 +237,10 @@ def test_unlogged_tables_become_logged_and_settings_of_the_database_are_named() 
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        (b"\\! rm -rf /\n" + DONE, r"line 1 is a command for psql, .*not run"),
-        (b"SELECT 1;\n\\copy a from program 'id'\n" + DONE, "line 2 is a command"),
+        (b"\\! rm -rf /\n" + DONE, r"line 1 is a psql command .*not run"),
+        (b"SELECT 1;\n\\copy a from program 'id'\n" + DONE, "line 2 is a psql command"),
         (b"\\connect a\n\\connect b\n" + DONE, "several databases: a and b"),
-        (b"COPY a (x) FROM stdin;\n1\n2\n", "ends among rows"),
+        (b"COPY a (x) FROM stdin;\n1\n2\n", "ends inside COPY data"),
         (b"SELECT 1;\n", "has no end"),
         (b"SELECT 'x", "ends in the middle"),
     ],
@@ -290,7 +290,7 @@ def test_nobody_is_asked_for_a_dump_that_cannot_be_loaded(desk: Desk) -> None:
     whole = (DATA / "shop.sql").read_bytes()
     for text, why in (
         (whole[:-200], "ends"),
-        (HEAD + END, "is not a dump for layer database. That takes what pg_dump writes"),
+        (HEAD + END, "is not a dump for layer database. That takes pg_dump output"),
         (b"-- PostgreSQL database dump\n" + DONE, "has no table"),
     ):
         (desk.folder / "old.sql").write_bytes(text)

@@ -106,7 +106,7 @@ def test_an_export_in_which_a_client_could_find_a_command_is_refused(text: bytes
 
 
 def test_an_export_that_leaves_the_commands_of_psql_on_is_refused() -> None:
-    with pytest.raises(DumpError, match="commands for psql"):
+    with pytest.raises(DumpError, match="psql commands"):
         POSTGRES.portable([re.sub(rb"\\restrict .*", b"", SHOP)])
 
 

@@ -72,7 +72,7 @@ FROZEN = lines(
                 "0 c holdfast-watch the database (process 7) has greeted nobody for 6 s: killing it",
                 "0.4 c patroni INFO: Primary crashed. Failing over.",
             ),
-            "PostgreSQL on c took connections and did not answer",
+            "PostgreSQL on c accepted connections but did not answer",
         ),
         (
             lines("0 c haproxy Server here_app/first is DOWN, reason: Layer7 timeout, check duration: 900ms."),

@@ -67,7 +67,10 @@ def test_replay_is_stalled_only_if_it_stays_idle_in_one_segment(samples: str, st
         (cluster("a leader stopped", "b replica running"), "last good copy"),
         (cluster("b leader running", "c replica streaming"), "last good copy"),
         (cluster("a leader running", "b replica running", pause=True), "paused"),
-        ({"members": [{"name": "a", "role": "leader", "state": "running", "tags": {"corrupt": True}}]}, "sound data"),
+        (
+            {"members": [{"name": "a", "role": "leader", "state": "running", "tags": {"corrupt": True}}]},
+            "intact data",
+        ),
         ({}, "last good copy"),
     ],
 )
@@ -96,7 +99,7 @@ def test_a_missing_control_file_counts_only_for_a_member_known_to_be_idle(
     tmp_path: Path, status: dict[str, str], is_rebuilt: bool
 ) -> None:
     (tmp_path / "PG_VERSION").write_text("17")
-    api: Any = SimpleNamespace(try_to_ask=lambda _path: status)
+    api: Any = SimpleNamespace(try_get=lambda _path: status)
     assert bool(find_rebuild_reason(facts(data=str(tmp_path)), api, Donor("7", (1, 100)), 0.0)) is is_rebuilt
 
 

@@ -67,12 +67,12 @@ class Patroni:
         self.refuses = refuses
         self.patches: list[object] = []
 
-    def ask(self, _path: str, _method: str, body: object) -> None:
+    def request(self, _path: str, _method: str, body: object) -> None:
         if self.refuses:
             raise ConnectionRefusedError
         self.patches.append(body)
 
-    def try_to_ask(self, _path: str) -> dict[str, Any]:
+    def try_get(self, _path: str) -> dict[str, Any]:
         return {}
 
 
@@ -95,7 +95,7 @@ def test_a_restore_ends_with_a_new_leader_and_the_old_configuration(
     deeds: list[str] = []
     monkeypatch.setattr(restore, "recover", lambda *_: deeds.append("recover"))
     monkeypatch.setattr(restore, "set_passwords", lambda *_: deeds.append("passwords"))
-    monkeypatch.setattr(restore, "Api", lambda *_: patroni)
+    monkeypatch.setattr(restore, "PatroniApi", lambda *_: patroni)
     restore.restore(own, dcs, NOTE)
     assert set(dcs.all()) == {"config", "initialize", "restores", "leader"}
     assert json.loads(dcs.all()["config"])["synchronous_mode_strict"], "commits waited for a replica"
@@ -166,7 +166,7 @@ def test_a_failed_recovery_leaves_the_only_server_its_data(
     assert [each.name for each in Path(own.data).iterdir()] == ["base"]
 
 
-@pytest.mark.parametrize("step", ["todays_limits", "recover", "prepare_acceptance"])
+@pytest.mark.parametrize("step", ["read_current_limits", "recover", "prepare_acceptance"])
 @pytest.mark.parametrize("error", [DcsError, ValueError])
 def test_any_failure_before_the_acceptance_rolls_back(
     own: Facts, monkeypatch: pytest.MonkeyPatch, step: str, error: type[Exception]
@@ -255,7 +255,7 @@ def test_a_held_leader_claims_all_wal_only_if_none_waits_for_the_archive(
     restore.hold(own, dcs, NOTE)
     assert not start.may_start(own, dcs)
     found = read_postgres(Output(0, Path(own.held).read_text()))
-    assert (found.facts["archived"], "no repository has taken 0007" in found.reason) == (fact, waiting)
+    assert (found.facts["archived"], "no repository has accepted 0007" in found.reason) == (fact, waiting)
 
 
 def test_the_marker_of_strict_mode_stays_until_patroni_has_taken_the_change(own: Facts) -> None:

@@ -152,14 +152,14 @@ class Patroni:
         self.heir, self.extra = heir, cluster
         self.deeds: list[str] = []
 
-    def ask(self, path: str, method: str = "GET", body: Any = None, timeout: float = 5) -> Any:
+    def request(self, path: str, method: str = "GET", body: Any = None, timeout: float = 5) -> Any:
         if method != "GET":
             self.deeds.append(f"{method} {path}")
         answers = {"/patroni": {"patroni": {"name": "a"}}, "/config": QUORUM, "/cluster": self.cluster()}
         return answers.get(path)
 
-    def try_to_ask(self, path: str) -> Any:
-        return self.ask(path)
+    def try_get(self, path: str) -> Any:
+        return self.request(path)
 
     def cluster(self) -> dict[str, Any]:
         found = cluster_of(b={}, c={}) | self.extra
@@ -251,15 +251,15 @@ class Dcs:
         self.codes = list(codes)
         self.config: dict[str, Any] = {"ttl": 30, "pause": True}
 
-    def ask(self, path: str, method: str = "GET", body: dict[str, Any] | None = None) -> dict[str, Any]:
+    def request(self, path: str, method: str = "GET", body: dict[str, Any] | None = None) -> dict[str, Any]:
         if path != "/config":
-            return self.try_to_ask(path)
+            return self.try_get(path)
         if method == "PUT" and self.codes:
             raise urllib.error.HTTPError(path, self.codes.pop(0), "refused", Message(), io.BytesIO())
         self.config = self.config if body is None else body
         return self.config
 
-    def try_to_ask(self, path: str) -> dict[str, Any]:
+    def try_get(self, path: str) -> dict[str, Any]:
         well = {"role": "leader", "state": "running"}
         return {"members": [well]} if path == "/cluster" else well
 

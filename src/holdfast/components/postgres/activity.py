@@ -18,7 +18,7 @@ _DISK_EVENTS = {"WALWrite", "WALInsert"}
 _WAIT_DESCRIPTIONS = {
     "IO": "the disk",
     "Lock": "another session's lock",
-    "Timeout": "a pause that it asked for itself",
+    "Timeout": "a sleep that it requested",
 }
 _LITERAL = re.compile(r"'(?:[^']|'')*'|(?<![\w$])\d+(?:\.\d+)?")
 
@@ -50,5 +50,5 @@ def read_activity(output: Output, looks: int) -> tuple[Activity, ...]:
 
 def _describe_wait(kind: str | None, event: str | None) -> str:
     if event == "SyncRep":
-        return "a replica to have it on its disk"
+        return "a replica to flush the commit"
     return _WAIT_DESCRIPTIONS["IO"] if event in _DISK_EVENTS else _WAIT_DESCRIPTIONS.get(kind or "", "")

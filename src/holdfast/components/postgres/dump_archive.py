@@ -139,7 +139,7 @@ def archive_to_text(chunks: Iterable[bytes]) -> Iterator[bytes]:
         if block_type == _LARGE_OBJECTS or not entry.copy:
             raise DumpError("the archive has large objects, or rows as INSERT: make the dump with pg_dump -Fp")
         if (block_type, number) != (_ROWS, entry.number):
-            raise DumpError("the archive is in no order: make the dump with pg_dump --format=plain")
+            raise DumpError("the archive's entries are out of order: make the dump with pg_dump --format=plain")
         yield entry.copy
         # The rows include their end-of-data line.
         yield from archive.rows(compression)

@@ -70,12 +70,9 @@ def extension_advice(statement: bytes, extension_schemas: Mapping[str, str]) -> 
     """Return why a dump's CREATE EXTENSION cannot work as written, or the remedy; "" if there is no such problem."""
     name, schema = created_extension(statement)
     if name in extension_schemas:
-        is_mismatch = schema and schema != extension_schemas[name]
-        return (
-            f"extension {name} is in schema {extension_schemas[name]}, but the dump expects it in {schema}"
-            if is_mismatch
-            else ""
-        )
+        if schema and schema != extension_schemas[name]:
+            return f"extension {name} is in schema {extension_schemas[name]}, but the dump expects it in {schema}"
+        return ""
     if name and name not in catalogue():
         return f"Debian has no extension {name}"
     return f"add {name} to extensions of the database layer in the cluster file, and apply" if name else ""

@@ -103,7 +103,7 @@ def require_restricted(chunks: Iterable[bytes]) -> None:
     """Raise DumpError unless a dump starts by disabling psql's meta-commands."""
     if not _RESTRICTED.match(next(iter(chunks), b"")):
         raise DumpError(
-            "nothing was exported: a pg_dump before 17.6 lets commands for psql in. Run holdfast host patch"
+            "nothing was exported: pg_dump before 17.6 allows injection of psql commands. Run holdfast host patch"
         )
 
 
@@ -144,7 +144,7 @@ def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Que
     """Return a dump's statement in a form that cannot end the transaction, however the server splits its text."""
     if statement.rows is not None:
         if b";" in statement.text and not _PLAIN_COPY.fullmatch(statement.text):
-            raise DumpError(f"line {statement.line} has a COPY that pg_dump does not write. Who made this file?")
+            raise DumpError(f"line {statement.line} has a COPY that pg_dump does not write. Check the file's origin")
         return Query(statement.text, statement.line, statement.rows)
     # EXECUTE refuses COMMIT and its like. No text contains its own hash, so none can close these quotes.
     tag = sha256(statement.text).hexdigest()[:24].encode()
@@ -232,7 +232,7 @@ def _quote_identifier(text: str) -> str:
 
 DUMPS = Dumps(
     known=is_postgres_dump,
-    takes="what pg_dump writes as plain text, or with --format=custom",
+    takes="pg_dump output in plain or custom format",
     export="pg_dump -Fc NAME",
     import_bytes_per_s=3.8e6,
     read=read_contents,

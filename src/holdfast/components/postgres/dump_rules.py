@@ -31,15 +31,15 @@ _MARKER = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complet
 
 # Ownership does not carry over, as the application owns everything. Nor do server-wide objects.
 _SKIPPED_WITH_NOTE = {
-    "GRANT": "rights of other users",
-    "REVOKE": "rights of other users",
-    "ALTER DEFAULT": "rights of other users",
+    "GRANT": "privileges of other users",
+    "REVOKE": "privileges of other users",
+    "ALTER DEFAULT": "privileges of other users",
     "CREATE ROLE": "users",
     "CREATE USER": "users",
     "ALTER ROLE": "users",
     "ALTER USER": "users",
     "DROP ROLE": "users",
-    "CREATE TABLESPACE": "places on disks",
+    "CREATE TABLESPACE": "tablespaces",
     "CREATE SUBSCRIPTION": "subscriptions to other servers",
     "ALTER SUBSCRIPTION": "subscriptions to other servers",
 }
@@ -99,20 +99,20 @@ class Translation:
         if match := _CONNECT.match(line.text):
             if self._database:
                 reason = f"the dump has several databases: {_decode(self._database)} and {_decode(match[1])}"
-                raise DumpError(f"{reason} (line {line.line}). Make one of the application's database: pg_dump NAME")
+                raise DumpError(f"{reason} (line {line.line}). Dump only the application's database: pg_dump NAME")
             self._database = match[1]
         elif not line.text.startswith(_HARMLESS_COMMANDS):
-            problem = f"line {line.line} is a command for psql, and no part of a dump: {_decode(line.text[:60])}"
-            raise DumpError(f"{problem}. It was not run. Who made this file?")
+            problem = f"line {line.line} is a psql command that no dump contains: {_decode(line.text[:60])}"
+            raise DumpError(f"{problem}. It was not run. Check the file's origin")
 
     def _kept(self, statement: Statement) -> Statement | None:
         text, keywords = statement.text, leading_keywords(statement.text)
         if match := _SETTING.match(text):
             self.contents.note("left out, as settings of the old database", _decode(match[1]))
         if (extension := created_extension(text)[0]) and must_be_listed(extension):
-            self.contents.note("left out unless the database layer has it under extensions", extension)
+            self.contents.note("left out unless listed under the database layer's extensions", extension)
         if match := _UNLOGGED.match(text):
-            self.contents.note("unlogged no longer, as a switchover would empty it", _decode(match[1]))
+            self.contents.note("changed to logged, as a switchover would empty it", _decode(match[1]))
             return self._kept(Statement(b"CREATE " + text[match.end() :], statement.line))
         if (
             _STATISTICS.match(text)
@@ -126,7 +126,7 @@ class Translation:
             )
             return None
         if keywords.startswith("ALTER") and (owner := _OWNER.search(text)):
-            self.contents.note("belongs to the application now, and belonged to", _decode(owner[1]).strip('"'))
+            self.contents.note("now owned by the application instead of", _decode(owner[1]).strip('"'))
             return None
         if match := _SCHEMA.match(text):
             return Statement(b"CREATE SCHEMA IF NOT EXISTS " + match[1], statement.line)

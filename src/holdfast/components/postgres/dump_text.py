@@ -94,4 +94,4 @@ def _read_copy_rows(text: DumpBuffer) -> Iterator[bytes]:
         if end >= 0:
             yield text.take(end + 1 - text.at)
         elif not text.more():
-            raise DumpError(f"the dump ends among rows, on line {text.line}: make or copy it again")
+            raise DumpError(f"the dump ends inside COPY data, on line {text.line}: make or copy it again")

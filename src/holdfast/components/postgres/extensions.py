@@ -61,11 +61,9 @@ def parameters_for(names: Iterable[str], configured: Mapping[str, str]) -> dict[
     """Return the parameters that extensions need, merged with the values that the user has configured."""
     preloaded = [extension.name for extension in with_required(names) if extension.is_preloaded]
     configured_libraries = [library.strip() for library in configured.get(PRELOAD, "").split(",") if library.strip()]
-    parameters = (
-        {PRELOAD: ",".join(dict.fromkeys((*configured_libraries, *preloaded)))}
-        if set(preloaded) - set(configured_libraries)
-        else {}
-    )
+    parameters: dict[str, str] = {}
+    if set(preloaded) - set(configured_libraries):
+        parameters[PRELOAD] = ",".join(dict.fromkeys((*configured_libraries, *preloaded)))
     if CRON in preloaded:
         # Otherwise pg_cron connects to localhost, where no member listens.
         parameters["cron.use_background_workers"] = configured.get("cron.use_background_workers", "on")
@@ -76,5 +74,5 @@ def check_extension_name(name: str) -> ParameterProblem | None:
     """Return the error for a name that is not in the catalogue; None if it is."""
     if name in catalogue():
         return None
-    hint = suggest_spelling(name, catalogue()) or "docs/how-to/extensions.md says which there are"
+    hint = suggest_spelling(name, catalogue()) or "docs/how-to/extensions.md lists the available ones"
     return ParameterProblem(f"Debian has no extension {name[:60]!r} for PostgreSQL 17", hint)

@@ -21,7 +21,7 @@ from holdfast.model.quoting import python_argv, shell_argv
 _PSQL = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")
 _HOG_UNIT = "holdfast-drill-sessions.service"
 _EXPECT_RECOVERY = "writes are back within the promised time, and nothing acknowledged is lost"
-_EXPECT_NO_IMPACT = "writes go on: the leader is not concerned"
+_EXPECT_NO_IMPACT = "writes continue: the leader is not affected"
 
 # Signals the postmaster of a data folder. Arguments: signal, data folder, exit code if no postmaster runs.
 _SIGNAL = """
@@ -147,7 +147,7 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             "postgres-postmaster-kill",
-            "kill the postmaster on {hosts}; Patroni lives on",
+            "kill the postmaster on {hosts}; Patroni keeps running",
             "leader",
             _EXPECT_RECOVERY,
             "PostgreSQL on {hosts} was killed by signal 9; Patroni noticed at once",
@@ -159,7 +159,7 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             "kill one session of an application on {hosts}",
             "leader",
             _EXPECT_RECOVERY,
-            "one session on {hosts} died by signal 9, so PostgreSQL reset all: look for memory or an operator",
+            "one session on {hosts} died by signal 9 (OOM killer or operator), so PostgreSQL reset all sessions",
             on_each_member(by_host, _backend_kill),
             ("A2",),
         ),
@@ -169,16 +169,16 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             _EXPECT_RECOVERY
             if _fails_over_early(by_host)
-            else "old sessions go on; new ones hang, for Patroni does not fail over for that",
-            "PostgreSQL on {hosts} takes connections and never begins a session, but its leader key is renewed",
+            else "open sessions continue; new ones hang, because Patroni does not fail over",
+            "PostgreSQL on {hosts} accepts connections but never starts a session, but its leader key is renewed",
             on_each_member(by_host, _postmaster_hang),
             ("A3",),
         ),
         Fault(
             "postgres-patroni-kill",
-            "kill Patroni on {hosts}; PostgreSQL lives on",
+            "kill Patroni on {hosts}; PostgreSQL keeps running",
             "leader",
-            "Patroni comes back and finds its PostgreSQL; nothing acknowledged is lost",
+            "Patroni restarts and adopts the running PostgreSQL; nothing acknowledged is lost",
             "Patroni on {hosts} was killed by signal 9 while its PostgreSQL stayed up",
             on_each_member(
                 by_host, lambda context: kill_unit(context.host.name, own_names(context).unit, whom="main")
@@ -187,10 +187,10 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
         ),
         Fault(
             "postgres-patroni-hang",
-            "stop Patroni on {hosts}: PostgreSQL goes on without its supervisor",
+            "stop Patroni on {hosts}: PostgreSQL keeps running without its supervisor",
             "leader",
             _EXPECT_RECOVERY,
-            "Patroni on {hosts} stopped renewing the leader key while its PostgreSQL stayed up; another leads since",
+            "Patroni on {hosts} stopped renewing the leader key while its PostgreSQL stayed up; a replica took over",
             on_each_member(
                 by_host, lambda context: hang_unit(context.host.name, own_names(context).unit, whom="main")
             ),
@@ -250,9 +250,9 @@ def _session_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             "postgres-sessions",
-            "open sessions on {hosts} until only the administrators' own are left",
+            "open sessions on {hosts} until only the reserved connections are left",
             "leader",
-            "open sessions go on; new ones are refused with the reason, and no role changes",
+            "open sessions continue; new ones are refused with the reason, and no role changes",
             "the connections of {hosts} are used up by idle sessions of one client",
             on_each_member(by_host, _exhaust_sessions),
             ("B8",),
@@ -261,7 +261,7 @@ def _session_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             "postgres-slot",
             "make a replication slot on {hosts} that nobody reads",
             "leader",
-            "the slot does not fill the disk: Patroni drops what it does not know, and a limit holds for the rest",
+            "the slot does not fill the disk: Patroni drops unknown slots, and the others have a size limit",
             "a replication slot on {hosts} keeps WAL that nobody reads",
             on_each_member(by_host, _make_slot),
             ("B9",),
@@ -306,7 +306,7 @@ def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             "postgres-data",
             "delete all data of the database on {hosts}",
             "leader",
-            "another one leads, and this one is rebuilt from it; nothing acknowledged is lost",
+            "another member takes over, and this one is rebuilt from it; nothing acknowledged is lost",
             "the data directory on {hosts} was deleted: Patroni has rebuilt it from the leader",
             on_each_member(by_host, _delete_data),
             ("D10",),
@@ -322,7 +322,7 @@ def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
         ),
         Fault(
             "postgres-rewind",
-            "let pg_rewind fail on {hosts}",
+            "make pg_rewind fail on {hosts}",
             "everyone",
             "an old leader that cannot be rewound is rebuilt automatically, and follows",
             "pg_rewind failed on {hosts}, so it was rebuilt from the leader",
@@ -332,7 +332,7 @@ def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
         ),
         Fault(
             "postgres-certificate",
-            "let {hosts} show a certificate that has expired",
+            "make {hosts} present an expired certificate",
             "replica",
             _EXPECT_NO_IMPACT,
             "the certificate of PostgreSQL and Patroni on {hosts} has expired",

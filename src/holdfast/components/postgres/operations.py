@@ -28,7 +28,7 @@ def switchover(context: Context, to_host: str) -> Task:
         context.member,
         (*own_names(context).program("switchover"), *target),
         what=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
-        why="it stops cleanly once every replica has all, and they elect the next leader: nothing is lost",
+        why="it stops cleanly once every replica has all WAL, and they elect the next leader: nothing is lost",
         interrupts="writes wait for about a second",
         pending=until_role_left(context.member, "leader"),
         timeout_s=180.0,
@@ -126,15 +126,15 @@ def _hold_task(context: Context, state: Mapping[str, Any], resumed: bool) -> Tas
         member,
         (*own_names(context).program("restore"), "hold", json.dumps(state)),
         what=f"{member.name} stops" + (", as the last one" if is_last else ""),
-        why="nobody may write or read what is about to be replaced",
-        interrupts="the database is away until it is restored" if is_last else "",
+        why="no client may read or write data that is about to be replaced",
+        interrupts="the database is unavailable until it is restored" if is_last else "",
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )
 
 
 def _restore_task(context: Context, state: Mapping[str, Any], members: list[Member]) -> Task:
-    interruption = "writes wait until a replica has the restored data, too, for a minute at most"
+    interruption = "writes wait up to a minute for a replica to receive the restored data"
     return Task(
         context.member,
         (*own_names(context).program("restore"), "restore", json.dumps(state)),
@@ -180,7 +180,7 @@ def _undo_task(context: Context, state: Mapping[str, Any]) -> Task:
         context.member,
         (*own_names(context).program("restore"), "undo", json.dumps(state)),
         what="the unfinished restore is cancelled",
-        why=f"{state['former']} has all that was there before, and leads again"
+        why=f"{state['former']} still has all its data, and leads again"
         if state["former"]
         else "the members start again with the data that they had",
         interrupts="",

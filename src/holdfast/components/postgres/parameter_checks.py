@@ -82,16 +82,19 @@ def needs_restart(name: str) -> bool:
 
 def format_value(name: str, value: Scalar) -> str:
     """Format a value so that both PostgreSQL and Patroni accept it."""
-    text = ("on" if value else "off") if isinstance(value, bool) else str(value)
-    parameter = catalogue().get(name.lower())
-    return _parse_boolean(text) or text if parameter and parameter.kind == "bool" else text
+    if isinstance(value, bool):
+        return "on" if value else "off"
+    text, parameter = str(value), catalogue().get(name.lower())
+    if parameter and parameter.kind == "bool":
+        return _parse_boolean(text) or text
+    return text
 
 
 def check_parameter(name: str, value: Scalar) -> ParameterProblem | None:
     """Return why PostgreSQL would refuse a parameter, or Patroni discard it; None if it is valid."""
     if not _NAME.fullmatch(name):
-        hint = "a name has letters, digits and _; one dot after the name of an extension"
-        return ParameterProblem(f"{name[:60]!r} is no name of a PostgreSQL parameter", hint, on_key=True)
+        hint = "use letters, digits and _, with one dot after an extension's name"
+        return ParameterProblem(f"{name[:60]!r} is not a valid PostgreSQL parameter name", hint, on_key=True)
     text = format_value(name, value)
     if _CONTROL.search(text):
         return ParameterProblem(f"{name} must be one line of text")
@@ -99,7 +102,7 @@ def check_parameter(name: str, value: Scalar) -> ParameterProblem | None:
     if parameter is None:
         return None if "." in name else _unknown_parameter_error(name)
     if parameter.context == "internal":
-        return ParameterProblem(f"{parameter.name} cannot be set: PostgreSQL only shows it", "remove it", on_key=True)
+        return ParameterProblem(f"{parameter.name} cannot be set: it is read-only", "remove it", on_key=True)
     if isinstance(value, bool) and parameter.kind in _KIND_DESCRIPTIONS:
         return ParameterProblem(
             f"{parameter.name} must be {_KIND_DESCRIPTIONS[parameter.kind]}, not {str(value).lower()}"
@@ -109,17 +112,15 @@ def check_parameter(name: str, value: Scalar) -> ParameterProblem | None:
 
 def _unknown_parameter_error(name: str) -> ParameterProblem:
     hint = suggest_spelling(name, (parameter.name for parameter in catalogue().values()))
-    extension_hint = "one of an extension is written extension.name"
+    extension_hint = "write an extension's parameter as extension.name"
     return ParameterProblem(f"PostgreSQL 17 has no parameter {name!r}", hint or extension_hint, on_key=True)
 
 
 def _check_value(parameter: Parameter, text: str) -> ParameterProblem | None:
     if parameter.kind == "bool":
-        return (
-            None
-            if _parse_boolean(text)
-            else ParameterProblem(f"{parameter.name} must be on or off, not {text[:60]!r}")
-        )
+        if _parse_boolean(text):
+            return None
+        return ParameterProblem(f"{parameter.name} must be on or off, not {text[:60]!r}")
     if parameter.kind == "enum":
         return _check_enum(parameter, text)
     return _check_number(parameter, text) if parameter.kind in ("integer", "real") else None
@@ -173,9 +174,14 @@ def _parse_number(parameter: Parameter, text: str) -> float | None:
     if not match or (match["unit"] and match["unit"] not in units):
         return None
     digits = match["number"]
-    base = 16 if "x" in digits.lower() else 8 if parameter.kind == "integer" and _OCTAL.fullmatch(digits) else 0
+    number: float
     try:
-        number = int(digits, base) if base else float(digits)
+        if "x" in digits.lower():
+            number = int(digits, 16)
+        elif parameter.kind == "integer" and _OCTAL.fullmatch(digits):
+            number = int(digits, 8)
+        else:
+            number = float(digits)
     except ValueError:
         return None
     if match["unit"]:

@@ -14,7 +14,7 @@ RISKS = (
     Risk(
         "zero_damaged_pages|ignore_(checksum_failure|invalid_pages)|data_sync_retry",
         _ON,
-        "PostgreSQL would go on with damaged data, and lose rows without an error",
+        "PostgreSQL would continue with damaged data, and lose rows without an error",
     ),
     Risk(
         "allow_(system_table_mods|in_place_tablespaces)|ignore_system_indexes|exit_on_error|send_abort_for_.*"
@@ -22,7 +22,7 @@ RISKS = (
         other_than("off", "0", ""),
         "this is for debugging or repairing PostgreSQL, and harms a server in production",
     ),
-    Risk("autovacuum|track_counts", _OFF, "without autovacuum, tables grow without end and queries slow down"),
+    Risk("autovacuum|track_counts", _OFF, "without autovacuum, tables grow without limit and queries slow down"),
     Risk("autovacuum_naptime", above(3600), "autovacuum would hardly run: tables grow and queries slow down"),
     Risk("session_replication_role", one_of("replica"), "foreign keys and triggers are ignored", _PER_SESSION),
     Risk("standard_conforming_strings", _OFF, "backslashes in strings become escapes, which invites SQL injection"),
@@ -96,7 +96,7 @@ def parameter_risks(
         for entry in values[name].replace(",", " ").split():
             library = entry.strip('"').removeprefix("$libdir/").removesuffix(".so").partition("-")[0]
             if library not in installed:
-                remedy = "name it under extensions instead" if library in extensions.catalogue() else "remove it"
+                remedy = "list it under extensions instead" if library in extensions.catalogue() else "remove it"
                 problem = f"nothing in this file installs {library}, and PostgreSQL fails without it"
                 yield Finding(problem, f"layers.{layer.name}.parameters.{name}", remedy)
 

@@ -67,4 +67,4 @@ def irreplaceable(others: Mapping[Member, Reading]) -> str:
     """Return why a member cannot be replaced, or "". If no other leads, it may have the only complete copy."""
     if any(reading.role in ("leader", "standby leader") for reading in others.values()):
         return ""
-    return "no other member leads, so the newest data may be on its disk alone"
+    return "no other member leads, so the newest data may exist only on its disk"

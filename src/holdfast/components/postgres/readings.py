@@ -34,7 +34,8 @@ def read_postgres(
     details = {key: value for answer in answers[2:] for key, value in answer.items()}
     if copy_progress := _describe_data_copy(status, details):
         return Reading(State.STARTING, reason=copy_progress, facts=_facts(status, cluster), lasting=True)
-    state, reason = _judge(status, cluster, details | {"is_corrupt": False} if is_alone else details)
+    health_details = (details | {"is_corrupt": False}) if is_alone else details
+    state, reason = _judge(status, cluster, health_details)
     return Reading(
         state,
         _role(status),
@@ -81,8 +82,9 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
     until = f"{hold['leads']} leads" if hold["leads"] else f"the database is restored on {hold['host']}"
     remedy = "if the restore was interrupted: holdfast restore resumes it, also with another --to; --undo cancels it"
     # The restore continues once archiving was attempted, even if it failed: the data itself may be damaged.
-    archived = {"archived": "not all WAL" if archive_error else "all WAL"} if answer.get("archived") else {}
-    facts = {"held": hold["host"]} | archived
+    facts = {"held": hold["host"]}
+    if answer.get("archived"):
+        facts["archived"] = "not all WAL" if archive_error else "all WAL"
     unarchived_text = f"; its last WAL is not archived: {archive_error}" if archive_error else ""
     return Reading(State.DOWN, reason=f"stopped until {until}{unarchived_text}", facts=facts, remedy=remedy)
 
@@ -92,13 +94,13 @@ def _remedy(status: Mapping[str, Any], details: Mapping[str, Any], patronictl: s
     if status.get("pause"):
         return f"holdfast host exec HOST -- {patronictl} resume, with any database host that is up"
     if details.get("is_corrupt"):
-        return f"{rebuild} copies it from a sound member; if there is none, holdfast restore"
+        return f"{rebuild} copies it from a healthy member; if there is none, holdfast restore"
     if status.get("pending_restart") or details.get("drift of unsafe"):
         return APPLY
     if details.get("lacks_safety_patch"):
         return "go back to the previous version of Patroni, or update Holdfast and apply"
     if pid := details.get("pid"):
-        return f"replay goes on when that transaction ends; on that host, select pg_terminate_backend({pid}) ends it"
+        return f"replay resumes when that transaction ends; on that host, select pg_terminate_backend({pid}) ends it"
     if _role(status) == "replica" and status.get("replication_state") != "streaming":
         return "it recovers by itself, or is rebuilt; if not, journalctl -u 'patroni*' -u 'postgres-upkeep*' says why"
     return ""
@@ -117,11 +119,11 @@ def _role(status: Mapping[str, Any]) -> str:
 def _describe_data_copy(status: Mapping[str, Any], details: Mapping[str, Any]) -> str:
     """Describe the restore or copy that is filling a member's data directory; "" if there is none."""
     if "restored_kb" in details:
-        return f"is restored from the backups: {details['restored_kb'] // 1024} MiB so far"
+        return f"is being restored from the backups: {details['restored_kb'] // 1024} MiB so far"
     if "copied_kb" in details and _role(status) != "leader" and status.get("replication_state") != "streaming":
         so_far = f"{details['copied_kb'] // 1024} MiB so far"
         return f"is being rebuilt from the leader, as {details['copied_because']}: {so_far}"
-    return "is copied from the leader" if status["state"] == "creating replica" else ""
+    return "is being copied from the leader" if status["state"] == "creating replica" else ""
 
 
 def _judge(status: Mapping[str, Any], cluster: Mapping[str, Any], details: Mapping[str, Any]) -> tuple[State, str]:
@@ -145,7 +147,7 @@ def _list_problems(
         "Patroni runs without a patch that protects data" if details.get("lacks_safety_patch") else "",
         "paused: automatic failover is switched off" if status.get("pause") else "",
         "the cluster has no leader" if status.get("cluster_unlocked") else "",
-        "the dcs is lost, the leader goes on by failsafe" if status.get("failsafe_mode_is_active") else "",
+        "the dcs is lost, the leader continues in failsafe mode" if status.get("failsafe_mode_is_active") else "",
         "" if _role(status) == "leader" else _replication_problem(status, cluster),
         _describe_blocked_replay(details) if "replay_waits" in details else "",
         f"waits for a restart: {_restart_reason(status)}" if status.get("pending_restart") else "",
@@ -158,7 +160,7 @@ def _replication_problem(status: Mapping[str, Any], cluster: Mapping[str, Any]) 
         return f"does not stream from the leader: {state or 'no connection'}"
     # A replica that has just started streams before it has published its position.
     if _own_entry(status, cluster).get("lag") == "unknown":
-        return "its distance from the leader is not known yet"
+        return "its replication lag is not known yet"
     lag = _lag_bytes(status, cluster)
     return f"{lag // 1048576} MiB behind the leader" if lag is not None and lag > _LAG_LIMIT_BYTES else ""
 
@@ -166,9 +168,9 @@ def _replication_problem(status: Mapping[str, Any], cluster: Mapping[str, Any]) 
 def _describe_blocked_replay(details: Mapping[str, Any]) -> str:
     """Describe what blocks a replica's replay, and since when."""
     if details["replay_waits"] == "RecoveryPause":
-        return "replay was paused by somebody (select pg_wal_replay_resume())"
+        return "replay was paused manually (select pg_wal_replay_resume())"
     if not details.get("pid"):
-        return "replay waits for a session here that reads what the leader has changed"
+        return "replay waits for a local session that reads data changed by the leader"
     session = f"{details['user']} ({details['application'] or 'no name'}, from {details['client'] or 'this host'})"
     return f"replay waits for a transaction of {session}, open since {details['since']} UTC, process {details['pid']}"
 

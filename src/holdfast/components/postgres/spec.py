@@ -23,12 +23,12 @@ EARLY_FAILOVER_S, EARLY_HOSTS = 3.0, 3
 SHARED_BUFFERS = "256MB"
 
 # The parameters that this component or Patroni sets, each with the reason and a hint for the user.
-_ADDRESSES = ("members and routers find each other by it", "remove it")
-_FILES = ("Patroni keeps this file itself", "remove it")
+_ADDRESSES = ("members and routers use it to connect", "remove it")
+_FILES = ("Patroni manages this file", "remove it")
 _CERTIFICATES = ("the cluster's own certificates are used", "remove it")
-_DURABILITY = ("no commit may be lost in a failover", "durability stands under promises")
+_DURABILITY = ("no commit may be lost in a failover", "set durability under promises instead")
 _CRASH = ("without it a power cut corrupts the database", "remove it")
-_REPLICATION = ("Patroni decides who follows whom, and from where", "remove it")
+_REPLICATION = ("Patroni manages replication", "remove it")
 _MANAGED = {
     "cluster_name": _ADDRESSES,
     "config_file": _FILES,
@@ -47,15 +47,15 @@ _MANAGED = {
     "synchronous_commit": _DURABILITY,
     "synchronous_standby_names": (_REPLICATION[0], "the number of replicas to wait for is sync_replicas"),
     "unix_socket_directories": _ADDRESSES,
-    "wal_level": ("replicas need replica, and logical replication is not supported", "remove it"),
+    "wal_level": ("replicas need the value replica, and logical replication is not supported", "remove it"),
     "wal_log_hints": ("a former leader needs it to follow the new one", "remove it"),
 }
 # Patroni accepts these only for a server that is created from a backup.
 _RECOVERY = re.compile("recovery_(end_command|min_apply_delay|target.*)|restore_command|archive_cleanup_command")
 # PostgreSQL starts with each of these values, but is then unusable.
 _HARMFUL = {
-    ("default_transaction_isolation", "serializable"): "replicas would refuse every question, Patroni's too",
-    ("default_transaction_read_only", "on"): "nobody could write any more",
+    ("default_transaction_isolation", "serializable"): "replicas would reject every query, including Patroni's",
+    ("default_transaction_read_only", "on"): "all writes would fail",
 }
 
 
@@ -73,14 +73,14 @@ class PostgresOptions(Options):
     sync_replicas: int = Field(default=1, ge=1, description="How many replicas a commit waits for.")
     early_failover: bool = Field(
         default=True,
-        description="A dead leader's host is fenced and deposed within seconds. Off by itself with fewer than three "
-        "hosts at a site, or with durability `performance`; an explicit `true` is refused if no site can have it.",
+        description="Fence and depose a dead leader within seconds. Automatically off with fewer than three "
+        "hosts at a site, or with durability `performance`; an explicit `true` is refused if no site supports it.",
     )
     extensions: tuple[str, ...] = Field(
         default=(), description="Extensions that every database gets, named as in CREATE EXTENSION: vector, postgis."
     )
     parameters: dict[str, Scalar] = Field(
-        default_factory=dict, description="Further PostgreSQL parameters, by name; they win over the defaults."
+        default_factory=dict, description="Further PostgreSQL parameters, by name; they override the defaults."
     )
 
     def memory_bytes(self, _host: str) -> int:
@@ -110,8 +110,8 @@ class PostgresOptions(Options):
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse a reserved name, too many synchronous replicas, wrong parameters, and a site that could never write."""
     if layer.name in RESERVED:
-        message = f"a database cannot be called {layer.name}: /etc/patroni has that already"
-        yield Problem(("layers", layer.name), message, "take another name", on_key=True)
+        message = f"a database cannot be called {layer.name}: the name is reserved in /etc/patroni"
+        yield Problem(("layers", layer.name), message, "choose another name", on_key=True)
     host_count, sync_replicas = len(layer.hosts), PostgresOptions.of(layer).sync_replicas
     if sync_replicas > (max_replicas := max(host_count - 1, 1)):
         message = f"sync_replicas is {sync_replicas}, but {host_count} hosts have {max_replicas} replicas at most"
@@ -140,10 +140,8 @@ def failover_s(spec: Spec, layer: Layer) -> float:
 
 def _check_early_failover(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse an explicit ``early_failover`` if no site can support it. A small standby site alone is accepted."""
-    options, other_layer = (
-        PostgresOptions.of(layer),
-        spec.other.layers.get(layer.name, layer) if spec.other else layer,
-    )
+    options = PostgresOptions.of(layer)
+    other_layer = spec.other.layers.get(layer.name, layer) if spec.other else layer
     missing = early_failover_requirement(spec, max(layer.hosts, other_layer.hosts, key=len))
     if missing and options.early_failover and "early_failover" in options.model_fields_set:
         hint = "remove it: it is on by default wherever it can work"
@@ -161,7 +159,7 @@ def _check_parameters(layer: Layer) -> Iterator[Problem]:
         )
         if name.lower() in seen:
             error = ParameterProblem(
-                f"{name} is given twice: PostgreSQL minds no capitals", "remove one", on_key=True
+                f"{name} is given twice: parameter names are case-insensitive", "remove one", on_key=True
             )
         seen.add(name.lower())
         if error:
@@ -182,16 +180,18 @@ def _check_extensions(layer: Layer) -> Iterator[Problem]:
 
 def _check_archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse parameters that would keep WAL from reaching the backups."""
-    for name in PostgresOptions.of(layer).parameters if spec.of_kind("backup") else ():
+    if not spec.of_kind("backup"):
+        return
+    for name in PostgresOptions.of(layer).parameters:
         if name.lower() in ("archive_mode", "archive_command", "archive_library"):
             path = ("layers", layer.name, "parameters", name)
-            yield Problem(path, f"{name} is set by Holdfast: the backups need WAL", "remove it, or the layer backup")
+            yield Problem(path, f"{name} is set by Holdfast: the backups need WAL", "remove it, or the backup layer")
 
 
 def _check_managed(name: str) -> ParameterProblem | None:
     lower_name = name.lower()
     if _RECOVERY.fullmatch(lower_name):
-        return ParameterProblem(f"{name} is for a server that is made from a backup", "remove it")
+        return ParameterProblem(f"{name} applies only to a server that is restored from a backup", "remove it")
     reason, hint = _CERTIFICATES if lower_name.startswith("ssl") else _MANAGED.get(lower_name, ("", ""))
     return ParameterProblem(f"{name} is set by Holdfast: {reason}", hint) if reason else None
 
@@ -199,11 +199,9 @@ def _check_managed(name: str) -> ParameterProblem | None:
 def _check_harmful(name: str, value: Scalar) -> ParameterProblem | None:
     text = format_value(name, value).lower()
     reason = _HARMFUL.get((name.lower(), text))
-    return (
-        ParameterProblem(f"{name} cannot be {text} for everybody: {reason}", "let the sessions set it")
-        if reason
-        else None
-    )
+    if not reason:
+        return None
+    return ParameterProblem(f"{name} cannot be {text} server-wide: {reason}", "set it per session")
 
 
 def _check_per_host_limit(hosts: tuple[str, ...], name: str, value: Scalar) -> ParameterProblem | None:
@@ -243,10 +241,9 @@ def _durability_weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     promises = spec.promises
     if promises.durability is Durability.PERFORMANCE and len(layer.hosts) > 1:
         message = "durability performance acknowledges a commit before a replica has it: a failover may lose some"
-        rpo_suffix = f", and nothing keeps that within the rpo of {promises.rpo_s:g} s" * math.isfinite(
-            promises.rpo_s
-        )
-        return (Finding(message + rpo_suffix, "promises", "choose durability availability"),)
+        if math.isfinite(promises.rpo_s):
+            message += f", and nothing keeps that within the rpo of {promises.rpo_s:g} s"
+        return (Finding(message, "promises", "choose durability availability"),)
     spare = len(layer.hosts) - 1 - PostgresOptions.of(layer).sync_replicas
     if promises.durability is Durability.PROTECTION and spare < 1:
         message = "durability protection without a spare replica: losing any one database host stops all writes"

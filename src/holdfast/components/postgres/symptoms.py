@@ -8,7 +8,7 @@ SYMPTOMS = (
         # Anchored at the start of the line, because clients on other hosts log the same error.
         r"^\[\d+\] (?:\S+ \S+ )?(?:ERROR|FATAL|PANIC):  could not .*: No space left on device",
         "the disk of {host} is full",
-        "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply makes room first",
+        "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply frees space first",
     ),
     Symptom(
         Rank.PROCESS,
@@ -20,14 +20,14 @@ SYMPTOMS = (
         Rank.PROCESS,
         # Logged by the watcher when it kills a hung server.
         r"has (?:greeted nobody|served none of).*: killing it",
-        "PostgreSQL on {host} took connections and did not answer, so it was killed",
-        "its last lines say why: holdfast logs --app database --host {host}",
+        "PostgreSQL on {host} accepted connections but did not answer, so it was killed",
+        "its last log lines show why: holdfast logs --app database --host {host}",
     ),
     Symptom(
         Rank.PROCESS,
         r"Primary crashed",
         "PostgreSQL on {host} crashed while it led the database",
-        "its last lines say why: holdfast logs --app database --host {host}",
+        "its last log lines show why: holdfast logs --app database --host {host}",
     ),
     Symptom(
         Rank.PROCESS,
@@ -38,13 +38,13 @@ SYMPTOMS = (
     Symptom(
         Rank.PROCESS,
         r"certificate (?:has )?expired",
-        "a certificate that {host} is shown has expired",
-        "holdfast apply brings a new one",
+        "a certificate presented to {host} has expired",
+        "holdfast apply renews it",
     ),
     Symptom(
         Rank.SILENCE,
         r"Request failed to (?P<host>\S+): GET \S+/patroni",
-        "Patroni on {host} does not answer the others, who choose a leader without it",
+        "Patroni on {host} does not answer the other members, which elect a leader without it",
         "holdfast logs --host {host} --app database shows its last log lines",
     ),
     Symptom(Rank.FOLLOWS, r"promoted self to leader", "{host} leads the database"),

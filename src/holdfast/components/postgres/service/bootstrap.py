@@ -83,7 +83,7 @@ def is_backed_up(facts: Facts, *options: str) -> bool:
             f"to use the other repositories, which may be older, run this on {facts.name}: "
             f"touch {partial_marker(facts)}; if it never had any backups: touch {empty_marker(facts)}"
         )
-        raise Failed(f"nobody knows whether there are backups: {reason}; {remedy}")
+        raise Failed(f"cannot determine whether there are backups: {reason}; {remedy}")
     return result.stdout.strip() == "yes"
 
 

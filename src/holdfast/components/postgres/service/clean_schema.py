@@ -55,7 +55,7 @@ BEGIN
         AND (classid, objid) IN (SELECT 'pg_namespace'::regclass::oid, unnest(places) UNION SELECT classid, objid
             FROM pg_depend WHERE refclassid = 'pg_namespace'::regclass AND refobjid = ANY (places));
     IF FOUND THEN
-        RAISE '% is the application''s, which could take over the script: drop it, or do this by hand', planted;
+        RAISE '% belongs to the application, which could hijack the script: drop it, or do this by hand', planted;
     END IF;
 END $$;
 """

@@ -131,15 +131,10 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
         )
     if not oids:
         locked = {match.groups() for line in records if (match := LOCKED.search(line))}
-        databases = sorted({database for database, _ in locked})
-        return describe_tables(
-            [
-                name
-                for database in databases
-                for name in table_names(database, [oid for lock_database, oid in locked if lock_database == database])
-            ],
-            "emptied",
-        )
+        truncated: list[str] = []
+        for database in sorted({database for database, _ in locked}):
+            truncated += table_names(database, [oid for lock_database, oid in locked if lock_database == database])
+        return describe_tables(truncated, "emptied")
     return ""
 
 

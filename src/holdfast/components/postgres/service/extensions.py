@@ -22,7 +22,7 @@ from .roles import SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S, name
 from .sessions import CONNECTABLE, NO_TEMPLATE, SUPERUSER, psql
 
 CHANGE_TIMEOUT_S = 300.0
-REMEDY = "If its application is in the way, stop that and end its sessions, then apply again"
+REMEDY = "If the application blocks this, stop it and end its sessions, then apply again"
 SERVER_STATE_SQL = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
     'restarts', (SELECT pending_restart FROM pg_settings WHERE name = 'shared_preload_libraries'),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database
@@ -151,7 +151,9 @@ def plan_changes(
         except Failed as error:
             error_type = TimedOut if isinstance(error, TimedOut) else Failed
             raise error_type(f"cannot read the extensions of database {database}: {error}. {REMEDY}") from None
-        for extension in (extension for extension in extensions if database in extension.databases):
+        for extension in extensions:
+            if database not in extension.databases:
+                continue
             if extension.name not in statuses:
                 raise Failed(f"the package of {extension.name} is not installed")
             if change := plan_next_change(extension, statuses[extension.name], owner):

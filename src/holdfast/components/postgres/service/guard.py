@@ -54,7 +54,7 @@ def find_failover_obstacle(cluster: Json, config: Json, sick: Collection[str]) -
     ``cluster``, ``config``: responses of Patroni's API. ``sick``: the members whose own disks are full or stalled.
     """
     if not config:
-        return "Patroni does not say how many standbys a leader needs"
+        return "Patroni does not report how many standbys a leader needs"
     if cluster.get("pause"):
         return "automatic failover is paused"
     healthy = [
@@ -119,7 +119,9 @@ def handle_fault(facts: Facts, fault: str) -> str:
         return ""
     sick = list_sick_members(dcs, (member["name"] for member in cluster["members"]))
     reason = find_failover_obstacle(cluster, api.try_to_ask("/config"), sick)
-    if reason := reason or ("" if lacks_room(Path(facts.data)) else claim_stall(dcs)):
+    if not reason and not lacks_room(Path(facts.data)):
+        reason = claim_stall(dcs)
+    if reason:
         return f"the leader's disk is full or stalled, or its postmaster hangs, but it stays: {reason}"
     step_down(facts, dcs)
     return f"the leader has stepped down: {fault}"

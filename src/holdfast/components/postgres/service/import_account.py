@@ -52,7 +52,7 @@ def create(facts: Facts, name: str, password: str) -> None:
 def drop(facts: Facts, name: str) -> None:
     """Remove the role and its database, if this member leads. Raises Failed."""
     if not name.endswith(TRIAL):
-        raise Failed(f"{name} is not the database of a trial")
+        raise Failed(f"{name} is not a trial database")
     if not extensions.read_server(facts).replica:
         member_sql(facts, DROP, TIMEOUT_S, name=name)
 

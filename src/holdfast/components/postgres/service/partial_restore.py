@@ -205,10 +205,11 @@ def resolve_table_name(text: str, tables: Sequence[tuple[str, str, str]]) -> str
         lambda schema, name: text == f"{schema}.{name}",
         lambda schema, name: identifiers in ([name], [schema, name]),
     )
-    return next(
-        (qualified_name for matches in matchers for schema, name, qualified_name in tables if matches(schema, name)),
-        "",
-    )
+    for matches in matchers:
+        for schema, name, qualified_name in tables:
+            if matches(schema, name):
+                return qualified_name
+    return ""
 
 
 def extract_schema(qualified_name: str) -> str:

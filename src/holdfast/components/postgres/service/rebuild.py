@@ -42,7 +42,7 @@ def find_rebuild_obstacle(cluster: Json, name: str) -> str:
     if cluster.get("pause"):
         return "Patroni is paused"
     if not any(is_running_leader(member) and not is_corrupt(member) for member in others):
-        return "no other member leads with sound data: this may be the last good copy"
+        return "no other member leads with intact data: this may be the last good copy"
     return f"{cloning[0]} is being copied" if cloning else ""
 
 
@@ -94,7 +94,7 @@ def find_rebuild_reason(facts: Facts, api: Api, donor: Donor, turn_s: float) -> 
         return "its control file is damaged, or was disabled"
     position = max(control.timeline, status.get("timeline") or 0), max(lsns, default=control.checkpoint_lsn)
     if control.system != donor.system or position >= donor.position:
-        raise Failed("this member does not follow, but keeps its data: the leader's is not newer")
+        raise Failed("this member does not follow, but keeps its data: the leader's data is not newer")
     if is_stalled(segments):
         return "neither the leader nor the archive has WAL that continues its own"
     return "" if lsns or any(segments) or wal.has_checkpoint(facts, control) else "its own WAL is gone or damaged"

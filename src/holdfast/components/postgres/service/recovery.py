@@ -148,7 +148,7 @@ class Recovery:
                 if not is_up:
                     raise Failed(f"crash recovery has failed: {describe_exit(self._log())}")
         if unarchived := list(self.data.glob("pg_wal/archive_status/*.ready")):
-            raise Failed(f"no repository has taken {min(unarchived).stem} and the WAL after it")
+            raise Failed(f"no repository has accepted {min(unarchived).stem} and the WAL after it")
 
     def _keep_timelines_apart(self, note: RestoreNote) -> None:
         """Ensure that no timeline number is reused in this cluster. Raises Failed.

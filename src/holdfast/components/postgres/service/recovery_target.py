@@ -77,17 +77,17 @@ def list_restore_choices(
 
 def plan_restore(facts: Facts, requested: str, past: Sequence[RestoreNote], hosts: Sequence[str] = ()) -> RestoreNote:
     """Return the record of a new restore. Raises Failed if the recovery target does not exist."""
-    note = RestoreNote(requested, since=datetime.now(UTC).isoformat())
+    record = RestoreNote(requested, since=datetime.now(UTC).isoformat())
     if "@" in requested:
-        return with_other_site_target(facts, note, hosts)
+        return with_other_site_target(facts, record, hosts)
     live_beats = query_heartbeats(facts) if hosts else []
     known_beats = live_beats or read_saved_heartbeats(facts)
     lineage_at = partial(lineage_options, known_beats)
     if requested == "latest":
-        return replace(note, to=("latest", *lineage_at(math.inf)))
+        return replace(record, to=("latest", *lineage_at(math.inf)))
     if not known_beats and have_sites_switched():
         raise Failed(
-            "the present data are gone, so backups of a timeline that a site switch has abandoned cannot be "
+            "the current data is gone, so backups of a timeline that a site switch has abandoned cannot be "
             "recognised: put the other site in charge. Without it, run holdfast restore --latest first"
         )
     if requested == "before-drop":
@@ -97,7 +97,7 @@ def plan_restore(facts: Facts, requested: str, past: Sequence[RestoreNote], host
         if drop is None:
             raise Failed("no dropped table or database was found in the WAL on the server: give the time with --to")
         lineage = lineage_at(datetime.fromisoformat(f"{drop.at}+00:00").timestamp())
-        return replace(note, to=("lsn", drop.before, *lineage), at=f"{drop.at}+00:00", what=drop.what)
+        return replace(record, to=("lsn", drop.before, *lineage), at=f"{drop.at}+00:00", what=drop.what)
     abandoned = [(datetime.fromisoformat(restore.until), restore.before or 0) for restore in past if restore.until]
     if requested == "undo" and not abandoned:
         raise Failed("nothing was restored here yet, so there is nothing to undo")
@@ -108,11 +108,11 @@ def plan_restore(facts: Facts, requested: str, past: Sequence[RestoreNote], host
         # PostgreSQL searches for the latest timeline only up to the first number that the other site has used.
         local_ends_s = {number: until_s for number, host, until_s in live_beats if host in hosts}
         timeline = find_timeline_at(target_time.timestamp(), local_ends_s)
-    note = with_time_target(note, target_time)
+    record = with_time_target(record, target_time)
     lineage = (
         () if any(has_discarded(restore, target_time) for restore in past) else lineage_at(target_time.timestamp())
     )
-    return replace(note, to=(*note.to, *lineage), timeline=timeline)
+    return replace(record, to=(*record.to, *lineage), timeline=timeline)
 
 
 def have_sites_switched() -> bool:
@@ -143,16 +143,13 @@ def with_other_site_target(facts: Facts, note: RestoreNote, hosts: Sequence[str]
     remote_ends_s = find_other_site_timelines(timeline_beats, hosts, set(map(int, archived)))
     if not remote_ends_s:
         remedy = "if it is down, bring it back first: holdfast restore --latest"
-        raise Failed(f"the database knows of no time when that site was in charge; {remedy}")
+        raise Failed(f"the database has no record of that site being in charge; {remedy}")
     target_time = None if requested == "latest" else datetime.fromisoformat(requested).astimezone(UTC)
     note = with_time_target(note, target_time) if target_time else replace(note, to=("latest",))
-    timeline = find_timeline_at(target_time.timestamp() if target_time else math.inf, remote_ends_s) or max(
-        remote_ends_s
-    )
+    target_s = target_time.timestamp() if target_time else math.inf
+    timeline = find_timeline_at(target_s, remote_ends_s) or max(remote_ends_s)
     fork = read_fork_line(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
-    lineage = lineage_options(
-        timeline_beats, min(target_time.timestamp() if target_time else math.inf, remote_ends_s[timeline])
-    )
+    lineage = lineage_options(timeline_beats, min(target_s, remote_ends_s[timeline]))
     return replace(note, to=(*note.to, "--from", folder, *lineage), timeline=timeline, fork=fork)
 
 

@@ -57,8 +57,8 @@ def describe_missing_wal(log: str, end: ArchiveEnd) -> str:
         is_complete = last_segment >= end.segment and ENDED_TOO_EARLY not in log
     if is_complete:
         return ""
-    remedy = f"--to '{datetime.fromtimestamp(until_s, UTC)}' restores all that came before"
-    return f"no repository that answers has the WAL after segment {last_segment}: {remedy}"
+    remedy = f"--to '{datetime.fromtimestamp(until_s, UTC)}' restores everything before the gap"
+    return f"no reachable repository has the WAL after segment {last_segment}: {remedy}"
 
 
 def stop_at_last_record(log: str) -> dict[str, str]:

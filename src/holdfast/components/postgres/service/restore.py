@@ -81,7 +81,7 @@ def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
             prepare_recovery(facts).archive_wal()
     except Failed as error:
         if note.former in (facts.name, "") and not note.without_undo:
-            reason = f"--undo could not bring the last commits back ({error}): mend that, or add --without-undo"
+            reason = f"--undo could not bring the last commits back ({error}): fix that, or add --without-undo"
             raise Failed(f"{reason}; {try_roll_back(facts, dcs, note)}") from error
         # Damaged data may be the very reason for the restore.
         print(f"--undo may lack the last commits: {error}")
@@ -146,10 +146,11 @@ def refuse_running_leader(dcs: Dcs) -> None:
 
 def is_accepted(dcs: Dcs, note: RestoreNote) -> bool:
     """Return whether the cluster has already accepted this restore; if so, later writes must not be lost."""
-    same_target = (past_note for past_note in dcs.past_restores() if past_note.to == note.to)
+    same_target = (past_record for past_record in dcs.past_restores() if past_record.to == note.to)
     # ``before`` may have been determined only during the restore itself.
     return any(
-        past_note.before == note.before if note.before else past_note.since == note.since for past_note in same_target
+        past_record.before == note.before if note.before else past_record.since == note.since
+        for past_record in same_target
     )
 
 
@@ -166,7 +167,7 @@ def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
     except (Failed, OSError) as error:
         if not note.without_undo:
             remedy = "--without-undo overwrites it, and it is lost if the restore fails"
-            raise Failed(f"the present data cannot be kept meanwhile ({error}): {remedy}") from error
+            raise Failed(f"the current data cannot be kept during the restore ({error}): {remedy}") from error
         note = replace(note, former="")
     if not former_data.list_former_data(Path(facts.data)):
         note = replace(note, irreversible=True)
@@ -186,11 +187,8 @@ def recover(facts: Facts, note: RestoreNote, limits: Mapping[str, str]) -> None:
     print("restoring the backup and replaying WAL", flush=True)
     timeline = ("--timeline", str(note.timeline)) if note.timeline else ()
     before = note.before or read_timeline_on_disk(Path(facts.data))
-    print(
-        replace(prepare_recovery(facts), parameters=limits).run(
-            *note.to, *timeline, note=replace(note, before=before)
-        )
-    )
+    recovery = replace(prepare_recovery(facts), parameters=limits)
+    print(recovery.run(*note.to, *timeline, note=replace(note, before=before)))
 
 
 def read_timeline_on_disk(data: Path) -> int:
@@ -224,7 +222,7 @@ def build_acceptance_keys(name: str, note: RestoreNote, config: Json, past: Sequ
     finished = replace(note, until=datetime.now(UTC).isoformat())
     return {
         CONFIG: json.dumps(config),
-        RESTORES: json.dumps([past_note.as_data() for past_note in (*past, finished)]),
+        RESTORES: json.dumps([past_record.as_data() for past_record in (*past, finished)]),
         RESTORE: replace(note, leads=name).as_text(),
     }
 

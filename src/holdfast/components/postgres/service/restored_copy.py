@@ -1,7 +1,7 @@
 """postgres-copy: runs a backup that was restored into a folder of its own, beside production.
 
 postgres-copy check FOLDER [DATABASE QUERY]...   the restore test: reads everything, and prints a summary as JSON
-postgres-copy start FOLDER                       starts it for people on this host, and prints its URL
+postgres-copy start FOLDER                       starts it for users on this host, and prints its URL
 postgres-copy stop FOLDER
 postgres-copy dump FOLDER DATABASE               prints a database as SQL, for a staging copy
 postgres-copy give FOLDER DATABASE [TABLE]       a partial restore into production, which must be the leader
@@ -203,7 +203,7 @@ def verify(data: Path, queries: dict[str, str]) -> VerificationResult:
         for name, query in queries.items():
             output = sql(data, name, query, choose_query_role(data, name))
             if output.partition("\n")[0] in FALSE_OUTPUTS:
-                raise Failed(f"the check of {name} says {output or 'nothing'!r}: {query}")
+                raise Failed(f"the check of {name} returned {output or 'nothing'!r}: {query}")
         log = (socket_folder(data) / "log").read_text(errors="replace")
     run_pg_tool(data, "pg_checksums", "--check", "-D", str(data))
     return VerificationResult(tables, parse_last_commit_time(log))

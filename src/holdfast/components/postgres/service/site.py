@@ -256,7 +256,7 @@ def main(facts_path: str, settings_path: str, verb: str, *args: str) -> None:
         SiteMember, read_config_files([settings_path]) | {"facts": records.dump(read_facts(facts_path))}
     )
     if verb == "prepare":
-        wait_until("news of which site is in charge", lambda: is_prepared(member), PREPARE_TIMEOUT_S)
+        wait_until("a report of which site is in charge", lambda: is_prepared(member), PREPARE_TIMEOUT_S)
     elif verb == "fetch":
         sys.exit(not fetch(member, args[0], Path(args[1])))
     else:

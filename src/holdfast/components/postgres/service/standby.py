@@ -67,15 +67,11 @@ def find_timeline_collision(own_report: Report, other_report: Report) -> str:
         (parse_history(own_report).forks, parse_history(other_report).forks),
         (parse_history(own_report).authors, parse_history(other_report).authors),
     )
-    return next(
-        (
-            str(timeline)
-            for ours, theirs in pairs
-            for timeline in ours
-            if theirs.get(timeline, ours[timeline]) != ours[timeline]
-        ),
-        "",
-    )
+    for ours, theirs in pairs:
+        for timeline in ours:
+            if timeline in theirs and theirs[timeline] != ours[timeline]:
+                return str(timeline)
+    return ""
 
 
 def lacks_wal(own_report: Report, other_report: Report) -> bool:

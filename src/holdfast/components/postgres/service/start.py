@@ -44,7 +44,8 @@ HISTORY_TIMEOUT_S = 5.0
 def find_responsive_endpoint(endpoints: Sequence[str], context: ssl.SSLContext) -> str | None:
     """Return a dcs member that answers, preferably the first; None if none answers before the timeout."""
     for waited_s in polls(TIMEOUT_S, 0.25):
-        for endpoint in endpoints if waited_s >= NEAREST_ONLY_S else endpoints[:1]:
+        candidates = endpoints if waited_s >= NEAREST_ONLY_S else endpoints[:1]
+        for endpoint in candidates:
             with suppress(*peers.TROUBLE):
                 peers.get(object, endpoint, "/version", context, REQUEST_TIMEOUT_S)
                 return endpoint
@@ -88,8 +89,10 @@ def find_written_lsn(facts: Facts, dcs: Dcs, control: wal.Control) -> int | None
         return 0
     if (leader or keys.get("sync", {}).get("leader")) == facts.name:
         return int(keys.get("status", {}).get("optime", 0))
+    if not control.was_primary:
+        return 0
     forks: dict[int, int] = {timeline: lsn for timeline, lsn, *_ in keys.get("history", ())}
-    return forks.get(control.timeline, None if leader else 0) if control.was_primary else 0
+    return forks.get(control.timeline, None if leader else 0)
 
 
 def disable_reverted_leader(facts: Facts, dcs: Dcs) -> None:
@@ -104,7 +107,7 @@ def disable_reverted_leader(facts: Facts, dcs: Dcs) -> None:
     holds_within(lambda: find_written_lsn(facts, dcs, control) is not None, HISTORY_TIMEOUT_S)
     if not wal.ends_before(facts, control, find_written_lsn(facts, dcs, control) or 0):
         return
-    print("this member lacks WAL that it wrote as the leader: its disk has gone back in time", flush=True)
+    print("this member lacks WAL that it wrote as the leader: its disk was reverted to an earlier state", flush=True)
     dcs.remove_if(LEADER, facts.name)
     if not holds_within(lambda: dcs.leader() not in ("", facts.name), HISTORY_TIMEOUT_S):
         sys.exit("not starting until another member leads; if none is elected, see holdfast runbook")
@@ -125,17 +128,17 @@ def may_start(facts: Facts, dcs: Dcs) -> bool:
     False while the dcs does not answer: Patroni could do nothing without it either.
     """
     try:
-        note = dcs.pending_restore()
-        if note and note.holds_back(facts.name, dcs.leader()):
+        restore = dcs.pending_restore()
+        if restore and restore.holds_back(facts.name, dcs.leader()):
             # For the probe, which reports why this member waits.
             has_tried = facts.archived.exists()
             archive_error = facts.archived.read_text() if has_tried else ""
             files.replace(
                 Path(facts.held),
-                json.dumps({"held": note.as_data(), "archived": has_tried, "unarchived": archive_error}),
+                json.dumps({"held": restore.as_data(), "archived": has_tried, "unarchived": archive_error}),
             )
             return False
-        if note and note.leads != facts.name:
+        if restore and restore.leads != facts.name:
             # The restored member leads: from now on no member waits, even after a failover.
             dcs.change({}, delete=[RESTORE])
     except DcsError as error:

@@ -196,12 +196,11 @@ def choose_candidate(api: Api, own_name: str) -> str:
     if not streaming:
         raise Failed("no replica is streaming: nobody can take over")
     healthy = [member for member in streaming if not is_corrupt(member)]
-    return str(
-        min(
-            healthy or streaming,
-            key=lambda member: (member["role"] == "replica", member.get("lag", 0), member["name"]),
-        )["name"]
+    best = min(
+        healthy or streaming,
+        key=lambda member: (member["role"] == "replica", member.get("lag", 0), member["name"]),
     )
+    return str(best["name"])
 
 
 def follows_new_leader(api: Api, own_name: str) -> bool:
