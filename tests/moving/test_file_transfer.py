@@ -81,6 +81,18 @@ def test_a_second_import_sends_only_what_changed(old: Path, live: Path) -> None:
 
 
 @pytest.mark.slow
+def test_files_for_existing_folders_are_staged_without_them(old: Path, live: Path) -> None:
+    import_files(old, live)
+    odd_paths = [f"2/{name}" for name in ODD_NAMES]
+    ambiguous_paths = ["1/index.php", "2/index.php", "1/new", "new/file"]
+    write(old, {name: ascii(name) for name in ("1/8", *odd_paths, *ambiguous_paths)})
+    import_files(old, live, publishes=False)
+    assert set(read(live / INCOMING)) == {"8", *ODD_NAMES, *ambiguous_paths}
+    import_files(old, live)
+    assert read(live) == read(old)
+
+
+@pytest.mark.slow
 def test_an_interrupted_import_changes_nothing_and_is_continued(old: Path, live: Path) -> None:
     write(live, {"present": "kept"})
     import_files(old, live, publishes=False)

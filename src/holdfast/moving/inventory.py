@@ -1,6 +1,7 @@
 """What an application's folder on a server contains, and how that differs from the files of an import."""
 
 import os
+from collections import Counter
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -62,7 +63,25 @@ def select_changed(tree: FileTree, inventory: Inventory) -> FileTree:
         modified_s = (tree.root / name).stat().st_mtime_ns // 10**9
         return inventory[name] != Entry(is_file=True, size_bytes=tree.sizes[name], modified_s=modified_s)
 
-    return tree.only(filter(has_changed, tree.sizes))
+    changed = {name: size_bytes for name, size_bytes in tree.sizes.items() if has_changed(name)}
+    return FileTree(tree.root, changed, _select_flattened(changed, tree.sizes, inventory))
+
+
+def _select_flattened(changed: Collection[str], wanted: Collection[str], inventory: Inventory) -> frozenset[str]:
+    """Return the changed files whose folder exists on the server, and whose base name is unique.
+
+    In a shared folder, a staged copy of that folder would cost more than the file: it must be listed and removed.
+    """
+    existing_folders = {name.rpartition("/")[0] for name in inventory} - {""}
+    # Unique among all files, so that a file staged by an interrupted import is never mistaken for another.
+    occurrences = Counter(name.rpartition("/")[2] for name in wanted)
+    occurrences.update({name.partition("/")[0] for name in wanted})
+
+    def can_flatten(name: str) -> bool:
+        folder, _, base_name = name.rpartition("/")
+        return folder in existing_folders and occurrences[base_name] == 1
+
+    return frozenset(filter(can_flatten, changed))
 
 
 def list_unwanted(inventory: Inventory, wanted: Collection[str]) -> list[str]:

@@ -124,12 +124,13 @@ async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Repor
     Raises WireError.
     """
     names, done_bytes = list(tree.sizes), 0
+    staged_sizes = {tree.staged_name(name): size_bytes for name, size_bytes in tree.sizes.items()}
 
     async def copy(batch: Sequence[str], on_progress: Callable[[int], None]) -> None:
         nonlocal done_bytes
-        async with aclosing(_rsync(wire, folder, tree.root, batch)) as copied:
+        async with aclosing(_rsync(wire, folder, tree, batch)) as copied:
             async for name in copied:
-                done_bytes += tree.sizes.get(name, 0)
+                done_bytes += staged_sizes.get(name, 0)
                 on_progress(done_bytes)
 
     # If two rsync processes create the folder at the same time, one fails.
@@ -151,8 +152,9 @@ async def publish(wire: Wire, folder: UploadFolder, wanted: FileTree, sent: File
     Returns the folder's resulting size. Raises WireError.
     """
     argv = folder.inside(("python3", "-I", "-c", program_source("holdfast.moving", "publish"), INCOMING))
-    lists = {"sent": list(sent.sizes), "unwanted": list_unwanted(await read_inventory(wire, folder), wanted.sizes)}
-    await _run_to_end(wire, argv, json.dumps(lists).encode())
+    destinations = {sent.staged_name(name): name for name in sent.sizes}
+    unwanted = list_unwanted(await read_inventory(wire, folder), wanted.sizes)
+    await _run_to_end(wire, argv, json.dumps({"sent": destinations, "unwanted": unwanted}).encode())
     return await count(wire, folder)
 
 
@@ -161,19 +163,25 @@ async def _run_to_end(wire: Wire, argv: Sequence[str], stdin: bytes = b"") -> st
     return "\n".join([line async for line in wire.lines(argv, single_chunk(stdin))])
 
 
-async def _rsync(wire: Wire, folder: UploadFolder, source: Path, names: Sequence[str]) -> AsyncGenerator[str]:
-    """Copy files into the folder for incoming files, and yield the name of each. Raises WireError."""
+def _format_list_entry(tree: FileTree, name: str) -> bytes:
+    """Return a file's entry for --files-from. rsync drops the part of a path before "/./"."""
+    path = "/./".join(name.rsplit("/", 1)) if name in tree.flattened else name
+    # Without "./", a name that begins with "#" would be a comment.
+    return os.fsencode(f"./{path}\0")
+
+
+async def _rsync(wire: Wire, folder: UploadFolder, tree: FileTree, names: Sequence[str]) -> AsyncGenerator[str]:
+    """Copy files into the folder for incoming files, and yield the staged name of each. Raises WireError."""
     local_end, rsync_end = socket.socketpair()
     with local_end, rsync_end, TemporaryFile() as listing, TemporaryFile() as stderr:
-        # Without "./", a name that begins with "#" would be a comment.
-        listing.writelines(b"./" + os.fsencode(name) + b"\0" for name in names)
+        listing.writelines(_format_list_entry(tree, name) for name in names)
         listing.seek(0)
         # --inplace saves a rename. An unfinished file has the wrong time, so the next run continues it.
         argv = (
             *("rsync", "--times", "--omit-dir-times", "--force", "--chmod=Du=rwx,Dgo=rx,Fu=rw,Fgo=r", "--inplace"),
             *("--files-from=-", "--from0", "-ii", "--out-format=%i | %n", f"--timeout={STALL_TIMEOUT_S}"),
             *("--blocking-io", f"--rsh=bash -c '{_REMOTE_SHELL}' {rsync_end.fileno()}"),
-            *(f"{source.resolve()}/", f"server:{INCOMING}/"),
+            *(f"{tree.root.resolve()}/", f"server:{INCOMING}/"),
         )
         process = await asyncio.create_subprocess_exec(
             *argv, stdin=listing, stdout=asyncio.subprocess.PIPE, stderr=stderr, pass_fds=[rsync_end.fileno()]

@@ -5,7 +5,7 @@ import secrets
 import shutil
 import tarfile
 import zipfile
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -84,14 +84,18 @@ class OldUploads:
 
 @dataclass(frozen=True, slots=True)
 class FileTree:
-    """Files in a local folder. ``sizes`` maps each path below ``root`` to its size in bytes."""
+    """Files in a local folder. ``sizes`` maps each path below ``root`` to its size in bytes.
+
+    The paths in ``flattened`` are staged on the server under their base names, without their folders.
+    """
 
     root: Path
     sizes: Mapping[str, int]
+    flattened: frozenset[str] = frozenset()
 
-    def only(self, names: Iterable[str]) -> "FileTree":
-        """Return a tree with only the named files."""
-        return FileTree(self.root, {name: self.sizes[name] for name in names})
+    def staged_name(self, name: str) -> str:
+        """Return a file's path below `INCOMING`."""
+        return name.rpartition("/")[2] if name in self.flattened else name
 
     @property
     def size(self) -> Size:

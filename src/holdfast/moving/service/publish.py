@@ -1,7 +1,7 @@
 """The last step of a file import: publish INCOMING, in the application's folder.
 
-Standard input is JSON: ``sent``, the paths of the files in the folder INCOMING, which move into the current folder,
-and ``unwanted``, the entries of the current folder that are deleted afterwards.
+Standard input is JSON: ``sent`` maps the path of each file in the folder INCOMING to its destination in the current
+folder, and ``unwanted`` lists the entries of the current folder that are deleted afterwards.
 """
 
 import json
@@ -81,7 +81,11 @@ def main(incoming: Path) -> None:
     prune(incoming, lists["sent"])
     flush()
     with ThreadPoolExecutor(THREADS) as pool:
-        for moved in [pool.submit(move, *paths) for paths in find_moves(incoming, Path())]:
+        moves = [
+            pool.submit(move, source, Path(lists["sent"].get(str(path), path)))
+            for source, path in find_moves(incoming, Path())
+        ]
+        for moved in moves:
             moved.result()
         flush()
         list(pool.map(remove, [*incoming.iterdir(), *map(Path, lists["unwanted"])]))
