@@ -272,7 +272,7 @@ def test_files_that_do_not_fit_are_refused(uploads: Path, tmp_path: Path, monkey
     write(tmp_path / "restoring-killed", half="1")
     monkeypatch.setattr(placing, "ROOT", tmp_path)
     monkeypatch.setattr(disks, "ROOM_MIB", shutil.disk_usage(uploads).total // disks.MIB)
-    with pytest.raises(Failed, match="make room"):
+    with pytest.raises(Failed, match="free disk space, and run it again"):
         placing.restore_via_staging(place, ("restore", f"latest:{uploads}"), uploads, ("--delete",), uploads.stat())
     assert (read(uploads), (tmp_path / "restoring-killed").exists()) == ({"new": "2"}, False)
 

@@ -97,10 +97,8 @@ def _offers(spec: Spec, layer: Layer, host: Host) -> Iterable[Offer[Terms]]:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     host, all_repositories = context.host.name, repositories(context.spec, context.layer)
-    host_endpoints, has_repository = (
-        endpoints(context.spec, context.layer, host),
-        _has_repository(context.spec, context.layer, host),
-    )
+    host_endpoints = endpoints(context.spec, context.layer, host)
+    has_repository = _has_repository(context.spec, context.layer, host)
     return (
         Package("restic"),
         Package("python3"),

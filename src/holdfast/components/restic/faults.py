@@ -28,7 +28,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         "restic-flood",
         "start a backup that is larger than the disks of its repositories",
         "everyone",
-        "the backup gives up, and the database goes on",
+        "the backup is aborted, and the database keeps running",
         "a backup has filled the disks of its repositories up to their limit",
         on_each_host(places, flood),
         needs=("full_disk",),

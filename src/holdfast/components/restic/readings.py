@@ -16,12 +16,13 @@ SHRUNK_SHARE, MANY_FILES = 0.1, 10
 def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Reading:
     """Interpret the state files. ``saves``: the host has files to back up; ``storages``: it uploads state there."""
     if output.exit_code:
-        return Reading(State.UNKNOWN, reason=f"no answer: {output.stderr.strip() or 'nothing was said'}")
+        return Reading(State.UNKNOWN, reason=f"no answer: {output.stderr.strip() or 'no output'}")
     report = json.loads(output.stdout)
     now, progress, checks = report["now"], report["note"], report["checks"]
     state_faults = _state_upload_faults(report, storages)
+    backup_failures = _backup_failures(progress, now) if saves else ()
     problems = (
-        *(text for _, text in (_backup_failures(progress, now) if saves else ())),
+        *(text for _, text in backup_failures),
         *(check["why"] for check in checks.values() if check["why"]),
         *filter(None, state_faults),
     )

@@ -22,9 +22,9 @@ def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
 
 def _state_copy(spec: Spec, repository: Repository, elsewhere: OffsiteStorage) -> StateCopy:
     script, target = f"{FETCHED_IN}/fetch", f"{FETCHED_IN}/state"
-    way = storage_settings(elsewhere, f"{folder_of(spec)}/{SEALED}", f"{FETCHED_IN}/")
+    storage = storage_settings(elsewhere, f"{folder_of(spec)}/{SEALED}", f"{FETCHED_IN}/")
     files = {
-        script: render(__package__, "state.sh.j2", way=way, state=STATE, target=target),
+        script: render(__package__, "state.sh.j2", storage=storage, state=STATE, target=target),
         **{f"{FETCHED_IN}/{option}": value(f"{repository.secrets}/{option}") for option in elsewhere.files},
     }
     return StateCopy(elsewhere.place, "restic", files, ("sh", script), target)

@@ -40,4 +40,4 @@ def storage_settings(place: OffsiteStorage, folder: str, path_prefix: str) -> Ma
                 "repository": f"sftp://{literal(place.user)}@{host}:{port or 22}/{place.path.rstrip('/')}/{folder}",
                 "options": [f"--option=sftp.args={ssh}"],
             }
-    raise TypeError(f"no way to {place.place}")
+    raise TypeError(f"unsupported kind of storage: {place.place}")

@@ -21,7 +21,7 @@ def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
             argv = (PROGRAM, "run", *(("--shared",) if first_hosts - asked_hosts else ()))
             places = " and ".join(repository.place for repository in repositories(context.spec, context.layer))
             description = f"backup of the files of {' and '.join(names)} on {context.host.name} to {places}"
-            tasks.append(backup_task(context.member, argv, description, "only what is new travels", asked))
+            tasks.append(backup_task(context.member, argv, description, "only new data is transferred", asked))
     return tuple(tasks)
 
 
@@ -30,8 +30,8 @@ def restore_files(context: Context, layer: str, target: str, missing: bool, aske
     applications = (binding.offer.terms for binding in context.bound(KeptFilesTerms))
     if not any(terms.application == layer and terms.folders for terms in applications):
         return None
-    scope = "files that are missing come" if missing else "all files go"
+    scope = "missing files" if missing else "all files"
     argv = (PROGRAM, "restore", layer, target, *(("--missing",) if missing else ()))
-    description = f"{scope} back to those that {layer} had on {context.host.name}"
-    explanation = "what is there now is saved first: --undo returns to it"
+    description = f"restore of {scope} of {layer} on {context.host.name}"
+    explanation = "the current files are saved first: --undo restores them"
     return data_task(context.member, argv, description, explanation, f"restored of {layer}", asked, aside=False)

@@ -1,15 +1,15 @@
-"""restic-files: what is done with backups of applications' files on a server.
+"""restic-files: back up and restore the files of the applications on a server.
 
-restic-files run [--shared] a backup of each application here into every repository; fails when none took it.
-                            --shared: also of the shared folders that another host usually backs up
-restic-files upkeep         the same where one is due; fails when a repository did not take it, and is retried.
-                            Applies the retention to the repositories that this host keeps
+restic-files run [--shared] back up each application here to every repository; fails if none accepts the backup.
+                            --shared: include the shared folders that another host usually backs up
+restic-files upkeep         the same where one is due; fails, and is retried, if any repository fails.
+                            Applies the retention to the repositories that this host maintains
 restic-files check          verify those repositories, once a week
-restic-files mend FOLDER    repair what dead processes and power cuts have left in a repository on this host
+restic-files mend FOLDER    repair a repository on this host after a killed process or a power cut
 restic-files serve FOLDER -- COMMAND…   run the REST server, and tell its clients when the disk is nearly full
 restic-files list           the backups in every repository, as JSON
-restic-files state          upload the cluster's sealed state to the storages that this host keeps, if it is new
-restic-files first APP [--empty]   restore the folders of an application that are empty; --empty: do without
+restic-files state          upload the cluster's sealed state to the storages that this host maintains, if it is new
+restic-files first APP [--empty]   restore the folders of an application that are empty; --empty: ignore
                             repositories that do not answer
 restic-files restore APP TARGET [--missing]   restore its files; TARGET is a time in ISO 8601, or latest, or undo
 

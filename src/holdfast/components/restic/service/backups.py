@@ -48,7 +48,10 @@ FOLLOW_NO_LINK = (
 
 
 def back_up(name: str, repositories: Sequence[Repository], *tags: str, wait: str) -> dict[str, str]:
-    """Back up an application's files; return the failures by repository. ``wait`` is a ``--retry-lock`` option."""
+    """Back up an application's files; return the failures by repository.
+
+    ``wait`` is a ``--retry-lock`` option.
+    """
     failures = prepare_all(repositories)
     ready = [repository for repository in repositories if repository.place not in failures]
     return failures | {place: str(error) for place, error in back_up_to(name, ready, *tags, wait=wait).items()}
@@ -88,7 +91,9 @@ def back_up_one(application: Application, host: str, repository: Repository, wai
     folders = [folder for folder in application.folders if Path(folder).is_dir()]
     if not folders:
         return
-    tag_list = ",".join((*tags, *((f"{INODES}={inode_fingerprint(application)}",) if application.shared else ())))
+    tag_list = ",".join(tags)
+    if application.shared:
+        tag_list += f",{INODES}={inode_fingerprint(application)}"
     # The scan only serves a progress bar.
     options = ("--no-scan", f"--exclude-larger-than={largest_disk_bytes(folders)}", "--host", host, "--tag", tag_list)
     excludes = [f"--exclude={folder}/{name}" for folder in folders for name in STAGING]
@@ -104,12 +109,8 @@ def back_up_one(application: Application, host: str, repository: Repository, wai
         if is_complete_read(repository, result) and local_copy.is_reliable(copy, repository, snapshot_id, begun):
             sign_snapshot(repository, wait, tags[0], result, snapshot_id)
             return
-    sign_snapshot(
-        repository,
-        wait,
-        tags[0],
-        *make_snapshot(repository, arguments, no_symlinks_wrapper(application), parent_id_file),
-    )
+    result, snapshot_id = make_snapshot(repository, arguments, no_symlinks_wrapper(application), parent_id_file)
+    sign_snapshot(repository, wait, tags[0], result, snapshot_id)
 
 
 def is_complete_read(repository: Repository, result: commands.Result) -> bool:
@@ -183,11 +184,9 @@ def find_oversized_file(application: Application) -> str:
         if folders := [folder for folder in application.folders if Path(folder).is_dir()]:
             find = ("find", *folders, "-type", "f", "-size", f"+{largest_disk_bytes(folders)}c", "-print0", "-quit")
             copy = current_copy(application)
-            wrapper = (
-                local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
-                if copy
-                else no_symlinks_wrapper(application)
-            )
+            wrapper = no_symlinks_wrapper(application)
+            if copy:
+                wrapper = local_copy.bind_mount_wrapper(copy, wrapper)
             return commands.run((*wrapper, *find), DATA_STALL).stdout.removesuffix("\0")
     return ""
 
@@ -207,10 +206,8 @@ def back_up_as_standby(name: str, repository: Repository, wait: str, late_s: flo
     That host must have backed up these same folders before: until then, new ones are empty or half restored.
     """
     application = read_settings().applications[name]
-    standby, all_snapshots = (
-        Application(application.standby, application.user, application.standby),
-        select_file_backups(snapshots(repository)),
-    )
+    standby = Application(application.standby, application.user, application.standby)
+    all_snapshots = select_file_backups(snapshots(repository))
     regular = [
         backup for backup in all_snapshots if backup.application == name and not backup.undo and not backup.stands_in
     ]
@@ -304,7 +301,8 @@ def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
 
 def list_backups(folder: str = "") -> list[dict[str, object]]:
     """Return the backups of files in every repository."""
-    checks, places = {} if folder else read_checks(), repositories_in_folder(read_settings().places, folder)
+    checks = {} if folder else read_checks()
+    places = repositories_in_folder(read_settings().places, folder)
     damage = {store.place: checks[store.name].why for store in read_settings().stores if store.name in checks}
     checked_listings = (
         (listing, checks.get(listing.repository.place, RestoreTest())) for listing in list_repositories(places)

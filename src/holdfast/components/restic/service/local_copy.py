@@ -58,7 +58,7 @@ def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, begun
         with os.fdopen(write_fd, "wb") as pipe:
             check_result(repository, run(repository, "ls", "--json", "--no-lock", snapshot_id, stdout=pipe))
         if is_reused.result():
-            print("the shared files are read again through their mount: one has got the inode of another")
+            print("the shared files are read again through their mount: a new file has reused an inode")
             return False
     return is_current(copy)
 
@@ -72,8 +72,9 @@ def has_reused_inode(listing: Iterable[bytes], folder: str, since: float) -> boo
     older_inodes, newer_inodes = array("Q"), list[int]()
     for node in map(json.loads, listing):
         if node.get("type") == "file" and node["path"].startswith(f"{folder}/"):
-            (newer_inodes if datetime.fromisoformat(node["ctime"]).timestamp() >= since else older_inodes).append(
-                node["inode"]
-            )
+            if datetime.fromisoformat(node["ctime"]).timestamp() >= since:
+                newer_inodes.append(node["inode"])
+            else:
+                older_inodes.append(node["inode"])
     distinct = set(newer_inodes)
     return len(distinct) < len(newer_inodes) or not distinct.isdisjoint(older_inodes)

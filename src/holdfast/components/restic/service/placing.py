@@ -122,7 +122,7 @@ def space_shortage(size_bytes: int, *folders: Path) -> str:
     needed_mib = size_bytes // disks.MIB + disks.ROOM_MIB
     for folder in folders:
         if size_bytes and (reason := disks.lacks_room(folder, needed_mib)):
-            return f"the restore needs {needed_mib} MB in {folder}, but {reason}; make room, and run it again"
+            return f"the restore needs {needed_mib} MB in {folder}, but {reason}; free disk space, and run it again"
     return ""
 
 

@@ -23,7 +23,8 @@ class Progress:
 
     By repository: the start of its ``newest`` backup, its last error (``wrong``), its last prune (``thinned``).
     By application: when the backup for ``undo`` was saved, when it was last ``restored``, the start of a ``slow``
-    backup that is still running, and a file that its last backup ``left_out``. For ``counts`` see `backups.counts`.
+    backup that is still running, and a file that its last backup ``left_out``.
+    ``counts`` is the result of `backups.count_backed_up_files`.
     ``unfinished`` is the application whose restore was interrupted.
     ``folders`` are the folders of the last round that tried every repository.
     """

@@ -54,7 +54,7 @@ def repair_one(repository: Repository, root: Path) -> None:
         if file.parent.name == "locks":
             file.unlink(missing_ok=True)
             continue
-        print(f"{file} is damaged: put aside in {DAMAGED}")
+        print(f"{file} is damaged: moved to {DAMAGED}")
         if file.relative_to(root).parts[0] in INDEXED:
             files.replace(rebuild_marker, "")
         entry = entry or quarantine.add_entry(DAMAGED)
@@ -84,7 +84,7 @@ def sync_spare_keys(root: Path, spare: Path) -> bool:
         shutil.copy2(config, new_spare)
         files.move(new_spare, spare)
     elif not is_intact and spare.exists():
-        print(f"{config} or its keys were damaged: they are back from {spare}")
+        print(f"{config} or its keys were damaged: restored from {spare}")
         shutil.copytree(spare, root, dirs_exist_ok=True)
         files.flush(root)
         return True

@@ -64,8 +64,8 @@ def last_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | 
             )
             best = max(choices, key=lambda choice: backup_rank(choice[1])[:-1], default=None)
             return None if best and (ROOT / f"reject-{best[1].id}").exists() else best
-    hint = f"to go on with what the others have, run this on {read_settings().host}: {PROGRAM} first {name} --empty"
-    raise Failed(f"nobody knows whether {name} has files in these backups: {'; '.join(errors)}; {hint}")
+    hint = f"to use only the other repositories, run this on {read_settings().host}: {PROGRAM} first {name} --empty"
+    raise Failed(f"cannot determine whether {name} has files in these backups: {'; '.join(errors)}; {hint}")
 
 
 def backup_rank(backup: Snapshot) -> tuple[bool, bool, float]:
@@ -108,8 +108,8 @@ def find_best_backup(
 ) -> tuple[Repository, Snapshot] | None:
     """Return the best backup (see `backup_rank`) of an application that began before a time, and its repository.
 
-    ``undo`` selects the backups made before restores instead of the regular ones. ``own`` selects only this host's;
-    otherwise backups of its shared folders count too, which another host may have made before the hosts changed.
+    ``undo`` selects the backups made before restores instead of the regular ones. Unless ``own`` is set,
+    backups of the shared folders count too, which another host may have made before the hosts changed.
     """
     host, application = read_settings().host, read_settings().applications.get(name)
     shared = set(application.shared if application else ())
@@ -130,16 +130,13 @@ def split_by_source(
     if choice[1].host == read_settings().host:
         yield (*choice, application)
         return
-    yield (
-        *choice,
-        replace(application, folders=tuple(folder for folder in application.folders if folder in application.shared)),
-    )
+    shared_folders = tuple(folder for folder in application.folders if folder in application.shared)
+    yield (*choice, replace(application, folders=shared_folders))
     local_folders = tuple(folder for folder in application.folders if folder not in application.shared)
-    if local_folders and (
-        local_choice := find_best_backup(
-            name, list_repositories(read_settings().places), before, choice[1].undo, own=True
-        )
-    ):
+    if not local_folders:
+        return
+    repository_listings = list_repositories(read_settings().places)
+    if local_choice := find_best_backup(name, repository_listings, before, choice[1].undo, own=True):
         yield (*local_choice, replace(application, folders=local_folders))
 
 
@@ -148,12 +145,12 @@ def restore(name: str, target: str, missing: bool) -> None:
     application = read_settings().applications.get(name)
     if application is None:
         raise Failed(f"no files of {name} on this host")
-    undo_times, (target, _, folder) = read_progress().undo, target.partition("@")
+    undo_times = read_progress().undo
+    target, _, folder = target.partition("@")
     if target == UNDO and name not in undo_times:
         raise Failed(f"the files of {name} were never restored here")
-    until = {"latest": time.time(), UNDO: undo_times.get(name)}.get(target) or datetime.fromisoformat(
-        target
-    ).timestamp()
+    keyword_times = {"latest": time.time(), UNDO: undo_times.get(name)}
+    until = keyword_times.get(target) or datetime.fromisoformat(target).timestamp()
     repository, backup = choice = resolve_target(name, target, until, folder)
     parts = list(split_by_source(name, choice, application, until))
     refuse_unverified(parts)
@@ -179,7 +176,8 @@ def restore(name: str, target: str, missing: bool) -> None:
     set_restore_status(name)
     if target == UNDO:
         update_progress(undo=undo_times | {name: saved_at})
-    message = f"the files of {name} {'were compared with' if missing else 'are'} those of {utc(backup.begun)}"
+    relation = "were compared with" if missing else "are"
+    message = f"the files of {name} {relation} those of {utc(backup.begun)}"
     finish_restore(name, "; ".join((f"{message}, from {repository.place}", *notes)))
 
 
@@ -201,12 +199,10 @@ def save_undo_backup(name: str, repository: Repository, missing: bool) -> Snapsh
     repositories = read_settings().places
     failures = back_up(name, repositories, UNDO, wait=SHORT_LOCK_WAIT)
     if len(failures) == len(repositories) and not missing:
-        raise Failed(f"what is there now cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
-    choice = (
-        None
-        if repository.place in failures
-        else find_best_backup(name, list_repositories([repository]), time.time(), True, own=True)
-    )
+        raise Failed(f"the current files cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
+    if repository.place in failures:
+        return None
+    choice = find_best_backup(name, list_repositories([repository]), time.time(), True, own=True)
     return choice[1] if choice else None
 
 
@@ -230,20 +226,15 @@ def finish_restore(name: str, message: str) -> None:
 
 def path_before_sharing(folder: str, application: Application, paths: Iterable[str]) -> str:
     """Return the local path that a shared folder had before it was shared, or "". See `model/folders.py`."""
-    name, state_dir = PurePath(folder).name.partition("+")[2].replace("+", "/"), f"/var/lib/{application.user}/"
-    former_paths = (
-        path
-        for path in paths
-        if folder in application.shared and path.startswith(state_dir) and path not in application.folders
-    )
-    return next(
-        (
-            path
-            for path in former_paths
-            if PurePath(path).match(state_dir + name if name else Path(folder).parent.name)
-        ),
-        "",
-    )
+    if folder not in application.shared:
+        return ""
+    state_dir = f"/var/lib/{application.user}/"
+    name = PurePath(folder).name.partition("+")[2].replace("+", "/")
+    pattern = state_dir + name if name else Path(folder).parent.name
+    for path in paths:
+        if path.startswith(state_dir) and path not in application.folders and PurePath(path).match(pattern):
+            return path
+    return ""
 
 
 def restore_folders(
@@ -261,9 +252,8 @@ def restore_folders(
     """
     state_dir, notes = Path("/var/lib", application.user), list[str]()
     for folder in application.folders:
-        if not (
-            source := folder if folder in backup.paths else path_before_sharing(folder, application, backup.paths)
-        ):
+        source = folder if folder in backup.paths else path_before_sharing(folder, application, backup.paths)
+        if not source:
             notes.append(f"but that backup lacks {folder}, which is unchanged")
             continue
         options: tuple[str, ...] = ("--overwrite=never",) if missing else ("--overwrite=always",)
@@ -297,17 +287,8 @@ def restore_folders(
         )
         # The user may have another UID on a new server. Before the application's first start the user does not
         # exist, and systemd changes the folder's owner at that start.
-        commands.run(
-            (
-                *no_symlinks_wrapper(application),
-                "chown",
-                "-hR",
-                f"{application.user}:{application.user}",
-                "--",
-                folder,
-            ),
-            DATA_STALL,
-        )
+        chown = ("chown", "-hR", f"{application.user}:{application.user}", "--", folder)
+        commands.run((*no_symlinks_wrapper(application), *chown), DATA_STALL)
     # The files must be on disk before a state file records them as restored.
     flush(*map(Path, application.folders))
     return notes

@@ -34,7 +34,7 @@ PAUSE_S = 5 * 60.0
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The ``failures`` of an application's backup, by repository, and a file that it has ``left_out``."""
+    """The ``failures`` of an application's backup, by repository, and a file that it has excluded, if any."""
 
     failures: dict[str, Failed]
     left_out: str
@@ -100,9 +100,8 @@ def run_round(
         left_out={name: path for name, path in left_out.items() if path and name in names},
         folders=folders if len(repositories) == len(read_settings().places) else previous.folders,
     )
-    for listing in list_repositories(
-        [repository for repository in repositories if repository.place in succeeded and names][:1]
-    ):
+    updated_repositories = [repository for repository in repositories if repository.place in succeeded and names]
+    for listing in list_repositories(updated_repositories[:1]):
         update_progress(counts=counts(listing.snapshots, read_settings().host, time.time()))
     return failures
 

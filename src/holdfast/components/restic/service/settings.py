@@ -83,13 +83,10 @@ def repositories_in_folder(repositories: tuple[Repository, ...], folder: str) ->
         storage, _, name = repository.repository.rsplit("/", 2)
         return replace(repository, repository=f"{storage}/{folder}/{name}", kept=False, state="")
 
-    return (
-        tuple(
-            relocate(repository) for repository in repositories if not repository.here and not repository.certificates
-        )
-        if folder
-        else repositories
-    )
+    if not folder:
+        return repositories
+    off_site = (repository for repository in repositories if not repository.here and not repository.certificates)
+    return tuple(map(relocate, off_site))
 
 
 def read_settings() -> ResticSettings:
