@@ -163,7 +163,7 @@ def test_the_standby_keeps_its_files_when_the_site_in_charge_has_lost_them(sites
     # The old folder's last report must be gone, as it is after a reinstallation.
     time.sleep(PAUSE_S)
     sites.inside("z", "systemctl", "start", SERVER)
-    seconds_until(lambda: "these files stay as they are" in json.dumps(sites.status()))
+    seconds_until(lambda: "files are left unchanged" in json.dumps(sites.status()))
     time.sleep(2 * PAUSE_S)
     assert listing(sites, "a") == before != listing(sites, "z")
     sites.inside("a", "rm", f"{ROOT}/.mirror.json")
@@ -201,7 +201,7 @@ def test_the_standby_keeps_its_files_when_the_source_is_emptied_or_reverted(site
     seconds_until(lambda: listing(sites, "a") == before and read_generation("a") > generation)
     sites.lab.revert("z")
     sites.lab.power_on("z")
-    assert_refused("gone back in time")
+    assert_refused("rolled back to an earlier state")
     sites.inside("a", "rm", f"{ROOT}/.mirror.json")
     seconds_until(lambda: listing(sites, "a") == listing(sites, "z"))
     assert "late" in replaced(sites, "a")

@@ -28,7 +28,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Declare a member: it needs the shared folder on its host, and connects to the other site."""
     return Declaration(
         needs=(Need("shared-folder", scope="here", flow=False),),
-        peers=(Peer(PORT, "files follow", between_sites=True),),
+        peers=(Peer(PORT, "mirroring of files", between_sites=True),),
         identities=(PURPOSE,),
     )
 

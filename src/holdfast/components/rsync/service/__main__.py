@@ -80,11 +80,11 @@ def take_step(
             if not state.may_copy(source):
                 raise SuspectSourceError("the other site has another folder, perhaps an empty one")
             if generation < state.generation:
-                raise SuspectSourceError("the other site's folder has gone back in time")
+                raise SuspectSourceError("the other site's folder was rolled back to an earlier state")
             copy(settings, host, check_term_unchanged, passes, lost_term, may_empty=state.is_new())
         except SuspectSourceError as error:
             raise Failed(
-                f"{error}: these files stay as they are. "
+                f"{error}: this site's files are left unchanged. "
                 f"To replace them with the other site's, remove {settings.root}/{STATE} here"
             ) from error
         state = replace(state, origin=origin_of(source), generation=generation)

@@ -24,7 +24,10 @@ def parse_changes(lines: Iterable[bytes]) -> Changes | None:
     updated, deleted = set[bytes](), set[bytes]()
     for item in filter(None, map(ITEM.fullmatch, lines)):
         path = ESCAPE.sub(lambda escape: bytes([int(escape[1], 8)]), item[2])
-        (deleted if item[1].startswith(b"*deleting") else updated).add(path)
+        if item[1].startswith(b"*deleting"):
+            deleted.add(path)
+        else:
+            updated.add(path)
         if len(updated) + len(deleted) > MAX_PATHS:
             return None
     return Changes(frozenset(updated), frozenset(deleted))

@@ -263,9 +263,10 @@ def _run(
             process.communicate()
             raise
         if process.returncode not in (0, VANISHED, *tolerated):
-            raise (IncompleteError if process.returncode in PARTIAL_FAILURE_CODES else RsyncError)(
-                stderr.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
-            )
+            message = stderr.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
+            if process.returncode in PARTIAL_FAILURE_CODES:
+                raise IncompleteError(message)
+            raise RsyncError(message)
         items.seek(0)
         return Outcome(process.returncode, parse_changes(items))
 
@@ -297,9 +298,8 @@ def _trim_replaced(on_tick: Callable[[], object]) -> None:
         on_tick()
         sizes[folder] = quarantine.disk_usage_bytes(folder)
     for folder in list(sizes)[:-1]:
-        is_protected = folder.name >= _format_hour(time.time() - MIN_RETENTION_S) and not disks.refuses_copy(
-            Path.cwd()
-        )
+        is_recent = folder.name >= _format_hour(time.time() - MIN_RETENTION_S)
+        is_protected = is_recent and not disks.refuses_copy(Path.cwd())
         if is_protected or sum(sizes.values()) <= quarantine.limit_bytes(REPLACED):
             return
         shutil.rmtree(folder)

@@ -52,12 +52,12 @@ class State:
 
 
 def latest_generation(reports: Iterable[Report]) -> Generation:
-    """Return the `State.generation` of a site, some of whose hosts may report late. Raises Malformed."""
+    """Return the `FolderState.generation` of a site, some of whose hosts may report late. Raises Malformed."""
     return max(records.load(State, report.details).generation for report in reports)
 
 
 def origin_of(report: Report) -> str:
-    """Return the `State.origin` in a report; "" for a folder that is older than this field."""
+    """Return the `FolderState.origin` in a report; "" for a folder that is older than this field."""
     return str(report.details.get("origin", ""))
 
 
