@@ -23,7 +23,7 @@ class LogsOptions(Options):
     keep: Days = Field(default="30d", description="Retention: how long lines are kept.")
     archive: Days = Field(
         default="90d",
-        description="With a layer backup: how long each hour is also kept as a compressed file, for the backups.",
+        description="With a backup layer: how long each hour is also kept as a compressed file, for the backups.",
     )
     room: DiskQuota = Field(
         default="10gb",

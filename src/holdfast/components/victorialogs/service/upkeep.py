@@ -215,7 +215,7 @@ def main() -> None:
             archive_hours(server, Path(retention["folder"]), time.time())
             prune(Path(retention["folder"]), retention["days"], retention["room_bytes"], time.time())
         except (OSError, HTTPException) as error:
-            print(f"finished hours cannot be written, which is tried again: {error}", flush=True)
+            print(f"cannot archive finished hours; the next run tries again: {error}", flush=True)
 
 
 if __name__ == "__main__":
