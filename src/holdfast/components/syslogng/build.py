@@ -57,7 +57,7 @@ def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[
         password=value(terms.secret),
         folder=FOLDER,
         files=[_log_file_variables(log_file.offer.terms) for log_file in context.bound(LogFileTerms)],
-        shown=LINE_MAX_BYTES,
+        line_max_bytes=LINE_MAX_BYTES,
     )
     text += context.spec.rotation.comment
     yield File.private(config, text, NAME, unit, Effect.RESTART)

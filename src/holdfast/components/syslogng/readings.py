@@ -18,6 +18,6 @@ def read_statistics(output: Output) -> Reading:
         raise ValueError(output.stdout[:200])
     dropped = {server: sum(map(int, _DROPPED.findall(text))) for server, text in statistics.items()}
     if lost := {server: count for server, count in dropped.items() if count}:
-        reason = ", ".join(f"{count} lines were not taken by {server}" for server, count in lost.items())
+        reason = ", ".join(f"{count} lines were not accepted by {server}" for server, count in lost.items())
         return Reading(State.DEGRADED, reason=reason, remedy="journalctl on that host still shows them")
     return Reading(State.OK)
