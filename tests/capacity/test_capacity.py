@@ -103,7 +103,7 @@ def test_sessions_are_counted_without_the_values_of_their_statements() -> None:
     other = '{"type": null, "event": null, "statement": "SELECT $1"}'
     found = read_activity(Output(0, f"{line}\n{line}\n\n{other}\n"), looks=4)
     assert found == (
-        Activity("SELECT * FROM t WHERE key = ? AND n = ?", "a pause that it asked for itself", 0.5),
+        Activity("SELECT * FROM t WHERE key = ? AND n = ?", "its own call of SLEEP()", 0.5),
         Activity("SELECT $1", "", 0.25),
     )
     assert average_activities([found, ()])[0].sessions == 0.25

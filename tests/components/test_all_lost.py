@@ -105,9 +105,9 @@ def test_a_cluster_without_data_goes_on_with_the_newest_backup_of_any_place_and_
 
 def test_a_database_is_new_only_if_every_place_says_that_it_has_nothing() -> None:
     assert last_backup((), {}) is None
-    with pytest.raises(NoBackupError, match="nobody knows whether there are backups: far does not answer"):
+    with pytest.raises(NoBackupError, match="cannot determine whether there are backups: far does not answer"):
         last_backup((), {"far": "far does not answer"})
-    with pytest.raises(NoBackupError, match="no backup that it belongs to"):
+    with pytest.raises(NoBackupError, match="no matching full backup"):
         last_backup((log(0, 5, 100),), {})
 
 
@@ -255,7 +255,7 @@ def test_each_empty_folder_gets_its_files_and_none_counts_as_new_while_a_place_i
     write(uploads, picture="of the other hosts")
     write(invoices)
     silent.set()
-    with pytest.raises(Failed, match="nobody knows whether app has files"):
+    with pytest.raises(Failed, match="cannot determine whether app has files"):
         restoring.first("app")
     assert not progress.has_complete_files("app")
     silent.clear()

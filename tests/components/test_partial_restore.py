@@ -142,7 +142,7 @@ def test_a_mariadb_table_gets_a_free_name_when_it_is_complete(
     [
         (("orders", "restored_orders"), "orders", "restored_orders already"),
         (("orders",), "", "with tables: nothing was changed"),
-        (("orders", mariadb.INCOMPLETE_MARKER), "", "a restore that was cut off"),
+        (("orders", mariadb.INCOMPLETE_MARKER), "", "a restore was interrupted"),
     ],
 )
 def test_mariadb_refuses_before_it_changes_anything(

@@ -114,7 +114,7 @@ def test_a_backlog_that_would_fill_the_disk_is_dropped(tmp_path: Path, monkeypat
     monkeypatch.setattr(guard, "used_percent", lambda _: 91)
     assert guard.backlog_fault() == ""
     (tmp_path / "gcache.page.000000").touch()
-    assert "no room" in guard.backlog_fault()
+    assert "no space" in guard.backlog_fault()
     run.wait_for_free_space(member_a(tmp_path))
     assert guard.backlog_fault() == ""
 

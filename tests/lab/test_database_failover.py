@@ -310,7 +310,7 @@ def test_forcing_names_what_is_lost_and_the_member_given_up_gets_a_copy(database
     cluster.power("on", "a", "b")
     for host in "ab":
         waiting(cluster, host, "c")
-    assert "what it alone has since would be lost" in cluster.inside("a", *tool("force"), check=False)
+    assert "its later commits would be lost" in cluster.inside("a", *tool("force"), check=False)
     # Among equals a starts the cluster, so it has to hear of this from b.
     cluster.inside("b", *tool("force", "c"))
     first = cluster.leader("galera", STARTED_S)

@@ -137,7 +137,7 @@ def rebuild(database: Database, silent: Event | None) -> str:
         return cluster.holdfast("apply", "-y", timeout_s=setup.apply_s).stderr
     try:
         said = apply_and(cluster, silent.set, at=setup.files_are_back, expect=1)
-        assert "nobody knows whether there are backups" in said
+        assert "whether there are backups" in said
         assert not any(each["role"] for each in cluster.status()["members"] if each["component"] == name)
         return apply_and(cluster, silent.clear, at=f"changing {name}")
     finally:

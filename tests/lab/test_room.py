@@ -153,7 +153,7 @@ def test_one_disk_full_to_the_last_byte_stops_no_orders(site: LabCluster, measur
             time.sleep(25)
             said = describe(site.status())
             # The killed server frees some room, so the host's own check may find nothing.
-            assert re.search(f"galera@{host}: down .*waits for room, as its disk is full", said), said
+            assert re.search(f"galera@{host}: down .*waits for free disk space: its disk is full", said), said
             assert "is not started" not in said
         finally:
             site.inside(host, "rm", "/var/ballast")

@@ -101,7 +101,7 @@ def test_an_export_is_edited_outside_of_strings_only() -> None:
     ],
 )
 def test_an_export_in_which_a_client_could_find_a_command_is_refused(text: bytes) -> None:
-    with pytest.raises(DumpError, match="a client could find a command"):
+    with pytest.raises(DumpError, match="a client could run a command"):
         list(make_portable([text]))
 
 

@@ -299,7 +299,7 @@ def test_a_member_is_left_out_when_others_serve_and_do_not_count_it() -> None:
     ("said", "state", "words"),
     [
         ('{"phase": "ready", "position": 7, "why": "waits for c, which does not answer"}', State.DOWN, "waits for c"),
-        ('{"phase": "busy", "why": "starts, and gets what it lacks from the others"}', State.STARTING, "gets what"),
+        ('{"phase": "busy", "why": "starts, and catches up with the other members"}', State.STARTING, "catches up"),
         ('{"phase": "busy", "why": "runs without a majority"}', State.DOWN, "majority"),
     ],
 )

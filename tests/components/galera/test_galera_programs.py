@@ -241,7 +241,7 @@ def test_a_switchover_needs_a_writer_before_and_after(own: facts.Facts, cluster:
 # Forcing a start
 
 
-@pytest.mark.parametrize(("cluster", "words"), [("", "ALL DATA"), ("one", "nothing that was saved later is on it")])
+@pytest.mark.parametrize(("cluster", "words"), [("", "ALL DATA"), ("one", "it has no later commits")])
 def test_forcing_says_when_only_the_missing_member_has_data(
     cluster: str, words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

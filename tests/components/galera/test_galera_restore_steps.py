@@ -115,7 +115,7 @@ def test_restored_data_that_do_not_start_are_rolled_back_with_their_journal(host
     restore.record_phase(JOB, PREPARED)
     restore.hold(host.facts, JOB)
     host.role = ""
-    with pytest.raises(Failed, match="goes on with the data that it had"):
+    with pytest.raises(Failed, match="continues with its previous data"):
         restore.finish(host.facts, JOB)
     assert (host.has(), read_last_restore(), host.ended()) == (["old"], earlier, set())
     assert host.calls[-1] == "start while done"

@@ -61,8 +61,8 @@ def test_what_mariadb_takes_is_taken(name: str, value: Scalar, text: str) -> Non
 @pytest.mark.parametrize(
     ("name", "value", "message", "hint"),
     [
-        ("max_conections", 300, "no variable 'max_conections'", "did you mean 'max_connections'?"),
-        ("x = 1\nport", 1, "no variable", ""),
+        ("max_conections", 300, "no configurable variable 'max_conections'", "did you mean 'max_connections'?"),
+        ("x = 1\nport", 1, "no configurable variable", ""),
         ("max_connections", "many", "a number from 10 to 100000", ""),
         ("max_connections", 5, "a number from 10 to 100000, not '5'", ""),
         ("max_connections", True, "a number", ""),
@@ -70,7 +70,7 @@ def test_what_mariadb_takes_is_taken(name: str, value: Scalar, text: str) -> Non
         ("long_query_time", "1s", "a number", ""),
         ("slow_query_log", "yes", "must be ON or OFF", ""),
         ("event_scheduler", "of", "must be OFF, ON", "did you mean 'OFF'?"),
-        ("sql_mode", "ANSI,STRICT_TABLES", "knows no 'STRICT_TABLES'", "did you mean"),
+        ("sql_mode", "ANSI,STRICT_TABLES", "does not accept 'STRICT_TABLES'", "did you mean"),
         ("init_connect", "SET NAMES 'latin1'", "one line", 'write "'),
         ("init_connect", "a\nb", "one line", ""),
         ("binlog_format", "MIXED", "replication depends on it", "remove it"),
@@ -224,7 +224,7 @@ layers: {sitedb: {kind: database, engine: galera, arbitrator: c}, backup: {}}
 
 
 def test_an_arbitrator_is_one_of_the_hosts() -> None:
-    with pytest.raises(SpecError, match="d is no host of sitedb"):
+    with pytest.raises(SpecError, match="d is not a host of sitedb"):
         parse(WITH_ARBITRATOR.replace("arbitrator: c", "arbitrator: d"), "cluster.yaml", lambda *_: "")
 
 

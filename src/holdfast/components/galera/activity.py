@@ -16,7 +16,7 @@ LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID WHERE HOST L
 _WAITS = {
     r"\block\b": "another session's lock",
     "certif|commit": "the other members and the disk",
-    "user sleep": "a pause that it asked for itself",
+    "user sleep": "its own call of SLEEP()",
 }
 # A string literal may be truncated before its closing quote.
 _VALUE = re.compile(r"""(['"])(?:\\.?|\1\1|(?!\1).)*\1?|(?<![\w$])\d[\w.]*""", re.DOTALL)

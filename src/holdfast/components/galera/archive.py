@@ -54,7 +54,8 @@ def archive_units(context: Context) -> Iterable[Part]:
 
 def seed_parts(context: Context) -> Iterable[Part]:
     """Yield the parts that seed an empty database from its backups, and report that to the operator once."""
-    program = tool("seed", *(filter(None, (STANDBY, folder_of(context.spec.other))) if context.spec.sites else ()))
+    site_arguments = (STANDBY, folder_of(context.spec.other)) if context.spec.sites else ()
+    program = tool("seed", *filter(None, site_arguments))
     yield File(f"{UNITS}/{SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
     text = render(__package__, "seed.path.j2", wanted=SEED_WANTED)
     yield from running_unit(SEED_PATH, text)
@@ -108,7 +109,7 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     store = store_of(chosen)
     description = f"backup of all data of {chosen.layer.name} to {' and '.join(store.places if store else ())}"
     explanation = (
-        f"{chosen.host.name} copies its own data while it serves; what a repository has already is not stored twice"
+        f"{chosen.host.name} copies its data while it keeps serving; repositories store unchanged data only once"
     )
     return (backup_task(chosen.member, tool("archive", "run"), description, explanation, requested_at),)
 

@@ -88,9 +88,9 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         ),
         peers=(
             Peer(GROUP_PORT, "replication"),
-            Peer(IST_PORT, "changes that a member has missed", transient=True),
-            Peer(SST_PORT, "a whole copy for a member without data", transient=True),
-            Peer(STATUS_PORT, "who has the newest data"),
+            Peer(IST_PORT, "incremental state transfer (IST)", transient=True),
+            Peer(SST_PORT, "full state transfer (SST)", transient=True),
+            Peer(STATUS_PORT, "member status and position"),
             *((Peer(PORT, "replication to the standby site", between_sites=True),) if spec.sites else ()),
         ),
         # The store's program runs on this host, and is queried before an empty database starts.
@@ -110,7 +110,9 @@ def build(context: Context) -> tuple[Part, ...]:
         File(f"{LIBRARY}/{PACKAGE}/{SWITCHOVER}.py", program_source(__package__, "switchover")),
     )
     tools = (*programs, launcher("galera-tool", f"{PACKAGE}."), File(FACTS, _render_facts(context)))
-    return (_arbitrator_parts if is_arbitrator(context) else _server_parts)(context, tools, digest(programs))
+    if is_arbitrator(context):
+        return _arbitrator_parts(context, tools, digest(programs))
+    return _server_parts(context, tools, digest(programs))
 
 
 def _arbitrator_parts(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
@@ -321,8 +323,8 @@ def switchover(context: Context, to_host: str) -> Task:
     return Task(
         context.member,
         tool(SWITCHOVER, *((to_host,) if to_host else ())),
-        what=f"switchover: {context.member.name} gives the writes to {to_host or 'another member'}",
-        why="every member has all changes, so routers only lead clients to another one",
-        interrupts="sessions end after what they are at, 2.5 s later at the most, and are reopened",
+        what=f"switchover: {context.member.name} hands the writer role to {to_host or 'another member'}",
+        why="every member has all changes, so routers only redirect clients to the new writer",
+        interrupts="sessions are closed after their current work, within 2.5 s, and are reopened",
         pending=until_role_left(context.member, "writer"),
     )

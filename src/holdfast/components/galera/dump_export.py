@@ -85,6 +85,6 @@ def _add_delimiter(text: bytes) -> bytes:
 
 def _unsafe_statement_error(text: bytes) -> DumpError:
     return DumpError(
-        f"nothing was exported: a client could find a command of its own in {text[:160].decode(errors='replace')!r}. "
+        f"nothing was exported: a client could run a command hidden in {text[:160].decode(errors='replace')!r}. "
         "Drop that object, or write it without a backslash before a quote. If it is not yours, the site was hacked"
     )

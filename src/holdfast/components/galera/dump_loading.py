@@ -166,7 +166,7 @@ def _quote_name(identifier: str) -> str:
 
 DUMPS = Dumps(
     known=is_mysql_dump,
-    takes="what mysqldump, mariadb-dump, phpMyAdmin and Adminer write as SQL",
+    takes="SQL dumps from mysqldump, mariadb-dump, phpMyAdmin and Adminer",
     export="mysqldump --single-transaction --routines --triggers NAME",
     import_bytes_per_s=2.5e6,
     read=read_contents,

@@ -112,7 +112,7 @@ def _reject_disputed_comment(statement: Statement) -> Statement:
     # The backslash changes nothing inside a string. If the server sees no string there, it makes a plain comment.
     text, escaped = _DISPUTED_COMMENT.subn(rb"\1\\\2", statement.text)
     if escaped and _DISPUTED_COMMENT.search(_STRING.sub(b"", statement.text)):
-        raise DumpError(f"line {statement.line} has a comment that no dump has. It was not run. Who made this file?")
+        raise DumpError(f"line {statement.line} has a suspicious comment, and was not run: check the file's origin")
     return Statement(text, statement.line)
 
 
@@ -146,7 +146,7 @@ class Translation:
             message = f"the database's collation (new tables that name only a character set get it with {parameter})"
             self.contents.note(message, self.collation)
         for table in sorted(self._without_key):
-            self.contents.note(f"had no primary key and got one, the invisible column {ROW_ID_COLUMN}", table)
+            self.contents.note(f"had no primary key, so one was added: the invisible column {ROW_ID_COLUMN}", table)
 
     def _translated(self, statement: Statement) -> bytes:
         """Return a statement as it should be run, or b"" to skip it."""
@@ -190,7 +190,7 @@ class Translation:
         name = matched_name(match) if match else self._database
         if self._database and name != self._database:
             problem = f"the dump has several databases, {self._database} and {name} (line {statement.line})"
-            raise DumpError(f"{problem}: make one of the application's database alone")
+            raise DumpError(f"{problem}: dump only the application's database")
         self._database = name
 
     def _sorted(self, text: bytes) -> bytes:
@@ -200,7 +200,7 @@ class Translation:
     def _collation(self, match: re.Match[bytes]) -> bytes:
         replacement = b"utf8mb4_0900_" + match[1]
         self.contents.note(
-            "sorting that MariaDB lacks, and what takes its place", f"{_decode(match[0])} → {_decode(replacement)}"
+            "collations that MariaDB lacks, and their replacements", f"{_decode(match[0])} → {_decode(replacement)}"
         )
         return replacement
 
@@ -212,8 +212,10 @@ class Translation:
                 self._without_key.discard(matched_name(match))
             return text
         if verb == "ALTER":
+            if _KEYS.search(text):
+                return b""
             match = _ALTER.search(text)
-            return b"" if _KEYS.search(text) else self._altered(text, match) if match else text
+            return self._altered(text, match) if match else text
         if not (match := _CREATE.search(text)):
             return text
         name = matched_name(match)
@@ -231,7 +233,7 @@ class Translation:
             if match["kept"]:
                 return match[0]
             if match["engine"] and match["engine"].lower() != b"innodb":
-                self.contents.note("became InnoDB, which alone is copied to all servers", table)
+                self.contents.note("became InnoDB, the only engine that is replicated", table)
             return b"ENGINE=InnoDB" if match["engine"] else b""
 
         return change
@@ -256,7 +258,7 @@ class Translation:
         if not (match := _AUTO_INCREMENT_COLUMN.search(without_strings)) or match[1].lower() in leading:
             return b""
         leading.add(match[1].lower())
-        self.contents.note("got a key on its AUTO_INCREMENT column, which now counts through the whole table", table)
+        self.contents.note("got a key on its AUTO_INCREMENT column, which now counts per table, not per group", table)
         return verb + b" (`" + match[1] + b"`), "
 
     def _altered(self, text: bytes, match: re.Match[bytes]) -> bytes:
@@ -270,13 +272,13 @@ class Translation:
         if name not in self._without_key:
             return clauses
         without_strings = _STRING.sub(b"", clauses)
-        numbered = _AUTO_INCREMENT_COLUMN.search(without_strings)
-        if not _PRIMARY.search(without_strings) and not numbered:
+        if _PRIMARY.search(without_strings):
+            key_clause = b""
+        elif auto_increment := _AUTO_INCREMENT_COLUMN.search(without_strings):
+            key_clause = b"ADD PRIMARY KEY (`" + auto_increment[1] + b"`), "
+        else:
             return clauses
         self._without_key.discard(name)
-        key_clause = (
-            b"" if _PRIMARY.search(without_strings) or not numbered else b"ADD PRIMARY KEY (`" + numbered[1] + b"`), "
-        )
         return _DROP_ROW_ID + key_clause + clauses
 
 

@@ -38,8 +38,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "galera-empty",
             "delete all data of MariaDB on {hosts}",
             "sync_standby",
-            "it gets a copy from another member; customers notice nothing of that",
-            "all data of MariaDB on {hosts} were deleted",
+            "it gets a copy from another member; clients are not affected",
+            "all data of MariaDB on {hosts} was deleted",
             on_each_host(
                 data_hosts, lambda host: Injection(host, (shell_argv(_DELETE_DATA_SCRIPT, UNIT),), (), (evidence,))
             ),

@@ -6,7 +6,7 @@ from holdfast.model.spec import Layer, Spec
 
 LACKS = {
     Feature.DURABILITY_MODES: "MariaDB confirms a write when one server has it on disk and the others have received "
-    "it. The last server with data goes on alone after the others were shut down, or beside an arbitrator.",
+    "it. The last server with data continues alone after the others were shut down, or with an arbitrator.",
     Feature.ISOLATION: "Whoever takes over one application can become MariaDB's superuser, and read and change the "
     "databases of all: Galera's members run some of each other's statements unchecked.",
     Feature.LARGE_CHANGES: "One very large change in MariaDB, such as altering a big table, holds up all writes.",
@@ -15,7 +15,7 @@ LACKS = {
     Feature.MIGRATION_GUARD: "A migration in MariaDB is not aborted when its locks block customers.",
     Feature.STANDBY_REWIND: "MariaDB at the standby site starts from a whole dump, and needs a new one after a "
     "restore or the loss of a site. For a large database that takes hours; meanwhile it cannot take over.",
-    Feature.COUNTED_LOSS: "When a site is lost, you learn until when MariaDB is complete, but not how much it lost.",
+    Feature.COUNTED_LOSS: "After losing a site, you learn up to what time MariaDB is complete, not how much it lost.",
 }
 
 

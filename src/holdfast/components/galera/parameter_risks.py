@@ -42,7 +42,7 @@ RISKS = (
         lambda path: path.startswith(("/etc", "/usr", "/root", "/home", "/boot")),
         "MariaDB may not write there",
     ),
-    Risk("old_passwords|allow_suspicious_udfs", _ON, "this switches a protection against intruders off"),
+    Risk("old_passwords|allow_suspicious_udfs", _ON, "this disables a security protection"),
     Risk("secure_auth", _OFF, "this allows password hashes that are easy to break"),
     Risk("secure_file_priv", one_of("", "/", "/etc"), "SQL statements may read and write the server's own files"),
     Risk("tls_version", lambda value: "v1.0" in value or "v1.1" in value, "TLS 1.0 and 1.1 are not safe"),
@@ -52,7 +52,7 @@ RISKS = (
     Risk(
         "init_connect",
         lambda value: bool(value) and not value.startswith(("set names", "set collation", "set time_zone")),
-        "this runs at each login of an application: if it fails, none gets in",
+        "this runs at each login of an application: if it fails, no application can log in",
         _PER_SESSION,
     ),
     Risk("sql_mode", one_of(""), "values that do not fit are cut off without an error", _PER_SESSION),

@@ -18,15 +18,15 @@ _BOOLEANS = {"on": "ON", "true": "ON", "1": "ON", "off": "OFF", "false": "OFF", 
 _UNSAFE = re.compile(r"[\x00-\x1f\x7f'\\]")
 
 # Why Holdfast manages a variable itself, and the hint for a user who sets it.
-_ADDRESSES = ("members and routers find each other by it", "remove it")
-_FILES = ("the programs that start the server look there", "remove it")
-_FIXED_AT_FIRST_START = ("it must be the same since the first start on all members", "remove it")
+_ADDRESSES = ("members and routers use it to find each other", "remove it")
+_FILES = ("the programs that start the server rely on this path", "remove it")
+_FIXED_AT_FIRST_START = ("it is fixed at the first start, for all members", "remove it")
 _CERTIFICATES = ("the cluster's own certificates are used", "remove it")
 _DURABILITY = ("no commit may be lost when all servers lose their power", "remove it")
 _REPLICATION = ("replication depends on it", "remove it")
-_BINLOG = ("point-in-time recovery depends on the binlog as it is", "remove it")
+_BINLOG = ("point-in-time recovery depends on the binlog settings", "remove it")
 _MEMORY = ("it has an option of its own", "give the size as buffer_pool, beside parameters")
-_LOGIN = ("nobody would have to log in, or nobody could", "remove it")
+_LOGIN = ("it would disable authentication, or block all logins", "remove it")
 _MANAGED_VARIABLES = {
     "auto_increment_increment": _REPLICATION,
     "auto_increment_offset": _REPLICATION,
@@ -84,7 +84,7 @@ _ALLOWED_WSREP_VARIABLES = {
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """A catalogue entry. ``at_start``: changing it needs a restart. ``least``, ``most``: the range of a number."""
+    """A catalogue entry. ``values``: the choices of an enum or set. ``least``, ``most``: a number's range."""
 
     name: str
     kind: str
@@ -120,14 +120,16 @@ def validate_parameter(name: str, value: Scalar) -> ParameterProblem | None:
     parameter = catalogue().get(normalize_name(name))
     if parameter is None:
         return ParameterProblem(
-            f"MariaDB 11.8 has no variable {name[:60]!r} for files", suggest_spelling(name, catalogue()), on_key=True
+            f"MariaDB 11.8 has no configurable variable {name[:60]!r}",
+            suggest_spelling(name, catalogue()),
+            on_key=True,
         )
     if parameter.name.startswith("wsrep_") and parameter.name not in _ALLOWED_WSREP_VARIABLES:
         reason, hint = _REPLICATION
+    elif parameter.name.startswith("ssl_"):
+        reason, hint = _CERTIFICATES
     else:
-        reason, hint = (
-            _CERTIFICATES if parameter.name.startswith("ssl_") else _MANAGED_VARIABLES.get(parameter.name, ("", ""))
-        )
+        reason, hint = _MANAGED_VARIABLES.get(parameter.name, ("", ""))
     if reason:
         return ParameterProblem(f"{parameter.name} is set by Holdfast: {reason}", hint, on_key=True)
     return None if format_value(name, value) is not None else _describe_invalid_value(parameter, str(value))
@@ -136,7 +138,9 @@ def validate_parameter(name: str, value: Scalar) -> ParameterProblem | None:
 def format_value(name: str, value: Scalar) -> str | None:
     """Format a value for option files and SQL statements. Returns None if MariaDB would refuse it."""
     parameter = catalogue()[normalize_name(name)]
-    text = ("ON" if value else "OFF") if isinstance(value, bool) else str(value)
+    text = str(value)
+    if isinstance(value, bool):
+        text = "ON" if value else "OFF"
     if parameter.kind in ("integer", "real"):
         return _format_number(parameter, text)
     canonical: str | None = text
@@ -180,7 +184,8 @@ def _describe_invalid_value(parameter: Parameter, text: str) -> ParameterProblem
     if parameter.kind == "set":
         unknown_item = next(iter(_find_unknown_items(parameter, text)), text)
         return ParameterProblem(
-            f"{parameter.name} knows no {unknown_item[:60]!r}", suggest_spelling(unknown_item, parameter.values)
+            f"{parameter.name} does not accept {unknown_item[:60]!r}",
+            suggest_spelling(unknown_item, parameter.values),
         )
     choices = "ON or OFF" if parameter.kind == "bool" else ", ".join(parameter.values)
     return ParameterProblem(

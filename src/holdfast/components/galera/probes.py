@@ -87,7 +87,8 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
         }
     )
     return tuple(
-        f"{host} and {other} run two clusters: what one of them saves is lost" for host, other in split_pairs
+        f"{host} and {other} run two clusters (split brain): the writes of one will be lost"
+        for host, other in split_pairs
     )
 
 
@@ -95,4 +96,4 @@ def irreplaceable(others: Mapping[Member, Reading]) -> str:
     """Return why a member cannot be replaced, or "". Only a serving member is certain to have all data."""
     if any(reading.role in SERVING_ROLES for reading in others.values()):
         return ""
-    return "no other member serves, so the newest data may be on its disk alone"
+    return "no other member is serving, so the newest data may be on its disk alone"

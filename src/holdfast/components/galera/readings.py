@@ -41,7 +41,7 @@ def _read_member(output: Output, state: dict[str, Any], force: str, convert: str
     if output.exit_code or "phase" not in state:
         error_lines = output.stderr.strip().splitlines()
         return Reading(
-            State.DOWN, reason=f"does not tell how it is: {error_lines[0] if error_lines else 'no answer'}"
+            State.DOWN, reason=f"does not report its state: {error_lines[0] if error_lines else 'no answer'}"
         )
     if state["phase"] == "ready":
         return _read_waiting_member(state, force)
@@ -50,11 +50,11 @@ def _read_member(output: Output, state: dict[str, Any], force: str, convert: str
         return Reading(State.STARTING if is_starting else State.DOWN, reason=state["why"], lasting=is_starting)
     facts = {"members": ", ".join(state["members"]), "position": str(state["position"])}
     if state["state"] not in (_DONOR, _SYNCED) or not state["role"]:
-        reason = ", and ".join(filter(None, ("gets the changes that it lacks", state.get("trouble"))))
+        reason = ", and ".join(filter(None, ("is catching up with the cluster", state.get("trouble"))))
         return Reading(State.STARTING, reason=reason, facts=facts, lasting=True)
     applying = state.get("applying") and f"all writes wait while it applies {state['applying']}"
     if problems := "; ".join(filter(None, (state.get("trouble"), applying))):
-        remedy = "it stands aside by itself if the others are well; a change that all have to make cannot be ended"
+        remedy = "it stands aside automatically if the others are healthy; a cluster-wide change cannot be aborted"
         return Reading(State.DEGRADED, state["role"], problems, facts, remedy=remedy)
     return Reading(
         State.OK,
@@ -84,7 +84,7 @@ def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_
     if drift.get("error") and reading.state is State.OK:
         reading = replace(reading, state=State.UNKNOWN, reason=f"cannot be checked for drift: {drift['error']}")
     if reading.reason.startswith("needs a full state transfer"):
-        reading = replace(reading, remedy=f"free disk space, or give the old data up: {rebuild}")
+        reading = replace(reading, remedy=f"free disk space, or discard the old data: {rebuild}")
     elif reading.reason.startswith("cannot start: the data cannot be read"):
         reading = replace(reading, remedy=f"holdfast diagnose may know the cause; if files are damaged: {rebuild}")
     return replace(reading, warnings=warnings)
@@ -113,7 +113,7 @@ def read_archive(output: Output) -> Reading:
     """Read the archive progress file. Backup failures are grave warnings only, since the member still serves."""
     document = object_in(output.stdout)
     if output.exit_code or "now" not in document:
-        return Reading(State.UNKNOWN, reason=f"its backups: {output.stderr.strip() or 'nothing was said'}")
+        return Reading(State.UNKNOWN, reason=f"its backups: {output.stderr.strip() or 'no output'}")
     progress = document["note"]
     tests = [(f"on {place}", test) for place, test in progress.get("proofs", {}).items()]
     facts = {name: str(progress[name]) for name in ("newest_backup", "given", "opened") if progress.get(name)}
@@ -125,11 +125,10 @@ def read_archive(output: Output) -> Reading:
 
 def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterator[Warned]:
     yield from status.stalled_timer_warnings(progress.get("at", 0), now)
-    if (places := progress.get("places")) and not any(
-        archived["backup"] or archived["why"] for archived in places.values()
-    ):
+    places = progress.get("places", {})
+    if places and not any(archived["backup"] or archived["why"] for archived in places.values()):
         yield Code.NO_BACKUP_YET, "there is no backup yet"
-    for place, archived in progress.get("places", {}).items():
+    for place, archived in places.items():
         if archived["why"]:
             destination = f"the repository on {place}"
             yield from status.archiving_warnings(
@@ -146,7 +145,7 @@ def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterato
 def _read_seeding(seeding: Mapping[str, Any], reason: str) -> Reading:
     """Return the reading of a member that is seeding an empty cluster from the backups."""
     if "failed" in seeding:
-        return Reading(State.DOWN, reason=reason, remedy="it tries again by itself, until the backups answer")
+        return Reading(State.DOWN, reason=reason, remedy="it retries automatically until the backups are reachable")
     return Reading(State.STARTING, reason=reason, lasting="restores" in seeding)
 
 
@@ -155,8 +154,11 @@ def _read_waiting_member(state: dict[str, Any], force: str) -> Reading:
     facts = {"position": str(state["position"])}
     if "seed" in state:
         return _read_seeding(state["seed"], state["why"])
-    remedy = f"bring it back; if it is gone for good, as root on this host: {force}, which says what would be lost"
+    remedy = f"bring it back; if it is gone for good, as root on this host: {force}, which shows what would be lost"
     is_member_missing = "which does not answer" in state["why"]
     return Reading(
-        State.DOWN, reason=state["why"], facts=facts, remedy=remedy if is_member_missing else "it goes on by itself"
+        State.DOWN,
+        reason=state["why"],
+        facts=facts,
+        remedy=remedy if is_member_missing else "it continues automatically",
     )

@@ -45,7 +45,7 @@ class GaleraOptions(Options):
         "databases of all.",
     )
     parameters: dict[str, Scalar] = Field(
-        default_factory=dict, description="Further variables of MariaDB, by name; they win over the defaults."
+        default_factory=dict, description="Additional MariaDB variables, by name; they override the defaults."
     )
 
     @property
@@ -88,7 +88,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     if arbitrator and spec.sites:
         yield Problem((*path, "arbitrator"), "with two sites every member must keep data", "remove it")
     elif arbitrator and arbitrator not in layer.hosts:
-        message = f"{arbitrator} is no host of {layer.name}"
+        message = f"{arbitrator} is not a host of {layer.name}"
         yield Problem((*path, "arbitrator"), message, f"name one of {', '.join(layer.hosts)}")
     elif arbitrator and host_count == 1:
         message = "an arbitrator keeps no data, and there is no other host"
@@ -101,7 +101,9 @@ def _check_parameters(layer: Layer) -> Iterator[Problem]:
     for name, value in GaleraOptions.of(layer).parameters.items():
         mistake = validate_parameter(name, value)
         if normalize_name(name) in seen_names:
-            mistake = ParameterProblem(f"{name} is given twice: MariaDB minds no capitals", "remove one", on_key=True)
+            mistake = ParameterProblem(
+                f"{name} is given twice: names are case-insensitive", "remove one", on_key=True
+            )
         seen_names.add(normalize_name(name))
         if mistake:
             yield Problem(("layers", layer.name, "parameters", name), mistake.message, mistake.hint, mistake.on_key)

@@ -53,7 +53,7 @@ exit 1
 
 @dataclass(frozen=True, slots=True)
 class Binlog:
-    """A binlog file on this host. ``after``, ``upto`` and ``made`` are as in `catalog.Entry`."""
+    """A binlog file on this host. ``after``, ``upto`` and ``made`` are as in `catalog.CatalogEntry`."""
 
     path: str
     name: str
@@ -85,10 +85,8 @@ def is_archivist(facts: Facts, state: MemberState) -> bool:
         return True
     members = states(facts, facts.others) | {facts.own: state}
     candidates = [name for name in state.members if name in members and has_current_binlog(members[name])]
-    return (
-        choose_archivist(candidates, state.writer, [name for name in candidates if members[name].corrupt])
-        == facts.own
-    )
+    corrupt = [name for name in candidates if members[name].corrupt]
+    return choose_archivist(candidates, state.writer, corrupt) == facts.own
 
 
 def is_backup_source(facts: Facts, state: MemberState) -> bool:
@@ -108,7 +106,8 @@ def run_upkeep(facts: Facts) -> None:
     # The stand-in for a joiner may be the writer or the donor, so the full backup waits, even until it is overdue.
     is_source = bool(places) and is_backup_source(facts, state)
     # A failure on damaged data stays on record until the member is rebuilt.
-    last_run, is_relieved = read_progress().backup, has_current_binlog(state) and not is_source and not state.corrupt
+    is_relieved = has_current_binlog(state) and not is_source and not state.corrupt
+    last_run = read_progress().backup
     if (failures := unresolved_failures(last_run, places, is_relieved=is_relieved)) != last_run.wrong:
         update_progress(backup=replace(last_run, wrong=failures))
     if is_source and due_repositories(time.time(), facts.schedule, read_progress()):

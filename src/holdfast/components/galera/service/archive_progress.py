@@ -33,7 +33,11 @@ class RepositoryState:
     @property
     def lack(self) -> str:
         """Why the repository cannot restore the last transaction, or "" if it can."""
-        return self.why or ("it has no backup" if self.reach is None else "binlog is missing" if self.gap else "")
+        if self.why:
+            return self.why
+        if self.reach is None:
+            return "it has no backup"
+        return "binlog is missing" if self.gap else ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,7 @@ _DROP = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Transaction:
-    """A transaction: its number, the Unix time ``at`` which it began, and its range of bytes in the file.
+    """A transaction: its number, its start (Unix time), and its range of bytes in the file.
 
     ``drops`` describes the object that it drops or truncates, such as "DROP TABLE t in app"; "" if there is none.
     """
@@ -48,7 +48,7 @@ class Transaction:
 
 @dataclass(frozen=True, slots=True)
 class BinlogHeader:
-    """A file's header: the Unix time at which the file was ``made``, and the transaction that it comes ``after``."""
+    """A file's header: its creation time (Unix time), and the transaction that it comes ``after``."""
 
     made: int
     after: int
@@ -70,7 +70,7 @@ def read_domain(binlog: bytes) -> int:
     """Return the domain of the site that wrote a file, which is also the id of its servers. Raises Failed."""
     for _, _, begin, _, _ in _read_events(binlog, (_FORMAT,)):
         return int(_HEADER.unpack_from(binlog, begin)[2])
-    raise Failed("the file is no binlog")
+    raise Failed("the file is not a binlog")
 
 
 def read_transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
@@ -83,11 +83,8 @@ def read_transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
     for kind, timestamp, begin, end, body in _read_events(binlog, (_QUERY, _XID, _GTID)):
         if kind == _GTID:
             number, gtid_domain, flags = struct.unpack_from("<QIB", body)
-            current, drops, is_standalone = (
-                ((number, timestamp, begin) if gtid_domain == domain else None),
-                "",
-                bool(flags & _STANDALONE),
-            )
+            current = (number, timestamp, begin) if gtid_domain == domain else None
+            drops, is_standalone = "", bool(flags & _STANDALONE)
         elif kind in (_QUERY, _XID) and current:
             database, statement = _parse_query_event(body) if kind == _QUERY else ("", b"COMMIT")
             drops = drops or describe_drop(database, statement)
@@ -107,16 +104,20 @@ def replay_statements(binlog: bytes, start_offset: int, end_offset: int) -> Iter
         if kind in _SKIPPED_EVENTS or not (kind == _FORMAT or start_offset <= begin < end_offset):
             continue
         if kind == _GTID:
-            yield from () if body[12] & _STANDALONE else ((begin, "START TRANSACTION"),)
+            if not body[12] & _STANDALONE:
+                yield begin, "START TRANSACTION"
         elif kind == _XID:
             yield begin, "COMMIT"
         elif kind == _TABLE_MAP:
             tables += binlog[begin:end]
         elif kind in _ROWS:
             rows += binlog[begin:end]
-            if body[6] & _LAST_ROWS or len(rows) >= PIECE_BYTES:
+            ends_statement = body[6] & _LAST_ROWS
+            if ends_statement or len(rows) >= PIECE_BYTES:
                 yield begin, _binlog_statement(tables + rows)
-                tables, rows = bytearray() if body[6] & _LAST_ROWS else tables, bytearray()
+                rows.clear()
+                if ends_statement:
+                    tables.clear()
         else:
             # The server refuses any kind of event that it cannot apply.
             yield begin, _binlog_statement(binlog[begin:end])
@@ -147,7 +148,7 @@ def describe_drop(database: str, statement: bytes) -> str:
 def _read_events(binlog: bytes, kinds: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
     """Yield kind, time, start offset, end offset and body of every complete event of ``kinds``. Raises Failed."""
     if binlog[: len(MAGIC)] != MAGIC:
-        raise Failed("the file is no binlog")
+        raise Failed("the file is not a binlog")
     begin, total_bytes = len(MAGIC), len(binlog)
     while begin + _HEADER.size <= total_bytes:
         timestamp, kind, _, size, _, _ = _HEADER.unpack_from(binlog, begin)

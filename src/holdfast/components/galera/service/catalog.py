@@ -63,7 +63,7 @@ def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> Entry:
 
 
 def history_at(catalog: Iterable[Entry], errors: Mapping[str, str], at: float) -> str:
-    """Return the history that was current at a time. For ``errors``, see `last_backup`. Raises NoBackupError."""
+    """Return the history that was current at a time. Raises NoBackupError, which quotes the ``errors``."""
     starts = [(entry.made or entry.begun, entry.history) for entry in catalog]
     past = [start for start in starts if start[0] <= at]
     if not past:
@@ -79,9 +79,9 @@ def last_backup(catalog: Sequence[Entry], errors: Mapping[str, str]) -> Entry | 
     if full_backups := [entry for entry in catalog if entry.full]:
         return choose_base_backup(catalog, RecoveryTarget(max(full_backups, key=lambda entry: entry.ended).history))
     if errors:
-        raise NoBackupError(f"nobody knows whether there are backups: {'; '.join(errors.values())}")
+        raise NoBackupError(f"cannot determine whether there are backups: {'; '.join(errors.values())}")
     if catalog:
-        raise NoBackupError(f"{catalog[0].repository} has binlog of this database, but no backup that it belongs to")
+        raise NoBackupError(f"{catalog[0].repository} has binlog of this database, but no matching full backup")
     return None
 
 
@@ -132,16 +132,14 @@ def has_gap_after(catalog: Sequence[Entry], base: Entry) -> bool:
 
 def gaps(catalog: Sequence[Entry], full_backups: Iterable[Entry]) -> list[tuple[float, float]]:
     """Return the periods between backups whose binlog is missing, oldest first. A period without writes is no gap."""
-    broken_pairs = (
-        (earlier, later)
-        for earlier, later in pairwise(full_backups)
-        if earlier.history != later.history or has_gap_after(catalog, earlier)
-    )
-    return [
-        (until, later.ended)
-        for earlier, later in broken_pairs
-        if (until := restorable_until(catalog, earlier)) < later.ended
-    ]
+    periods = []
+    for earlier, later in pairwise(full_backups):
+        if earlier.history == later.history and not has_gap_after(catalog, earlier):
+            continue
+        until = restorable_until(catalog, earlier)
+        if until < later.ended:
+            periods.append((until, later.ended))
+    return periods
 
 
 def without_newest_backup(catalog: Sequence[Entry], history: str) -> Sequence[Entry]:

@@ -1,11 +1,11 @@
 """Make tables safe for Galera: galera-tool convert FACTS [--drop-old [--force]], on the writer.
 
 Each table that is not InnoDB, or has no primary key, is copied into a new one. ALTER TABLE alone would not do: each
-member converts the rows that it has, and numbers them in its own order, so they would differ for good.
+member converts the rows that it has, and numbers them in its own order, so they would diverge permanently.
 
 All writes wait while a table is altered, and it is missing while it is copied. The old one stays as
 `holdfast_old_NAME`, with the rows of each member, until --drop-old; never change its rows. If this is interrupted,
-the same command goes on. An old table that was not InnoDB may have other rows on each member: only --force drops it.
+the same command resumes. An old table that was not InnoDB may have other rows on each member: only --force drops it.
 """
 
 import sys
@@ -26,8 +26,8 @@ from .survey import unsafe_tables
 
 OLD, NEW = "holdfast_old_", "holdfast_new_"
 CONFINED = "holdfast_confined_"
-UNFINISHED = "its conversion has not ended; run this without --drop-old"
-UNREPLICATED = "other members may have rows in it that this one never had; look on each, then add --force"
+UNFINISHED = "its conversion is unfinished; run this without --drop-old"
+UNREPLICATED = "other members may have rows in it that this one never had; check each member, then add --force"
 LONGEST_NAME = 64
 # The old table in its new form, the new table, and the binlog: on all members at once.
 COPIES = 3
@@ -194,7 +194,7 @@ def convert(facts: Facts, session: Session) -> bool:
         except Failed as error:
             print(f"{database}.{table}: not converted: {error}", flush=True)
             failures += 1
-    print(f"When you need none of the tables {OLD}* any more, run this command with --drop-old.")
+    print(f"When you no longer need the tables {OLD}*, run this command with --drop-old.")
     return not failures
 
 
@@ -221,7 +221,8 @@ def main(facts: Facts, *args: str) -> None:
     if (state := state_of(facts, facts.own)).role != WRITER:
         raise Failed(f"run this on the writer ({state.writer or 'there is none'}): applications see its rows")
     with closing(Session()) as session:
-        if not (drop_old(session, force="--force" in args) if args else convert(facts, session)):
+        succeeded = drop_old(session, force="--force" in args) if args else convert(facts, session)
+        if not succeeded:
             sys.exit(1)
 
 

@@ -90,11 +90,10 @@ def decide(host: str, order: Iterable[str], answers: Mapping[str, Answer]) -> De
     candidates = {name: answer for name, answer in ready.items() if name in last_primary or not last_primary}
     if len({answer.cluster for answer in candidates.values() if not answer.is_empty}) > 1:
         clusters = ", ".join(f"{name} {answer.cluster}" for name, answer in candidates.items() if not answer.is_empty)
-        return Decision("wait", f"waits for a person: the members have data of different clusters ({clusters})")
+        return Decision("wait", f"waits for an operator: the members have data of different clusters ({clusters})")
     bootstrapper = find_newest(names, candidates)
-    if candidates[bootstrapper].is_empty and (
-        outdated := [name for name in names if name in candidates and not reported[name].is_empty]
-    ):
+    outdated = [name for name in names if name in candidates and not reported[name].is_empty]
+    if candidates[bootstrapper].is_empty and outdated:
         return Decision(
             "wait", f"waits for the restored data: {', '.join(outdated)} only have data from before the restore"
         )
@@ -166,9 +165,9 @@ def find_newest(order: Iterable[str], answers: Mapping[str, Answer]) -> str:
 
 def _explain_choice(name: str, ready: Mapping[str, Answer]) -> str:
     if ready[name].is_empty:
-        return "nobody has data yet"
+        return "no member has data yet"
     others = ", ".join(f"{other} {answer.position}" for other, answer in ready.items() if other != name)
-    return f"its data are the newest (position {ready[name].position}; {others or 'nobody else is needed'})"
+    return f"it has the newest data (position {ready[name].position}; {others or 'no other member is needed'})"
 
 
 def is_stranded(phases: Collection[str], no_donor_s: float) -> bool:

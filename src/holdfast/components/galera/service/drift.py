@@ -81,9 +81,9 @@ def allowed_access(account: str, passwords: Mapping[str, list[str]]) -> tuple[se
         return set(), {"table mysql.global_priv"}
     if host == "%" and user in passwords:
         grants = {f"access to {pattern}" for pattern in grant_patterns(user)} | {f"routines of {user}"}
-        return set(map(hash_password, passwords[user])), grants.union(
-            REPLICATION_PRIVILEGES.split(", ") if user == REPLICATOR else ()
-        )
+        if user == REPLICATOR:
+            grants.update(REPLICATION_PRIVILEGES.split(", "))
+        return set(map(hash_password, passwords[user])), grants
     # An import and `convert.py` use these, each confined to one database.
     if host == "%" and (owner in passwords or _APPLICATION.fullmatch(owner)) and purpose in ("import", "trial"):
         return None, {f"access to {grant_patterns(user)[0]}"}

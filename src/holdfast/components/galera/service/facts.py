@@ -50,7 +50,8 @@ class Facts:
     ``own``: this host's name. ``members``: name → address of all members with data, in the order of the design.
     ``port``: for clients. ``status_port``: for `status.py`. ``tls``: the folder of the certificates.
     ``starting``: the file with the `MemberState` while the server does not answer yet. ``leaving``, ``seen``,
-    ``ended``: the files of `Leaving`, of `Seen`, and of the histories that restores on other hosts have ended.
+    ``ended``: the files of `Leaving`, of `Seen`, and of the histories that restores
+    on other hosts have ended.
     ``accounts``: the file of user → passwords. ``parameters``: the file with the variables that a reload sets.
     ``domain``: the cluster's GTID domain. ``store``: the program that stores backups, "" for none.
     ``places``: the repositories. ``schedule``: when the daily backup begins (HH:MM, UTC).

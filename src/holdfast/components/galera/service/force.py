@@ -39,7 +39,7 @@ def main(facts: Facts, lost_hosts: list[str]) -> None:
             describe_loss(name, last_seen, others_have_data=not all(answer.is_empty for answer in answers.values()))
         )
     if sorted(lost_hosts) != sorted(missing):
-        sys.exit(f"nothing was done. To give up what they alone have, name them: force {' '.join(missing)}")
+        sys.exit(f"nothing was done. To accept the loss of their data, name them: force {' '.join(missing)}")
     if local_state.phase != READY:
         # pc.bootstrap would keep the cluster's UUID. Other members without a quorum follow by themselves.
         kill_server(server_pid(), NO_QUORUM)
@@ -56,15 +56,13 @@ def main(facts: Facts, lost_hosts: list[str]) -> None:
 def describe_loss(name: str, last_seen: dict[str, float], *, others_have_data: bool) -> str:
     """Describe the data that is lost with a member. ``last_seen``: when each was last in the cluster (Unix time)."""
     if not others_have_data:
-        return f"{name} does not answer, and no member that does has any data: ALL DATA that it has would be lost"
+        return f"{name} does not answer, and no reachable member has any data: ALL DATA on it would be lost"
     if name not in last_seen:
-        return f"{name} does not answer, and was never seen in the cluster from here: all that it has would be lost"
+        return f"{name} does not answer, and was never seen in the cluster from here: all its data would be lost"
     seen_at = datetime.fromtimestamp(last_seen[name], UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
     if last_seen[name] < max(last_seen.values()):
-        return (
-            f"{name} does not answer. It left at {seen_at}, and others went on: nothing that was saved later is on it"
-        )
-    return f"{name} does not answer. It was there until the end ({seen_at}): what it alone has since would be lost"
+        return f"{name} does not answer. It left at {seen_at}, and the others continued: it has no later commits"
+    return f"{name} does not answer. It was a member until the end ({seen_at}): its later commits would be lost"
 
 
 if __name__ == "__main__":

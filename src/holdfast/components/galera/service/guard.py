@@ -106,7 +106,7 @@ def backlog_fault() -> str:
     """Return a fault if the changes that wait to be applied are about to fill the disk, else ""."""
     with suppress(OSError):
         if used_percent(DATA) >= DISK_NEARLY_FULL_PERCENT and any(DATA.glob(GCACHE_PAGES)):
-            return "its disk has no room for the changes that it has yet to apply"
+            return "its disk has no space for the changes that it has yet to apply"
     return ""
 
 

@@ -38,6 +38,6 @@ QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VAR
 
 
 def render_metrics(lines: Iterable[str], *, serves: bool, writes: bool) -> str:
-    """Return the metrics page. ``lines`` are the rows of `QUERY`, and are empty if the server does not answer."""
+    """Return the metrics page. ``lines`` are the rows of `QUERY`, or empty if the server does not answer."""
     role_lines = (f"galera_serves {serves:d}", f"galera_writer {writes:d}")
     return "\n".join((*role_lines, *lines))

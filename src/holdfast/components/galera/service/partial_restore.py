@@ -34,7 +34,9 @@ def partial_restore(facts: Facts, target: RecoveryTarget, database: str, table: 
     with temporary_copy(facts, "part", target, read_catalog(facts, target.folder)[0]) as (copy_socket, _):
         names = databases_with(copy_socket, database, table)
         if len(names) != 1:
-            location = f"in {', '.join(names)}: say which by --database" if names else "in no database at that time"
+            location = (
+                f"in {', '.join(names)}: choose one with --database" if names else "in no database at that time"
+            )
             raise Failed(f"{table or database} was {location}")
         print(restore_table(copy_socket, names[0], table) if table else restore_database(copy_socket, names[0]))
     update_progress(given=time.time())
@@ -45,14 +47,14 @@ def restore_database(copy_socket: Path, database: str) -> str:
     if has_tables(database, INCOMPLETE_MARKER):
         # Not dropped here: the application may have written to it since.
         remedy = "save what was written to it since, drop it, and give the recovery target with --to"
-        raise Failed(f"only a part of {database} is there, from a restore that was cut off: {remedy}")
+        raise Failed(f"{database} is incomplete, because a restore was interrupted: {remedy}")
     if has_tables(database):
         raise Failed(f"there is a database {database} with tables: nothing was changed")
     run_sql(LIVE_SOCKET, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
     run_sql(LIVE_SOCKET, f"CREATE TABLE {identifier(database, INCOMPLETE_MARKER)} (id INT PRIMARY KEY)")
     load(copy_socket, database)
     run_sql(LIVE_SOCKET, f"DROP TABLE {identifier(database, INCOMPLETE_MARKER)}")
-    return f"{database} is back"
+    return f"{database} was restored"
 
 
 def restore_table(copy_socket: Path, database: str, table: str) -> str:
@@ -72,7 +74,7 @@ def restore_table(copy_socket: Path, database: str, table: str) -> str:
     run_sql(LIVE_SOCKET, f"SET foreign_key_checks = 0; RENAME TABLE {loading} TO {new}")
     # Counted in the copy: in the live database the application could have replaced the table with a view by now.
     rows = run_sql(copy_socket, f"SELECT count(*) FROM {loading}")  # noqa: S608
-    return f"{database}.{name} is there, with {rows} rows"
+    return f"{database}.{name} was restored, with {rows} rows"
 
 
 def drop_foreign_keys(copy_socket: Path, database: str, table: str) -> None:

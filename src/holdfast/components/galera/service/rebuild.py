@@ -13,7 +13,7 @@ from .store import FACTS, TOOL, as_server
 def require_donor(facts: Facts) -> None:
     """Raise Failed unless another member serves and has no known damage."""
     if not any(state.role and not state.corrupt for state in states(facts, facts.others).values()):
-        raise Failed("no other member serves a sound copy, so this member keeps its data")
+        raise Failed("no other member serves an intact copy, so this member keeps its data")
 
 
 def main(facts: Facts) -> None:

@@ -38,11 +38,8 @@ def list_choices(facts: Facts, wanted: str) -> list[Restore]:
                 f"a restore is unfinished ({last_restore.wanted}): run it again, or roll it back with --undo"
             )
         # No member has stopped for it yet. The new restore replaces its copy, on the same host.
-        return [
-            replace(
-                plan_restore(facts, wanted, last_restore.past or Restore(), member_states), host=last_restore.host
-            )
-        ]
+        new_restore = plan_restore(facts, wanted, last_restore.past or Restore(), member_states)
+        return [replace(new_restore, host=last_restore.host)]
     if last_restore.wanted != wanted:
         return [plan_restore(facts, wanted, last_restore, member_states)]
     try:

@@ -52,5 +52,5 @@ def main(session: Session, path: Path, computed: Mapping[str, str]) -> None:
 
 if __name__ == "__main__":
     facts = read_facts(sys.argv[1])
-    with closing(Session()) as own:
-        main(own, facts.parameters, measure_variables(facts))
+    with closing(Session()) as connection:
+        main(connection, facts.parameters, measure_variables(facts))

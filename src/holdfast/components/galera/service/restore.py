@@ -83,7 +83,7 @@ def back_up_current_data(facts: Facts, job: Restore, repositories: Iterable[str]
         try:
             upload_backup(facts, repository, job.left)
         except Failed as error:
-            print(f"{repository} takes no backup of the present data: {error}")
+            print(f"{repository} did not accept a backup of the current data: {error}")
         else:
             files.remove(UNSAVED)
             return
@@ -152,7 +152,7 @@ def finish(facts: Facts, job: Restore) -> None:
     unarchived = any(state.unarchived == job.since for state in states(facts, facts.members).values())
     if unarchived or records.read_or(str, UNSAVED, "") == job.since:
         run_in_copies_folder(f"[ ! -d former ] || {{ mv former before-{job.since} && sync -f .; }}")
-        print(f"--undo may lack some of the former data, so they stay in {COPIES}/before-*")
+        print(f"--undo may lack some of the former data, so it is kept in {COPIES}/before-*")
     record_phase(job, DONE)
     as_server("rm", "-rf", "--", str(FORMER))
     print("the database runs with the restored data; the other members get a state transfer")
@@ -176,7 +176,7 @@ sync -f .
 ROLL_BACK_SCRIPT = """
 set -eu
 if [ -d former ]; then
-    # Else a part of the former data is in its place yet.
+    # While `restored` exists, part of the former data has not been moved yet.
     [ -d restored ] || find .. -mindepth 1 -maxdepth 1 ! -name '.?*' -exec rm -rf -- {} +
     sync -f .
     mv former back
@@ -198,7 +198,7 @@ def undo(facts: Facts, job: Restore) -> None:
     if read_phase(job) == RESTORED and (serving := others_running(facts)):
         # This member would join them again, and lose the former data in the state transfer.
         remedy = "finish the restore by running its command again, and then give --undo"
-        raise Failed(f"the restored data are on {serving} already: {remedy}")
+        raise Failed(f"the restored data is on {serving} already: {remedy}")
     if read_phase(job) != DONE:
         print(roll_back(facts, job))
 
@@ -218,7 +218,7 @@ def roll_back(facts: Facts, job: Restore) -> str:
     if stopped:
         start_server()
     copy_in(COPY).remove()
-    return "the cluster goes on with the data that it had"
+    return "the cluster continues with its previous data"
 
 
 if __name__ == "__main__":

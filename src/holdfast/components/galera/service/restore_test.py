@@ -73,12 +73,12 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
     with copy_in(COPIES / "proof").temporary(base.data_bytes) as folder, restore_tests.publishing_result(publish):
         socket, number = folder / "socket", recover(facts, folder, target, catalog)
         if number < committed:
-            raise Failed(f"the restored data end at transaction {number}, but {committed} were committed")
+            raise Failed(f"the restored data ends at transaction {number}, but {committed} were committed")
         tables = check_tables(socket)
         for database, query in facts.questions.items():
             answer = query_as_reader(socket, database, query)
             if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
-                raise Failed(f"in {database}, {query} answers {answer or 'nothing'}")
+                raise Failed(f"in {database}, {query} returns {answer or 'nothing'}")
     update_progress(replay_next=replay_next ^ {repository})
     return f"{tables} tables read, up to transaction {number}"
 

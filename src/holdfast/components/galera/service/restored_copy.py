@@ -102,7 +102,7 @@ def read_position(facts: Facts, folder: Path) -> int:
     output = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER_COMMAND, *facts.copy_options, *path_options(folder))
     match = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", output)
     if not match:
-        raise Failed("the backup does not say which transaction is its last one")
+        raise Failed("cannot determine the last transaction of the backup")
     return int(match[1])
 
 

@@ -18,7 +18,7 @@ DONOR, SYNCED = 2, 4
 class ServerStatus:
     """A server's status: whether it may serve, the ``members`` of its cluster, and their ``writer`` ("" for none).
 
-    ``pauses``: it requests flow control. ``queue``: how many write-sets it has yet to apply.
+    ``queue``: how many write-sets it has yet to apply.
     ``stands_aside``: it lags, and has stopped requesting flow control (`stuck.py`).
     """
 

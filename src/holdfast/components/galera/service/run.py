@@ -140,7 +140,7 @@ def wait_for_free_space(facts: Facts) -> None:
     for _ in polls(FOREVER, 2 * POLL_S):
         if not (reason := disks.lacks_room(DATA, disks.ROOM_MIB - freed_mib)):
             return
-        publish_state(facts, MemberState(BUSY, why=f"waits for room, as {reason}"))
+        publish_state(facts, MemberState(BUSY, why=f"waits for free disk space: {reason}"))
 
 
 def count_failed_starts(previous: MemberState, now_s: float) -> int:
@@ -151,7 +151,7 @@ def count_failed_starts(previous: MemberState, now_s: float) -> int:
 def describe_start(failed: int) -> str:
     """Describe a server that does not answer yet, after ``failed`` failed starts."""
     if failed < MAX_FAILED_STARTS:
-        return "starts, and gets what it lacks from the others"
+        return "starts, and catches up with the other members"
     return f"exits soon after each start, {failed} times in a row now"
 
 
@@ -206,7 +206,7 @@ def recover_position(*options: str) -> tuple[str, int]:
 def extract_error(stderr: str) -> str:
     """Return the server's first error message without its timestamp, or else its last line of output."""
     errors = [line.partition("[ERROR] ")[2] for line in stderr.splitlines() if "[ERROR] " in line]
-    messages = [error for error in errors if error != "Aborting"] or stderr.splitlines()[-1:] or ["it says nothing"]
+    messages = [error for error in errors if error != "Aborting"] or stderr.splitlines()[-1:] or ["no output"]
     return messages[0]
 
 
@@ -254,7 +254,7 @@ def wait_for_turn(facts: Facts, own_answer: Answer) -> list[str]:
 def describe_seeding(seed: Seeding, host: str) -> str:
     """Describe the wait of a member that is to bootstrap a cluster without data."""
     if seed.failed is not None:
-        remedy = f"to give its backups up and start empty, run this on {host}: touch {EMPTY}"
+        remedy = f"to ignore its backups and start empty, run this on {host}: touch {EMPTY}"
         return f"the database has no data yet: {seed.failed}; {remedy}"
     return f"restores {seed.restores}" if seed.restores else "has no data, and looks for backups"
 
@@ -290,8 +290,8 @@ def give_up(facts: Facts, reason: str) -> NoReturn:
 
 
 if __name__ == "__main__":
-    own = read_facts(sys.argv[1])
+    member_facts = read_facts(sys.argv[1])
     try:
-        main(own)
+        main(member_facts)
     except (Failed, OSError) as error:
-        give_up(own, str(error))
+        give_up(member_facts, str(error))

@@ -90,8 +90,8 @@ def seed(facts: Facts, other_folder: str) -> None:
         raise Failed(f"{error}; {remedy}") from None
     if not is_seed_wanted(facts):
         raise Failed("this member does not wait for data any more")
-    extent = f"it has all that was written until {utc(restorable_until(catalog, base))}"
-    extent += "; later changes are lost behind a gap in the binlog" if has_gap else ""
+    extent = f"it has all writes until {utc(restorable_until(catalog, base))}"
+    extent += "; later changes are lost because of a gap in the binlog" if has_gap else ""
     if target.before:
         extent = f"as you asked, it ends before transaction {target.before}"
     caveats = "".join(f"; {name} did not answer, and may have newer data" for name in errors)

@@ -113,7 +113,7 @@ class Session:
             unix_socket.close()
             if code in (errno.ENOENT, errno.ECONNREFUSED):
                 raise NotRunning("the server does not run")
-            raise Failed(f"the server takes no connection: {os.strerror(code)}")
+            raise Failed(f"cannot connect to the server: {os.strerror(code)}")
         connection.connect(unix_socket)
         return connection
 

@@ -6,6 +6,7 @@ Every member keeps itself read-only unless its site may write, and reports to th
 
 import sys
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -102,16 +103,14 @@ def lead(member: Member, view: SiteView) -> None:
         member.beat(heartbeat, view.term.number)
 
 
+def _reports_of_current_term(view: SiteView, layer: str, hosts: Iterable[str]) -> dict[str, Report]:
+    return {host: report for host, report in view.reports(layer, hosts).items() if report.term == view.term.number}
+
+
 def stand_by(member: Member, view: SiteView, present: set[str]) -> None:
     """Take the next step of the standby site. ``present`` are the members that are in its cluster now."""
-    local_reports, remote_reports = (
-        {
-            host: report
-            for host, report in view.reports(member.layer, hosts).items()
-            if report.term == view.term.number
-        }
-        for hosts in (present, member.far)
-    )
+    local_reports = _reports_of_current_term(view, member.layer, present)
+    remote_reports = _reports_of_current_term(view, member.layer, member.far)
     if not all(host in local_reports and local_reports[host].fenced for host in present):
         return
     heartbeat, lineage = member.rows()
@@ -159,7 +158,7 @@ def copy_other_site(member: Member, host: str, writer: Report) -> None:
     """Replace this site's data with that of ``writer``. The old data stays until then, and is kept as a dump."""
     heartbeat, lineage = member.rows()
     if heartbeat.origin not in ("", writer.details["origin"]):
-        raise Failed("the other site has another database, perhaps an empty one: these data stay as they are")
+        raise Failed("the other site has another database, perhaps an empty one: this site's data is left unchanged")
     fetched = replication.fetch(member.source(host), COPIES / "other-site.sql.gz")
     disconnect(member.session)
     if not lineage.copying:

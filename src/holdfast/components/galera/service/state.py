@@ -34,7 +34,9 @@ class RecoveryTarget:
 
     def wants(self, number: int, began: float) -> bool:
         """Return whether to replay the transaction ``number``, which ``began`` at that Unix time."""
-        return number < self.before if self.before else began < self.at if self.at else True
+        if self.before:
+            return number < self.before
+        return not self.at or began < self.at
 
 
 NO_TARGET = RecoveryTarget("")
@@ -95,7 +97,7 @@ class Drift:
 
 @dataclass(frozen=True, slots=True)
 class MemberState:
-    """A member's state; ``phase`` is "" if it does not answer. See also `decision.Answer`, `roles.ServerStatus`."""
+    """A member's state; ``phase`` is "" if it does not answer. See `decision.BootstrapState` and `roles.py`."""
 
     phase: str = ""
     role: str = ""

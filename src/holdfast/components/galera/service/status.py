@@ -156,7 +156,7 @@ class Member:
         if READY in phases and RUNS not in phases:
             kill_server(server_pid(), "has no quorum, and others wait to start")
         elif self._left_out >= MAX_LEFT_OUT_CHECKS:
-            kill_server(server_pid(), "has left the cluster, which goes on")
+            kill_server(server_pid(), "has left the cluster, which continues without it")
 
     def _watch_joiner(self) -> None:
         """Kill a joiner whose donors are all gone. It answers no requests, so they would wait for it on return."""
@@ -280,11 +280,15 @@ class StatusHandler(BaseHTTPRequestHandler):
             self._end(200, self.member.metrics())
         else:
             role = self.member.role()
-            matches = role and (
-                self.path == f"/{role}" or (self.path == "/serves" and not self.member.is_read_only())
-            )
-            matches = matches and (role == WRITER or not self.member.substitute)
-            self._end((404 if self.member.is_leaving() else 200) if matches else 503, role)
+            self._end(self._health_check_status(role), role)
+
+    def _health_check_status(self, role: str) -> int:
+        """Return the HTTP status for a router's check of the role in the path, given this member's ``role``."""
+        if not role or (role != WRITER and self.member.substitute):
+            return 503
+        if self.path == f"/{role}" or (self.path == "/serves" and not self.member.is_read_only()):
+            return 404 if self.member.is_leaving() else 200
+        return 503
 
     def _end(self, status: int, text: str) -> None:
         body = f"{text}\n".encode()

@@ -50,7 +50,8 @@ def stored_objects(source: Session, database: str) -> Iterator[StoredObject]:
     listed = [row for query in _LIST_QUERIES for row in source.rows(query.format(quoted(database)), DATA_TIMEOUT_S)]
     for kind, name in listed:
         show = f"SET STATEMENT character_set_results = binary FOR SHOW CREATE {kind} {identifier(database, name)}"
-        (_, *row), columns = source.run(show, DATA_TIMEOUT_S)[0], _COLUMNS.get(kind, _OTHER_COLUMNS)
+        _, *row = source.run(show, DATA_TIMEOUT_S)[0]
+        columns = _COLUMNS.get(kind, _OTHER_COLUMNS)
         values = {column: value or b"" for column, value in zip(columns, row, strict=False)}
         definition = values.pop("definition")
         context = ", ".join(f"{column} = {quoted(value.decode())}" for column, value in values.items())

@@ -32,7 +32,7 @@ Act = Enum("Act", "NOTHING STAND_ASIDE RETURN KILL")
 class Signs:
     """Observations of a member's server. Each time is the duration for which a condition has held.
 
-    ``disk``: the disk's problem, or "". ``pausing_s``: see `update_pausing`. ``aside_s``: None unless the member
+    ``disk`` is "" for a healthy disk. ``pausing_s``: see `update_pausing`. ``aside_s``: None unless the member
     stands aside. ``caught_up_s``: how long the receive queue has been short.
     """
 

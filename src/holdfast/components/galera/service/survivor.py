@@ -29,20 +29,17 @@ def assess(facts: Facts) -> None:
     state = state_of(facts, facts.own)
     synced_at = records.read_or(Seen, facts.seen, Seen()).last.get(facts.own)
     if (DATA / UNFINISHED).exists() or not (DATA / "grastate.dat").exists() or not synced_at:
-        raise Failed(f"{DATA} is incomplete: its state transfer had not ended")
+        raise Failed(f"{DATA} is incomplete: its state transfer did not finish")
     if state.cluster in ("", NO_CLUSTER):
         raise Failed(f"its position is unknown ({state.why or 'no answer'}): start MariaDB there, and try again")
     if state.cluster in state.ended:
-        raise Failed("its data are from before a restore")
+        raise Failed("its data is from before a restore")
     print(f"{facts.own} has the commits up to {format_time(synced_at - UNNOTICED_S)} UTC; any later ones may be lost")
     if state.corrupt:
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     catalog, errors = read_catalog(facts) if facts.store else ((), {})
-    print(
-        compare_with_archive(
-            catalog, state.cluster, max((binlog.upto for binlog in local_binlogs()), default=0), synced_at
-        )
-    )
+    last_transaction = max((binlog.upto for binlog in local_binlogs()), default=0)
+    print(compare_with_archive(catalog, state.cluster, last_transaction, synced_at))
     for repository, reason in errors.items():
         print(f"not compared with the repository on {repository}: {reason}")
 

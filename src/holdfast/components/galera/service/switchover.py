@@ -87,7 +87,7 @@ def drain(session: Session, persistent: set[str]) -> int:
 
 if __name__ == "__main__":
     try:
-        with closing(Session()) as own:
-            print(switch_over(read_facts(sys.argv[1]), own, "".join(sys.argv[2:3])))
+        with closing(Session()) as connection:
+            print(switch_over(read_facts(sys.argv[1]), connection, "".join(sys.argv[2:3])))
     except Failed as error:
         sys.exit(f"the switchover failed: {error}")
