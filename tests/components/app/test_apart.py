@@ -120,7 +120,7 @@ def test_a_cache_says_that_jobs_may_be_gone_or_find_no_room(facts: str, told: st
 
 def test_who_shares_a_cache_without_passwords_is_told() -> None:
     text = TEXT.replace("cache: {}", "cache: {engine: memcached}")
-    shared = "app, news share cache, which asks for no password: each reads and changes what others keep"
+    shared = "app, news share cache, which has no password: each can read and change the others' data"
     assert shared in [each.what for each in weaknesses(build_spec(text))]
     apart = with_news(cache="none").replace("  cache: {}", "  cache: {engine: memcached}")
     made = design(apart)
@@ -205,4 +205,4 @@ def test_two_containers_never_have_the_same_users() -> None:
     image = 'image: "registry.example.org/x:1"'
     both = "".join(f"  {name}: {{kind: app, domains: [{name}.org], {image}}}\n" for name in ("news", "a1094"))
     head, _, _ = TEXT.partition("  news:")
-    assert "containers of layers a1094 and news would have the same users" in refused(head + both)
+    assert "containers of layers a1094 and news would have the same user IDs" in refused(head + both)

@@ -126,9 +126,9 @@ def test_a_server_is_drained_for_one_application_only() -> None:
 @pytest.mark.parametrize(
     ("before", "after", "said"),
     [
-        ("domains: [news.example.org], ", "", "6:3: layer news has no domains: with several applications"),
-        ("[news.example.org]", "[shop.example.org]", "shop.example.org leads to layer"),
-        ("[news.example.org]", "[Shop.Example.org]", "shop.example.org leads to layer"),
+        ("domains: [news.example.org], ", "", "6:3: layer news has no domains: several applications"),
+        ("[news.example.org]", "[shop.example.org]", "shop.example.org is already routed to layer"),
+        ("[news.example.org]", "[Shop.Example.org]", "shop.example.org is already routed to layer"),
         ("[news.example.org]", "['*.org']", "'*.org'; a wildcard looks like *.example.org"),
         ("[news.example.org]", "['a.*.example.org']", "a wildcard looks like *.example.org"),
         ("[news.example.org]", "[*.example.org]", "write '*.example.org'"),
@@ -139,7 +139,7 @@ def test_a_server_is_drained_for_one_application_only() -> None:
         ("path: /wiki", "path: /..", "path of layer wiki must be a path such as /wiki"),
         ("kind: app, domains: [news", "kind: app, port: 8000, domains: [news", "port 8000 is taken by"),
         ("hosts: [a, b]", "secrets: [PORT]", "PORT is set by the layer itself; leave it out"),
-        ("hosts: [a, b]", "secrets: [KEY], environment: {KEY: a}", "KEY has a value in environment already"),
+        ("hosts: [a, b]", "secrets: [KEY], environment: {KEY: a}", "KEY is already set in environment"),
         ("hosts: [a, b]", "environment: {LD_PRELOAD: /var/lib/app/a.so}", "may name only files below /usr"),
         ("hosts: [a, b]", "environment: {LD_LIBRARY_PATH: '/usr/lib:'}", "may name only files below /usr"),
         (", command: miniflux,", ",", "command is missing; for example: command: miniflux"),
@@ -316,8 +316,8 @@ def test_a_php_site_comes_from_a_package_with_its_settings() -> None:
 @pytest.mark.parametrize(
     ("before", "after", "said"),
     [
-        ("source: site, php: public", "package: wordpress, php: public", "'public' is not where the package has it"),
-        ("php: public", "php: /usr/share/site", "'/usr/share/site' is not where the source has it"),
+        ("source: site, php: public", "package: wordpress, php: public", "'public' is not a folder in the package"),
+        ("php: public", "php: /usr/share/site", "'/usr/share/site' is not a folder in the source"),
         ("php: public", "php: ../public", "must be the site's document root"),
         ("php: public", "php: public, settings: {/etc/../root/x: a}", "must be a file below /etc/NAME"),
         ("php: public", "php: public, files: [var/a/logs, var]", "var/a/logs is inside var"),

@@ -102,8 +102,8 @@ def test_it_is_tried_again_when_it_gave_way_also_if_the_program_says_that_all_is
     ("ends", "why"),
     [
         ([(2, QUIET)], "exit code 2"),
-        ([(0, HELD_UP)], "kept customers waiting"),
-        ([(1, GAVE_WAY)] * (len(before_release.PAUSES_S) + 1), "in its way each time"),
+        ([(0, HELD_UP)], "blocked customers"),
+        ([(1, GAVE_WAY)] * (len(before_release.PAUSES_S) + 1), "blocked every attempt"),
     ],
 )
 def test_what_failed_is_not_noted(

@@ -79,16 +79,16 @@ def test_units_and_commands_see_the_same_writable_folders() -> None:
 @pytest.mark.parametrize(
     ("before", "after", "said"),
     [
-        ("/var/cache/my-wiki", "/usr/bin", "/usr/bin is no folder of package my-wiki alone"),
-        ("/var/cache/my-wiki", "/etc/my-wiki", "is no folder of package"),
-        ("/var/cache/my-wiki", "/var/lib", "is no folder of package"),
-        ("/var/cache/my-wiki", "/var/lib/holdfast", "is no folder of package"),
+        ("/var/cache/my-wiki", "/usr/bin", "/usr/bin does not belong to package my-wiki alone"),
+        ("/var/cache/my-wiki", "/etc/my-wiki", "does not belong to package"),
+        ("/var/cache/my-wiki", "/var/lib", "does not belong to package"),
+        ("/var/cache/my-wiki", "/var/lib/holdfast", "does not belong to package"),
         ("/var/cache/my-wiki", "/var/lib/my-wiki/../dpkg", "must be a folder such as"),
-        ("my-wiki", "postgresql", "is no folder of package"),
-        ("my-wiki", "apt", "is no folder of package"),
+        ("my-wiki", "postgresql", "does not belong to package"),
+        ("my-wiki", "apt", "does not belong to package"),
         ("my-wiki]", "my-wiki, /var/cache/my-wiki/a]", "/var/cache/my-wiki/a is writable already"),
-        ("command: wiki", "php: /var/lib/nginx", "/var/lib/nginx is no folder of package"),
-        ("package: my-wiki", "source: wiki", "this is for a package"),
+        ("command: wiki", "php: /var/lib/nginx", "/var/lib/nginx does not belong to package"),
+        ("package: my-wiki", "source: wiki", "applies only to a package"),
     ],
 )
 def test_only_folders_of_the_package_become_writable(before: str, after: str, said: str) -> None:

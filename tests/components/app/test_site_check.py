@@ -100,9 +100,9 @@ def test_an_old_plugin_is_one_finding() -> None:
         (".user.ini", ';error_log=a\nsession.save_path = "/var/cpanel/s"', ":2: this overrides the cluster's"),
         ("up/.htaccess", "RewriteCond %{HTTPS} off", "%{HTTPS} is always off"),
         ("a.php", "<?php session_start();", "add cache: {}"),
-        ("a.php", "<?php mail($to);", "none gets out"),
+        ("a.php", "<?php mail($to);", "no mail service is configured"),
         ("a.php", "<?php $a->mail($to); wp_mail($to);", ""),
-        ("old.sql.gz", "", "every release takes 'old.sql.gz'"),
+        ("old.sql.gz", "", "every release copies 'old.sql.gz'"),
         ("wp-content/plugins/backup/schema.sql", "", ""),
         ("wp-content/gallery/a.jpg", "", "add wp-content/gallery to files"),
         ("doku.php", "", "add data to files"),
@@ -122,7 +122,7 @@ def test_the_cures_cure() -> None:
 
 def test_folders_that_each_host_has_for_itself_are_named() -> None:
     apart = build_spec(TEXT.replace("  uploads: {kind: files}\n", ""))
-    assert any("up is missing on the others" in each.what for each in weaknesses(apart, apart.layers["app"]))
+    assert any("up are missing on the others" in each.what for each in weaknesses(apart, apart.layers["app"]))
     local = build_spec(TEXT.replace("[up]", "[up, wp-content/cache], local: [wp-content/cache]"))
     assert "the others show the old page" in found({}, local)[0]
 

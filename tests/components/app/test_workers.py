@@ -59,7 +59,10 @@ def test_without_single_workers_nobody_has_to_agree() -> None:
 
 @pytest.mark.parametrize(
     ("before", "after", "why"),
-    [('at: "03:00"', 'at: "3 o\'clock"', "a time such as 03:00"), ("clean:", "Clean!:", "a name of small letters")],
+    [
+        ('at: "03:00"', 'at: "3 o\'clock"', "a time such as 03:00"),
+        ("clean:", "Clean!:", "a name of lowercase letters"),
+    ],
 )
 def test_what_systemd_could_not_read_is_refused(before: str, after: str, why: str) -> None:
     with pytest.raises(SpecError, match=why):
@@ -94,7 +97,7 @@ def test_one_that_ends_again_and_again_is_called_ill() -> None:
     output = (
         "Id=app-worker-mail.service\nActiveState=activating\nSubState=auto-restart\nNRestarts=9\nExecMainStatus=3\n"
     )
-    assert "it has ended 9 times, the last time with 3" in read_workers(Output(0, output)).reason
+    assert "it has exited 9 times, last with status 3" in read_workers(Output(0, output)).reason
     text = files(design())["app-worker-mail.service"]
     assert "RestartSteps=8\nRestartMaxDelaySec=1min\n" in text
 

@@ -102,7 +102,7 @@ def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
         ("files: [uploads, keys]", "files: [keys]", "no application uses the folder uploads"),
         ("[a, b, c]}", "[a, b, c], write_behind: true, locking: true}", "would miss delayed writes"),
         ("command: app", "image: shop.tar", "a container cannot use the shared folder uploads"),
-        ("[uploads, keys]", "[uploads, keys, uploads/old]", "uploads/old lies in the shared folder uploads"),
+        ("[uploads, keys]", "[uploads, keys, uploads/old]", "uploads/old is inside the shared folder uploads"),
         ("local: [keys]", "local: [key]", "key is not among the folders under files"),
     ],
 )
@@ -289,4 +289,4 @@ def test_a_standby_site_puts_its_own_files_aside(tmp_path: Path) -> None:
     (tmp_path / "own/a").mkdir(parents=True)
     sharing.copy_and_set_aside(tmp_path / "own", Mock(stat=Mock(side_effect=PermissionError)))
     assert (tmp_path / "own.before-sharing/a").exists()
-    assert "is only in" in (tmp_path / "own.untold").read_text()
+    assert "are only in" in (tmp_path / "own.untold").read_text()

@@ -66,8 +66,8 @@ def test_a_web_host_has_no_way_to_the_backups_of_databases(text: str) -> None:
 
 def test_files_that_nobody_saves_are_a_finding() -> None:
     alone = design(TEXT[: TEXT.index("  backup:")].replace("hosts: [b]", "hosts: [b, d]"))
-    assert "nobody saves these files" in [each.what for each in weaknesses(alone.spec)]
-    assert "nobody saves these files" not in [each.what for each in weaknesses(design().spec)]
+    assert "these files have no backup" in [each.what for each in weaknesses(alone.spec)]
+    assert "these files have no backup" not in [each.what for each in weaknesses(design().spec)]
 
 
 def test_a_query_for_a_mistyped_database_is_a_finding() -> None:

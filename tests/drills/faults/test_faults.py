@@ -236,7 +236,7 @@ ANSWERS = [
     ("app-down", Output(0, "inactive\n"), "app.service is inactive"),
     ("app-down", Output(0, "active\n"), ""),
     ("app-down", Output(0, "activating\n"), ""),
-    ("app-memory", Output(0, "59789312\n"), "the application's memory ends at 57 MiB"),
+    ("app-memory", Output(0, "59789312\n"), "the application's memory is limited to 57 MiB"),
     ("app-memory", Output(0, "unlimited\n"), ""),
     ("nginx-hang", Output(0, "T\nT\nT\n"), "3 processes of nginx.service are stopped (state T)"),
     ("nginx-hang", Output(0, "T\nS\nT\n"), ""),

@@ -105,7 +105,8 @@ def user(layer: Layer) -> User:
 def _backup_offers(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFilesTerms], ...]:
     """Offer the folders to back up. The first host backs up the shared ones, and the second host stands by."""
     shared_folders = tuple(shared(spec, layer).values())
-    primary, standby = (shared_folders if host.name in hosts else () for hosts in (layer.hosts[:1], layer.hosts[1:2]))
+    primary = shared_folders if host.name in layer.hosts[:1] else ()
+    standby = shared_folders if host.name in layer.hosts[1:2] else ()
     terms = KeptFilesTerms(layer.name, (*folders(spec, layer), *primary), app_name(layer), primary, standby)
     return (Offer(terms, port_of(layer)),) if terms.folders or standby else ()
 
@@ -164,7 +165,7 @@ def _web_unit(context: Context) -> Unit:
 
 def _generated_secret(layer: Layer, variable: str) -> Secret:
     command = f"holdfast secret set {variable} --app {layer.name}"
-    reason = f"the application may have stored it, or encrypted data with it. If it can take a new one: {command}"
+    reason = f"the application may have stored it, or encrypted data with it. If it can use a new value: {command}"
     return Secret(secret(layer, variable), kept=reason)
 
 
@@ -200,10 +201,8 @@ def _release_parts(context: Context) -> tuple[Part, ...]:
         return tuple(before_package_parts(context, runner(context.layer)))
     # One folder for each release, so that a rollback only switches the link back.
     root = home(context.layer)
-    (source_digest, dependencies_digest), (folder, dependencies_folder) = (
-        split_release_name(source.digest),
-        release_directories(root, source.digest),
-    )
+    source_digest, dependencies_digest = split_release_name(source.digest)
+    folder, dependencies_folder = release_directories(root, source.digest)
     return (
         *(
             (Archive(dependencies_folder, source.name, dependencies_digest, unit=unit(context.layer)),)

@@ -43,7 +43,7 @@ def _check_name(layer: Layer) -> tuple[Problem, ...]:
     if layer.name != "rollback":
         return ()
     message = "an application cannot be called rollback: holdfast release rollback is a command"
-    return (Problem(("layers", layer.name), message, "take another name", on_key=True),)
+    return (Problem(("layers", layer.name), message, "choose another name", on_key=True),)
 
 
 def _check_write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
@@ -66,7 +66,7 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[Problem]:
         yield _problem_at(layer, "files", "only shared files follow to a second site", hint)
     for folder in options.local:
         if folder not in options.files:
-            yield _problem_at(layer, "local", f"{folder} is not among the folders under files", "name it there, too")
+            yield _problem_at(layer, "local", f"{folder} is not among the folders under files", "add it to files")
     for outer, inner in permutations(options.files, 2):
         # A PHP site could replace the inner folder with a symlink. systemd would mount its target, also for root's
         # commands. (Other applications have no mounts below a folder that they can write to.)
@@ -77,16 +77,16 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[Problem]:
             )
         elif inner.startswith(f"{outer}/") and outer in shared_files:
             hint = f"name only one of them, or add local: [{outer}]"
-            yield _problem_at(layer, "files", f"{inner} lies in the shared folder {outer}", hint)
+            yield _problem_at(layer, "files", f"{inner} is inside the shared folder {outer}", hint)
 
 
 def _check_ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse applications whose containers would have the same users."""
     id_range = AppOptions.of(layer).image and ids_of(layer)
     others = [other for other in spec.of_kind(layer.kind) if other.name < layer.name and AppOptions.of(other).image]
-    message = "the containers of layers {} and {} would have the same users, which follow from their names"
+    message = "the containers of layers {} and {} would have the same user IDs, which are derived from their names"
     return tuple(
-        Problem(("layers", layer.name), message.format(other.name, layer.name), "take another name", on_key=True)
+        Problem(("layers", layer.name), message.format(other.name, layer.name), "choose another name", on_key=True)
         for other in others
         if ids_of(other) == id_range
     )
@@ -111,15 +111,17 @@ def _check_origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
             ),
         )
     if options.package and (key := next((option for option in SOURCE_OPTIONS if getattr(options, option)), "")):
-        return (_problem_at(layer, key, "a package brings an application as it is", "this is for one with a source"),)
+        return (
+            _problem_at(layer, key, "a package is installed without a build", "use this option only with source"),
+        )
     if options.php and bool(options.package) != options.php.startswith("/"):
         hint = (
             f"for example /usr/share/{options.package}"
             if options.package
             else "for example public, or . for all of it"
         )
-        location = "the package has it" if options.package else "the source has it"
-        return (_problem_at(layer, "php", f"{quote_input(options.php)} is not where {location}", hint),)
+        location = "the package" if options.package else "the source"
+        return (_problem_at(layer, "php", f"{quote_input(options.php)} is not a folder in {location}", hint),)
     if options.php and options.command:
         return (_problem_at(layer, "php", "both php and command are given", "give one of them"),)
     if not options.command and not options.php:
@@ -135,11 +137,14 @@ def _check_image(spec: Spec, layer: Layer) -> Iterator[Problem]:
         yield _problem_at(layer, "files", f"a container cannot use the shared folder {folder}", hint)
     for key in NON_IMAGE_OPTIONS:
         if getattr(options, key):
-            yield _problem_at(layer, key, "an image has all that it needs", "put this into its Containerfile")
+            yield _problem_at(layer, key, "this option does not apply to an image", "put this into its Containerfile")
     if not options.source and re.search("[A-Z]", options.image.partition(":")[0]):
         hint = "if it is a file, add source: the directory that it is in"
         yield _problem_at(
-            layer, "image", f"{quote_input(options.image)} is no image: their names have no capital letters", hint
+            layer,
+            "image",
+            f"{quote_input(options.image)} is not a valid image name: it contains capital letters",
+            hint,
         )
 
 
@@ -148,7 +153,10 @@ def _check_port(layer: Layer) -> tuple[Problem, ...]:
     if port < 1024:
         return (
             _problem_at(
-                layer, "port", f"port {port} needs root, which the application has not", "take one above 1023"
+                layer,
+                "port",
+                f"port {port} needs root, and the application runs unprivileged",
+                "choose a port above 1023",
             ),
         )
     return ()
@@ -166,13 +174,15 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
         elif (
             name.startswith("LD_") and not options.image and not all(map(_is_system_library, re.split("[: ]", text)))
         ):
-            message = f"{name} may name only files below /usr: root's commands in the application's unit obey it, too"
+            message = (
+                f"{name} may name only files below /usr: it also affects root's commands in the application's unit"
+            )
             yield Problem(path, message, f"put it into the command: env {name}=… PROGRAM")
     for name in options.secrets:
         if name in reserved:
             yield _problem_at(layer, "secrets", f"{name} is set by the layer itself", "leave it out")
         elif name in options.environment:
-            yield _problem_at(layer, "secrets", f"{name} has a value in environment already", "keep one of the two")
+            yield _problem_at(layer, "secrets", f"{name} is already set in environment", "keep one of the two")
 
 
 def _is_system_library(path: str) -> bool:
@@ -203,7 +213,7 @@ def _check_domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse domains and paths that do not lead to exactly one application."""
     options, others = AppOptions.of(layer), [other for other in spec.of_kind("app") if other != layer]
     if not options.domains and (others or options.path):
-        reason = "with several applications their names tell them apart" if others else "a path is one below a domain"
+        reason = "several applications can only be told apart by domain" if others else "path requires a domain"
         message = f"layer {layer.name} has no domains: {reason}"
         yield Problem(("layers", layer.name), message, f"for example domains: [{layer.name}.example.org]")
     taken = {
@@ -212,7 +222,7 @@ def _check_domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for name in options.domains:
         owner = taken.get((name, options.path), "")
         if owner:
-            conflict = f"{name}{options.path} leads to layer {owner} already"
+            conflict = f"{name}{options.path} is already routed to layer {owner}"
             yield _problem_at(layer, "domains", conflict, "give another name, or a path below it")
 
 

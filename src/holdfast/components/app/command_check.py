@@ -14,7 +14,7 @@ _MISTAKES = (
     (
         "command|workers.*",
         r" --(daemon|daemonize|detach)( |$)|^(pm2|forever) start(?!.*--no-daemon)|gunicorn .*(?<= )-D( |$)",
-        "the program goes into the background, so systemd ends it and starts it again and again",
+        "the program goes into the background, so systemd stops and restarts it endlessly",
         "run it in the foreground",
     ),
     (
@@ -39,7 +39,7 @@ _MISTAKES = (
     (
         "command|workers.*",
         r"^(/\S+/)?(true|false|echo .*|(ba)?sh|node|php|python3?)$",
-        "this ends at once, and is started again and again",
+        "this command exits at once, and is restarted endlessly",
         "give the command that keeps running",
     ),
     (
@@ -52,12 +52,12 @@ _MISTAKES = (
         "before_release|command",
         r"\brm -\w*r\w* /(var/lib/app(-[\w-]+)?/?)?\*?( |$)",
         "this deletes all of the application's files",
-        "name the folder that may go",
+        "name only the folder to delete",
     ),
     (
         ".*",
         r"(curl|wget) [^|]*http://[^|]*\| *(ba)?sh\b",
-        "whoever is on the network path can change this script",
+        "anyone on the network path can modify this script",
         "put the script into the source",
     ),
     (
@@ -121,11 +121,11 @@ def command_weaknesses(layer: Layer) -> Iterator[Finding]:
     options, prefix = AppOptions.of(layer), f"layers.{layer.name}"
     scripts = {f"build.{index}": script for index, script in enumerate(options.build)}
     scripts["before_release"] = options.before_release
+    mistakes = _MISTAKES if options.image else (*_MISTAKES, *_MISTAKES_OUTSIDE_CONTAINERS)
     for option, line in (commands_by_option(options) | scripts).items():
-        yield from (script_findings if option in scripts else command_findings)(line, f"{prefix}.{option}")
-        for option_pattern, pattern, harm, remedy in (
-            _MISTAKES if options.image else (*_MISTAKES, *_MISTAKES_OUTSIDE_CONTAINERS)
-        ):
+        find_problems = script_findings if option in scripts else command_findings
+        yield from find_problems(line, f"{prefix}.{option}")
+        for option_pattern, pattern, harm, remedy in mistakes:
             if re.fullmatch(option_pattern, option) and re.search(pattern, line):
                 yield Finding(harm, f"{prefix}.{option}", remedy)
     if (ports := _PORT.findall(options.command)) and str(port_of(layer)) not in ports:

@@ -49,10 +49,8 @@ def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
     # Layers are saved uncompressed, so that those that a server already has need not be sent again.
     save = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_IMAGE_TAG}"
     finish = (_CHECK, *_login_commands(options), _fetch_command(layer), "find . -mindepth 1 -delete", save)
-    description, secrets = (
-        options.image if options.source else "an image",
-        (REGISTRY_PASSWORD,) if options.registry else (),
-    )
+    description = options.image if options.source else "an image"
+    secrets = (REGISTRY_PASSWORD,) if options.registry else ()
     # By default podman would keep the password, for any later root session to use.
     auth_env = {"REGISTRY_AUTH_FILE": f"{BUILD_RUNTIME_DIR}/registry.json"} if options.registry else {}
     return Recipe(

@@ -37,9 +37,9 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     return (
         Fault(
             "app-memory",
-            "let the application on {hosts} get no more memory",
+            "make memory allocations of the application on {hosts} fail",
             "app",
-            "the other hosts serve; what this one cannot answer is an error at most, never a wrong answer",
+            "the other hosts serve; this one may return errors, but never a wrong answer",
             "the application on {hosts} has no memory left",
             on_each_host(hosts, lambda host: _starve(host, layer)),
             ("B6",),
@@ -58,4 +58,4 @@ def read_limit(output: Output) -> str:
     """Describe the limit of the application's address space (printed in bytes), or return "" if there is none."""
     limit = output.stdout.strip()
     limited = output.exit_code == 0 and limit.isdigit()
-    return f"the application's memory ends at {int(limit) // 1048576} MiB" if limited else ""
+    return f"the application's memory is limited to {int(limit) // 1048576} MiB" if limited else ""

@@ -52,7 +52,7 @@ def php_parts(context: Context) -> Iterator[Part]:
     layer, options = context.layer, AppOptions.of(context.layer)
     if not options.php:
         return
-    release, entry = f"{home(layer)}/current", context.spec.entry
+    release = f"{home(layer)}/current"
     # The option is relative to the release; for a package it is absolute.
     root = posixpath.normpath(posixpath.join(release, options.php))
     # A staging copy may run files that it has written, except in the upload folders of its original.
@@ -84,13 +84,7 @@ def php_parts(context: Context) -> Iterator[Part]:
     # One for the first page, which may run a migration. A custom health path is requested four times a second.
     checks = 1 if options.health == HEALTH else 4
     yield _config_file(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **template_vars))
-    handler, path = _session_storage(context)
-    if path:
-        yield Package(f"php-{handler}", unit(layer), masked=True)
-    ini = render(
-        __package__, "php.ini.j2", handler=handler, path=path or state(layer), body_max=entry.max_body_size.upper()
-    )
-    yield _config_file(layer, "php/holdfast.ini", ini)
+    yield from _ini_parts(context)
     translator = f"{programs.LIBRARY}/{app_name(layer)}-htaccess"
     yield from programs.shared_modules("holdfast.model.htaccess")
     yield File(
@@ -111,6 +105,16 @@ def php_parts(context: Context) -> Iterator[Part]:
         **template_vars,
     )
     yield File(php_command(layer), start_script, mode=0o755, unit=unit(layer), effect=Effect.RESTART)
+
+
+def _ini_parts(context: Context) -> Iterator[Part]:
+    """Yield PHP's ini file, and the extension that stores sessions in the cache, if there is one."""
+    layer, body_max = context.layer, context.spec.entry.max_body_size.upper()
+    handler, path = _session_storage(context)
+    if path:
+        yield Package(f"php-{handler}", unit(layer), masked=True)
+    ini = render(__package__, "php.ini.j2", handler=handler, path=path or state(layer), body_max=body_max)
+    yield _config_file(layer, "php/holdfast.ini", ini)
 
 
 def mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...]:

@@ -26,7 +26,7 @@ _NO_CALL = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """Syntax that PHP refuses: ``what`` describes it, and ``cure`` is the remedy.
+    """Syntax that PHP refuses: its ``description``, and the ``remedy`` for it.
 
     Each ``pattern`` begins with literal characters, which makes the search fast.
     """
@@ -87,10 +87,10 @@ def find_obsolete_code(scripts: Mapping[str, str]) -> Iterator[tuple[str, int, s
             starts = (match.start() for match in re.finditer(rule.pattern, text))
             if position := next((start for start in starts if _is_refused(text, start)), 0):
                 yield name, line_at(text, position), f"PHP {VERSION} refuses {rule.what}", rule.cure
-        for pattern, cure in REMOVED_FUNCTIONS.items():
+        for pattern, remedy in REMOVED_FUNCTIONS.items():
             call = next(find_calls(text, pattern), None)
             if call and not _is_guarded(text, call) and not _has_polyfill(call[0], scripts):
-                yield name, line_at(text, call.start()), f"PHP {VERSION} has no {call[0]}()", cure
+                yield name, line_at(text, call.start()), f"PHP {VERSION} has no {call[0]}()", remedy
 
 
 def _is_refused(text: str, position: int) -> bool:

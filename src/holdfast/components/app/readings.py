@@ -16,15 +16,15 @@ _RESTARTS_MAX = 2
 _CURL_ERRORS = {
     7: "nothing listens on its port",
     52: "it closed the connection without an answer",
-    56: "it broke the connection off",
+    56: "it reset the connection",
 }
 # Statuses with which applications reject an unknown Host. 404 may also mean an unknown path.
 _WRONG_HOST_STATUSES = {"400", "403", "404", "421"}
-_DOMAIN_HINT = "if that is no name of the application, give its domains"
-_PATH_HINT = "if it has another path for that, give it as health"
+_DOMAIN_HINT = "if the application does not accept that name, set domains"
+_PATH_HINT = "if its health check has another path, set health"
 _REDIRECT_LOOP = (
-    "its health path sends a visitor who came by HTTPS to HTTPS again, in a circle: "
-    "the application must believe the header X-Forwarded-Proto"
+    "its health path redirects HTTPS requests to HTTPS again, in a loop: "
+    "the application must trust the header X-Forwarded-Proto"
 )
 
 
@@ -41,7 +41,7 @@ def read_health(output: Output, name: str, path: str) -> Reading:
         return Reading(State.OK, facts=facts)
     first_line = next(iter(body.strip().splitlines()), "")[:_LINE_MAX]
     advice = f"{_PATH_HINT}; {_DOMAIN_HINT}" if status == "404" else _DOMAIN_HINT
-    hint = f" (asked with Host: {name}; {advice})" if status in _WRONG_HOST_STATUSES else ""
+    hint = f" (requested with Host: {name}; {advice})" if status in _WRONG_HOST_STATUSES else ""
     return Reading(
         State.DOWN, reason=f"its health path {path} answers {status}: {first_line or 'no text'}{hint}", facts=facts
     )
@@ -67,7 +67,9 @@ def read_workers(output: Output) -> Reading:
 def read_single(output: Output) -> Reading:
     """Read which host runs the single workers and jobs, their states there, and each job's last result."""
     if output.exit_code:
-        return Reading(State.DEGRADED, reason=f"which host runs single workers and jobs: {output.stderr.strip()}")
+        return Reading(
+            State.DEGRADED, reason=f"cannot tell which host runs single workers and jobs: {output.stderr.strip()}"
+        )
     status: Mapping[str, Any] = json.loads(output.stdout)
     if not status["host"]:
         reason = "no host runs single workers and jobs; one takes over within 20 s"
@@ -87,8 +89,8 @@ def _stopped_workers(units: list[dict[str, str]]) -> Iterator[str]:
         if "-worker-" not in unit["Id"] or unit["ActiveState"] == "active":
             continue
         if int(unit.get("NRestarts", 0)) > _RESTARTS_MAX:
-            history = f"it has ended {unit['NRestarts']} times, the last time with {unit['ExecMainStatus']}"
-            yield f"{unit['Id']} does not run: {history}; the pauses before a new try get longer, up to a minute"
+            history = f"it has exited {unit['NRestarts']} times, last with status {unit['ExecMainStatus']}"
+            yield f"{unit['Id']} does not run: {history}; the delay between restarts grows, up to a minute"
         else:
             yield f"{unit['Id']} does not run ({unit['SubState']})"
 

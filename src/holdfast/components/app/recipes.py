@@ -59,10 +59,8 @@ def _python_recipe(read: Read) -> Recipe | None:
     if text := read("requirements.txt"):
         manifest, inputs = "requirements.txt", _read_requirements(text, read)
     elif requirements := _project_dependencies(read("pyproject.toml")):
-        manifest, inputs = (
-            "pyproject.toml",
-            {"requirements.txt": "".join(f"{requirement}\n" for requirement in requirements)},
-        )
+        manifest = "pyproject.toml"
+        inputs = {"requirements.txt": "".join(f"{requirement}\n" for requirement in requirements)}
     else:
         return None
     install = ("python3 -m venv --system-site-packages .venv", _PIP)

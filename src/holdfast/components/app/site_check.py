@@ -64,9 +64,9 @@ def _group_findings(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
     groups: dict[tuple[str, ...], list[Fault]] = {}
     for fault in faults:
         groups.setdefault((*_THIRD_PARTY_FOLDER.findall(fault[0])[:1], fault[2]), []).append(fault)
-    for (name, line, message, cure), *duplicates in groups.values():
+    for (name, line, message, fault_remedy), *duplicates in groups.values():
         plugin = re.match(r"(?:.*/)?wp-content/(?:plugins|themes)/([^/]+)/", name)
-        remedy = f"update {plugin[1]}, or {cure}" if plugin and message.startswith("PHP") else cure
+        remedy = f"update {plugin[1]}, or {fault_remedy}" if plugin and message.startswith("PHP") else fault_remedy
         if message.startswith("PHP") and re.search(r"\bwp-(admin|includes)/", name):
             remedy = "update WordPress"
         location = f"{posixpath.normpath(f'{source}/{name}')}:{line}"
@@ -76,21 +76,23 @@ def _group_findings(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
 def _find_old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str, str]) -> Iterator[Fault]:
     message = "{} is a path of the old server"
     for name, text in scripts.items():
-        for match in _OLD_PATH.finditer(text) if "vendor/" not in name else ():
+        if "vendor/" in name:
+            continue
+        for match in _OLD_PATH.finditer(text):
             position = match.start()
             if (
                 text[position - 1] in "'\""
                 and mask_non_code(text, True)[position] != " "
                 and not _is_only_mentioned(text, position)
             ):
-                cure = _NO_LOG_FILE if match[0].endswith("log") else "build it from __DIR__"
-                yield name, line_at(text, position), message.format(quote_input(match[0])), cure
+                remedy = _NO_LOG_FILE if match[0].endswith("log") else "build it from __DIR__"
+                yield name, line_at(text, position), message.format(quote_input(match[0])), remedy
     for name, text in rules.items():
         for line in htaccess.lines(text):
             rule_match = not htaccess.SETS_OURS.match(line.text) and _OLD_PATH.search(line.text)
             if rule_match and line.text[0] != ";" and line.text[rule_match.start() - 1] in " \t'\"=:":
-                cure = f"the site is in {home(layer)}/current now; or remove the line"
-                yield name, line.number, message.format(quote_input(rule_match[0])), cure
+                remedy = f"the site is in {home(layer)}/current now; or remove the line"
+                yield name, line.number, message.format(quote_input(rule_match[0])), remedy
 
 
 def _is_only_mentioned(text: str, position: int) -> bool:
@@ -101,14 +103,18 @@ def _is_only_mentioned(text: str, position: int) -> bool:
 def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[Fault]:
     """Yield the directives for PHP or Apache in a file that are ignored or harmful."""
     limit = spec.entry.max_body_size
-    is_written = any(name.startswith(f"{folder}/") for folder in AppOptions.of(layer).files)
-    for line in htaccess.lines(text) if is_written else ():
-        if htaccess.HTTPS.search(line.text):
-            cure = "remove the rule: the edge sends everybody to HTTPS"
-            yield name, line.number, "%{HTTPS} is always off in a folder under files", cure
-    for match in htaccess.SETS_OURS.finditer(text) if name.endswith(".user.ini") else ():
-        yield name, line_at(text, match.start()), f"this overrides the cluster's {match[1]}", "remove the line"
-    for setting in () if is_written else htaccess.settings(text):
+    is_writable = any(name.startswith(f"{folder}/") for folder in AppOptions.of(layer).files)
+    if is_writable:
+        for line in htaccess.lines(text):
+            if htaccess.HTTPS.search(line.text):
+                remedy = "remove the rule: the edge sends everybody to HTTPS"
+                yield name, line.number, "%{HTTPS} is always off in a folder under files", remedy
+    if name.endswith(".user.ini"):
+        for match in htaccess.SETS_OURS.finditer(text):
+            yield name, line_at(text, match.start()), f"this overrides the cluster's {match[1]}", "remove the line"
+    if is_writable:
+        return
+    for setting in htaccess.settings(text):
         if setting.name in htaccess.OURS:
             yield (
                 name,
@@ -137,16 +143,20 @@ def _first_call(scripts: Mapping[str, str], function: str) -> Iterator[tuple[str
 
 
 def _check_sessions(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
-    if cure := session_remedy(spec, layer):
-        yield from ((*place, LOCAL_SESSIONS, cure) for place in _first_call(scripts, "session_start"))
+    if remedy := session_remedy(spec, layer):
+        yield from ((*location, LOCAL_SESSIONS, remedy) for location in _first_call(scripts, "session_start"))
 
 
 def _check_mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
     if not spec.mail and AppOptions.of(layer).mail == "send":
-        cure = "name your mail service in the cluster file: mail: {server, user, password, sender}"
+        remedy = "name your mail service in the cluster file: mail: {server, user, password, sender}"
         wordpress = ((name, 1) for name in scripts if posixpath.basename(name) == "wp-config.php")
-        if place := next(_first_call(scripts, "mail"), None) or next(wordpress, None):
-            yield (*place, "the site sends mail, such as password resets, and none gets out", cure)
+        if location := next(_first_call(scripts, "mail"), None) or next(wordpress, None):
+            yield (
+                *location,
+                "the site sends mail, such as password resets, but no mail service is configured",
+                remedy,
+            )
 
 
 def is_site_backup(name: str) -> bool:
@@ -163,7 +173,7 @@ def _find_site_copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
         for name in names
         if name.startswith(root_prefix) and not name.startswith(f"{root_prefix}.")
     ]
-    dangers = {_ARCHIVE: "anybody can download {}", _DUMP: "every release takes {} to the servers (Apache hides it)"}
+    dangers = {_ARCHIVE: "anybody can download {}", _DUMP: "every release copies {} to the servers (Apache hides it)"}
     for pattern, danger in dangers.items():
         if copies := [path for path in served if pattern.fullmatch(path)]:
             message = danger.format(quote_input(copies[0]) + (f" and {len(copies) - 1} more" if copies[1:] else ""))
@@ -180,8 +190,8 @@ def _check_folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator
         ):
             location = posixpath.normpath(f"{options.source}/{folder}")
             yield Finding("the site writes here, but this is read-only", location, f"add {folder} to files")
-    for folder in options.local if len(layer.hosts) > 1 else ():
-        if folder.endswith(PAGE_CACHE):
+    for folder in options.local:
+        if len(layer.hosts) > 1 and folder.endswith(PAGE_CACHE):
             message = f"an edit clears the page cache {folder} on one server only: the others show the old page"
             yield Finding(message, f"layers.{layer.name}.local", "take it out of local")
 
@@ -205,5 +215,5 @@ def _find_sqlite_files(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding
         )
         for name in candidates:
             if tree.read(name).startswith("SQLite format 3"):
-                cure = f"move the data into the cluster's database; on one host, local: [{folder}] is enough"
-                yield Finding("a shared folder would damage this SQLite database", f"{options.source}/{name}", cure)
+                remedy = f"move the data into the cluster's database; on one host, local: [{folder}] is enough"
+                yield Finding("a shared folder would damage this SQLite database", f"{options.source}/{name}", remedy)

@@ -35,7 +35,7 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     if options.php and has_code and not (is_wordpress or is_reported) and (remedy := session_remedy(spec, layer)):
         yield Finding(LOCAL_SESSIONS, location, remedy)
     if key := next(filter(_LOGIN_KEY.fullmatch, tree.names), ""):
-        message = f"every release takes the private key {quote_input(key)} to the servers"
+        message = f"every release copies the private key {quote_input(key)} to the servers"
         yield Finding(message, f"{location}.source", "move it out of the application's folder")
     yield from _check_dotenv(options, tree, f"{location}.source")
     # A build may create any file.
@@ -64,8 +64,9 @@ def _check_document_root(options: AppOptions, tree: Tree, location: str) -> Iter
     usual_roots = [root for root in roots if root in ("public", "public_html", "htdocs", "web", "webroot", "www")]
     remedy = f"write {(usual_roots or roots)[0]}" if roots else "name the folder with index.php"
     if options.php != "." and not tree.may_have(options.php):
-        version = "; php names the document root, not a version" * bool(re.fullmatch(r"[\d.]+", options.php))
-        yield Finding(f"{quote_input(options.source)} has no folder {options.php}{version}", location, remedy)
+        is_version = re.fullmatch(r"[\d.]+", options.php)
+        hint = "; php names the document root, not a version" if is_version else ""
+        yield Finding(f"{quote_input(options.source)} has no folder {options.php}{hint}", location, remedy)
     elif options.php in tree.names:
         yield Finding(f"{options.php} is a file, but php names a folder", location, remedy)
     elif options.php == "." and "." not in roots and usual_roots:

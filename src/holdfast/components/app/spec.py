@@ -46,9 +46,9 @@ FIRST_PORT, PORTS = 8100, 900
 FIRST_ID, IDS_PER_APP, ID_RANGES = 0x70000000, 0x10000, 4095
 
 
-WorkerName = Annotated[str, matching("[a-z][a-z0-9-]{0,30}", "a name of small letters, digits and '-'")]
+WorkerName = Annotated[str, matching("[a-z][a-z0-9-]{0,30}", "a name of lowercase letters, digits and '-'")]
 ImageName = Annotated[
-    str, matching(r"([A-Za-z0-9][A-Za-z0-9._/:@-]*)?", "an image, or a file of the source by which it is made")
+    str, matching(r"([A-Za-z0-9][A-Za-z0-9._/:@-]*)?", "an image, or the file in the source that builds it")
 ]
 RegistryLogin = Annotated[str, matching(r"([A-Za-z0-9][^\s/@]*@[a-z0-9.:-]+)?", "such as me@registry.example.org")]
 Calendar = Annotated[str, matching(r"[A-Za-z0-9*:/,.~ -]+", "a time such as 03:00, hourly or Mon 08:00")]
@@ -59,7 +59,7 @@ PINNED = "/run/app-folders"
 
 
 class Worker(Section):
-    """A program that runs beside the web server: it works off a queue, for instance."""
+    """A program that runs beside the web server: a queue consumer, for instance."""
 
     command: Command = Field(
         min_length=1,
@@ -84,8 +84,8 @@ class Job(Section):
     at: Calendar = Field(description="When: 03:00, hourly, Mon 08:00, *:0/15. The times of systemd's timers.")
     stop_within: Duration = Field(
         default="10min",
-        description="How long a release, or another restart, waits for its end. One that is cut off then runs again "
-        "right after it.",
+        description="How long a release, or another restart, waits for the job to finish. An interrupted job runs "
+        "again right afterwards.",
     )
 
 
@@ -191,13 +191,13 @@ class AppOptions(SiteOptions):
     )
     closed_until_import: bool = Field(
         default=False,
-        description="Visitors get a 503 until `holdfast app import` has brought its data, so that no stranger "
-        "finishes its installer. Its jobs rest until then.",
+        description="Visitors get a 503 until `holdfast app import` has loaded its data, so that no stranger "
+        "finishes its installer. Its jobs are paused until then.",
     )
     database_tls: bool = Field(
         default=True,
-        description="Set to false for a program that cannot be told to use TLS. It then speaks to its own host in "
-        "the clear, and the host encrypts from there.",
+        description="Set to false for a program that cannot be told to use TLS. It then connects to its own host "
+        "unencrypted, and the host encrypts from there.",
     )
 
     def memory_percent(self, _host: str) -> int:

@@ -117,14 +117,15 @@ def _check_image_tag(layer: Layer) -> tuple[Finding, ...]:
     name, _, version = options.image.rpartition("/")[2].partition(":")
     if options.source or not name or "@" in name or version not in ("", "latest"):
         return ()
-    message = f"{quote_input(options.image)} names no version: it is fetched once, and a newer one is never noticed"
+    message = f"{quote_input(options.image)} has no version tag: it is fetched once, and a newer one is never noticed"
     return (Finding(message, f"layers.{layer.name}.image", "give each release a version of its own"),)
 
 
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[Finding]:
     options, prefix = AppOptions.of(layer), f"layers.{layer.name}"
+    mistakes = (*_VARIABLES, *_ON_SEVERAL_HOSTS) if len(layer.hosts) > 1 else _VARIABLES
     for name, text in options.environment.items():
-        for pattern, harm, remedy in (*_VARIABLES, *(_ON_SEVERAL_HOSTS if layer.hosts[1:] else ())):
+        for pattern, harm, remedy in mistakes:
             if re.fullmatch(pattern, f"{name}={text}", re.IGNORECASE):
                 yield Finding(harm, f"{prefix}.environment.{name}", remedy)
     for name in filter(_PROVIDER_SECRET.fullmatch, options.secrets):
@@ -169,7 +170,7 @@ def _check_php(spec: Spec, layer: Layer) -> Iterator[Finding]:
     options = AppOptions.of(layer)
     for folder in options.files:
         if folder != "." and f"{options.php}/".startswith(f"{folder}/"):
-            message = f"the whole site lies in {folder}, and no PHP file may run in a folder under files"
+            message = f"the whole site is in {folder}, and no PHP file may run in a folder under files"
             yield Finding(message, f"layers.{layer.name}.files", f"name only folders such as {options.php}/uploads")
     # WordPress keeps logins in cookies. An application with a source is recognised by its files instead.
     if options.php and options.package not in ("", "wordpress") and (remedy := session_remedy(spec, layer)):
@@ -179,7 +180,7 @@ def _check_php(spec: Spec, layer: Layer) -> Iterator[Finding]:
 def _check_backup(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     if not AppOptions.of(layer).files or spec.of_kind("backup"):
         return ()
-    return (Finding("nobody saves these files", f"layers.{layer.name}.files", "add backup: {} under layers"),)
+    return (Finding("these files have no backup", f"layers.{layer.name}.files", "add backup: {} under layers"),)
 
 
 def _check_sharing(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
@@ -187,13 +188,14 @@ def _check_sharing(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     folders = ", ".join(folder for folder in options.files if folder not in (*options.local, "."))
     if not folders or len(layer.hosts) < 2 or spec.of_kind("files"):
         return ()
-    message = f"what one host writes to {folders} is missing on the others"
+    message = f"files that one host writes to {folders} are missing on the others"
     three_hosts = spec.spread((), (host.name for host in spec.hosts), 3)
     hosts = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
-    share = f"add {'a third host, and ' * (len(three_hosts) < 3)}uploads: {{kind: files{hosts}}} under layers"
+    first_step = "a third host, and " if len(three_hosts) < 3 else ""
+    share = f"add {first_step}uploads: {{kind: files{hosts}}} under layers"
     if options.image:
         share = "keep a container's uploads in the database or an object storage"
-    remedy = f"{share}; or if that is right, local: [{folders}]"
+    remedy = f"{share}; or if that is intended, local: [{folders}]"
     return (Finding(message, f"layers.{layer.name}.files", remedy),)
 
 
@@ -202,7 +204,7 @@ def _check_restore_queries(spec: Spec) -> tuple[Finding, ...]:
     known = sorted(map(account, spec.of_kind("app")))
     return tuple(
         Finding(
-            f"no application has a database called {quote_input(name)}: the restore test may never ask this",
+            f"no application has a database called {quote_input(name)}: the restore test may never run this query",
             f"layers.{layer.name}.check",
             f"write one of {', '.join(known)}",
         )
@@ -216,7 +218,7 @@ def _check_redundancy(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     hosts = layer.hosts
     if len(hosts) == 1:
         subject = f"application {layer.name}" if len(spec.of_kind(layer.kind)) > 1 else "the application"
-        return (Finding(f"one host runs {subject}: without it nobody is served", hosts[0], "add a second host"),)
+        return (Finding(f"one host runs {subject}: losing it stops the application", hosts[0], "add a second host"),)
     zones = {spec.host(name).zone for name in hosts}
     if hosts and len(zones) == 1:
         message = f"all application hosts share zone {zones.pop()}: losing it stops the application"

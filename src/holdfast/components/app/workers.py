@@ -91,11 +91,8 @@ def worker_parts(context: Context) -> Iterator[Part]:
             title = f"A {kind} of {app_name(layer)} (by Holdfast)"
             stop_s = duration_seconds(definition.stop_within) if kind == "worker" else JOB_STOP_S
             overrides = {"title": title, "owner": owner, "stop_s": stop_s, "single": True, "pause_max": PAUSE_MAX}
-            overrides |= (
-                {"job": short_name, "record": f"{guard_program(layer)} {settings_file(layer)}"}
-                if kind == "job"
-                else {}
-            )
+            if kind == "job":
+                overrides |= {"job": short_name, "record": f"{guard_program(layer)} {settings_file(layer)}"}
             # A job must not act on partly imported data.
             is_paused = kind == "job" and is_closed(context.spec, layer)
             text = unit_file(context, name, "true" if is_paused else definition.command, **overrides)
@@ -134,14 +131,7 @@ def guard_parts(context: Context) -> Iterator[Part]:
         # The guard restarts when a module that it imports changes.
         "program": digest((guard_file,)),
         "units": [*units, *(service(layer, "job", name) for name in jobs)],
-        "jobs": {
-            name: {
-                "at": job.at,
-                "unit": service(layer, "job", name),
-                "stop_within_s": duration_seconds(job.stop_within),
-            }
-            for name, job in jobs.items()
-        },
+        "jobs": {name: _job_settings(layer, name, job) for name, job in jobs.items()},
     }
     yield File(settings_file(layer), json.dumps(settings, indent=1) + "\n", unit=guard_unit, effect=Effect.RESTART)
     target_units = [*units, *timers.values()]
@@ -168,6 +158,10 @@ def guard_parts(context: Context) -> Iterator[Part]:
         yield File(f"{UNITS}/{name}", text, unit=guard_unit, effect=Effect.RESTART)
     verify = ("systemd-analyze", "calendar", *(job.at for job in jobs.values())) if jobs else ()
     yield Unit(guard_unit, verify=verify, timeout_s=restart_s(layer))
+
+
+def _job_settings(layer: Layer, name: str, job: Job) -> dict[str, object]:
+    return {"at": job.at, "unit": service(layer, "job", name), "stop_within_s": duration_seconds(job.stop_within)}
 
 
 def _timer(layer: Layer, name: str) -> str:

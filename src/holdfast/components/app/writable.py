@@ -36,7 +36,7 @@ def scratch_folders(layer: Layer) -> dict[str, str]:
 def folders_in_code(layer: Layer) -> tuple[str, ...]:
     """Return the folders under ``files`` that a PHP site finds in its release, or in its package's document root.
 
-    A folder that ``writable`` places elsewhere is not among them: visitors could download its files.
+    A folder that the option "writable" places elsewhere is not among them: visitors could download its files.
     """
     options = AppOptions.of(layer)
     placed = {_files_entry(layer, path) for path in options.writable}
@@ -47,12 +47,22 @@ def _files_entry(layer: Layer, path: str) -> str:
     return max((folder for folder in AppOptions.of(layer).files if path.endswith(f"/{folder}")), key=len, default="")
 
 
+def _folder_below_root(path: str) -> str:
+    """Return the first name of a path below one of `ROOTS`, or "" if the path is elsewhere."""
+    for root in ROOTS:
+        if path.startswith(f"{root}/"):
+            return path.removeprefix(f"{root}/").partition("/")[0]
+    return ""
+
+
 def problems(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse writable paths that do not belong to the package alone, or that overlap."""
     options, option_path = AppOptions.of(layer), ("layers", layer.name, "writable")
     if options.writable and not options.package:
         yield Problem(
-            option_path, "this is for a package", f"others write to {state(layer)}, and to folders under files"
+            option_path,
+            "writable applies only to a package",
+            f"other applications write to {state(layer)}, and to folders under files",
         )
         return
     engines = tuple(other.engine for other in spec.layers.values() if other.kind != layer.kind)
@@ -60,17 +70,10 @@ def problems(spec: Spec, layer: Layer) -> Iterator[Problem]:
     # Services own folders in /var/lib, so a document root there must be the package's, too.
     root = [options.php] if options.package and options.php.startswith("/var/lib/") else []
     for path, key in (dict.fromkeys(root, "php") | dict.fromkeys(options.writable, "writable")).items():
-        name = next(
-            (
-                path[len(allowed_root) + 1 :].partition("/")[0]
-                for allowed_root in ROOTS
-                if path.startswith(f"{allowed_root}/")
-            ),
-            "",
-        )
+        name = _folder_below_root(path)
         if not name.startswith(family) or name.startswith(engines) or _SYSTEM.fullmatch(name):
             hint = f"it must be in {', '.join(ROOTS[:-1])} or {ROOTS[-1]}, in a folder named after the package"
-            yield Problem((*option_path[:2], key), f"{path} is no folder of package {options.package} alone", hint)
+            yield Problem((*option_path[:2], key), f"{path} does not belong to package {options.package} alone", hint)
     public = [path for path in options.writable if options.php and path.startswith(f"{options.php}/")]
     published = {_files_entry(layer, path): path for path in public if _files_entry(layer, path)}
     for path in options.writable:

@@ -1,10 +1,10 @@
 #!/usr/bin/python3 -Es
 """Run a command once for each release, before it is live, and record that it ran.
 
-before-release SETTINGS known RELEASE                  exit code 0 when it was done for that release
-before-release SETTINGS run RELEASE FOLDER COMMAND     do it, with the files in FOLDER, and note that
-before-release SETTINGS mark RELEASE                   another host has done it
-before-release SETTINGS list                           as JSON: every release, and when (seconds since 1970)
+before-release SETTINGS known RELEASE                  exit with 0 if the command has run for that release
+before-release SETTINGS run RELEASE FOLDER COMMAND     run the command in FOLDER, and record the release
+before-release SETTINGS mark RELEASE                   record that another host has run the command
+before-release SETTINGS list                           print every release and its Unix time as JSON
 
 The record is part of the data: a table in the application's database, or a file among its files. A restore therefore
 takes the record back in time too, and the commands that are then missing run again.
@@ -143,22 +143,22 @@ def run(
 ) -> None:
     """Run the command unless it already ran, retry it if it gave way, and record its success. Raises Failed."""
     if release in history.read():
-        print("it was done already")
+        print("the command has already run for this release")
         return
     for pause_s in (*PAUSES_S, 0):
         exit_code, watcher_code = run_once(settings, history, folder, command)
         if watcher_code == HELD_UP:
-            raise Failed("it kept customers waiting, so it was ended: take smaller steps, or raise longest_lock")
+            raise Failed("the migration blocked customers and was aborted: split it up, or raise longest_lock")
         # The exit code is not enough: a program may skip the cancelled step and still succeed.
         if watcher_code == QUIET:
             break
         if not pause_s:
-            raise Failed("others were in its way each time: end them, or release later")
-        print(f"it gave way, so that nobody waits; it begins again in {pause_s} s", flush=True)
+            raise Failed("other sessions blocked every attempt: end them, or release later")
+        print(f"the migration was cancelled to avoid blocking other sessions; retrying in {pause_s} s", flush=True)
         time.sleep(pause_s)
     if exit_code:
         raise Failed(
-            f"it failed: exit code {exit_code}. What it has changed stays, and the next attempt starts it again"
+            f"the command failed: exit code {exit_code}. Its changes remain, and the next attempt runs it again"
         )
     retried(lambda: history.add(release), (Failed,), RECORD_TIMEOUT_S, interval_s=1)
 

@@ -33,7 +33,7 @@ _PLAIN = re.compile(r"[\w.+@-]+")
 _READS_VARIABLE = re.compile(r"""(?i)(?:\$\{|env:|env\(\s*['"])(\w+)""")
 _SETS_VARIABLE = re.compile(r"""(?im)^\s*SetEnv\s+['"]?([\w.:-]+)""")
 # Prints the settings that a directory may change. Some removed settings would keep PHP from starting.
-LIST_CHANGEABLE = 'foreach (ini_get_all() as $name => $each) if ($each["access"] & INI_PERDIR) echo $name, "\\n";'
+LIST_CHANGEABLE = 'foreach (ini_get_all() as $name => $info) if ($info["access"] & INI_PERDIR) echo $name, "\\n";'
 
 
 def ini(folder: Path, root: Path, text: str, changeable: Collection[str]) -> str:

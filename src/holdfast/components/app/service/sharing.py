@@ -33,7 +33,7 @@ def check(local_folder: Path, shared: Path) -> None:
         old_target = local_folder.readlink()
         if old_target != shared and old_target.is_dir() and any(old_target.iterdir()):
             raise Failed(
-                f"the files of {local_folder} are in {old_target}, and would now be looked for in {shared}. "
+                f"the files of {local_folder} are in {old_target}, but would now be expected in {shared}. "
                 "Put `files` back into its former order, "
                 f"or move them there and remove the link {local_folder} on every host"
             )
@@ -62,7 +62,9 @@ def is_sqlite(path: Path) -> bool:
 
 def walk(folder: Path) -> Iterator[Path]:
     """Yield all paths below a folder, each directory before its contents. Raises OSError."""
-    for path in sorted(folder.iterdir()) if folder.is_dir() else ():
+    if not folder.is_dir():
+        return
+    for path in sorted(folder.iterdir()):
         if path.name != NOT_SHARED:
             yield path
             if not path.is_symlink():
@@ -88,7 +90,9 @@ def copy_and_set_aside(local_folder: Path, shared: Path) -> None:
         shared.stat()
     except PermissionError:
         # A standby site's folder is closed, and its mirror would delete what was copied there.
-        report = f"{local_folder} is shared now, but this site stands by: what this host had is only in {old_copy}."
+        report = (
+            f"{local_folder} is shared now, but this site is the standby: this host's files are only in {old_copy}."
+        )
     else:
         report = copy_tree(local_folder, shared, old_copy)
     with suppress(Failed, OSError):
@@ -103,7 +107,7 @@ def copy_tree(local_folder: Path, shared: Path, old_copy: Path) -> str:
         for path in walk(local_folder)
         if not copy_entry(path, shared / path.relative_to(local_folder))
     ]
-    report = f"{local_folder} is shared now. What this host had is also in {old_copy}: delete that when all is well."
+    report = f"{local_folder} is shared now. This host's files are also in {old_copy}: delete that after checking."
     if differing:
         report += f" Other hosts had different files under {len(differing)} of its names, such as {differing[0]}."
         report += " The newer ones are shared."
@@ -119,7 +123,7 @@ def copy_entry(path: Path, target: Path) -> bool:
     except FileNotFoundError:
         target_stat = None
     if target_stat and stat.S_IFMT(target_stat.st_mode) != stat.S_IFMT(source_stat.st_mode):
-        raise Failed(f"{path} and {target} are not of one kind (file, folder, link): rename one of them")
+        raise Failed(f"{path} and {target} are of different types (file, folder, link): rename one of them")
     if stat.S_ISDIR(source_stat.st_mode):
         target.mkdir(mode=source_stat.st_mode & 0o777 | 0o700, exist_ok=True)
     elif stat.S_ISLNK(source_stat.st_mode):

@@ -163,9 +163,9 @@ def find_overdue_jobs(store: Store, settings: GuardSettings) -> list[str]:
         last_run = json.loads(store.read(f"jobs/{name}") or "{}")
         if last_run.get("began") and not last_run.get("ended"):
             last_run |= {"ended": now.isoformat(), "result": "cut off"}
-            log(f"job {name} was cut off on {last_run['host']}")
+            log(f"job {name} was interrupted on {last_run['host']}")
         if last_run.get("result") == STOPPED:
-            log(f"job {name} was cut off on {last_run['host']} by a restart: it runs again")
+            log(f"job {name} was interrupted on {last_run['host']} by a restart: it runs again")
             due_units.append(job.unit)
         elif last_run and next_due(job.at, datetime.fromisoformat(last_run["due"])) < now:
             due_units.append(job.unit)
