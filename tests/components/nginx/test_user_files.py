@@ -99,7 +99,7 @@ def test_a_good_certificate_is_fine(file: Path) -> None:
         ("crt", b"\x30\x82\x01\xff\x00", CERTIFICATE + "this file holds no certificate in PEM form"),
         ("crt", b"x" * 2**21, CERTIFICATE + "certificate of layer edge: 'crt' has 2097152 bytes; at most 1048576"),
         ("crt", key_pem(OWN), CERTIFICATE + "this file holds no certificate in PEM form; it holds a private key"),
-        ("crt", certificate(OTHER) + GOOD, CERTIFICATE + "the first certificate of this file is not the one of the"),
+        ("crt", certificate(OTHER) + GOOD, CERTIFICATE + "the first certificate of this file does not match the"),
         ("key", GOOD, KEY + "this file holds no private key in PEM form"),
         ("key", key_pem(OTHER), KEY + "this key does not match the certificate"),
         ("key", key_pem(OWN, BestAvailableEncryption(b"x")), KEY + "this key has a passphrase"),
@@ -139,7 +139,7 @@ def test_what_is_no_file_is_never_waited_for(file: Path, kind: str, said: str) -
     ("content", "said"),
     [
         (certificate(OWN, begin_d=-9, end_d=-1), "the certificate expired on"),
-        (certificate(OWN, end_d=5), "the certificate ends on"),
+        (certificate(OWN, end_d=5), "the certificate expires on"),
         (certificate(OWN, begin_d=1), "the certificate is valid from"),
         (
             certificate(OWN, name="other.example.org"),

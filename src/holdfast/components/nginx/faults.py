@@ -73,7 +73,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "stop the workers on {hosts}; the master and the open ports stay",
             "vip_holder",
             "the floating address moves to a host whose edge answers",
-            "the edge of {hosts} takes connections and never answers: its workers are stopped",
+            "the edge of {hosts} accepts connections but never answers: its workers are stopped",
             on_each_host(hosts, _hang_workers),
             ("A7",),
         ),
@@ -88,7 +88,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         ),
         Fault(
             "nginx-logs-full",
-            "let the disk with the logs on {hosts} be full",
+            "fill the disk with the logs on {hosts}",
             "vip_holder",
             "requests are answered as before; only the log has a gap",
             "the disk with the access log of {hosts} is full",
@@ -97,9 +97,9 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         ),
         Fault(
             "nginx-flood",
-            "send the longest requests that the edge takes, while all disks are nearly full",
+            "send the longest requests that the edge accepts, while all disks are nearly full",
             "everyone",
-            "the access log fills no disk, and the database goes on",
+            "the access log does not fill the disk, and the database keeps running",
             "somebody floods the edge with long requests",
             on_each_host(hosts, _flood_with_requests),
             hold_s=50.0,
@@ -108,7 +108,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         ),
         Fault(
             "nginx-certificate",
-            "let the edge of {hosts} show a certificate that has expired",
+            "make the edge of {hosts} serve an expired certificate",
             "vip_standby",
             "clients are served by the holder of the floating address, whose certificate is good",
             "the certificate of the edge on {hosts} has expired",

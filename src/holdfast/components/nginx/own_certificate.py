@@ -21,10 +21,10 @@ def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime) -
     """Return current and upcoming problems with the certificate and the keys. ``texts``: the files, by option."""
     announce, dns = NginxOptions.of(layer).announce, NginxOptions.of(layer).acme_dns
     key_formats = {"acme_dns.key": key_files.TSIG if dns and dns.server else key_files.ANY}
-    if announce:
-        key_formats["announce.key"] = (
-            key_files.TSIG if announce.dns else key_files.TOKEN if announce.provider else key_files.ANY
-        )
+    if announce and announce.dns:
+        key_formats["announce.key"] = key_files.TSIG
+    elif announce:
+        key_formats["announce.key"] = key_files.TOKEN if announce.provider else key_files.ANY
     key_problems = key_files.find_malformed_files(layer, texts, key_formats)
     if "certificate" not in texts:
         return key_problems

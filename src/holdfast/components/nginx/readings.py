@@ -31,7 +31,9 @@ def read_front(output: Output, certificate: str, users_own: bool) -> Reading:
     active, totals = _ACTIVE.search(output.stdout), _TOTALS.search(output.stdout)
     dates = _DATES.search(output.stdout)
     if not active or not totals or not dates:
-        return Reading(State.UNKNOWN, reason=f"another server answers on port 443 (not what {certificate} is for)")
+        return Reading(
+            State.UNKNOWN, reason=f"another server answers on port 443 (not the edge that uses {certificate})"
+        )
     facts = {"connections": active.group(1), "requests": totals.group(3)}
     remedy = f"{'put the new files beside cluster.yaml and run ' if users_own else ''}holdfast apply"
     now = datetime.strptime(dates[1], "%d %b %Y %H:%M:%S")

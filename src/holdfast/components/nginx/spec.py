@@ -126,7 +126,7 @@ def _check_dns_challenge(spec: Spec, layer: Layer) -> Iterator[Problem]:
     if options.acme_dns and not options.acme:
         yield Problem((*path, "acme_dns"), "acme_dns is given without acme", "add acme: YOUR MAIL", on_key=True)
     elif options.acme and wildcard and not options.acme_dns:
-        message = f"an authority signs {wildcard} only after a proof in DNS"
+        message = f"a certificate for {wildcard} requires a DNS challenge"
         yield Problem((*path, "acme"), message, "add acme_dns: {server: ADDRESS, key: FILE}, or with a command")
 
 
@@ -141,7 +141,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Report a single edge host, several hosts without failover, and options that harm visitors."""
     hosts, options = layer.hosts, NginxOptions.of(layer)
     if len(hosts) == 1:
-        yield Finding("one host is the edge: without it no visitor gets in", hosts[0], "add a second host")
+        yield Finding("one host is the edge: losing it makes the site unreachable", hosts[0], "add a second host")
     elif not options.vip and not options.balanced:
         message = "no floating address: clients of an edge host that dies are not redirected to another one"
         remedy = "set vip to a floating address; or name a load balancer in trusted_proxies"
@@ -157,7 +157,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     for option, script in (*scripts.items(), ("acme_dns.command", dns.command if dns else None)):
         yield from script_findings(script or "", f"layers.{layer.name}.{option}")
     if announce and announce.command and announce.command in (announce.dry_run, announce.is_here):
-        message = "dry_run or is_here is the same as command: every host that runs it takes the traffic"
+        message = "dry_run or is_here is the same as command: every host that runs it takes over the traffic"
         yield Finding(message, f"layers.{layer.name}.announce", "give them a command that only reads")
     for option in ("announce.command", "announce.is_here"):
         if scripts[option] in ("true", "false", ":", "exit 0", "exit 1"):
@@ -174,10 +174,12 @@ def _find_insecure_options(spec: Spec, layer: Layer) -> Iterator[tuple[str, str,
         # Even the largest networks of CDNs are smaller than a /8.
         if network.prefixlen <= 8 and not network.is_private:
             yield "trusted_proxies", f"anybody in {network} can forge a visitor's address", "name only your balancer"
-    for name in certificate_names(spec, layer) if options.acme and not options.acme_server else ():
+    uses_lets_encrypt = options.acme and not options.acme_server
+    lets_encrypt_names = certificate_names(spec, layer) if uses_lets_encrypt else ()
+    for name in lets_encrypt_names:
         top_level_domain = name.rpartition(".")[2]
         if top_level_domain in _PRIVATE_DOMAINS or top_level_domain == name or top_level_domain.isdigit():
-            message = f"{name} is no public domain: Let's Encrypt will refuse the certificate"
+            message = f"{name} is not a public domain: Let's Encrypt will refuse the certificate"
             yield "acme", message, "use public domains, or replace acme with certificate and key"
     if options.acme.endswith(("@example.com", "@example.net", "@example.org")) and not options.acme_server:
         yield "acme", "Let's Encrypt refuses example addresses", "give your own mail address"

@@ -48,7 +48,7 @@ def _option_problem(layer: Layer, option: str, message: str, hint: str) -> Probl
 def _format_hint(texts: Mapping[str, str]) -> str:
     if "PRIVATE KEY-----" in texts["certificate"]:
         return "it holds a private key: is it the file for key?"
-    return "it begins with -----BEGIN CERTIFICATE-----; openssl x509 makes it from other forms"
+    return "a PEM file begins with -----BEGIN CERTIFICATE-----; openssl x509 converts other formats"
 
 
 def _check_key(chain: list[x509.Certificate], text: str, layer: Layer) -> Problem | None:
@@ -61,17 +61,23 @@ def _check_key(chain: list[x509.Certificate], text: str, layer: Layer) -> Proble
         )
     except (ValueError, UnsupportedAlgorithm):
         return _option_problem(
-            layer, "key", "this file holds no private key in PEM form", "it has a line with BEGIN … PRIVATE KEY"
+            layer,
+            "key",
+            "this file holds no private key in PEM form",
+            "a PEM key has a line with BEGIN … PRIVATE KEY",
         )
     matching_indexes = [index for index, certificate in enumerate(chain) if _public_key_der(certificate) == key]
     if not matching_indexes:
         return _option_problem(
-            layer, "key", "this key does not match the certificate", "give the one that it was made for"
+            layer,
+            "key",
+            "this key does not match the certificate",
+            "give the key that the certificate was issued for",
         )
     if matching_indexes[0]:
         hint = "put the server's own certificate before those of its authorities"
         return _option_problem(
-            layer, "certificate", "the first certificate of this file is not the one of the key", hint
+            layer, "certificate", "the first certificate of this file does not match the key", hint
         )
     return None
 
@@ -88,7 +94,7 @@ def _check_validity(certificate: x509.Certificate, layer: Layer, now: datetime) 
     elif now < begin:
         message = f"the certificate is valid from {begin:%Y-%m-%d %H:%M} UTC on: until then browsers refuse the site"
     elif end - now < EXPIRY_WARNING:
-        message = f"the certificate ends on {end:%Y-%m-%d}: from then on browsers refuse the site"
+        message = f"the certificate expires on {end:%Y-%m-%d}: from then on browsers refuse the site"
     else:
         return
     yield Finding(message, f"layers.{layer.name}.certificate", "replace the file, and run apply")
