@@ -65,8 +65,8 @@ class Cache:
 class Database:
     """A database, for the template. ``own``: the suffix of its backends' names; "" for the default database.
 
-    ``all_write``: every server takes writes, and they are tried in list order. ``far``: the other site's servers,
-    used only while one of them is the leader. ``sessions``: this host's limit of concurrent sessions per server.
+    ``all_write``: every server takes writes, and they are tried in list order. ``remote_servers``: the other site's
+    servers, used only while one of them is the leader. ``max_sessions``: this host's session limit per server.
     """
 
     own: str
@@ -112,7 +112,7 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
     return tuple(
         Problem(
             ("layers", layer.owner or layer.name),
-            f"layers {other.name} and {layer.name} would have the same ports, which follow from their names",
+            f"layers {other.name} and {layer.name} would have the same ports, which are derived from their names",
             "give the new one another name",
             on_key=True,
         )

@@ -87,7 +87,7 @@ def read_drained(output: Output) -> Reading:
     """Read which servers an operator or an apply has drained."""
     *drained, last_word = output.stdout.split() or [""]
     if last_word != "listed":
-        return Reading(State.UNKNOWN, reason=output.stderr.strip() or "the servers out of use cannot be listed")
+        return Reading(State.UNKNOWN, reason=output.stderr.strip() or "the drained servers cannot be listed")
     if drained:
         names = ", ".join(drained)
         return Reading(State.DEGRADED, reason=f"taken out of use: {names}", facts={"drained": names})

@@ -13,7 +13,7 @@ SYMPTOMS = (
     Symptom(
         Rank.SILENCE,
         r"^Server here_\S+ is DOWN, reason: Layer[47] timeout",
-        "the application on {host} takes requests and does not answer",
+        "the application on {host} accepts requests but does not answer",
         "holdfast logs --host {host} shows its last log lines",
     ),
     Symptom(Rank.FOLLOWS, r"^backend here_\S+ has no server available", "visitors were routed around {host}"),
