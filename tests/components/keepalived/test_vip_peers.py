@@ -44,13 +44,13 @@ def test_a_holder_without_power_is_followed_at_once() -> None:
 
 
 def test_two_hosts_that_do_not_hear_each_other_believe_the_third() -> None:
-    assert standby({C: {A: 50.0}}) == f"{A} holds the address ({C} hears it), but its adverts do not arrive here"
+    assert standby({C: {A: 50.0}}) == f"{A} holds the address (reported by {C}), but its adverts do not arrive here"
     assert standby({C: {A: 50.0}}, hears=True) == ""
 
 
 def test_where_only_adverts_are_dropped_the_holder_says_so_itself() -> None:
-    assert "it says so itself" in standby({A: {A: 50.0}, C: NOBODY})
-    assert "it says so itself" in standby({A: {A: 50.0}}, known=2)
+    assert "by its own report" in standby({A: {A: 50.0}, C: NOBODY})
+    assert "by its own report" in standby({A: {A: 50.0}}, known=2)
 
 
 def test_a_host_that_is_cut_off_from_two_others_neither_takes_nor_keeps_the_address() -> None:
@@ -67,7 +67,7 @@ def test_who_reaches_nobody_believes_the_gateway(known: int) -> None:
     for held_s in (None, 50.0):
         assert why(Witness.WELL, held_s) == "", "the others are dead: this one serves at once"
         assert "neither another edge host nor the gateway" in why(Witness.SILENT, held_s)
-        assert "finds the address elsewhere" in why(Witness.ELSEWHERE, held_s)
+        assert "routes the address elsewhere" in why(Witness.ELSEWHERE, held_s)
 
 
 @pytest.mark.parametrize("known", [1, 2])
@@ -251,5 +251,5 @@ def test_hosts_ask_one_another_by_datagrams() -> None:
     while not told and time.monotonic() - begun < 5:
         time.sleep(0.01)
     time.sleep(HOLDER_S + 0.3)
-    assert told == [f"{A} holds the address (it says so itself), but its adverts do not arrive here"]
+    assert told == [f"{A} holds the address (by its own report), but its adverts do not arrive here"]
     assert peers.known.keys() == {A, C}

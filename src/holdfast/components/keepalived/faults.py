@@ -31,14 +31,14 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "keepalived-adverts",
             "drop the VRRP adverts between {hosts} and the other edge hosts, and nothing else",
             "vip_holder",
-            "the address stays where it is: the holder answers the others in another way",
+            "the address stays where it is: the holder still answers the other hosts' UDP queries",
             "VRRP (protocol 112) is blocked between {hosts} and the other edge hosts, all else passes",
             lambda targets, _hypervisor: _block_adverts(by_host, targets),
             ("C11",),
         ),
         Fault(
             "keepalived-announcements",
-            "let nobody hear it when {hosts} take the floating address over (no gratuitous ARP)",
+            "drop the gratuitous ARP that {hosts} send when they take over the floating address",
             "everyone",
             "clients find the new holder as soon as their neighbour tables forget the old one",
             "the floating address moved, but neighbours still have the old holder's hardware address",
@@ -59,14 +59,11 @@ def _block_adverts(by_host: dict[str, Context], targets: Targets) -> tuple[Injec
 def _block_adverts_on(host: str, senders: tuple[str, ...], is_holder: bool) -> Injection:
     rules = tuple(f"ip saddr {sender} ip protocol 112 counter drop" for sender in senders)
     injection = drop_packets(host, "adverts", rules, ())
+    if not is_holder:
+        return injection
     # Only the holder sends adverts, so its own filter may have nothing to drop.
-    return (
-        replace(
-            injection, evidence=tuple(replace(evidence, read=read_advert_filter) for evidence in injection.evidence)
-        )
-        if is_holder
-        else injection
-    )
+    evidence = tuple(replace(original, read=read_advert_filter) for original in injection.evidence)
+    return replace(injection, evidence=evidence)
 
 
 def read_advert_filter(output: Output) -> str:
@@ -95,5 +92,5 @@ def _block_announcements(context: Context) -> Injection:
 def read_announcement_filter(output: Output) -> str:
     """Report the dropped announcements. Only a new holder sends any, so the table's existence is enough."""
     return read_dropped(output) or (
-        "no announcement leaves" if output.exit_code == 0 and _TABLE in output.stdout else ""
+        "outgoing announcements are blocked" if output.exit_code == 0 and _TABLE in output.stdout else ""
     )

@@ -6,7 +6,7 @@ SYMPTOMS = (
     Symptom(
         Rank.SILENCE,
         r"^the edge of this host does not answer",
-        "the edge of {host} takes connections and does not answer",
+        "the edge of {host} accepts connections but does not answer",
         "holdfast logs --host {host} --app edge shows its last log lines",
     ),
     Symptom(Rank.FOLLOWS, r"Entering MASTER STATE", "{host} took the floating address"),

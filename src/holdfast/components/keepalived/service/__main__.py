@@ -133,9 +133,9 @@ class HolderState:
 
     def held_s(self) -> float | None:
         """Return how long this host has held the address; None if it is gone (a killed keepalived sends no event)."""
-        return (
-            None if self._since_s is None or not is_local_address(self._address) else time.monotonic() - self._since_s
-        )
+        if self._since_s is None or not is_local_address(self._address):
+            return None
+        return time.monotonic() - self._since_s
 
 
 def track_holder(pipe: Path, holder_file: Path, holding: HolderState) -> None:
@@ -166,7 +166,9 @@ def report_yield(folder: Path, reason: str) -> None:
     """Signal to keepalived that this host must yield the address (empty ``reason``: need not), and log why."""
     (folder / "why").write_text(f"{reason}\n" if reason else "")
     write_flag(folder / "yields", bool(reason))
-    log_message(f"hands off the address: {reason}" if reason else "this host may hold the address again")
+    log_message(
+        f"this host must not hold the address: {reason}" if reason else "this host may hold the address again"
+    )
 
 
 def start_vital_thread(work: Callable[[], None]) -> None:
@@ -183,7 +185,8 @@ def start_vital_thread(work: Callable[[], None]) -> None:
 
 def make_witness(settings: Settings) -> Gateway:
     """Return the gateway witness that suits the network."""
-    own_address, uplink = settings.hosts[settings.host], Uplink(time.monotonic()) if settings.apart else None
+    own_address = settings.hosts[settings.host]
+    uplink = Uplink(time.monotonic()) if settings.apart else None
     if settings.moved_within_s:
         return RoutedGateway(
             own_address, settings.vip, settings.moved_within_s, uplink, partial(is_local_address, settings.vip)

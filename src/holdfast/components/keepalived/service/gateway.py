@@ -44,7 +44,9 @@ class Uplink:
 
     def take(self, now_s: float) -> None:
         """Record a reply from the gateway."""
-        self.first_s, self.last_s = self.first_s if now_s - self.last_s < GAP_S else now_s, now_s
+        if now_s - self.last_s >= GAP_S:
+            self.first_s = now_s
+        self.last_s = now_s
 
     def is_sound(self, now_s: float) -> bool:
         """Return whether the gateway has answered steadily for at least UPLINK_S."""

@@ -28,8 +28,8 @@ FRESH_S = 0.08
 # The grace periods of a new situation, and how long an answer stays valid. A holder gives up a little later than
 # others take over: both peers may have been busy, and a slow link has a round trip of 0.4 s.
 HOLDER_S, STANDBY_S, ANSWER_S = 0.9, 0.05, 0.25
-# Query intervals: while adverts arrive (only to count the peers), as the holder, and in doubt: short for HASTE_S,
-# then longer. With 30 % packet loss, every second query goes unanswered.
+# Query intervals: while adverts arrive (only to count the peers), as the holder, and in doubt: fast during the
+# period below, then slow. With 30 % packet loss, every second query goes unanswered.
 CALM_S, HOLDING_S, DOUBT_S, LASTING_S = 1.0, 0.2, 0.02, 0.1
 HASTE_S = 10.0
 # If the loop is late by more than this, the host was stalled and its data on the peers is stale.
@@ -106,7 +106,10 @@ class Peers:
         """Return the reason why this host must not hold the address, "" if it may, or None if undecided."""
         held_s, last_s = self.held_s(), max((last_s for _, last_s in self.adverts.values()), default=0.0)
         silent = now_s - last_s >= SILENT_S
-        situation = Situation.HOLDS if held_s is not None else Situation.SILENT if silent else Situation.HEARS
+        if held_s is not None:
+            situation = Situation.HOLDS
+        else:
+            situation = Situation.SILENT if silent else Situation.HEARS
         if situation is not self.situation:
             self.situation, self.since_s, self.answers = situation, now_s, {}
         grace_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_S, Situation.HOLDS: HOLDER_S}[situation]
@@ -156,7 +159,7 @@ def parse_answer(text: str) -> dict[str, float]:
 
 
 class PeerSockets:
-    """The sockets: ``door`` answers queries, ``calls`` query the peers, ``adverts`` receives VRRP packets."""
+    """The sockets: ``listener`` answers queries, one socket for each peer sends them, ``adverts`` receives VRRP."""
 
     def __init__(
         self,

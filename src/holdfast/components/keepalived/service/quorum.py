@@ -13,10 +13,11 @@ SETTLED_S = 1.0
 class EdgeView:
     """One edge host's current view of the others.
 
-    ``held_s``: how long it has held the address; None on a standby. ``hears``: another host's adverts arrive.
-    ``told``: for each responding peer, the holders that it reports (itself, or senders of adverts) and their seconds
-    as holder. ``known``: the number of edge hosts seen recently, including this one. ``witness``: the result of the
-    gateway pings, if no peer responds. ``better``: peers with a working uplink, if this host has lost its own.
+    ``held_s``: how long it has held the address; None on a standby. ``receives_adverts``: another host's adverts
+    arrive. ``peer_reports``: for each responding peer, the holders that it reports (itself, or senders of adverts)
+    and their seconds as holder. ``host_count``: the number of edge hosts seen recently, including this one.
+    ``witness``: the result of the gateway pings, if no peer responds. ``peers_with_uplink``: peers with a working
+    uplink, if this host has lost its own.
     """
 
     held_s: float | None
@@ -43,7 +44,7 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
             # Neighbours follow the latest announcement, so the more recent of two holders stays.
             younger = view.held_s is None or (held_s >= SETTLED_S and (held_s, holder) < (view.held_s, own_name))
             if holder != own_name and younger:
-                source = "it says so itself" if reporter == holder else f"{reporter} hears it"
+                source = "by its own report" if reporter == holder else f"reported by {reporter}"
                 return f"{holder} holds the address ({source}), but its adverts do not arrive here"
     return ""
 
@@ -52,7 +53,7 @@ def _isolation_reason(view: EdgeView) -> str:
     if not view.told and view.witness is not Witness.UNKNOWN:
         return {
             Witness.SILENT: "this host reaches neither another edge host nor the gateway: it is cut off",
-            Witness.ELSEWHERE: "this host reaches no other edge host, and the gateway finds the address elsewhere",
+            Witness.ELSEWHERE: "this host reaches no other edge host, and the gateway routes the address elsewhere",
         }.get(view.witness, "")
     # Without a witness the majority serves. Half is enough: two holders are better than none.
     reached, others = len(view.told), view.known - 1
