@@ -96,10 +96,10 @@ def test_an_expired_key_is_reported_until_a_new_one_is_applied(cloud: LabCluster
     Provider.token = f"{TOKEN}-2"
     cloud.inside(other, "systemctl", "start", "holdfast-announce-dry-run")
     cloud.inside(holder, "systemctl", "restart", "holdfast-announce", check=False)
-    seconds_until(lambda: "customers cannot be led here" in str(cloud.status()))
+    seconds_until(lambda: "traffic cannot be directed here" in str(cloud.status()))
     said = str(cloud.status())
     assert "the dry run failed, so traffic would not follow a failover: curl: (22)" in said
-    assert "customers cannot be led here: curl: (22)" in said
+    assert "traffic cannot be directed here: curl: (22)" in said
     (cloud.folder / "token").write_text(f"Token: {Provider.token}\n")
     cloud.holdfast("apply", "-y")
     seconds_until(lambda: "curl" not in str(cloud.status()))

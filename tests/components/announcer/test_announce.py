@@ -50,7 +50,7 @@ def test_a_hook_that_prints_its_key_does_not_get_it_into_the_status() -> None:
         ("{command: move}", "command and dry_run together"),
         ("{dns: 192.0.2.53}", "a key for dns"),
         ("{dns: 192.0.2.53, key: k}", "no name to update"),
-        ("{command: move, dry_run: show}", "a and b would each lead customers"),
+        ("{command: move, dry_run: show}", "a and b would each direct traffic"),
     ],
 )
 def test_a_hook_that_cannot_work_is_refused(announce: str, said: str) -> None:

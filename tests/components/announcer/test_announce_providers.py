@@ -126,7 +126,7 @@ def test_digitalocean_moves_what_is_elsewhere_or_on_its_way(cloud: Cloud, hetzne
     [
         (ASSIGN, 423, "answers 423"),
         (LIST, 302, "answers 302"),
-        (LIST, {"servers": []}, "makes no sense"),
+        (LIST, {"servers": []}, "unexpected response"),
         (LIST, floating(OWN, "203.0.113.8"), f"has no Floating IP {VIP}"),
         ("/v1/actions/9", action("error"), "gave up the move: Action failed"),
     ],
@@ -184,5 +184,5 @@ def test_pauses_keep_within_the_limits(cloud: Cloud, hetzner: AnnouncerSettings)
     assert announce.backoff_s(hetzner, 1, Failed()) == 0
     cloud.answers[LIST] = [429]
     with pytest.raises(providers.ApiError) as refused:
-        announce.bring_address_here(hetzner, "", is_news=True, may_move=True)
+        announce.bring_address_here(hetzner, "", is_new_claim=True, may_move=True)
     assert announce.backoff_s(hetzner, 1, refused.value) == 45

@@ -32,8 +32,11 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     announce = context.spec.entry.announce
     assert announce is not None
-    tools = ("bind9-dnsutils",) if announce.dns else ("ca-certificates",) if announce.provider else ()
-    packages = ("python3", "iproute2", *announce.packages, *tools)
+    packages = ["python3", "iproute2", *announce.packages]
+    if announce.dns:
+        packages.append("bind9-dnsutils")
+    elif announce.provider:
+        packages.append("ca-certificates")
     path_unit = render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE), trigger=TRIGGER)
     trigger = render(__package__, "trigger.service.j2", service=f"{ANNOUNCE}.service")
     return (
@@ -54,11 +57,13 @@ def build(context: Context) -> tuple[Part, ...]:
 
 def check_interval(announce: Announce) -> str:
     """Return how often the holder verifies the address. An unknown API may allow only a few requests an hour."""
-    return "10s" if announce.provider else "60s" if announce.is_here else "30s"
+    if announce.provider:
+        return "10s"
+    return "60s" if announce.is_here else "30s"
 
 
 def settings(context: Context, announce: Announce) -> dict[str, object]:
-    """Return the fields of the program's `Settings`."""
+    """Return the fields of the program's `AnnouncerSettings`."""
     vip, other_site = context.spec.entry.vip, context.spec.other
     # An address that only this site has must follow its holder at the standby site, too.
     follows_term = other_site and not (announce.provider and other_site.entry.vip != vip)

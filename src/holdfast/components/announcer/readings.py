@@ -12,11 +12,13 @@ def read_hook(output: Output) -> Reading:
     if output.exit_code or "triggers" not in facts:
         return Reading(State.UNKNOWN, reason=output.stderr.strip() or "no answer")
     if set(facts["triggers"].split()) != {"active"}:
-        return Reading(State.DOWN, reason="a timer or path unit is stopped: customers may not follow to this host")
+        return Reading(
+            State.DOWN, reason="a timer or path unit is stopped: traffic may not follow a failover to this host"
+        )
     if failure := facts.get("announce"):
-        return Reading(State.DEGRADED, reason=f"customers cannot be led here: {failure}", remedy=_REMEDY)
+        return Reading(State.DEGRADED, reason=f"traffic cannot be directed here: {failure}", remedy=_REMEDY)
     if "dry-run" not in facts:
-        return Reading(State.STARTING, reason="its first dry run has not ended")
+        return Reading(State.STARTING, reason="its first dry run has not finished")
     if failure := facts["dry-run"]:
         text = f"the dry run failed, so traffic would not follow a failover: {failure}"
         return Reading(State.OK, warnings={Code.ANNOUNCE_DRY_RUN_FAILED: text}, remedy=_REMEDY)

@@ -10,10 +10,10 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         return (Problem((*path, "provider"), "the provider has no address to move", "set vip to the one you rent"),)
     if spec.entry.moved_by_provider:
         if len(layer.hosts) > 1 and not spec.entry.vip:
-            message = f"without a vip, {' and '.join(layer.hosts)} would each lead customers to themselves"
+            message = f"without a vip, {' and '.join(layer.hosts)} would each direct traffic to themselves"
             return (Problem(path, message, "set vip: its holder runs the command", on_key=True),)
     elif not spec.sites:
-        return (Problem((*path, "dns"), "dns leads customers to another site, and there is none", "use command"),)
+        return (Problem((*path, "dns"), "dns directs traffic to a second site, and there is none", "use command"),)
     elif not spec.domains:
         return (Problem((*path, "dns"), "dns has no name to update", "give the application its domains"),)
     return ()

@@ -77,15 +77,13 @@ def address_stays(settings: AnnouncerSettings, term: str) -> bool:
     return not holds_within(is_gone, settings.takes_s, interval_s=POLL_S)
 
 
-def bring_address_here(settings: AnnouncerSettings, term: str, is_news: bool, may_move: bool) -> None:
+def bring_address_here(settings: AnnouncerSettings, term: str, is_new_claim: bool, may_move: bool) -> None:
     """Move the address here if it is elsewhere, and wait until it has arrived. Raises one of `ANNOUNCE_ERRORS`."""
     mover = make_mover(settings, term)
-    if mover.is_here() and (not (is_news and settings.holder) or address_stays(settings, term)):
+    if mover.is_here() and (not (is_new_claim and settings.holder) or address_stays(settings, term)):
         return
     if not may_move:
-        raise Failed(
-            "another host has taken the address, and this one reaches no other: it does not take it back yet"
-        )
+        raise Failed("another host has taken the address, and this host is isolated: not reclaiming it yet")
     if settings.holder:
         # The query above has used up part of the settling time.
         held_s = time.time() - Path(settings.holder).stat().st_mtime
@@ -119,7 +117,7 @@ def announce(settings: AnnouncerSettings, term: str | None) -> None:
         return
     done_file.write_text(fingerprint)
     if is_new_claim:
-        print(f"customers are led to {', '.join(settings.addresses)}")
+        print(f"traffic is directed to {', '.join(settings.addresses)}")
 
 
 def backoff_s(settings: AnnouncerSettings, failures: int, error: Exception) -> float:
@@ -134,7 +132,7 @@ def backoff_s(settings: AnnouncerSettings, failures: int, error: Exception) -> f
 
 def format_error(settings: AnnouncerSettings, error: Exception) -> str:
     """Format an error as one readable line."""
-    text = str(error) if isinstance(error, Failed) else f"the answer makes no sense: {error!r}"
+    text = str(error) if isinstance(error, Failed) else f"unexpected response: {error!r}"
     return last_words(text, Path(settings.key).read_text())
 
 
