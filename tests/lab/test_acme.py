@@ -64,7 +64,7 @@ def finish_rounds(edges: LabCluster, hosts: str) -> None:
 
 def test_hosts_that_begin_together_order_one_certificate(edges: LabCluster, pebble: Authority) -> None:
     finish_rounds(edges, "abc")
-    assert "DNS knows none of the domains" in str(edges.status())
+    assert "none of the domains resolves" in str(edges.status())
     for host in edges.hosts:
         edges.inside(host, "tee", "-a", "/etc/hosts", stdin=f"{VIP} {NAME}\n")
     begin_rounds(edges, "cba")

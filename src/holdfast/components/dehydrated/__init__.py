@@ -6,7 +6,7 @@ from holdfast.model.contract import Component
 
 component = Component(
     name="dehydrated",
-    purpose="gets a certificate that every browser knows",
+    purpose="gets a certificate that every browser trusts",
     beside="edge",
     vital=False,
     place=place,

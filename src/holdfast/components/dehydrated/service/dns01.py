@@ -61,7 +61,7 @@ def follow_cnames(dns: Dns, record: Record) -> Record:
         if not target or target == _resolve_cname(dns, f"{UNUSED_LABEL}.{name.partition('.')[2]}"):
             return replace(record, name=name)
         name = target
-    raise Failed(f"acme_dns finds no end of the CNAMEs at {record.name}: look for a loop")
+    raise Failed(f"acme_dns found too many CNAMEs at {record.name}: check for a loop")
 
 
 def _resolve_cname(dns: Dns, name: str) -> str:
@@ -122,9 +122,7 @@ def _dig(servers: Iterable[str], name: str, record_type: str) -> list[str] | Non
         record_type,
     )
     result = commands.run(argv, TIMEOUT_S)
-    lines = (line.split(maxsplit=4) for line in result.stdout.splitlines())
-    return (
-        [fields[4] for fields in lines if fields[3:4] == [record_type] and fields[0].lower() == f"{name}."]
-        if result.ok
-        else None
-    )
+    if not result.ok:
+        return None
+    rows = (line.split(maxsplit=4) for line in result.stdout.splitlines())
+    return [fields[4] for fields in rows if fields[3:4] == [record_type] and fields[0].lower() == f"{name}."]

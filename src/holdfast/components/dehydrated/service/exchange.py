@@ -29,7 +29,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """The best certificate of all hosts (``held``), the peers whose flag is raised, and the unreachable peers."""
+    """The best certificate of all hosts, the peers whose flag is raised, and the unreachable peers."""
 
     held: IssuedCertificate | None
     ordering: frozenset[str]

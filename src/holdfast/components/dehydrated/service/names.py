@@ -44,8 +44,10 @@ def classify_names(
     for name in domains:
         if name in covered and (lasts or resolves(name) is not False):
             retained.append(name)
+        elif resolves(name):
+            new.append(name)
         else:
-            (new if resolves(name) else unknown).append(name)
+            unknown.append(name)
     return NameSelection(tuple(retained), tuple(new), tuple(unknown))
 
 

@@ -41,9 +41,10 @@ def decide_turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
 
 def is_due(peer_survey: Survey, host_count: int, now: float) -> bool:
     """Return whether to renew. A host that reaches less than half of the hosts waits until renewal is urgent."""
-    return not peer_survey.held or peer_survey.held.left(now) <= (
-        URGENT_FRACTION if 2 * len(peer_survey.silent) > host_count else DUE_FRACTION
-    )
+    if not peer_survey.held:
+        return True
+    is_in_minority = 2 * len(peer_survey.silent) > host_count
+    return peer_survey.held.left(now) <= (URGENT_FRACTION if is_in_minority else DUE_FRACTION)
 
 
 def renew(settings: Settings) -> str:
@@ -72,7 +73,7 @@ def _take_turn(settings: Settings) -> str | None:
                 refusal = _order_with_fallback(settings, orders)
                 exchange.survey_peers(settings)
                 return (
-                    f"not for {', '.join(selection.new)}: {refusal}"
+                    f"refused for {', '.join(selection.new)}: {refusal}"
                     if refusal
                     else _describe_missing_names(selection)
                 )
@@ -85,10 +86,9 @@ def _plan_orders(settings: Settings, peer_survey: Survey) -> tuple[NameSelection
     is_distrusted = certificate is not None and certificate.bundle.generation != settings.generation
     # With DNS-01 a name does not have to resolve yet.
     exists: Callable[[str], bool | None] = (lambda _: True) if settings.dns else exists_in_dns
-    covered, lasts = (
-        (certificate.covered(settings.names), certificate.left(now) > URGENT_FRACTION) if certificate else ((), False)
-    )
-    selection = classify_names(settings.names, covered, lasts and not is_distrusted, exists)
+    covered = certificate.covered(settings.names) if certificate else ()
+    has_time = certificate is not None and certificate.left(now) > URGENT_FRACTION
+    selection = classify_names(settings.names, covered, has_time and not is_distrusted, exists)
     return selection, selection.orders(is_distrusted or is_due(peer_survey, len(settings.peers) + 1, now))
 
 
@@ -107,5 +107,5 @@ def _order_with_fallback(settings: Settings, orders: tuple[Names, ...]) -> str:
 def _describe_missing_names(selection: NameSelection) -> str:
     unknown = ", ".join(selection.unknown)
     if not selection.kept + selection.new:
-        return f"DNS knows none of the domains: {unknown}"
-    return f"DNS does not know {unknown}: the certificate is for the others" if unknown else ""
+        return f"none of the domains resolves: {unknown}"
+    return f"cannot resolve {unknown}: the certificate covers the other domains" if unknown else ""
