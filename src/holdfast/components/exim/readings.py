@@ -25,7 +25,8 @@ def read_relay(output: Output) -> Reading:
 
 def _warning(group: dict[str, Any]) -> Warned:
     """Return the warning about one application's mail in one state; age and reason are those of the oldest."""
-    mails = f"{group['count']} mail{'s' * (group['count'] != 1)} of {group['application']}"
+    noun = "mail" if group["count"] == 1 else "mails"
+    mails = f"{group['count']} {noun} of {group['application']}"
     if group["state"] == "held":
         return Code.MAIL_HELD, f"{mails} held, because it exceeded mail.per_hour: is it sending spam?"
     if group["state"] == "refused":

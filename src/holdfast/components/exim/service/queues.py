@@ -129,7 +129,7 @@ def drop(selected: list[Entry]) -> None:
     """Delete messages. Raises Failed if any remains."""
     run_exim_on(("-Mrm",), selected)
     if remaining_ids := [entry.id for entry in selected if entry.header.exists()]:
-        raise Failed(f"being delivered just now, so not deleted: {', '.join(remaining_ids[:3])}")
+        raise Failed(f"not deleted, because delivery is in progress: {', '.join(remaining_ids[:3])}")
 
 
 def shorten_logs() -> None:
@@ -177,7 +177,9 @@ def check_relay() -> str:
 def submit_test(address: str) -> str:
     """Submit a test mail to the relay as an application would, and return its ID. Raises OSError, Failed."""
     host = socket.gethostname()
-    text = f"To: {address}\nSubject: Test from {host}\n\nholdfast mail test sent this. Mail gets out of {host}.\n"
+    text = (
+        f"To: {address}\nSubject: Test from {host}\n\nholdfast mail test sent this. Outgoing mail works on {host}.\n"
+    )
     with smtplib.SMTP(*RELAY, local_hostname="localhost", timeout=TEST_TIMEOUT_S) as relay:
         relay.ehlo()
         for code, reply in (relay.mail(""), relay.rcpt(address)):
