@@ -87,7 +87,7 @@ def update_by_command(agency: Agency, plugin: Path) -> None:
     put = (
         'mkdir wp-content/mu-plugins; cd wp-content/mu-plugins; printf %s "$0" > a.php; echo $1 | base64 -d > new.zip'
     )
-    assert "cannot ask for updates" in agency.holdfast("staging", "update", expect=1).stdout
+    assert "cannot check for updates" in agency.holdfast("staging", "update", expect=1).stdout
     agency.holdfast(*run, put, directory, b64encode(plugin.read_bytes()).decode())
     assert "2 -> 3" in agency.holdfast("staging", "update").stdout
 

@@ -91,7 +91,7 @@ def test_every_host_of_the_database_can_dump_it_from_the_backups(engine: str) ->
 def test_an_application_may_still_be_called_staging() -> None:
     own = "  staging: {kind: app, source: site, php: ., domains: [try.example.org]}\n"
     spec = spec_of(FILE.replace("ENGINE", "postgres") + own)
-    assert find_obstacle(spec, spec.layers["app"]) == "the copy would be called staging, as a layer is"
+    assert find_obstacle(spec, spec.layers["app"]) == "the copy would be called staging, which is the name of a layer"
 
 
 def test_a_copy_leaves_a_fifth_of_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

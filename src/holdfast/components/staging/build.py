@@ -56,8 +56,9 @@ def find_obstacle(spec: Spec, site: Layer) -> str:
         "staging needs a layer edge": not spec.of_kind("edge"),
         f"staging needs a source directory, and {site.name} is a package or a container": options.image
         or not options.source,
-        f"the copy would be called {Names(site).member}, as a layer is": Names(site).member in spec.layers,
-        f"the copy's user {Names(site).user} would have more than 32 letters": len(Names(site).user) > 32,
+        f"the copy would be called {Names(site).member}, which is the name of a layer": Names(site).member
+        in spec.layers,
+        f"the copy's user {Names(site).user} would have more than 32 characters": len(Names(site).user) > 32,
     }
     return next((reason for reason, applies in reasons.items() if applies), "")
 
@@ -155,7 +156,8 @@ def build(context: Context) -> tuple[Part, ...]:
 
 def _as_application(context: Context) -> Context:
     """Return the copy's context as an application, with its database bound to the copy's own server."""
-    names, port = Names(context.layer), Names(context.layer).database_port
+    names = Names(context.layer)
+    port = names.database_port
     bindings = [binding for binding in context.bindings if not isinstance(binding.offer.terms, SqlTerms)]
     for binding in context.bound(SqlTerms)[:1]:
         terms = replace(binding.offer.terms, secrets=f"{names.secrets}database", stand_in=None)
@@ -189,7 +191,7 @@ def _database_parts(app_context: Context, names: Names) -> Iterator[Part]:
     for binding in app_context.bound(SqlTerms):
         secret = binding.offer.terms.secret(binding.need.account)
         yield Package("openssl")
-        yield Secret(secret, kept="it opens only the staging copy, and goes with holdfast staging remove")
+        yield Secret(secret, kept="it opens only the staging copy, and is deleted by holdfast staging remove")
         yield File(names.setting("database-password"), value(secret), group=names.user, mode=0o640, sensitive=True)
         yield File(names.program("database"), binding.offer.terms.standalone, mode=0o755)
 
@@ -208,12 +210,15 @@ def _settings(context: Context, copy: Layer) -> str:
     shared_paths = shared(context.spec, site)
     load = (names.program("database"), "load", f"{names.folder}/database", account(site))
     has_database = _has_database(context.spec, site)
+    listens = [(context.host.address, names.port)]
+    if has_database:
+        listens.append(("127.0.0.1", names.database_port))
     settings = {
         "user": names.user,
         "folder": names.folder,
         "state": state(copy),
         "units": [unit(copy), *per_host_workers(copy)],
-        "listens": [(context.host.address, names.port), *[("127.0.0.1", names.database_port)] * has_database],
+        "listens": listens,
         "original": app_name(site),
         "release": directory(site),
         "files": {folder: shared_paths.get(folder, f"{state(site)}/{folder}") for folder in sorted(options.files)},
