@@ -52,7 +52,7 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     if len(users) < 2:
         return (data_loss,)
     message = (
-        f"{', '.join(users)} share {layer.name}, which asks for no password: each reads and changes what others keep"
+        f"{', '.join(users)} share {layer.name}, which has no password: each can read and change the others' data"
     )
-    remedy = "let one of them have it, and say in the others which cache they use: cache: none"
+    remedy = "keep it for one of them, and give the others another cache, or cache: none"
     return data_loss, Finding(message, f"layers.{layer.name}", remedy)
