@@ -152,7 +152,8 @@ def logs(sources: Sources, parameters: Words) -> list[Data]:
     """Return the newest log lines, filtered by the parameters words, level (or worse), host and hours."""
     query = [f"_time:{float(parameters.get('hours', '24')):g}h", f"level:<={int(parameters.get('level', '7'))}"]
     query += [json.dumps(term, ensure_ascii=False) for term in parameters.get("words", "").split()]
-    query += [f"host:={json.dumps(host)}" for host in (parameters.get("host"),) if host]
+    if host := parameters.get("host"):
+        query.append(f"host:={json.dumps(host)}")
     lines = sources.lines(" ".join(query), MOST_LINES)
     return [{name: line.get(name, "") for name in LOG_FIELDS} for line in lines]
 

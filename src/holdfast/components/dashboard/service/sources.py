@@ -30,34 +30,34 @@ class Sources:
         self._silent: set[str] = set()
 
     def samples(self, expression: str) -> list[tuple[dict[str, str], float]]:
-        """Evaluate a PromQL expression now; return the labels and value of each series. Raises SilentError."""
+        """Evaluate a PromQL expression now; return each series' labels and value. Raises SourceUnavailableError."""
         result = self._metrics("query", query=expression)
         return [(series["metric"], float(series["value"][1])) for series in result]
 
     def curves(
         self, expression: str, begin_s: float, end_s: float, step_s: float
     ) -> list[tuple[dict[str, str], list[tuple[float, float]]]]:
-        """Evaluate a PromQL expression over a period; return each series' labels and points. Raises SilentError."""
+        """Return each series' labels and points for a PromQL range query. Raises SourceUnavailableError."""
         result = self._metrics("query_range", query=expression, start=begin_s, end=end_s, step=step_s)
         return [
             (series["metric"], [(time_s, float(number)) for time_s, number in series["values"]]) for series in result
         ]
 
     def alerts(self) -> list[dict[str, Any]]:
-        """Return the active alerts, including acknowledged ones. Raises SilentError."""
+        """Return the active alerts, including acknowledged ones. Raises SourceUnavailableError."""
         receiver = self.settings["receiver"]
         path = f"alerts?active=true&inhibited=false&receiver={receiver}"
         active_alerts: list[dict[str, Any]] = self._alertmanager("GET", path)
         return active_alerts
 
     def acknowledge(self, labels: Mapping[str, str], user: str, begin: str, end: str) -> None:
-        """Silence the alert with these labels from ``begin`` to ``end``. Raises SilentError."""
+        """Silence the alert with these labels from ``begin`` to ``end``. Raises SourceUnavailableError."""
         matchers = [{"name": name, "value": text, "isRegex": False, "isEqual": True} for name, text in labels.items()]
         silence = {"matchers": matchers, "startsAt": begin, "endsAt": end, "createdBy": user, "comment": "seen"}
         self._alertmanager("POST", "silences", json.dumps(silence))
 
     def lines(self, query: str, limit: int) -> list[dict[str, Any]]:
-        """Return the newest log lines that match a LogsQL query, oldest first. Raises SilentError."""
+        """Return the newest log lines that match a LogsQL query, oldest first. Raises SourceUnavailableError."""
         logs = self.settings["logs"]
         if not logs:
             return []

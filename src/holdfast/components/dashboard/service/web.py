@@ -47,6 +47,11 @@ WRONG_PASSWORD_DELAY_S = 1.0
 MAX_CONNECTIONS = 24
 
 
+def _parse_form(text: str) -> dict[str, str]:
+    """Return the first value of each field in a query string or a form."""
+    return {name: values[0] for name, values in parse_qs(text).items()}
+
+
 class Server(ThreadingHTTPServer):
     """Serves one of the sockets that systemd opened. ``tls`` is None for clients that connect through SSH."""
 
@@ -100,16 +105,16 @@ class ConsoleHandler(BaseHTTPRequestHandler):
         elif url.path == "/runbook":
             # The runbook reveals nothing about this cluster, so an alert's link works without a password.
             self._end(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
+        elif not user and url.path == "/":
+            self._login_form(wrong=url.query == WRONG_PASSWORD_QUERY)
         elif not user:
-            self._login_form(wrong=url.query == WRONG_PASSWORD_QUERY) if url.path == "/" else self._end(
-                HTTPStatus.UNAUTHORIZED
-            )
+            self._end(HTTPStatus.UNAUTHORIZED)
         elif url.path == "/":
             self._file(HERE / "index.html", "text/html")
         elif url.path in STATIC:
             self._file(*STATIC[url.path])
         elif url.path in ANSWERS:
-            self._answer(lambda: ANSWERS[url.path](self.sources, {k: v[0] for k, v in parse_qs(url.query).items()}))
+            self._answer(lambda: ANSWERS[url.path](self.sources, _parse_form(url.query)))
         else:
             self._end(HTTPStatus.NOT_FOUND)
 
@@ -123,7 +128,7 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             return
         body = self.rfile.read(int(size)).decode(errors="replace")
         if self.path == "/login":
-            form = {name: values[0] for name, values in parse_qs(body).items()}
+            form = _parse_form(body)
             session = self.login.session(form.get("user", ""), form.get("password", ""))
             if not session:
                 time.sleep(WRONG_PASSWORD_DELAY_S)
