@@ -65,7 +65,7 @@ def test_a_weakness_is_foreseen(given: Spec, words: str) -> None:
 
 def test_three_hosts_in_three_zones_lack_only_a_backup() -> None:
     (finding,) = weaknesses_of(postgres.component, spec(apart("abc"), "abc"))
-    assert "in no backup" in finding.what
+    assert "has no backup" in finding.what
 
 
 # postgres: the shared configuration

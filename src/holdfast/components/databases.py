@@ -23,7 +23,7 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
             *engine_rules.weaknesses(spec, layer),
         )
         if not spec.of_kind("backup"):
-            message = "the database is in no backup: what somebody deletes is gone on all of its servers"
+            message = "the database has no backup: deleted data are lost on all of its servers"
             findings += (Finding(message, f"layers.{layer.name}", "add backup: {} under layers"),)
         prefix = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
         return tuple(replace(finding, what=prefix + finding.what) for finding in findings)
@@ -49,7 +49,9 @@ def _check_rto(spec: Spec, provided: Guarantees) -> Iterator[Problem]:
 
 def _check_migration_guard(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:
     """Yield a problem for each application that sets ``longest_lock`` although the engine cannot enforce it."""
-    for layer in _applications_using(spec, database) if Feature.MIGRATION_GUARD in provided.lacks else ():
+    if Feature.MIGRATION_GUARD not in provided.lacks:
+        return
+    for layer in _applications_using(spec, database):
         if "longest_lock" in layer.options.model_fields_set:
             message = f"longest_lock has no effect. {provided.lacks[Feature.MIGRATION_GUARD]}".removesuffix(".")
             yield Problem(("layers", layer.name, "longest_lock"), message, "remove it", on_key=True)
@@ -61,18 +63,17 @@ def _applications_using(spec: Spec, database: Layer) -> list[Layer]:
 
 def _describe_missing_isolation(spec: Spec, database: Layer, provided: Guarantees) -> str:
     """Return a message naming the applications that share a database without isolation, or "" if none do."""
-    names, reason = (
-        [app.name for app in _applications_using(spec, database)],
-        provided.lacks.get(Feature.ISOLATION),
-    )
-    subject = f"{len(names)} applications" if names[3:] else " and ".join(names)
-    return f"{subject} share {database.name}. {reason}".removesuffix(".") if reason and names[1:] else ""
+    names = [app.name for app in _applications_using(spec, database)]
+    reason = provided.lacks.get(Feature.ISOLATION)
+    if not reason or len(names) < 2:
+        return ""
+    subject = f"{len(names)} applications" if len(names) > 3 else " and ".join(names)
+    return f"{subject} share {database.name}. {reason}".removesuffix(".")
 
 
 def _check_isolation(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:
-    if (message := _describe_missing_isolation(spec, database, provided)) and not getattr(
-        database.options, "mutual_trust", False
-    ):
+    message = _describe_missing_isolation(spec, database, provided)
+    if message and not getattr(database.options, "mutual_trust", False):
         hint = "write mutual_trust: true to accept that, or give all but one another database (or database: none)"
         yield Problem(("layers", database.name), message, hint, on_key=True)
 

@@ -51,11 +51,9 @@ address=$1
 shift
 openssl s_client -connect "$address" "$@" < /dev/null 2> /dev/null | openssl x509 -noout -checkend 0 -enddate
 """
-_FLOOD_UNIT, _FLOOD_OUTPUT, _BALLAST = (
-    "holdfast-drill-flood.service",
-    "/run/holdfast-flood",
-    "/var/lib/holdfast-ballast",
-)
+_FLOOD_UNIT = "holdfast-drill-flood.service"
+_FLOOD_OUTPUT = "/run/holdfast-flood"
+_BALLAST = "/var/lib/holdfast-ballast"
 # A flood starts this far below its limit. Under a drill's load, filling a whole percent can outlast the drill.
 HEADROOM_PERCENT = 0.2
 _ADD_BALLAST = """
