@@ -85,7 +85,7 @@ def test_uploads_are_refused_while_the_database_still_has_room(site: LabCluster,
         assert most < DISK_NEARLY_FULL_PERCENT
         assert order(site)
         assert ask(site, "/uploads/flood/0").body == LARGE
-        assert "takes no uploads" in site.holdfast("status", expect=None).stdout
+        assert "refuses uploads" in site.holdfast("status", expect=None).stdout
         site.inside("a", "sh", "-c", "rm -r /var/lib/app/uploads/flood")
         seconds_until(lambda: ask(site, "/put?name=again", b"x").status == 200)
     site.ready()

@@ -97,8 +97,8 @@ def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
 @pytest.mark.parametrize(
     ("before", "after", "message"),
     [
-        ("[a, b, c]}", "[a, b]}", "three hosts keep the files of uploads, and it has 2"),
-        (", hosts: [a, b, c]", "", "three hosts keep the files of uploads, and it has 4"),
+        ("[a, b, c]}", "[a, b]}", "the files of uploads must be stored on three hosts, not 2"),
+        (", hosts: [a, b, c]", "", "the files of uploads must be stored on three hosts, not 4"),
         ("files: [uploads, keys]", "files: [keys]", "no application uses the folder uploads"),
         ("[a, b, c]}", "[a, b, c], write_behind: true, locking: true}", "would miss delayed writes"),
         ("command: app", "image: shop.tar", "a container cannot use the shared folder uploads"),
@@ -121,7 +121,7 @@ def test_two_applications_whose_users_would_be_one_are_refused(design: Design) -
     )
     news = f"  {twin}: {{kind: app, source: news, command: news, domains: [news.example.org], hosts: [a]}}\n"
     text = TEXT.replace("command: app,", "command: app, domains: [example.org],")
-    with pytest.raises(SpecError, match=f"the system users of {twin} and app would have the same number"):
+    with pytest.raises(SpecError, match=f"the system users of {twin} and app would have the same UID"):
         build_spec(text + news)
     build_spec(text + news.replace(twin, "news"))
 

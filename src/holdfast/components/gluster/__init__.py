@@ -8,7 +8,7 @@ from holdfast.model.contract import Component, Drills, Leading, Membership, Rule
 
 component = Component(
     name="gluster",
-    purpose="keeps the shared folders, so that every server has their files",
+    purpose="replicates the shared folders, so that every server has their files",
     kind="files",
     aliases=("glusterfs", "nfs"),
     default=True,

@@ -237,7 +237,9 @@ def _steps(context: Context) -> Iterator[Part]:
 def _folders(context: Context) -> Iterator[Part]:
     """Yield the steps that create each application's folders. A shared folder stores only the owner's UID."""
     for app in applications_using(context.spec, context.layer):
-        for name, path in shared(context.spec, app).items() if context.host.name in app.hosts else ():
+        if context.host.name not in app.hosts:
+            continue
+        for name, path in shared(context.spec, app).items():
             argv, check_argv = (PROGRAM, "folder", MOUNT, path, str(application_uid(app))), (PROGRAM, "has", path)
             yield Step(f"the shared folder {name} of {app.name}", argv, check_argv, timeout_s=STEP_TIMEOUT_S)
 

@@ -42,9 +42,9 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         ),
         Fault(
             "gluster-flood",
-            "upload files without end, which fill all disks at once",
+            "upload files endlessly, filling all disks at once",
             "everyone",
-            "uploads are refused, and the database goes on",
+            "uploads are refused, and the database keeps running",
             "uploads have filled the disks up to their limit",
             on_each_host(brick_hosts, flood),
             hold_s=25.0,

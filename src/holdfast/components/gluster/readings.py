@@ -21,7 +21,7 @@ SCRUB_UNIT = "holdfast-files-scrub"
 def read_folder(output: Output, own: str) -> Reading:
     """Judge the reachable bricks and the pending heals. ``own``: this host's name if it has a brick, else ""."""
     if output.exit_code:
-        return Reading(State.DOWN, reason=f"no answer: {output.stderr.strip() or 'nothing was said'}")
+        return Reading(State.DOWN, reason=f"no answer: {output.stderr.strip() or 'no output'}")
     answer = json.loads(output.stdout)
     if cause := answer.get("held_back"):
         remedy = "bring the other servers back; if they are lost, see holdfast runbook"
@@ -29,22 +29,21 @@ def read_folder(output: Output, own: str) -> Reading:
     if not answer["mounted"]:
         return Reading(State.DOWN, reason="the shared folder is not mounted")
     copies, waiting = answer["copies"], answer["waiting"]
-    reachable, unreachable = (
-        [name for name, reached in copies.items() if reached is expected] for expected in (True, False)
-    )
+    reachable = [name for name, reached in copies.items() if reached is True]
+    unreachable = [name for name, reached in copies.items() if reached is False]
     facts = {"copies": str(len(reachable)), "waiting": str(waiting)}
     due, last = (answer.get("scrub", {}).get(key, {}) for key in ("due", "last"))
     if last:
         facts |= {"scrubbed": f"{last['age_s'] / 3600:.0f} h ago", "healed": str(last["healed"])}
     if len(reachable) < min(MAJORITY, len(copies)):
-        reason = "fewer than two copies are in reach: no file can be read or written until one more is back"
+        reason = "fewer than two copies are reachable: no file can be read or written until one more is back"
         return Reading(State.DOWN, reason=reason, facts=facts)
     if own and own not in reachable:
-        return Reading(State.DEGRADED, reason="its own copy of the files is out of reach", facts=facts)
+        return Reading(State.DEGRADED, reason="this host's copy of the files is unreachable", facts=facts)
     space_warning = _space_warning(answer.get("used_percent", 0))
     paused = PAUSED if answer.get("paused") else ""
     if waiting and not unreachable:
-        reason = paused or f"{waiting} files are being copied to a server that was away"
+        reason = paused or f"{waiting} files are being copied to a server that was offline"
         progress = Progress(left=waiting, unit="files")
         return Reading(State.STARTING, reason=reason, facts=facts, lasting=True, progress=progress)
     if unreachable:
@@ -61,7 +60,7 @@ def read_folder(output: Output, own: str) -> Reading:
 
 
 def _space_warning(used_percent: float) -> Warnings:
-    text = f"its brick takes no uploads while its disk is over {UPLOADS_REFUSED_PERCENT} % full: remove something"
+    text = f"its brick refuses uploads while its disk is over {UPLOADS_REFUSED_PERCENT} % full: free some space"
     return {Code.UPLOADS_REFUSED: text} if used_percent >= UPLOADS_REFUSED_PERCENT else {}
 
 

@@ -35,29 +35,31 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 def _check_write_behind(layer: Layer) -> Iterator[Problem]:
     options, path = FolderOptions.of(layer), ("layers", layer.name, "write_behind")
     if options.write_behind and options.locking:
-        yield Problem(path, "the next holder of a lock would miss delayed writes", "leave it or locking out")
+        yield Problem(
+            path, "the next holder of a lock would miss delayed writes", "remove either write_behind or locking"
+        )
 
 
 def _check_hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    message = f"three hosts keep the files of {layer.name}, and it has {len(layer.hosts)}"
+    message = f"the files of {layer.name} must be stored on three hosts, not {len(layer.hosts)}"
     if len(layer.hosts) > COPIES:
         suggested_hosts = ", ".join(spec.spread((), layer.hosts, COPIES))
-        hint = f"name three: hosts: [{suggested_hosts}]. Applications on all others use it, too"
+        hint = f"name three: hosts: [{suggested_hosts}]. Applications on other hosts can still use the folder"
         yield Problem(("layers", layer.name), message, hint)
     elif layer.hosts and len(layer.hosts) < COPIES and len(spec.hosts) > 1:
-        yield Problem(("layers", layer.name), message, "two alone could not tell which of them is cut off")
+        yield Problem(("layers", layer.name), message, "two hosts have no quorum when they lose contact")
 
 
 def _check_users(spec: Spec, layer: Layer) -> Iterator[Problem]:
     apps = applications_using(spec, layer)
     if layer.hosts and not apps:
-        hint = "name a folder under `files` of one, and not under `local`: files: [uploads]"
+        hint = "list a folder under an application's `files`, and not under `local`: files: [uploads]"
         yield Problem(("layers", layer.name), f"no application uses the folder {layer.name}", hint, on_key=True)
     for app in apps:
         for other in spec.of_kind(app.kind):
             if other != app and application_uid(other) == application_uid(app):
-                message = f"the system users of {other.name} and {app.name} would have the same number"
-                hint = "it follows from the name: give the new one another"
+                message = f"the system users of {other.name} and {app.name} would have the same UID"
+                hint = "the UID is derived from the name: rename the new application"
                 yield Problem(("layers", app.name), message, hint, on_key=True)
 
 

@@ -1,21 +1,21 @@
 """gluster-tool: the volume of shared files on a server.
 
 gluster-tool prepare                before the engine starts: restore this server's identity, repair its state
-gluster-tool reload PID             have the running engine learn which servers there are now
-gluster-tool stop [PID]             as its unit stops: serve no more files, unless glusterd has ended by itself
-gluster-tool volume [--is-made]     make the volume and set its options, on one server for all
+gluster-tool reload PID             make the running engine reread the list of servers
+gluster-tool stop [PID]             when its unit stops: stop serving files, unless glusterd has exited by itself
+gluster-tool volume [--is-made]     create the volume and set its options; runs on one server only
 gluster-tool copy [--is-made]       create this server's brick; an empty one gets all files from the others
 gluster-tool expel HOST             take the brick of a host out of the volume
-gluster-tool survivor assess|detach say what the only brick that is left has; make it independent of the others
+gluster-tool survivor assess|detach report how current the last surviving brick is; detach it from the others
 gluster-tool reindex                after a brick was added: index all files that another brick lacks, for self-heal
-gluster-tool reindex --due          before a brick is added: note that this must follow
+gluster-tool reindex --due          before a brick is added: record that a reindex is due
 gluster-tool upkeep UNIT            serve the brick again, finish a reindex, start a scrub or restore handles, if due
 gluster-tool scrub                  compare all bricks byte for byte, and heal those that differ
 gluster-tool relay PORT             connect the client, at standard input and output, to a server that answers
-gluster-tool mount UNIT             have the folder mounted, as soon as enough servers answer
-gluster-tool folder UNIT PATH UID   make the folder of an application
-gluster-tool has PATH               whether the folder is mounted and has this directory; no, if the client hangs
-gluster-tool status                 how the folder is here, as JSON
+gluster-tool mount UNIT             mount the folder as soon as enough servers answer
+gluster-tool folder UNIT PATH UID   create the folder of an application
+gluster-tool has PATH               succeed if the folder is mounted and has this directory; fail if the client hangs
+gluster-tool status                 print the folder's status on this host as JSON
 """
 
 import json

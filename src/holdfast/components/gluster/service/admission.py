@@ -123,8 +123,10 @@ def _replaced_paths(brick: Path, stale: Collection[StaleEntry]) -> list[Path]:
     present = {gfid for entry in stale for peer in entry.sources for gfid in _child_gfids(entry.others[peer])}
     replaced = {gfid for entry in stale for gfid in _child_gfids(entry.own)} - present
     replaced |= {entry.own.gfid for entry in stale if entry.own.size_bytes}
+    if not replaced:
+        return []
     paths = []
-    for path, _ in walk(brick) if replaced else ():
+    for path, _ in walk(brick):
         with unless_gone():
             if gfid_of(path) in replaced:
                 paths.append(Path(path).relative_to(brick))

@@ -1,4 +1,4 @@
-"""gluster-brick: what needs the bricks of the other servers.
+"""gluster-brick: the commands that involve the bricks of other servers.
 
 gluster-brick admit          before this server's brick starts: compare it with the others
 gluster-brick witness        answer a server, at standard input, that compares its brick with this one

@@ -252,9 +252,9 @@ def children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> Iterato
     """
     holders = Counter(name for root in mounts.bricks.values() for name in _list_names(root / folder))
     for name in sorted(holders):
-        if (folder.parts or not name.startswith(INTERNAL)) and not (
-            only_uneven and holders[name] == len(mounts.bricks)
-        ):
+        is_internal = not folder.parts and name.startswith(INTERNAL)
+        is_everywhere = holders[name] == len(mounts.bricks)
+        if not is_internal and not (only_uneven and is_everywhere):
             yield folder / name
 
 

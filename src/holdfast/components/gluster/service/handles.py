@@ -53,8 +53,9 @@ def remove(brick: Path, entry: Path) -> None:
     The engine cannot delete an entry whose creation was interrupted before it had a gfid.
     """
     is_folder = stat.S_ISDIR(entry.lstat().st_mode)
-    for child in list(entry.iterdir()) if is_folder else ():
-        remove(brick, child)
+    if is_folder:
+        for child in list(entry.iterdir()):
+            remove(brick, child)
     # A file keeps its handle while it has another name.
     if (is_folder or entry.lstat().st_nlink <= NAME_AND_HANDLE) and _has_gfid(entry):
         handle_of(brick, gfid_of(entry)).unlink(missing_ok=True)

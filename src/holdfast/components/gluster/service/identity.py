@@ -19,7 +19,7 @@ def write_identity() -> None:
     if not info_file.exists() or f"UUID={own_uuid}\n" not in info_file.read_text():
         # Installing the package starts the daemon once, and it picks a random UUID.
         if any((STATE / "vols").glob("*/info")):
-            raise Failed(f"{STATE} belongs to another cluster: it has volumes, and another number than {own_uuid}")
+            raise Failed(f"{STATE} belongs to another cluster: it has volumes, and its UUID is not {own_uuid}")
         files.replace(info_file, f"UUID={own_uuid}\noperating-version={OPERATING_VERSION}\n")
     for host, peer_uuid in cluster.servers.items():
         peer_file = STATE / "peers" / peer_uuid

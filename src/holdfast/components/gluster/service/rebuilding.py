@@ -47,7 +47,7 @@ def _ask_donors() -> list[Witness]:
     hosts = facts().servers.keys() - {facts().own}
     answers, _ = peers.ask_all(hosts, lambda host: ask_witness(host, Request(host)))
     if absent := [host for host in sorted(hosts) if host not in answers or not answers[host].is_serving]:
-        raise Failed(f"a rebuild needs all other bricks, and that on {absent[0]} is not in service")
+        raise Failed(f"a rebuild needs all other bricks, but the one on {absent[0]} is not in service")
     return list(answers.values())
 
 

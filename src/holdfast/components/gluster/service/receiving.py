@@ -105,7 +105,7 @@ def store(brick: Path, load: Load, stream: IO[bytes], reserve_percent: int) -> I
         files.flush(brick)
         yield
         if stream.readline(1) != END:
-            raise Failed("the sender has given up")
+            raise Failed("the sender aborted the load")
         files.move(workspace / TREE, brick / LANDING / TREE)
     finally:
         _discard(brick, workspace)
@@ -171,7 +171,7 @@ def _create(path: Path, item: Item, stream: IO[bytes]) -> None:
 
 def _read_exactly(stream: IO[bytes], size_bytes: int) -> bytes:
     if len(chunk := stream.read(size_bytes)) != size_bytes:
-        raise Failed("the sender has given up")
+        raise Failed("the sender aborted the load")
     return chunk
 
 

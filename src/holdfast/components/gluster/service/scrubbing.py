@@ -162,7 +162,7 @@ def scrub() -> None:
     if len(facts().servers) == 1:
         return
     if not holds_within(_are_all_bricks_ready, PEERS_TIMEOUT_S, POLL_S):
-        print("the scrub is postponed: not all bricks are in reach")
+        print("the scrub is postponed: not all bricks are reachable")
         return
     cause = due_cause() or ROUTINE
     try:
@@ -171,11 +171,11 @@ def scrub() -> None:
             healed, differing = comparison.scrub(mounts, paths)
         # This server's brick is read without the engine, so the comparison does not notice when it is not served.
         if differing and not _are_all_bricks_ready():
-            raise OSError(errno.ENOTCONN, "a brick is out of reach")
+            raise OSError(errno.ENOTCONN, "a brick is unreachable")
     except OSError as error:
         if error.errno != errno.ENOTCONN:
             raise
-        print("the scrub is postponed: a brick went out of reach")
+        print("the scrub is postponed: a brick became unreachable")
         return
     for label, listed_paths in {"healed": healed, "still differs": differing}.items():
         for path in listed_paths[:MAX_LOGGED_PATHS]:
@@ -188,7 +188,8 @@ def scrub() -> None:
 def finish(cause: str, healed: int, differing: list[str], is_full: bool) -> None:
     """Write the report of a scrub. A scrub that was requested meanwhile for an unclean stop stays due."""
     now, previous = time.time(), last_report()
-    full_at = now if is_full else previous.last_full_at() if previous else 0.0
+    previous_full_at = previous.last_full_at() if previous else 0.0
+    full_at = now if is_full else previous_full_at
     example = ascii(differing[0]) if differing else ""
     records.write(DIFFERING, differing)
     # The first scrub meets new bricks that are still being filled, so its heals do not indicate bad disks.

@@ -29,14 +29,14 @@ def assess() -> None:
     """Print the time of this brick's last write. Raises Failed if there is no brick."""
     brick = Path(facts().copy).resolve()
     if not has_brick():
-        raise Failed(f"{brick} is no copy of the shared files: is its disk mounted?")
+        raise Failed(f"{brick} is not a copy of the shared files: is its disk mounted?")
     if written_at := find_last_write(brick):
         until = f"{datetime.fromtimestamp(written_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
         print(f"{facts().own} has the files up to {until}; any later changes may be lost")
     else:
         print(f"{facts().own} HAS NO FILES; any uploads may be lost")
-    print("so may earlier ones, if it was still catching up after an absence: only the lost hosts knew that")
-    print("files that only the backups have come back with holdfast restore --layer APP --missing --to TIME")
+    print("earlier changes may be lost too, if it was still healing after an outage: only the lost hosts knew that")
+    print("to recover files that exist only in backups, run holdfast restore --layer APP --missing --to TIME")
 
 
 def detach() -> None:

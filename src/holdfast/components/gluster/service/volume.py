@@ -177,7 +177,7 @@ def wait_for_consistent_bricks() -> None:
         if not (stale := [host for host in hosts if query_brick_hosts(host) != brick_hosts()]):
             return
     remedy = f"run `systemctl restart glusterd` on {', '.join(stale)}, ten seconds apart, then apply again"
-    raise Failed(f"an earlier change of the hosts with shared files was cut off: {remedy}")
+    raise Failed(f"an earlier change of the hosts with shared files was interrupted: {remedy}")
 
 
 def query_brick_hosts(host: str) -> set[str]:
