@@ -137,11 +137,13 @@ def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], .
     if served_repositories := served(context.spec, context.layer, context.host.name):
         yield _build_config_file(OWN, context, user, served_repositories, databases)
     for repository in repositories(context.spec, context.layer):
-        for option, path in repository.elsewhere.files.items() if repository.elsewhere else ():
+        if not repository.elsewhere:
+            continue
+        for option, path in repository.elsewhere.files.items():
             yield Secret(f"{repository.secrets}/{option}", file=path)
         if isinstance(repository.elsewhere, Sftp):
             yield Package("openssh-client")
-        for option in repository.elsewhere.files if repository.elsewhere else ():
+        for option in repository.elsewhere.files:
             content = value(f"{repository.secrets}/{option}")
             yield File.private(f"{_credential_prefix(repository)}{option}", content, user)
 

@@ -9,7 +9,7 @@ from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
-_EXPECTED_OUTCOME = "orders go on, and nothing acknowledged is lost; the WAL that was missed is archived later"
+_EXPECTED_OUTCOME = "orders continue, and nothing acknowledged is lost; the WAL that was missed is archived later"
 # Replaces the directory with a file, so that every write fails at once.
 _HIDE_DIRECTORY = """
 set -eu
@@ -53,7 +53,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     return (
         Fault(
             "pgbackrest-away",
-            "take the storage of the backups on {hosts} away",
+            "make the backup storage on {hosts} unavailable",
             "everyone",
             _EXPECTED_OUTCOME,
             "the directory of the backups on {hosts} cannot be opened",
@@ -66,7 +66,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "give the backups on {hosts} a wrong password",
             "everyone",
             _EXPECTED_OUTCOME,
-            "the password in the settings of the backups on {hosts} is not the one that they were made with",
+            "the backup password configured on {hosts} is not the one that the backups were made with",
             on_each_member(repository_hosts, _set_wrong_password),
             ("G4",),
         ),
@@ -74,8 +74,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "pgbackrest-damage",
             "damage a file of the newest full backup on {hosts}",
             "everyone",
-            "reading the backups finds it, which happens by itself once a week",
-            "a file of a backup on {hosts} is not as it was written: its disk may be failing",
+            "the weekly verification of the backups finds the damage",
+            "a backup file on {hosts} is corrupt: its disk may be failing",
             on_each_member(repository_hosts, _damage_backup),
             ("G2",),
         ),
@@ -83,8 +83,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "pgbackrest-no-room",
             "start a backup while the disks of its repositories are nearly full",
             "everyone",
-            "the backup gives up, and the database goes on",
-            "the disks of the repositories have no room for a backup",
+            "the backup is aborted, and the database keeps running",
+            "the disks of the repositories have no space for a backup",
             on_each_member(repository_hosts, _fill_repository_disk),
             needs=("full_disk",),
             is_drill=True,
@@ -114,7 +114,7 @@ def _set_wrong_password(context: Context) -> Injection:
     change = ("sed", "-i", "s/^\\(repo[0-9]*-cipher-pass=\\).*/\\1wrong/", OWN)
     evidence = Evidence(
         _pgbackrest_argv(context, "info"),
-        expect_output("unable to load", "the backups cannot be opened by this password"),
+        expect_output("unable to load", "the backups cannot be decrypted with this password"),
         15.0,
     )
     return swap_file(context.host.name, OWN, (change,), (), evidence)
@@ -123,7 +123,7 @@ def _set_wrong_password(context: Context) -> Injection:
 def _damage_backup(context: Context) -> Injection:
     evidence = Evidence(
         _pgbackrest_argv(context, "--output=text", "verify"),
-        expect_output("invalid", "reading the backups finds it"),
+        expect_output("invalid", "verification finds the damage"),
         60.0,
     )
     return Injection(

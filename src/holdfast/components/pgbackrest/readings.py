@@ -18,7 +18,7 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     pairs = [line.partition("=") for line in output.stdout.splitlines()]
     fields = {name: field_value for name, _, field_value in pairs}
     if output.exit_code or "clock now" not in fields:
-        return Reading(State.UNKNOWN, reason=f"no answer: {output.stderr.strip() or 'nothing was said'}")
+        return Reading(State.UNKNOWN, reason=f"no answer: {output.stderr.strip() or 'no output'}")
     now, switched = int(fields["clock now"]), int(fields.get("site switched", 0))
     upkeep: Mapping[str, Any] = json.loads(fields.get("upkeep note", "{}"))
     test_results: Mapping[str, Any] = json.loads(fields.get("proofs notes", "{}"))
@@ -81,7 +81,8 @@ def _backup_faults(upkeep: Mapping[str, Any], unit_state: str, now: int, switche
             yield from status.failed_backup_warnings(subject, progress["why"], progress["newest"])
         elif progress.get("damaged"):
             message = f"backup {progress['damaged']} {subject} is damaged"
-            yield Code.RESTORE_TEST_FAILED, f"{message}, and a new full one was made; remove it by expire --set"
+            yield Code.RESTORE_TEST_FAILED, f"{message}, and a new full one was made; remove it with expire --set"
         elif now - switched > status.STALLED_AFTER_S and not progress.get("flagged"):
             # A running backup gets one more day, but no longer: it may be hung.
-            yield from status.overdue_backup_warnings(subject, progress["newest"], now - DAY_S * busy)
+            grace_s = DAY_S if busy else 0
+            yield from status.overdue_backup_warnings(subject, progress["newest"], now - grace_s)

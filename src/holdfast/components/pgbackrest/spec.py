@@ -58,7 +58,9 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for index, target in enumerate(BackupOptions.of(layer).to):
         path = ("layers", layer.name, "to", index)
         if sum(map(bool, (target.hosts, target.s3, target.sftp))) != 1:
-            yield Problem(path, "a repository is one of hosts, s3 and sftp", "write each as an item of its own")
+            yield Problem(
+                path, "a repository needs exactly one of hosts, s3 and sftp", "write each as a separate item"
+            )
         for host_index, host in enumerate(target.hosts):
             if host not in known_hosts:
                 yield Problem(
@@ -102,7 +104,11 @@ def _find_short_lived_backups(spec: Spec, layer: Layer) -> Iterator[Finding]:
         name for host in spec.hosts for name in (host.name, host.address, host.public, host.ssh) if name
     }
     for target in options.to:
-        server = target.s3.endpoint if target.s3 else target.sftp.server if target.sftp else ""
+        server = ""
+        if target.s3:
+            server = target.s3.endpoint
+        elif target.sftp:
+            server = target.sftp.server
         if server.partition(":")[0] in cluster_addresses:
             yield Finding(
                 f"{server} is in this cluster: those backups are not off-site",
@@ -121,7 +127,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     for name, count in Counter(repository.place for repository in all_repositories).items():
         if count > 1:
             problem = f"{count} repositories are called {name}: one of them may lack backups without anybody noticing"
-            yield Finding(problem, option_path, "give each bucket a name of its own, and list an SFTP server once")
+            yield Finding(problem, option_path, "give each bucket a unique name, and list an SFTP server once")
     for name, query in BackupOptions.of(layer).check.items():
         if not re.match(r"(?i)[\s(]*(select|with|table|values|show|--|/\*)", query):
             problem = "this is not a query that reads rows, so it cannot show that a restore worked"
@@ -136,20 +142,22 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
             problem, option_path, "name only hosts with a database, hosts for backups alone, or off-site storage"
         )
     if places := " and ".join(repository.place for repository in all_repositories if repository.elsewhere):
-        problem = f"who takes over a server with a database can delete the backups in {places}, too"
-        remedy = "have it keep versions or snapshots (docs/how-to/backups.md); holdfast backup check tries it"
+        problem = f"an attacker who takes over a database server can delete the backups in {places}, too"
+        remedy = "enable versioning or snapshots there (docs/how-to/backups.md); holdfast backup check tests that"
         yield Finding(problem, option_path, remedy, severity=Severity.LOW)
     elif hosts := [repository.host for repository in all_repositories]:
         zones = {spec.host(host).zone for host in hosts}
         if len(spec.hosts) == 1:
             problem = f"all backups are on {hosts[0]}, the only server: they are lost with it"
-            yield Finding(problem, option_path, "add an object storage elsewhere: to: [{s3: …}]")
+            yield Finding(problem, option_path, "add off-site object storage: to: [{s3: …}]")
             return
         if len(hosts) == 1:
             problem = f"all backups are on {hosts[0]}: when it is lost, only replication is left"
             yield Finding(problem, hosts[0], "give the layer two hosts")
         elif len(zones) == 1:
-            problem = f"all backups are in zone {zones.pop()}: one failure can take them together"
+            problem = f"all backups are in zone {zones.pop()}: one failure can destroy them all"
             yield Finding(problem, ", ".join(hosts), "name hosts of different zones under to")
-        problem = "all backups are on servers of this cluster: a fire, or a thief with its keys, takes them with it"
-        yield Finding(problem, option_path, "add an object storage elsewhere: to: [{s3: …}]", severity=Severity.LOW)
+        problem = (
+            "all backups are on servers of this cluster: a fire, or an attacker with its keys, destroys them too"
+        )
+        yield Finding(problem, option_path, "add off-site object storage: to: [{s3: …}]", severity=Severity.LOW)

@@ -1,23 +1,23 @@
-"""pgbackrest-tool: what is done with backups on a server.
+"""pgbackrest-tool: make, test and restore backups on a server.
 
 pgbackrest-tool restore DATA_DIRECTORY latest|immediate [--repo N] [--timeline N] [--database NAME]
 pgbackrest-tool restore DATA_DIRECTORY time|xid|lsn TARGET [--repo N] [--timeline N] [--database NAME]
-pgbackrest-tool has-backup DATA_DIRECTORY    yes or no; fails while nobody can know
+pgbackrest-tool has-backup DATA_DIRECTORY    prints yes or no; fails if that cannot be determined
 pgbackrest-tool archive-end DATA_DIRECTORY   the newest archived WAL segment, and how to fetch WAL, as JSON
-pgbackrest-tool timelines DATA_DIRECTORY --from FOLDER   those of which another site has archived WAL
+pgbackrest-tool timelines DATA_DIRECTORY --from FOLDER   the timelines for which another site has archived WAL
 pgbackrest-tool prove             a restore test of each database that this host does not lead
 pgbackrest-tool prove-now         the same, within the limits of the weekly unit; prints the results
-pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline N]   a copy for people to look into
+pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline N]   start a copy for inspection
 pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a partial restore into the
-                                  running database; the words are those of its own program
+                                  running database; the WORDs are passed to the database's own program
 pgbackrest-tool dump DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part NAME   prints one database as SQL
 pgbackrest-tool run               a full backup into the repository of this host, now
-pgbackrest-tool upkeep HH:MM      the backup that is due there, if one is; HH:MM (UTC) is when the daily one begins
+pgbackrest-tool upkeep HH:MM      make a backup if one is due; HH:MM (UTC) is the time of the daily backup
 pgbackrest-tool refill            archive again the WAL that repositories have missed, until they have it
 pgbackrest-tool list [--try]      the contents of all repositories that this host reaches, as JSON; --try: a leader
                                   archives a WAL segment at once, and checks that it arrives in each
 
-With --from FOLDER, restore, open, give, dump and list read another site's folder in the storages elsewhere.
+With --from FOLDER, restore, open, give, dump and list read another site's folder in the off-site storages.
 With --require-all, restore and has-backup fail unless every repository answers.
 """
 
@@ -57,7 +57,7 @@ def parse_arguments() -> argparse.Namespace:
     restore_parser.add_argument("target", nargs="?", default="")
     restore_parser.add_argument("--repo", type=int)
     restore_parser.add_argument("--timeline", type=int)
-    restore_parser.add_argument("--database", default="", help="whose backup, when the folder is not its own")
+    restore_parser.add_argument("--database", default="", help="the database to restore, if into another directory")
     for name in ("has-backup", "archive-end", "timelines"):
         subparsers.add_parser(name).add_argument("data")
     open_parser, partial_parser = subparsers.add_parser("open"), subparsers.add_parser("give", aliases=["dump"])
@@ -76,7 +76,7 @@ def parse_arguments() -> argparse.Namespace:
         subparser.add_argument("--from", dest="folder", default="")
     for subparser in (restore_parser, open_parser, partial_parser):
         subparser.add_argument(
-            "--lineage", default="", help="what the database's own program checks after the replay"
+            "--lineage", default="", help="the lineage for the database's own program to check after recovery"
         )
     for subparser in (restore_parser, subparsers.choices["has-backup"]):
         subparser.add_argument("--require-all", action="store_true")

@@ -175,9 +175,8 @@ def back_up_if_due(stanza: str, number: int, schedule: str, progress: Progress, 
             progress = replace(progress, looked=now)
             # After a restore to a point before the newest backup, no WAL leads from that backup to the present.
             is_abandoned = history_of(stanza, number, answer[0], None, OWN).has_abandoned(backups[-1])
-            kind = (
-                "full" if is_abandoned or has_lost_wal(stanza, number, backups[-1]["archive"]["start"], now) else ""
-            )
+            if is_abandoned or has_lost_wal(stanza, number, backups[-1]["archive"]["start"], now):
+                kind = "full"
     except Failed as error:
         return replace(progress, why=str(error))
     if not kind:
@@ -308,9 +307,10 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
         return checked_stdout(disks.run_backup(argv, DATA_STALL, check_disk))
     except disks.NoRoom:
         # The manifest is written last, and our lock excludes other backups: a folder without one is a leftover.
-        for backup_dir in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]") if folder else ():
-            if not (backup_dir / "backup.manifest").exists():
-                shutil.rmtree(backup_dir, ignore_errors=True)
+        if folder:
+            for backup_dir in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]"):
+                if not (backup_dir / "backup.manifest").exists():
+                    shutil.rmtree(backup_dir, ignore_errors=True)
         raise
 
 

@@ -57,9 +57,8 @@ class History:
         backup_timeline = int(backup["archive"]["stop"][:8], 16)
         if backup_timeline >= self.timeline or backup["timestamp"]["start"] > self.until:
             return False
-        return parse_lsn(backup["lsn"]["stop"]) > parse_lsn(
-            dict(FORK.findall(self.text)).get(str(backup_timeline), "0/0")
-        )
+        fork_lsn = dict(FORK.findall(self.text)).get(str(backup_timeline), "0/0")
+        return parse_lsn(backup["lsn"]["stop"]) > parse_lsn(fork_lsn)
 
 
 def restore(
@@ -194,13 +193,11 @@ def candidate_backups(
         history = max(known_histories, key=lambda entry: (entry.timeline, -entry.until), default=History())
         return precedes_target(backup, what, target, timeline) and not history.has_abandoned(backup)
 
-    last_backups = [
-        (number, backup)
-        for number, stanza_info in infos.items()
-        for backup in [
-            candidate for candidate in current_backups([stanza_info]) if can_reach_target(candidate, stanza_info)
-        ][-1:]
-    ]
+    last_backups = []
+    for number, stanza_info in infos.items():
+        usable = [backup for backup in current_backups([stanza_info]) if can_reach_target(backup, stanza_info)]
+        if usable:
+            last_backups.append((number, usable[-1]))
     return dict(sorted(last_backups, key=lambda pair: -restorable_from(pair[1])))
 
 
@@ -262,9 +259,9 @@ def newest_segment(stanza: str, number: int, stanza_info: Info, timeline: int | 
         name for name in read([archive_folder]) if WAL_FOLDER.fullmatch(name) and int(name[:8], 16) == timeline
     )
     for folder in sorted(folders, reverse=True):
-        if segment_names := [
-            stored[1] for name in read([f"{archive_folder}/{folder}"]) if (stored := STORED_SEGMENT.fullmatch(name))
-        ]:
+        matches = map(STORED_SEGMENT.fullmatch, read([f"{archive_folder}/{folder}"]))
+        segment_names = [match[1] for match in matches if match]
+        if segment_names:
             return max(segment_names)
     return ""
 

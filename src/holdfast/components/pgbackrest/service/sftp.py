@@ -50,7 +50,7 @@ def list_folders(options: Mapping[str, str], folders: Sequence[str], timeout_s: 
         except (OSError, struct.error) as error:
             ssh.terminate()
             error_line = ssh.stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
-            raise Failed(error_line or f"{options['sftp-host']} gives no answer in SFTP") from error
+            raise Failed(error_line or f"{options['sftp-host']} does not answer SFTP requests") from error
 
 
 class Session:
@@ -86,8 +86,10 @@ def _read_entry(answer: IO[bytes]) -> tuple[str, float]:
     name, _long_name, flags = _read_string(answer), _read_string(answer), _read_uint32(answer)
     answer.read(sum(size_bytes for flag, size_bytes in SKIPPED_ATTRIBUTES.items() if flags & flag))
     _atime, mtime = (_read_uint32(answer), _read_uint32(answer)) if flags & TIMES else (0, 0)
-    for _ in range(2 * _read_uint32(answer) if flags & EXTENDED else 0):
-        _read_string(answer)
+    if flags & EXTENDED:
+        # Each extension is a name and a value.
+        for _ in range(2 * _read_uint32(answer)):
+            _read_string(answer)
     return name.decode(errors="replace"), float(mtime)
 
 
