@@ -358,7 +358,7 @@ def test_neither_a_broken_site_nor_a_failed_unit_blocks_an_update(site: LabClust
         seconds_until(lambda: ask(site, "/", Host=WIKI).status >= 500)
         done = site.holdfast("patch", "socat", "-y", timeout_s=600)
         assert having(site, "socat", newer) == ["c"]
-        assert "wiki@c is sick" in " ".join((done.stdout + done.stderr).split())
+        assert "wiki@c is unhealthy" in " ".join((done.stdout + done.stderr).split())
         assert ask(site, "/").body == b"home"
     finally:
         for host in site.hosts:

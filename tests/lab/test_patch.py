@@ -26,10 +26,10 @@ LIBRARY = "libnettle8t64"
 BAD = {
     "conflict": ("sed -i '1a Conflicts: valkey-sentinel' DEBIAN/control", "would remove valkey-sentinel"),
     "script": (after_install("exit 1"), "the installation failed"),
-    "hang": (after_install("sleep 120"), "silent for 60 s"),
+    "hang": (after_install("sleep 120"), "printed nothing for 60 s"),
     "unit": (
         "sed -i '/^.Service./a RootDirectory=/nowhere' usr/lib/systemd/system/valkey-server.service",
-        "valkey-server.service does not run",
+        "valkey-server.service is not running",
     ),
 }
 

@@ -123,7 +123,7 @@ def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypa
             thread.start()
         other = replace(host.facts, host="b", port=listener.getsockname()[1])
         assert queries.health(other).members == queries.health(host.facts).members != []
-        with pytest.raises(Failed, match="a: it does not know this question"):
+        with pytest.raises(Failed, match="a: unknown query"):
             queries.ask(queries.Progress, other, "a", "lock")
         for thread in threads:
             thread.join()

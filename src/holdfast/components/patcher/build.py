@@ -30,7 +30,8 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
     """Refuse a schedule in a cluster that has no dcs for its lock."""
     if not spec.patch_every or any(layer.kind == "dcs" or layer.options.needs_dcs for layer in spec.layers.values()):
         return ()
-    hosts = ", ".join(host.name for host in spec.hosts[: 3 if spec.hosts[2:] else 1])
+    suggested_count = 3 if len(spec.hosts) >= 3 else 1
+    hosts = ", ".join(host.name for host in spec.hosts[:suggested_count])
     message = "hosts that patch themselves take turns by a lock in the dcs, and this cluster has none"
     return (Problem(("patch", "every"), message, f"add under layers: dcs: {{hosts: [{hosts}]}}"),)
 

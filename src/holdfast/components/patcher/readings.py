@@ -24,15 +24,12 @@ def read_patching(output: Output) -> Reading:
         return Reading(State.UNKNOWN, reason=reason, remedy="holdfast apply")
     clock, *lines = output.stdout.splitlines()
     files = {name: json.loads(text) for name, _, text in (line.partition(".json:") for line in lines)}
-    open_updates, result, phase = (
-        files.get("open"),
-        files.get("result", {}),
-        files.get("turn", {}).get("phase", "done"),
-    )
+    open_updates, result = files.get("open"), files.get("result", {})
+    phase = files.get("turn", {}).get("phase", "done")
     now_s = int(clock)
-    metrics = {"being patched": int(phase not in ("done", "failed"))} | (
-        _update_metrics(open_updates, now_s) if open_updates else {}
-    )
+    metrics = {"being patched": int(phase not in ("done", "failed"))}
+    if open_updates:
+        metrics |= _update_metrics(open_updates, now_s)
     facts = {name: str(value) for name, value in metrics.items()}
     failure = result.get("failure", "").partition("\n")[0]
     if phase == "failed":
@@ -46,7 +43,7 @@ def read_patching(output: Output) -> Reading:
     warnings = by_code(
         [(Code.PATCH_MISSED, missed), *(_update_warnings(open_updates, now_s) if open_updates else ())]
     )
-    return Reading(State.OK, "", "" if open_updates else "it has not looked for updates yet", facts, warnings)
+    return Reading(State.OK, "", "" if open_updates else "it has not checked for updates yet", facts, warnings)
 
 
 def _update_metrics(open_updates: Mapping[str, Any], now_s: int) -> dict[str, int]:
@@ -82,6 +79,5 @@ def _update_warnings(open_updates: Mapping[str, Any], now_s: int) -> Iterator[Wa
 
 
 def _abbreviate_names(names: list[str]) -> str:
-    return ", ".join(names[:_MAX_LISTED_NAMES]) + (
-        f" and {len(names) - _MAX_LISTED_NAMES} more" if names[_MAX_LISTED_NAMES:] else ""
-    )
+    listed, omitted_count = ", ".join(names[:_MAX_LISTED_NAMES]), len(names) - _MAX_LISTED_NAMES
+    return f"{listed} and {omitted_count} more" if omitted_count > 0 else listed

@@ -1,6 +1,6 @@
-"""patch VERB: the commands of a host that concern its updates. Requests and answers are JSON.
+"""patch VERB: list and install this host's updates. Requests and answers are JSON.
 
-Operators use order, installed, holes, pending, begin and follow; timers look and schedule; systemd the others.
+Operators call order, installed, holes, pending, begin and follow. Timers call look and schedule; units, the rest.
 """
 
 import json
@@ -57,7 +57,7 @@ def begin(order: Order) -> None:
 
 def _refuse_if_patching() -> None:
     if load_state(GivenOrder, "order"):
-        raise Failed("it is being patched already; holdfast host patch follows that to its end")
+        raise Failed("it is being patched already; run holdfast host patch to follow the progress")
 
 
 def follow(offset: int) -> None:
@@ -90,7 +90,7 @@ def _find_pending(selection: Selection) -> Pending:
 
 def _begin_scheduled() -> None:
     if last_turn().unfinished:
-        raise Failed("the last turn of this host is unfinished, and waits for an operator")
+        raise Failed("the last patch of this host is unfinished and needs an operator")
     begin(Order(time.strftime("%Y-%m-%d", time.gmtime()), scheduled=True))
 
 

@@ -57,8 +57,9 @@ def fetch_lists() -> tuple[str, ...]:
     """
     with flush_afterwards("fetching") as was_interrupted:
         # A power cut may leave empty lists, and apt does not refetch them while their index matches the mirror's.
-        for path in LISTS.glob("*_*") if was_interrupted else ():
-            files.discard(path)
+        if was_interrupted:
+            for path in LISTS.glob("*_*"):
+                files.discard(path)
         # apt can wait for the lock of dpkg, but not for that of its lists.
         for _ in polls(LOCK_TIMEOUT_S, interval_s=2.0):
             result = commands.run(("apt-get", "update", "--quiet", "--error-on=any"), LOCK_TIMEOUT_S)
@@ -151,16 +152,15 @@ def free_space_for_kernel() -> None:
             *removable,
         )
         # Purge only if no dependent package, such as the kernel metapackage, would be removed too.
-        if commands.output((*purge[:2], "--simulate", *purge[2:]), COMMAND_TIMEOUT_S).count("\nPurg ") == len(
-            removable
-        ):
+        simulation = commands.output((*purge[:2], "--simulate", *purge[2:]), COMMAND_TIMEOUT_S)
+        if simulation.count("\nPurg ") == len(removable):
             commands.output(purge, DOWNLOAD_TIMEOUT_S)
     # The new initrd briefly exists twice.
     needed_bytes = 2 * sum(path.stat().st_size for path in BOOT.glob(f"*-{os.uname().release}"))
     if (free_bytes := shutil.disk_usage(BOOT).free) < needed_bytes:
         raise Failed(
             f"a new kernel needs {needed_bytes >> 20} MB in {BOOT}, and {free_bytes >> 20} MB are free: "
-            "make room there"
+            "free some space there"
         )
 
 
@@ -226,7 +226,7 @@ def _run_install(arguments: Sequence[str], silence_s: float) -> None:
     """Run ``apt-get install``. Reinstall after a power cut, which can leave empty files. Raises Failed."""
     with flush_afterwards("installing") as was_interrupted:
         if was_interrupted:
-            log_progress("the installation was cut off: repeating it")
+            log_progress("the installation was interrupted: repeating it")
             # --reinstall skips packages that are only unpacked. This first pass fails for half-installed ones.
             with suppress(Failed):
                 _watch((*INSTALL, *arguments), silence_s)
@@ -243,7 +243,7 @@ def _watch(argv: Sequence[str], silence_s: float) -> None:
                 break
             output += chunk
         else:
-            reason = f"the installation was silent for {silence_s:g} s, and was ended"
+            reason = f"the installation printed nothing for {silence_s:g} s and was killed"
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
         process.wait()

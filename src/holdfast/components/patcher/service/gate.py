@@ -39,7 +39,7 @@ class MemberHealth:
     @property
     def complaint(self) -> str:
         """The member's name and its problem, as a message."""
-        hint = f" (to go on regardless, add --despite {self.application} to holdfast host patch)"
+        hint = f" (to continue anyway, add --despite {self.application} to holdfast host patch)"
         return f"{self.name}: {self.reason or self.state}{hint if self.application else ''}"
 
     @property
@@ -193,7 +193,7 @@ def find_excused(
 
 def with_suspects(members: Sequence[MemberHealth], last_turn: Turn) -> list[MemberHealth]:
     """Fill in the ``suspects`` of a host's members: an update may cause harm after its turn has ended."""
-    versions = () if last_turn.back else tuple(member.pinned for member in last_turn.updates)
+    versions = () if last_turn.back else tuple(update.pinned for update in last_turn.updates)
     newly_sick = [
         member
         for member in members

@@ -114,9 +114,7 @@ def _begin_turn(facts: Facts, given_order: GivenOrder, previous_turn: Turn) -> T
     """Do the steps that interrupt no service, and return the new turn; the previous one if there is nothing to do."""
     order = given_order.order
     earlier_updates = previous_turn.updates if order.back or previous_turn.unfinished else ()
-    new_updates = (
-        () if order.back else apt.filter_feasible(pending().updates) if order.scheduled else apt.resolve(order.pinned)
-    )
+    new_updates = _select_updates(order)
     if not (
         earlier_updates
         or new_updates
@@ -154,19 +152,24 @@ def _begin_turn(facts: Facts, given_order: GivenOrder, previous_turn: Turn) -> T
     turn = replace(base, updates=updates, back=order.back, excused=excused, standbys=standbys, ailing=ailing)
     for member in view.sick:
         if member.application and member.is_excused(turn):
-            log_progress(f"going on although {member.name} is sick: {member.reason or member.state}")
+            log_progress(f"continuing although {member.name} is unhealthy: {member.reason or member.state}")
     return _enter_phase(turn, Phase.INSTALLING)
+
+
+def _select_updates(order: Order) -> tuple[Update, ...]:
+    """Return the new updates that an order installs; none for a rollback. Raises Failed."""
+    if order.back:
+        return ()
+    if order.scheduled:
+        return apt.filter_feasible(pending().updates)
+    return apt.resolve(order.pinned)
 
 
 def merge_updates(earlier_updates: Iterable[Update], new_updates: Iterable[Update]) -> tuple[Update, ...]:
     """Merge the updates of a failed turn and of its retry, so that a rollback restores the versions before both."""
     by_name = {update.name: update for update in earlier_updates}
-    return tuple(
-        (
-            by_name
-            | {update.name: replace(update, old=by_name.get(update.name, update).old) for update in new_updates}
-        ).values()
-    )
+    retried = {update.name: replace(update, old=by_name.get(update.name, update).old) for update in new_updates}
+    return tuple((by_name | retried).values())
 
 
 def _acquire_lock(facts: Facts, given_s: float) -> None:
@@ -180,10 +183,8 @@ def _acquire_lock(facts: Facts, given_s: float) -> None:
             holder = queries.ask_dcs(facts, "lock")["holder"]
             if holder == facts.host:
                 return
-            reason, holder_failed = (
-                f"{holder} has the lock",
-                queries.ask(queries.Progress, facts, holder, "progress").failed,
-            )
+            reason = f"{holder} has the lock"
+            holder_failed = queries.ask(queries.Progress, facts, holder, "progress").failed
         except Failed as error:
             reason, holder_failed = str(error), False
         if holder_failed:
@@ -241,7 +242,7 @@ def _restart(facts: Facts, turn: Turn) -> Turn:
     commands.output(("systemctl", "daemon-reload"), COMMAND_TIMEOUT_S)
     for name in reversed(facts.services):
         commands.systemctl("stop", "--", name, timeout_s=STOP_S)
-    reason = "the update took a reboot, too" if turn.back and turn.rebooted else ""
+    reason = "the update needed a reboot too" if turn.back and turn.rebooted else ""
     reason = reason or restarts.reboot_reason() or restarts.restart_outdated()
     turn = _enter_phase(replace(turn, rebooted=turn.rebooted or bool(reason)), Phase.RETURNING)
     if reason:
@@ -273,7 +274,7 @@ def _return_to_service(facts: Facts, order: Order, turn: Turn) -> None:
             if f"{member.name}@{facts.host} {name}" not in turn.excused
         ]
         return [
-            *(f"{name} does not run" for name in _inactive_services(required_services)),
+            *(f"{name} is not running" for name in _inactive_services(required_services)),
             *_sshd(facts),
             *gate.objections_to_finish(view, turn),
         ]

@@ -128,7 +128,7 @@ def _compute_answer(facts: Facts, asker: str, question: str) -> Progress | dict[
                 return {}
     except DcsError as error:
         return {"error": str(error)}
-    return {"error": "it does not know this question; does holdfast plan show changes?"}
+    return {"error": "unknown query; check whether holdfast plan shows changes"}
 
 
 def _read_progress(members: Sequence[MemberHealth] = ()) -> Progress:

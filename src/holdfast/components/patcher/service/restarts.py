@@ -40,7 +40,7 @@ def reboot_reason() -> str:
         if path.lstat().st_ctime > float(booted.strip().removeprefix("@")):
             return f"{path} is new"
     if Path("/run/reboot-required").exists():
-        return "a package asks for it"
+        return "a package requires it"
     return next(
         (f"{name} runs old files" for name in find_outdated_services() if name.startswith(_UNSAFE_TO_RESTART)), ""
     )
