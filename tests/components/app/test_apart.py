@@ -97,7 +97,7 @@ def test_a_queue_in_a_cache_that_drops_any_key_is_foreseen(more: str, told: bool
     text = TEXT.replace("python3 -m news}\n", f"python3 -m news{WORKERS}") + more
     spec = build_spec(text)
     found = [each.what for each in weaknesses(spec) if "jobs" in each.what]
-    assert found == ["cache drops any key when it is full, also jobs that workers of news find there"] * told
+    assert found == ["cache may evict any key when it is full, including jobs queued for news"] * told
 
 
 @pytest.mark.parametrize(

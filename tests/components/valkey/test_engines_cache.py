@@ -50,7 +50,7 @@ def test_sentinels_can_form_a_majority(data: str, sentinels: str, majority: int,
     ("data", "what"),
     [
         ("a", "one host keeps the cache"),
-        ("a, b", "a primary that is cut off goes on accepting writes"),
+        ("a, b", "a primary that is cut off keeps accepting writes"),
         ("a, b, c", "b, c share zone y"),
     ],
 )

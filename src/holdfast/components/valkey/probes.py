@@ -72,4 +72,4 @@ def irreplaceable(others: Mapping[Member, Reading]) -> str:
     needed = (len(others) + 1) // 2 + 1
     if len(reachable_hosts) >= needed:
         return ""
-    return f"{needed} other sentinels must agree on who leads, and only {', '.join(reachable_hosts)} answers"
+    return f"{needed} other sentinels must agree on the primary, but only {', '.join(reachable_hosts)} answers"

@@ -93,7 +93,7 @@ def read_sentinel(output: Output) -> Reading:
     if not output.exit_code and answer.startswith("OK "):
         return Reading(State.OK, facts={"sentinels": answer.split()[1]})
     if "NOQUORUM" in answer:
-        return Reading(State.DEGRADED, reason="too few sentinels in reach: no failover is possible now")
+        return Reading(State.DEGRADED, reason="too few sentinels are reachable: no failover is possible now")
     return Reading(State.DOWN, reason=f"the sentinel does not answer: {_last_line(output)}")
 
 

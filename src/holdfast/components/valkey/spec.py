@@ -68,7 +68,7 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     return tuple(
         Problem(
             ("layers", layer.owner or layer.name),
-            f"caches {other.name} and {layer.name} would have the same ports, which follow from their names",
+            f"caches {other.name} and {layer.name} would have the same ports, which are derived from their names",
             "give the new one another name",
             on_key=True,
         )
@@ -112,7 +112,7 @@ def _eviction_findings(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
         return ()
     if any(ValkeyOptions.of(cache).eviction != ANY_KEY for cache in spec.caches_of(site)):
         return ()
-    description = f"{layer.written} drops any key when it is full, also jobs that workers of {site.name} find there"
+    description = f"{layer.written} may evict any key when it is full, including jobs queued for {site.name}"
     remedy = "keep jobs in the database, or in a cache of their own: queue: {kind: cache, eviction: noeviction}"
     return (Finding(description, f"layers.{layer.written}.eviction", remedy),)
 
@@ -131,7 +131,7 @@ def _redundancy_findings(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding(f"{host_list} share zone {zone}: {description}", host_list, "spread the cache over three zones")
     if len(data_hosts) == 2:
         description = (
-            "with two cache hosts, a primary that is cut off goes on accepting writes, which are lost afterwards"
+            "with two cache hosts, a primary that is cut off keeps accepting writes, which are lost afterwards"
         )
         yield Finding(description, ", ".join(data_hosts), "add a third cache host", severity=Severity.LOW)
 

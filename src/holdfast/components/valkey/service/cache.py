@@ -138,16 +138,16 @@ class Cache:
         ]
         if claims:
             newest = max(claims)
-            return newest, f"epoch {newest.epoch}, told by {len(live)} other sentinels and this host's memory"
+            return newest, f"epoch {newest.epoch}, from {len(live)} other sentinels and this host's saved state"
         text = self.server_file.read_text(errors="replace") if self.server_file.exists() else ""
         following = re.search(r"^replicaof (\S+) ", text, re.MULTILINE)
         if following and following.group(1) in facts.data:
-            return Leadership(0, following.group(1)), "the last one this server followed"
+            return Leadership(0, following.group(1)), "the last primary that this server followed"
         # A single server has no sentinel, and need not be the first of the hosts that join it.
         roles = zip(facts.data, query_all(self.info, facts.data), strict=True)
         if primaries := [address for address, answer in roles if answer.get("role") == "master"]:
-            return Leadership(0, primaries[0]), "it leads already"
-        return Leadership(0, facts.data[0]), "the first host, as nobody knows another"
+            return Leadership(0, primaries[0]), "it is already the primary"
+        return Leadership(0, facts.data[0]), "the first host, as no primary is known"
 
     def put(self, path: Path, text: str) -> None:
         """Write a file atomically, accessible to the engine's user only."""

@@ -32,7 +32,7 @@ def start(cache: Cache) -> None:
     if saved and saved.primary in facts.data:
         # Keep the whole saved state even if it is outdated: the others correct it within two seconds. Mixing
         # old state with a new primary would make that primary its own replica.
-        primary, reason = saved.primary, "as remembered"
+        primary, reason = saved.primary, "from the saved state"
         lines = cache.sentinel_file.read_text(errors="replace").splitlines()
         learned = [line for line in lines if LEARNED.match(line) and is_still_member(facts, line)]
     else:

@@ -153,7 +153,7 @@ def await_successor(cache: Cache, reason: str) -> tuple[str, str]:
         answers = zip(others, query_all(cache.info, others), strict=True)
         primaries = [address for address, answer in answers if answer.get("role") == "master"]
         if primaries:
-            return primaries[0], "it leads already"
+            return primaries[0], "it is already the primary"
         if not is_being_replaced(cache):
             break
     return cache.facts.own, reason

@@ -55,7 +55,7 @@ def switch_over(cache: Cache, target: str = "") -> None:
         return
     offsets = read_replica_offsets(server_info)
     if not offsets:
-        raise Failed("no replica follows this primary: nobody can take over")
+        raise Failed("no replica follows this primary: there is none to promote")
     # Always pick a target, because the sentinels might choose a replica that has not caught up.
     target = target or max(offsets, key=lambda address: offsets[address])
     try:
