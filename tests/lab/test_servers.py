@@ -62,7 +62,7 @@ def test_an_empty_server_takes_the_place_of_a_dead_one(cluster: LabCluster, meas
     cluster.power("off", other)
     quorum = cluster.holdfast("replace", host, "-y", expect=1).stderr
     cluster.power("on", other)
-    assert f"etcd@{host}: 2 other members must be well" in quorum
+    assert f"etcd@{host}: 2 other members must be healthy" in quorum
 
 
 IN_USE = """

@@ -50,7 +50,7 @@ def test_a_dead_server_is_replaced_while_the_others_are_well(design: Design) -> 
 
 def test_no_server_is_replaced_while_a_quorum_would_be_lost(design: Design) -> None:
     found = " ".join(replacement_obstacles(design, "c", readings(design, down=("b", "c"))))
-    assert "etcd@c: 2 other members must be well to let a new one in" in found
+    assert "etcd@c: 2 other members must be healthy to admit a new one" in found
     assert "valkey@c: 2 other sentinels must agree" in found
     assert "postgres@c" not in found
 

@@ -44,7 +44,7 @@ def test_the_lead_does_not_go_to_one_that(b: str | None) -> None:
 def test_the_lead_does_not_go_to_one_that_may_not_vote() -> None:
     members = Members(a="a", b="a")
     members.learners = {B}
-    assert "no other member can lead" in transfer_leadership(OWN, [B], members.ask)
+    assert "no other member can take over" in transfer_leadership(OWN, [B], members.ask)
     assert members.moved == []
 
 

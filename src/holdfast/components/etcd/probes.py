@@ -54,6 +54,6 @@ def irreplaceable(others: Mapping[Member, Reading]) -> str:
     if len(healthy_hosts) >= quorum:
         return ""
     return (
-        f"{quorum} other members must be well to let a new one in, "
+        f"{quorum} other members must be healthy to admit a new one, "
         f"and {len(healthy_hosts)} are ({', '.join(healthy_hosts) or 'none'})"
     )

@@ -31,9 +31,7 @@ def read_etcd(output: Output) -> Reading:
 
 def read_broker(output: Output) -> Reading:
     """Warn if the lock broker is down. The state stays OK: the member still votes, so a dead host can be replaced."""
-    message = (
-        "the lock broker does not run; single workers and jobs need one. See holdfast plan, journalctl -u etcd-locks"
-    )
+    message = "the lock broker is down; single workers and jobs need one. See holdfast plan, journalctl -u etcd-locks"
     return Reading(State.OK, warnings={Code.LOCK_BROKER_DOWN: message} if output.exit_code else {})
 
 

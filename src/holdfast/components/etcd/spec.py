@@ -20,11 +20,9 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     if len(client_hosts) == 2:
         # A third member breaks ties.
         return spec.spread(client_hosts, (host.name for host in spec.hosts), _SMALL_CLUSTER_SIZE)
-    return _spread_over_zones(
-        spec,
-        client_hosts,
-        _SMALL_CLUSTER_SIZE if len(client_hosts) == _SMALL_CLUSTER_SIZE + 1 else _LARGE_CLUSTER_SIZE,
-    )
+    # Four hosts would give an even number of members.
+    size = _SMALL_CLUSTER_SIZE if len(client_hosts) == _SMALL_CLUSTER_SIZE + 1 else _LARGE_CLUSTER_SIZE
+    return _spread_over_zones(spec, client_hosts, size)
 
 
 def _client_layers(spec: Spec) -> tuple[Layer, ...]:

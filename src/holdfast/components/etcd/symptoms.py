@@ -7,7 +7,7 @@ SYMPTOMS = (
         Rank.MACHINE,
         r"slow fdatasync",
         "the disk of {host} is slow: writes take over a second",
-        "find who writes: holdfast host exec {host} -- cat /proc/pressure/io; a failing disk is slow, too",
+        "check the I/O load: holdfast host exec {host} -- cat /proc/pressure/io; a failing disk is slow, too",
     ),
     Symptom(
         Rank.PROCESS,
@@ -20,6 +20,6 @@ SYMPTOMS = (
         Rank.PROCESS,
         r"due to an alarm.*NOSPACE",
         "the store of the dcs on {host} is full and refuses every write (alarm NOSPACE)",
-        "holdfast status has the commands that make room in it",
+        "holdfast status shows the commands that free space in it",
     ),
 )

@@ -75,11 +75,8 @@ class Lock(NamedTuple):
         is_free = {"key": key, "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
         put_request = {"request_put": {"key": key, "value": encoded(host), "lease": lease}}
         # A lease that lost the race has no key and simply expires.
-        return (
-            lease
-            if self.etcd.post("/kv/txn", {"compare": [is_free], "success": [put_request]}).get("succeeded")
-            else ""
-        )
+        response = self.etcd.post("/kv/txn", {"compare": [is_free], "success": [put_request]})
+        return lease if response.get("succeeded") else ""
 
     def renew(self, lease: str) -> bool:
         """Renew the lock's lease. Returns False if the lease has expired or does not belong to this lock."""
@@ -142,11 +139,8 @@ class Broker:
 
     def __init__(self, settings_file: Path, run_folder: Path) -> None:
         # Separate limits, so that busy jobs cannot keep their host from taking a lock.
-        self._settings, self._takes, self._notes = (
-            settings_file,
-            RateLimit(run_folder / "takes"),
-            RateLimit(run_folder / "notes"),
-        )
+        self._takes, self._notes = RateLimit(run_folder / "takes"), RateLimit(run_folder / "notes")
+        self._settings = settings_file
 
     def answer(self, addresses: list[str], path: str, request: Request) -> Data:
         """Answer the client whose certificate has these addresses. Raises Refused and DcsError."""
@@ -166,7 +160,7 @@ class Broker:
                 self._notes.spend(host, time.monotonic())
                 lock.write(request.name, request.text)
                 return {}
-        raise Refused("the lock broker does not do that")
+        raise Refused("the lock broker does not allow this request")
 
     def _granted(self, addresses: list[str], name: str) -> tuple[str, Lock]:
         # Read on every request: a release may add an application's first job, and restarts only the application.
@@ -174,7 +168,7 @@ class Broker:
         grant = settings.locks.get(name, Grant("", {}))
         host = next((grant.hosts[address] for address in addresses if address in grant.hosts), "")
         if not host:
-            raise Refused("this host may not use that lock; does holdfast plan show changes?")
+            raise Refused("this host may not use that lock; check whether holdfast plan shows changes")
         # One connection, and so one handshake, serves all etcd calls of a request.
         context = partial(peers.credentials, settings.member_tls)
         etcd = Gateway([settings.member], "/v3", context, timeout_s=TIMEOUT_S, stays=True)

@@ -114,7 +114,7 @@ def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
     action, local_entry = decide_start_action(members, peer_url)
     if action == "start":
         return
-    print(f"no data here, but {url} knows the cluster: {action} {name}")
+    print(f"this member has no data, but {url} is in a cluster: {action} {name}")
     if action == "replace":
         cluster.ask(url, "remove", {"ID": local_entry["ID"]})
     if action in ("join", "replace"):

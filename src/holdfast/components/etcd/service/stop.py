@@ -41,7 +41,7 @@ def transfer_leadership(local_url: str, other_urls: Sequence[str], ask: SendRequ
         return "another member leads"
     target = find_successor(str(status["leader"]), other_urls, ask)
     if target is None:
-        return "no other member can lead: they elect one when they can"
+        return "no other member can take over: an election will follow"
     ask(local_url, TRANSFER, {"targetID": target[1]})
     return f"leadership was transferred to {target[0]}"
 
