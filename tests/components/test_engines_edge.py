@@ -63,7 +63,7 @@ def host_answer(**changes: str) -> Output:
         ({"disk": "/:41:99:9000MB "}, State.DEGRADED, "99 % of its inodes"),
         ({"tracking": ""}, State.DEGRADED, "not synchronised"),
         ({"tracking": "0,,0,0.0,-2.5" + ",0" * 8 + ",Normal"}, State.DEGRADED, "2.5 s off"),
-        ({"tracking": "", "container": "lxc"}, State.OK, "carries this container"),
+        ({"tracking": "", "container": "lxc"}, State.OK, "this container's host"),
         ({"failed": "a.service b.service "}, State.DEGRADED, "a.service, b.service"),
     ],
 )

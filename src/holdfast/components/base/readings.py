@@ -8,11 +8,11 @@ from holdfast.model.warnings import KEYS_ONLY, PASSWORD_LOGIN, Code, by_code
 DISK_FULL_MB = 100
 CLOCK_OFFSET_MAX_S = 0.5
 _FULL_DISK_REMEDY = (
-    "holdfast apply says what fills the disk, and releases a reserve so that there is time to remove it"
+    "holdfast apply shows what fills the disk, and releases reserved space to give you time to clean up"
 )
 PASSWORD_LOGIN_WARNING = f"{PASSWORD_LOGIN}: {KEYS_ONLY}"
 # chronyd does not correct the clock of a container: the container's host does.
-_CONTAINER_CLOCK = "the clock is kept by the machine that carries this container"
+_CONTAINER_CLOCK = "the clock is managed by this container's host"
 
 
 def read_host(output: Output) -> Reading:
@@ -28,11 +28,11 @@ def read_host(output: Output) -> Reading:
     disk_warnings = [(Code.DISK_NEARLY_FULL, _describe_disk(disk)) for disk in nearly_full]
     ssh_warnings = [(Code.SSH_PASSWORD_LOGIN, PASSWORD_LOGIN_WARNING)] if facts.get("ssh passwords") == "yes" else []
     full_disks = [_describe_disk(disk) for disk in _parse_disks(facts) if _is_full(disk)]
-    if problems := [
-        problem for problem in (_describe_failed_units(facts), _describe_clock_problem(facts), *full_disks) if problem
-    ]:
+    failed_units = _describe_failed_units(facts)
+    problems = [problem for problem in (failed_units, _describe_clock_problem(facts), *full_disks) if problem]
+    if problems:
         # A unit that customers need belongs to a member, which reports the failure itself.
-        minor = tuple(facts["failed"].split()) if problems == [_describe_failed_units(facts)] else ()
+        minor = tuple(facts["failed"].split()) if problems == [failed_units] else ()
         remedy = _FULL_DISK_REMEDY if full_disks else ""
         return Reading(State.DEGRADED, reason="; ".join(problems), facts=facts, remedy=remedy, minor=minor)
     return Reading(
@@ -83,6 +83,6 @@ def _describe_clock_problem(facts: dict[str, str]) -> str:
     # The fields of `chronyc -c tracking`: the fifth is the offset in seconds, the last the leap status.
     fields = facts.get("tracking", "").split(",")
     if len(fields) < 14 or fields[-1] == "Not synchronised":
-        return "the clock is not synchronised with any time source (name one that it reaches in time_servers)"
+        return "the clock is not synchronised with any time source (list a reachable one in time_servers)"
     offset_s = abs(float(fields[4]))
     return f"the clock is {offset_s:.1f} s off" if offset_s > CLOCK_OFFSET_MAX_S else ""

@@ -9,13 +9,13 @@ SYMPTOMS = (
         # Match measurements only. A host that relays another host's measurement prefixes it with that host's name.
         r"(?:@(?P<host>[\w-]+): )?the disk of \S+ is full: |(?:stepped down|not starting yet): its disk is full",
         "the disk of {host} is full",
-        "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply makes room first",
+        "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply frees the reserve first",
     ),
     Symptom(
         Rank.MACHINE,
         r"Out of memory: Killed process|A process of this unit has been killed by the OOM killer",
         "{host} had no memory left, and the kernel killed a process",
-        "find who takes it: ps aux --sort=-rss | head",
+        "find the largest processes: ps aux --sort=-rss | head",
     ),
     Symptom(
         Rank.PROCESS,
@@ -27,7 +27,7 @@ SYMPTOMS = (
         Rank.PROCESS,
         r"^(?P<unit>\S+): Main process exited, code=exited, status=(?P<code>[1-9]\d*)",
         "{unit} on {host} ended with an error (exit code {code})",
-        "its own last lines say why: holdfast logs --unit {unit}",
+        "its last log lines show why: holdfast logs --unit {unit}",
     ),
     Symptom(
         Rank.PROCESS,
@@ -39,13 +39,13 @@ SYMPTOMS = (
     Symptom(
         Rank.PROCESS,
         r"MemoryError|[Cc]annot allocate memory",
-        "{unit} on {host} got no more memory",
+        "{unit} on {host} could not allocate memory",
         "it may need more than its host has, or leak: holdfast show console shows how its memory grew",
     ),
     Symptom(
         Rank.PROCESS,
         r"^Reload failed for (?P<unit>\S+)",
-        "{unit} on {host} refuses its new configuration, and goes on with the former one",
-        "holdfast check drift shows what was changed by hand; holdfast apply puts it right",
+        "{unit} on {host} refuses its new configuration, and still runs with the previous one",
+        "holdfast check drift shows what was changed by hand; holdfast apply reverts it",
     ),
 )

@@ -123,13 +123,13 @@ def check(paths: Sequence[Path]) -> str:
         match due_action(total_mib, free_mib, path.exists()):
             case "release":
                 largest = describe_usage(mount_point, total_mib)
+                detail = f"most is in {largest}; " if largest else ""
                 messages.append(
-                    f"the disk of {mount_point} is full: {free_mib} of {total_mib} MB left; "
-                    f"{largest and f'most is in {largest}; '}remove something"
+                    f"the disk of {mount_point} is full: {free_mib} of {total_mib} MB left; {detail}remove something"
                 )
             case "make":
                 messages.append(
-                    f"{size_mib(total_mib)} MB of the disk of {mount_point} are kept for a day when it is full"
+                    f"{size_mib(total_mib)} MB of the disk of {mount_point} will be reserved for emergencies"
                 )
     return "; ".join(messages)
 
