@@ -42,7 +42,7 @@ def read_outgoing(output: Output) -> Reading:
     """Read the listing of the chain that isolates applications."""
     if output.exit_code or "jump of-" not in output.stdout:
         detail = f" ({_first_line(output.stderr)})" if output.exit_code else ""
-        return Reading(State.DEGRADED, reason=f"applications reach ports of each other and of the cluster{detail}")
+        return Reading(State.DEGRADED, reason=f"applications can reach each other's ports and the cluster's{detail}")
     return Reading(State.OK)
 
 

@@ -121,7 +121,7 @@ def main(verb: str) -> None:
     if is_lost:
         lock_out(settings, "this host was given up")
     elif verb == "check" and has_successor(settings):
-        lock_out(settings, "this host is a snapshot from the time when the cluster had no other")
+        lock_out(settings, "this host is a snapshot from when it was the cluster's only host")
 
 
 if __name__ == "__main__":
