@@ -35,7 +35,7 @@ def read_report(output: Output) -> Reading:
         return Reading(State.UNKNOWN, reason=f"no report: {output.stderr.strip() or 'no answer'}", remedy=_JOURNAL)
     virtualization, *rest = output.stdout.splitlines()
     if virtualization != "none":
-        return _unavailable_reading(f"this host is a guest ({virtualization})", {}, {})
+        return _unavailable_reading(f"this host is virtual ({virtualization})", {}, {})
     report = json.loads(rest[1])
     if (age_s := int(rest[0]) - report["at_s"]) > STALE_S:
         return Reading(State.UNKNOWN, reason=f"the last report is {age_s / 60:.0f} minutes old", remedy=_JOURNAL)
