@@ -25,13 +25,12 @@ def read_certificates(output: Output, authority: str, folder: str, unit: str) ->
     limits = {path: WARN_AUTHORITY_DAYS if path == authority else CERTIFICATE_WARN_DAYS for path in days_left}
     path = min(days_left, key=lambda candidate: days_left[candidate] - limits[candidate])
     name = path.removeprefix(f"{folder}/").removesuffix(".pem")
-    expiry_text = f"{name} ends in {days_left[path]} days" if days_left[path] >= 0 else f"{name} has expired"
+    expiry_text = f"{name} expires in {days_left[path]} days" if days_left[path] >= 0 else f"{name} has expired"
     remedy = "only apply renews it" if path == authority else _describe_renewal_failure(failure, unit)
+    separator = "; " if path == authority else ", and "
     return Reading(
         _expiry_state(days_left[path], limits[path]),
-        reason=f"{expiry_text}{'; ' if path == authority else ', and '}{remedy}"
-        if days_left[path] < limits[path]
-        else "",
+        reason=f"{expiry_text}{separator}{remedy}" if days_left[path] < limits[path] else "",
         facts={"days_left": str(min(days_left.values()))},
     )
 

@@ -166,7 +166,7 @@ def main() -> int:
             with locked(APPLY_LOCK, timeout_s=0):
                 problems = renew_all(due)
         except Busy:
-            print("an apply is running here; it renews what is due")
+            print("an apply is running here; it renews the certificates that are due")
             return 0
     if problems:
         write_file(FAILURE, "; ".join(problems) + "\n")
