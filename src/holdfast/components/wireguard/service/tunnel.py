@@ -73,7 +73,8 @@ def configuration(settings: Settings, private_key: str, handshakes: Handshakes, 
     for peer in settings.peers:
         for key in peer.keys.split():
             lines += ["[Peer]", f"PublicKey = {key}", f"Endpoint = {peer.public}:{settings.port}"]
-            lines += [f"AllowedIPs = {addresses[key]}"] if addresses[key] else []
+            if addresses[key]:
+                lines.append(f"AllowedIPs = {addresses[key]}")
             lines += [f"PersistentKeepalive = {KEEPALIVE_S if addresses[key] or call_all else 'off'}"]
     return "\n".join(lines) + "\n"
 
@@ -155,9 +156,9 @@ def difference(settings: Settings) -> str:
         return f"{name} does not have the host's key"
     actual, expected = _read_peer_field(settings, "allowed-ips"), allowed(settings, _read_handshakes(settings))
     if unknown_keys := sorted(actual.keys() - expected.keys()):
-        return f"{name} lets in a key that no host has: {unknown_keys[0]}"
+        return f"{name} accepts a key that belongs to no host: {unknown_keys[0]}"
     if actual != expected:
-        return f"the peers of {name} are not as written"
+        return f"the peers of {name} differ from its settings"
     if not _run("ip", "-oneline", "address", "show", "dev", name, "up", "to", address):
         return f"{name} is down, or lacks the address {address}"
     # The kernel drops routes when the interface goes down, and does not restore them.
