@@ -35,7 +35,7 @@ class Visited(Site):
 def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_s: float = 0.0) -> DrillRecord:
     """Play a drill that takes the wiki out and leaves the shop alone."""
     sites = {"shop": Visited(), "wiki": Visited(shop=False)}
-    visited = tuple(Application(name, cast("HttpDoor", site)) for name, site in sites.items())
+    visited = tuple(Application(name, cast(HttpDoor, site)) for name, site in sites.items())
 
     async def inject(_self: Injector, _injection: Injection, _id: str, _undo_after_s: float) -> float:
         sites["wiki"].dead = True

@@ -90,7 +90,7 @@ def test_an_answer_reaches_only_the_one_who_asked(tmp_path: Path) -> None:
 def test_a_helper_that_was_killed_is_replaced(tmp_path: Path) -> None:
     async def story() -> None:
         async with here(tmp_path) as wire:
-            with pytest.raises(WireError, match="remote helper ended"):
+            with pytest.raises(WireError, match="remote helper exited"):
                 await says(wire, "kill -KILL $PPID")
             os.kill(int(await says(wire, HELPER)), signal.SIGKILL)
             await asyncio.sleep(0.5)

@@ -42,7 +42,7 @@ class FakeWire:
         for line in done.stdout.splitlines():
             yield line
         if done.exit_code:
-            raise WireError(f"{self.host}: remote helper ended with {done.exit_code}: {done.stderr}")
+            raise WireError(f"{self.host}: remote helper exited with code {done.exit_code}: {done.stderr}")
 
     async def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
         """Yield the function's answer; see `Wire.pipe`."""
@@ -60,7 +60,7 @@ class FakeWire:
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
         """Return the port of this computer that stands for it; see `Wire.forward`."""
         if self.down or port not in self.ports:
-            raise WireError(f"{self.host}: no way to {address}:{port}")
+            raise WireError(f"{self.host}: cannot forward {address}:{port}")
         return self.ports[port]
 
     async def close(self) -> None:

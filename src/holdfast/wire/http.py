@@ -83,7 +83,7 @@ class HttpDoor:
         data: Any = None,
         headers: Mapping[str, str] | None = None,
     ) -> HttpResponse:
-        """Send one request; see `Door.ask`. ``timeout_s`` covers the whole exchange."""
+        """Send one request; see `HttpRequester.ask`. ``timeout_s`` covers the whole exchange."""
         async with self._borrowed() as session:
             try:
                 # The timeout includes reading the body: a partial response counts as none.
@@ -162,7 +162,7 @@ class FailoverHttpClient:
         data: Any = None,
         headers: Mapping[str, str] | None = None,
     ) -> HttpResponse:
-        """Send one request to one address; see `Door.ask`."""
+        """Send one request to one address; see `HttpRequester.ask`."""
         index = self._current
         try:
             return await self.doors[index].ask(method, path, timeout_s=timeout_s, data=data, headers=headers)

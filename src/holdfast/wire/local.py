@@ -80,7 +80,7 @@ async def _stream_stdout(argv: Sequence[str], stdin: AsyncIterable[bytes]) -> As
         feeder.cancel()
         await _kill_if_running(process)
     if process.returncode:
-        raise WireError(f"this computer: local helper ended with {process.returncode}")
+        raise WireError(f"this computer: local helper exited with code {process.returncode}")
 
 
 async def _start_process(argv: Sequence[str], stderr: int) -> Process:

@@ -64,7 +64,7 @@ class _Session:
         return Rows(rows, tag=statement.split()[0])
 
     async def pour(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
-        """Run statements verbatim; see `BulkSession.pour`. This protocol does not support ``data``."""
+        """Run statements verbatim; see `BulkSession.run_script`. This protocol does not support ``data``."""
         import aiomysql
 
         assert data is None

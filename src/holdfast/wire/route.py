@@ -61,11 +61,9 @@ def find_route(address: Address) -> Route:
 def find_identity_files(address: Address, route: Route) -> list[str] | None:
     """Return the existing IdentityFile paths of ``~/.ssh/config``, as OpenSSH does; None if it names none."""
     identity_paths = None if address.in_lab else _read_ssh_config(address, route.user, route.port).get("IdentityFile")
-    return (
-        None
-        if identity_paths is None
-        else [path for path in map(os.path.expanduser, identity_paths) if Path(path).is_file()]
-    )
+    if identity_paths is None:
+        return None
+    return [path for path in map(os.path.expanduser, identity_paths) if Path(path).is_file()]
 
 
 def _read_ssh_config(address: Address, user: str, port: int) -> dict[str, Any]:
@@ -127,7 +125,9 @@ async def _connect_through_proxy(argv: tuple[str, ...]) -> AsyncIterator[socket.
             yield local_end
         except (asyncssh.ConnectionLost, ConnectionError) as error:
             stderr_file.seek(0)
-            raise ProxyError(" / ".join(stderr_file.read().strip().splitlines()[-3:]) or "it has ended") from error
+            raise ProxyError(
+                " / ".join(stderr_file.read().strip().splitlines()[-3:]) or "the proxy exited"
+            ) from error
         finally:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)

@@ -76,7 +76,7 @@ class _Session:
 
     def _heed(self, notice: "psycopg.errors.Diagnostic") -> None:
         if notice.severity_nonlocalized == "WARNING":
-            self._warnings.append(notice.message_primary or notice.sqlstate or "a warning without words")
+            self._warnings.append(notice.message_primary or notice.sqlstate or "a warning without a message")
 
     async def ask(self, statement: LiteralString, values: Sequence[Any] = (), *, timeout_s: float) -> Rows:
         """Run one statement; see `SqlSession.ask`."""
@@ -105,7 +105,7 @@ class _Session:
         return Rows(rows, tuple(self._warnings), cursor.statusmessage or "")
 
     async def pour(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
-        """Run statements verbatim; see `BulkSession.pour`."""
+        """Run statements verbatim; see `BulkSession.run_script`."""
         import psycopg
 
         # Errors are raised; keep the driver from printing them as well.

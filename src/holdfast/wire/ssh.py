@@ -135,7 +135,7 @@ class SshWire:
         result = await process.wait()
         if result.exit_status != 0:
             raise WireError(
-                f"{self._host}: remote helper ended with {result.exit_status}: {_last_lines(_decode(stderr))}"
+                f"{self._host}: remote helper exited with code {result.exit_status}: {_last_lines(_decode(stderr))}"
             )
 
     def is_lost(self) -> bool:
@@ -154,7 +154,7 @@ class SshWire:
             # Several clients may await this task; cancelling one of them must not cancel it for the others.
             return (await asyncio.shield(listener_task)).get_port()
         except (asyncssh.Error, OSError) as error:
-            raise WireError(f"{self._host}: no way to its port {port}: {_describe_error(error)}") from error
+            raise WireError(f"{self._host}: cannot forward its port {port}: {_describe_error(error)}") from error
 
     async def _listen(self, port: int, address: str) -> asyncssh.SSHListener:
         return await self._connection.forward_local_port("127.0.0.1", 0, address, port)
@@ -232,7 +232,7 @@ async def fetch_host_key(address: Address) -> HostKey:
         )
         key = await asyncio.wait_for(key_request, LOGIN_TIMEOUT_S)
     if key is None:
-        raise WireError(f"{address}: shows no SSH host key")
+        raise WireError(f"{address}: presented no SSH host key")
     return _to_host_key(key)
 
 
@@ -263,7 +263,7 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
         through = f" through {shlex.join(route.proxy)}" if route.proxy else ""
         raise WireError(f"{address}: no answer on port {route.port}{through}") from None
     except ProxyError as error:
-        raise WireError(f"{address}: no way through {shlex.join(route.proxy)}: {error}") from error
+        raise WireError(f"{address}: cannot connect through {shlex.join(route.proxy)}: {error}") from error
     except asyncssh.HostKeyNotVerifiable:
         expected = f"in hosts.{address.host}.host_key" if address.host_key else "seen before"
         pin_hint = "pin its new key, then " if address.host_key else ""
@@ -275,7 +275,9 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
         hint = f"; {_ONLY_LISTED_HINT}" if address.listed else ""
         raise WireError(f"{address}: SSH refuses the key of user {route.user}{hint}") from None
     except asyncssh.KeyImportError as error:
-        raise WireError(f"{address}: {address.key or 'an IdentityFile'} is no usable private key: {error}") from error
+        raise WireError(
+            f"{address}: {address.key or 'an IdentityFile'} is not a usable private key: {error}"
+        ) from error
     except (asyncssh.Error, OSError) as error:
         file = f"{error.filename}: " if isinstance(error, OSError) and error.filename else ""
         raise WireError(f"{address}: {file}{_describe_error(error)}") from error
