@@ -38,7 +38,7 @@ RIGHT = {
     "etcd-store": r"^etcd\.service on .* ended|store",
     "leader-crash": r"^PostgreSQL on .* crashed",
     "leader-deaf": r"network failed",
-    "leader-freeze": r"stood still",
+    "leader-freeze": r"was frozen",
     "leader-isolated": r"network failed",
     "leader-mute": r"network failed",
     "leader-power-off": r"went down without warning",

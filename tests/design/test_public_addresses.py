@@ -79,7 +79,7 @@ def test_no_host_gives_the_others_keys_that_they_cannot_load(keys: list[str], tm
     mesh = Mesh(tmp_path)
     mesh.apply(meshed())
     mesh.keyed["b"].keys = keys
-    with pytest.raises(RunError, match="something else than public keys"):
+    with pytest.raises(RunError, match="something other than public keys"):
         mesh.plan(meshed())
 
 

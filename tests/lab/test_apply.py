@@ -188,7 +188,7 @@ def test_a_configuration_that_the_engine_refuses_never_arrives(cluster: LabClust
     holder = cluster.status()["vip_holder"]
     cluster.edit("vip: 10.80.0.100", "vip: 10.80.0.100, interface: eth9")
     refused = cluster.holdfast("apply", "-y", expect=1)
-    assert "refuses its new configuration (the old files are back)" in refused.stderr
+    assert "refuses its new configuration (old files restored)" in refused.stderr
     assert "eth9" in refused.stderr
     assert [cluster.inside(host, "sha256sum", path) for host in cluster.hosts] == before
     assert cluster.status()["vip_holder"] == holder

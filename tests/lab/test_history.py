@@ -149,8 +149,8 @@ def test_a_move_ends_without_its_old_host_that_has_died(cluster: LabCluster) -> 
         cut_power(cluster, "c", at="changing ")
         said = cluster.holdfast("apply", "-y", "--without", "c", timeout_s=APPLY_S).stderr
     assert not record.refusals
-    assert "on d lacks what c got last" in said
-    assert "on d has only what the hosts can send again" in said
+    assert "on d lacks the newest files from c" in said
+    assert "on d has only the data that hosts can resend" in said
     assert early <= wal(cluster, "d")
     cluster.holdfast("backup", "run", "-y")
     cluster.ready()

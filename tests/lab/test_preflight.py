@@ -74,7 +74,7 @@ MISTAKES = {
     "a shut TCP port": dropped("tcp dport 2380", "reach", "TCP 2380"),
     "no UDP": dropped(f"ip saddr {NETWORK}.11 meta l4proto udp", "reach", "UDP"),
     "no VRRP": dropped("ip protocol 112", "vrrp", "112"),
-    "an MTU black hole": dropped(f"ip saddr {NETWORK}.11 meta length gt 1300", "mtu", "vanish"),
+    "an MTU black hole": dropped(f"ip saddr {NETWORK}.11 meta length gt 1300", "mtu", "dropped"),
     "loss": dropped(f"ip saddr {NETWORK}.11 numgen inc mod 7 == 0", "loss", "lost", refuses=False),
     "a route into a dead VPN": Mistake(
         f"ip link add vpn0 up type bridge; ip route add {NETWORK}.11 dev vpn0", "ip link del vpn0", "reach", "TCP"
@@ -121,9 +121,9 @@ MISTAKES = {
 }
 # Mistakes in the cluster file: what is written for b, and the words that must name it.
 MISWRITTEN = {
-    f"address: {NETWORK}.12, ssh: {NETWORK}.11": "names for one machine",
+    f"address: {NETWORK}.12, ssh: {NETWORK}.11": "are the same machine",
     f"address: {NETWORK}.22, ssh: {NETWORK}.12": f"no interface has its address {NETWORK}.22",
-    f"address: {NETWORK}.12, ssh: {NETWORK}.12, public: {NETWORK}.23": "does not lead there",
+    f"address: {NETWORK}.12, ssh: {NETWORK}.12, public: {NETWORK}.23": "cannot reach the host at it",
 }
 
 

@@ -58,7 +58,7 @@ FROZEN = lines(
     [
         (POWER_CUT, "a went down without warning (power loss or kernel crash), and started again at 20:19:15"),
         (CUT_OFF, "c kept running but could not reach the other hosts: its network failed"),
-        (FROZEN, "b stood still for 31 s and went on"),
+        (FROZEN, "b was frozen for 31 s, then resumed"),
         (POWER_CUT[:-1], "a has been silent since: it is off or unreachable"),
         (
             lines(

@@ -166,7 +166,7 @@ def test_nothing_is_promised_of_a_host_that_died_during_a_move() -> None:
     for dead in (frozenset[str](), frozenset("c")):
         told: list[str] = []
         warn_of_dead_targets(context(told, "ab", old), now, plan_phases(now, design("ab", old), dead)[0].transfers)
-        assert any("on b lacks what c got last" in each for each in told) == bool(dead)
+        assert any("on b lacks the newest files from c" in each for each in told) == bool(dead)
 
 
 @pytest.mark.slow

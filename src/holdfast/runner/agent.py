@@ -61,7 +61,7 @@ async def events(
 ) -> AsyncGenerator[Data]:
     """Send a request and yield the server's events as they arrive. ``stream`` follows the request on stdin.
 
-    Raises AskError if the request fails, and WireError if the connection is lost.
+    Raises HelperError if the request fails, and WireError if the connection is lost.
     """
     answered = False
     request_line = encode_request(helper, request, stay=stream is None)

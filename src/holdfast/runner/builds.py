@@ -78,7 +78,8 @@ async def build(host: str, wire: Wire, job: Build, releases: Releases, report: T
             path = Path(file.name)
             # Every piece that a release names is sent to its hosts, including this one: allow no other application's.
             allowed = job.shared | files.keys() if part == "release" else frozenset()
-            if not (pieces_of(path) <= allowed if part in digests else is_piece(part, path)):
+            is_valid = pieces_of(path) <= allowed if part in digests else is_piece(part, path)
+            if not is_valid:
                 raise RunError(f"{host} sent {part} with invalid content: {COMPROMISE_WARNING}")
 
 
@@ -90,7 +91,7 @@ def _is_valid_piece_name(name: str, releases: Releases) -> bool:
 
 
 async def _send_pieces(host: str, wire: Wire, source_folder: str, source: Tree, report: Tell) -> SplitTree:
-    """Split a source, send its pieces to the build server, and return the split. Raises AskError."""
+    """Split a source, send its pieces to the build server, and return the split. Raises HelperError."""
     with TemporaryDirectory() as temp_folder:
         parts, outgoing = split_tree(source, Path(temp_folder)), Path(temp_folder, "outgoing")
 

@@ -268,7 +268,7 @@ class Cluster:
         fresh = await self._plan_on(ctx.fleet)
         if failures := [f"{host}: {reason}" for host, reason in fresh.unreachable.items()]:
             # The fresh plan lacks the changes of these hosts, although they may still be needed.
-            raise UnreachableError("\n".join([*failures, "the plan could not be checked, so it was not begun"]))
+            raise UnreachableError("\n".join([*failures, "the plan could not be checked, so nothing was changed"]))
         if fresh.fingerprint != plan.fingerprint:
             raise StaleError(describe_stale_plan(plan, fresh))
         return fresh

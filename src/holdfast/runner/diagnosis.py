@@ -17,7 +17,7 @@ FREEZE_THRESHOLD = timedelta(seconds=6)
 # The journal's first message after a boot, and its last one before a clean shutdown.
 STARTED, STOPPED = "Journal started", "Journal stopped"
 CUT_OFF = "{host} kept running but could not reach the other hosts: its network failed"
-STOOD_STILL = "{host} stood still for {seconds} s and went on"
+STOOD_STILL = "{host} was frozen for {seconds} s, then resumed"
 LOST_POWER = "{host} went down without warning (power loss or kernel crash), and started again at {back}"
 RESTARTED = "{host} was shut down cleanly, and started again at {back}"
 SILENT = "{host} has been silent since: it is off or unreachable"

@@ -205,7 +205,7 @@ def with_release(reading: Reading, path: str, state: Data) -> Reading:
         return replace(reading, warnings={**reading.warnings, Code.RELEASE_UNVERIFIED: UNCHECKED})
     if not state.get("live"):
         return reading
-    reason = "; ".join(filter(None, (f"{path} is not as it was released ({state['why']})", reading.reason)))
+    reason = "; ".join(filter(None, (f"{path} differs from its release ({state['why']})", reading.reason)))
     worse = max(reading.state, State.DEGRADED, key=SEVERITY.index)
     return replace(reading, state=worse, reason=reason, remedy="holdfast apply unpacks it again, one host at a time")
 

@@ -64,9 +64,9 @@ def is_leader(design: Design, member: Member, readings: Mapping[Member, Reading]
 
 def refuse_unknown_leader(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> None:
     """Raise UnreachableError if no member reports a leading role, and one whose probe timed out may have it."""
-    if doubted := possible_leaders(readings, roles):
+    if candidates := possible_leaders(readings, roles):
         raise UnreachableError(
-            f"cannot tell whether {doubted[0].name} leads: {readings[doubted[0]].reason}. "
+            f"cannot tell whether {candidates[0].name} leads: {readings[candidates[0]].reason}. "
             "Try again; if it hangs, stop it on its host first"
         )
 

@@ -47,7 +47,8 @@ def journalctl_argv(query: LogQuery) -> Iterator[str]:
 
 def _word_pattern(word: str) -> str:
     """Return a lookahead for a whole word anywhere in a line; a lower-case word matches case-insensitively."""
-    before, after = r"(?<!\w)" * bool(re.match(r"\w", word)), r"(?!\w)" * bool(re.search(r"\w$", word))
+    before = r"(?<!\w)" if re.match(r"\w", word) else ""
+    after = r"(?!\w)" if re.search(r"\w$", word) else ""
     # Use hex escapes: sudo logs this command to the journal, and the search would otherwise match itself.
     escaped = "".join(f"\\x{ord(char):02x}" if char.isascii() else char for char in word)
     return f"(?=.*{before}(?{'i' if word.islower() else ''}:{escaped}){after})"

@@ -38,7 +38,7 @@ async def fetch_public_keys(design: Design, fleet: Fleet, remembered: Mapping[st
             output = await wire.run(("env", *pair.show), timeout_s=TIMEOUT_S)
             keys = output.stdout.split()
             if len(keys) > MAX_KEYS or not all(map(_KEY.fullmatch, keys)):
-                raise RunError(f"{host}: {' '.join(pair.show)} prints something else than public keys")
+                raise RunError(f"{host}: {' '.join(pair.show)} printed something other than public keys")
             if output.exit_code in (0, NOT_FOUND):
                 host_keys[pair.name] = " ".join(keys)
         return host_keys
@@ -59,7 +59,7 @@ def _refuse_duplicate_keys(answers: Mapping[str, Mapping[str, str]]) -> None:
             if owners.setdefault(key, host) != host:
                 raise RunError(
                     f"{owners[key]} and {host} have the same key, {key}: one is a copy of the other's disk, or "
-                    "poses as it. Reinstall its operating system"
+                    "impersonates it. Reinstall its operating system"
                 )
 
 

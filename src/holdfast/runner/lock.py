@@ -98,10 +98,8 @@ def _describe_owner(owner: str) -> str:
         data = json.loads(owner)
         if "patching" in data:
             return "locked: this host is being patched; run holdfast host patch to follow its progress"
-        operator, activity = (
-            f"{data['user']} on {data['machine']}",
-            f"'holdfast {respell_command(data['command'])}' since {data['since']}",
-        )
+        operator = f"{data['user']} on {data['machine']}"
+        activity = f"'holdfast {respell_command(data['command'])}' since {data['since']}"
         if "what" in data:
             advice = "run the same command to follow it, or systemctl stop holdfast-task on that host to stop it"
             return (

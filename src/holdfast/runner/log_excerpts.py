@@ -64,18 +64,22 @@ def failure_reason(lines: Sequence[JournalLine], since_s: float = 0.0, fatal: bo
 def failure_line(lines: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
     """Return the untrimmed line that `failure_reason` selects."""
     begin_s = max(since_s, max((line.at_s for line in lines), default=0.0) - RECENT_S)
-    candidates = [line for line in lines if line.at_s >= begin_s and _severity(line) > fatal]
+    min_severity = 2 if fatal else 1
+    candidates = [line for line in lines if line.at_s >= begin_s and _severity(line) >= min_severity]
     return max(candidates, key=lambda line: (_severity(line), line.at_s)).text if candidates else ""
 
 
 def _severity(line: JournalLine) -> int:
+    """Return 2 for a fatal error, 1 for any other error, and 0 for a line that explains no failure."""
     if (
         (line.by == _SYSTEMD and _ROUTINE.search(line.text))
         or _CONSEQUENCE.search(line.text)
         or _STACK_FRAME.search(line.text)
     ):
         return 0
-    return 2 if _FATAL_WORDS.search(line.text) else 1 if _ERROR_WORDS.search(line.text) else 0
+    if _FATAL_WORDS.search(line.text):
+        return 2
+    return 1 if _ERROR_WORDS.search(line.text) else 0
 
 
 def was_stopped(lines: Sequence[JournalLine]) -> bool:

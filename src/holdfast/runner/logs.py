@@ -46,8 +46,9 @@ async def search(design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[
     }
     if not answers.keys() & queried_hosts:
         raise RunError("; ".join(failed_hosts.values()))
-    for host in () if searches else failed_hosts:
-        tell(Event(f"the lines of {host} are missing: {failed_hosts[host]}"))
+    if not searches:
+        for host, reason in failed_hosts.items():
+            tell(Event(f"the log lines of {host} are missing: {reason}"))
     # The set also drops lines that were sent twice because an answer was lost.
     return tuple(sorted(set().union(*answers.values())))[-query.most :]
 

@@ -93,13 +93,13 @@ async def find_mail_left_behind(plan: Plan, fleet: Fleet) -> list[str]:
     try:
         return await _describe_unsent(Relays(hosts, fleet))
     except (RunError, WireError) as error:
-        return [f"mail may be left in a queue that nobody would send: {error}"]
+        return [f"mail may be left unsent in a queue: {error}"]
 
 
 async def _describe_unsent(relays: Relays) -> list[str]:
     unsent = group_by_key((host, mail) for host, mail in await relays.queued() if mail.state is not MailState.CAUGHT)
     return [
-        f"{host} has mail in its queue ({len(mails)}) that nobody would send. With the previous file, run "
+        f"{host} has mail in its queue ({len(mails)}) that would never be sent. With the previous file, run "
         "holdfast mail list, then mail retry or mail drop"
         for host, mails in sorted(unsent.items())
     ]
@@ -117,7 +117,9 @@ def _hosts_with_relay(design: Design) -> tuple[str, ...]:
 def _failure_reason(output: Output) -> str:
     if output.exit_code == NOT_FOUND:
         return "it has no relay yet: holdfast apply installs it"
-    return (output.stderr.strip() or f"exit code {output.exit_code}") if output.exit_code else ""
+    if not output.exit_code:
+        return ""
+    return output.stderr.strip() or f"exit code {output.exit_code}"
 
 
 def _require_success(answers: Mapping[str, Output]) -> dict[str, str]:

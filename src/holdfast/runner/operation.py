@@ -136,11 +136,9 @@ def plan_restore_tests(design: Design, requested_at: datetime, readings: Mapping
     steps = []
     for name, engine in design.components.items():
         make_task = engine.backups.prove
-        candidates = (
-            ((member.host, make_task(design.contexts[member], requested_at)) for member in design.of(name))
-            if make_task
-            else ()
-        )
+        if not make_task:
+            continue
+        candidates = ((member.host, make_task(design.contexts[member], requested_at)) for member in design.of(name))
         if tasks := {host: task for host, task in candidates if task}:
             # With several databases, it matters most that the host does not lead the one being tested.
             replica_hosts = [host for host, task in tasks.items() if not is_leader(design, task.member, readings)]
@@ -194,7 +192,7 @@ def plan_partial_restore(
         {member: readings[member] for member in design.of(database)}, design.components[database].leading.roles
     )
     if not leading:
-        raise RunError(f"{database} has no leader at present to restore into")
+        raise RunError(f"{database} currently has no leader to restore into")
     for member in design.on(leading[0].host):
         make_task = design.components[member.component].backups.restore_part
         if make_task and (task := make_task(design.contexts[member], database, target.arguments, part, requested_at)):

@@ -30,7 +30,7 @@ NOT_FOUND = 127
 
 
 async def call_patch_tool(wire: Wire, verb: str, request: object) -> str:
-    """Call a host's patch program and return its stdout. Raises AskError, WireError."""
+    """Call a host's patch program and return its stdout. Raises HelperError, WireError."""
     result = await wire.run(("env", PROGRAM, verb), json.dumps(request).encode(), ANSWER_TIMEOUT_S)
     if result.exit_code == NOT_FOUND:
         raise HelperError("it is not set up for patching yet: run holdfast apply first")

@@ -297,7 +297,8 @@ def _plan_takeover(service: Mapping[str, Any]) -> Change:
     ports = f" on port {' and '.join(service['ports'])}" if service["ports"] else ""
     data_note = f"its data stays in {service['folder']}" if service["folder"] else "its files stay"
     description = (
-        f"{name} runs{ports} and is not Holdfast's: it is stopped; {data_note}, but {member.name} uses none of it"
+        f"{name} runs{ports} and is not managed by Holdfast: it will be stopped; "
+        f"{data_note}, but {member.name} uses none of it"
     )
     return Change(member, f"{FOREIGN_KEY_PREFIX}{service['unit']}", "-", Effect.TAKEOVER, description)
 

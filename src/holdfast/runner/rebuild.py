@@ -24,7 +24,7 @@ def find_member(design: Design, layer: str, host: str) -> Member:
         )
     members = {member.host: member for member in members_with_data(design, design.serving(layer))}
     if host not in members:
-        raise UsageError(f"layer {layer} keeps no data on {host}; it does on {', '.join(members)}")
+        raise UsageError(f"layer {layer} keeps no data on {host}, only on {', '.join(members)}")
     return members[host]
 
 
@@ -65,7 +65,7 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
         member,
         engine.membership.rebuild(context),
         what=f"rebuild {member.name} from the other members",
-        why="its present data is moved to a quarantine on that host, if the disk can hold both copies",
+        why="its current data is moved to quarantine on that host, if the disk can hold both copies",
         interrupts="nothing, but there is one copy fewer until it is done",
         pending=lambda current: [] if _has_healthy_copy(current[member]) else [member],
         timeout_s=DATA_TIMEOUT_S,

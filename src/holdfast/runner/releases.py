@@ -47,7 +47,7 @@ class SplitTree:
 
 @dataclass(frozen=True, slots=True)
 class Releases:
-    """The release store of one cluster file. A layer's *line* is its release history, oldest first."""
+    """The release store of one cluster file. The stored key ``line`` is a layer's release history, oldest first."""
 
     folder: Path
 
@@ -114,7 +114,7 @@ class Releases:
         if not path.exists():
             raise RunError(f"release {digest[:12]} is not in {self.folder / 'releases'}")
         if _sha256(path) != self.checksum(digest):
-            raise RunError(f"{path} has changed since it was stored: remove it, and holdfast join gets it again")
+            raise RunError(f"{path} has changed since it was stored: remove it, then fetch it with holdfast join")
         return path
 
     def unpack(self, release: str, folder: Path) -> None:
@@ -222,7 +222,7 @@ def pieces_of(packed: Path) -> frozenset[str]:
         names = frozenset(json.load(file).values()) if file else frozenset()
     # The index was written by a server, so its entries must not become local paths unchecked.
     if invalid := next((name for name in names if not PIECE_NAME_PATTERN.fullmatch(str(name))), ""):
-        raise RunError(f"{packed.name} names {invalid!r} as one of its parts: build the release again")
+        raise RunError(f"{packed.name} lists an invalid piece {invalid!r}: build the release again")
     return names
 
 

@@ -60,12 +60,12 @@ async def _run_task(ctx: RunContext, host: str, request: Data) -> None:
     except WireError as error:
         hint = f"still running there. Run the same command to follow it, or add --without {host} for a dead server"
         raise WireError(f"{error}\n{request['what']}: {hint}") from error
-    if not answer["exit_code"]:
-        for line in answer["last"] if not request.get("aloud") else ():
-            ctx.say(f"{host}: {without_secrets(ctx, line)}")
-    else:
+    if answer["exit_code"]:
         await ctx.fleet.wires[host].run(RESET_FAILED_ARGV)
         raise RunError(f"{request['what']} failed: {without_secrets(ctx, answer['words'])}")
+    if not request.get("aloud"):
+        for line in answer["last"]:
+            ctx.say(f"{host}: {without_secrets(ctx, line)}")
 
 
 def without_secrets(ctx: RunContext, text: str) -> str:

@@ -67,13 +67,10 @@ def describe_release_match(
 ) -> str:
     """Describe which releases went live after ``at``, and which release matches the restored data."""
     rerun = "its before_release runs again where needed"
-    if at is None or not (
-        later := sorted(
-            (release for release in prepared_at if prepared_at[release] > at),
-            key=lambda release: prepared_at[release],
-        )
-    ):
+    later = [release for release in prepared_at if at is not None and prepared_at[release] > at]
+    if at is None or not later:
         return f"{layer} is matched to its data: {rerun}"
+    later.sort(key=lambda release: prepared_at[release])
     earlier = [release for release in prepared_at if prepared_at[release] <= at]
     matching = max(earlier, key=lambda release: prepared_at[release], default="")
     later_text = " and ".join(

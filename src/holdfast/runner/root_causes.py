@@ -26,7 +26,7 @@ _RESULT_TEXTS = {
     "oom-kill": "was killed by the OOM killer",
     "signal": "was killed",
     "core-dump": "crashed",
-    "timeout": "does not start in time",
+    "timeout": "did not start in time",
     "watchdog": "hung",
 }
 _DISK_FULL_REMEDY = "holdfast apply shows what fills the disk, and frees a reserve to give you time to clean up"
@@ -172,17 +172,16 @@ def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[Jo
     if facts.get("LoadState") == "masked" or facts.get("UnitFileState", "").startswith("masked"):
         return Finding(f"{name} is masked, so nothing starts it", remedy=f"{_APPLY} unmasks and starts it")
     if facts.get("LoadState") == "not-found":
-        return Finding(f"there is no {name} any more", remedy=_APPLY)
+        return Finding(f"{name} no longer exists", remedy=_APPLY)
     if state == "inactive":
         timestamp = facts.get("InactiveEnterTimestamp", "").removeprefix("@")
         since = f" at {datetime.fromtimestamp(float(timestamp)).astimezone():%H:%M:%S}" if timestamp else ""
-        outcome = (
-            f"was stopped by hand{since}"
-            if was_stopped(journal)
-            else f"exited by itself{since}"
-            if timestamp
-            else "is not started"
-        )
+        if was_stopped(journal):
+            outcome = f"was stopped by hand{since}"
+        elif timestamp:
+            outcome = f"exited by itself{since}"
+        else:
+            outcome = "is not started"
         return Finding(f"{name} {outcome}", remedy=f"{_APPLY} starts it")
     outcome = _RESULT_TEXTS.get(facts.get("Result", ""), f"exits with code {facts.get('ExecMainStatus', '?')}")
     return Finding(f"{name} {outcome}")
@@ -224,7 +223,8 @@ def _find_drift_causes(design: Design, member: Member, observed: Data) -> Iterab
                 yield Finding(f"{part.path} is missing", remedy=f"{_APPLY} writes it again")
             elif written_sha256 and state.get("sha256") != written_sha256:
                 yield Finding(
-                    f"{part.path} was changed by hand", remedy=f"holdfast check drift shows how, {_APPLY} undoes it"
+                    f"{part.path} was changed by hand",
+                    remedy=f"holdfast check drift shows the change, {_APPLY} undoes it",
                 )
             elif written_sha256 and state.get("why") != "content":
                 yield Finding(f"{part.path} is {state.get('why')}", remedy=_APPLY)
@@ -238,15 +238,14 @@ def blocked_connections(
 ) -> tuple[Finding, ...]:
     """Return causes for the blocked connections that a member depends on."""
     servers = {binding.server for binding in design.bindings if binding.client == member}
-    relevant = [
-        connection
-        for connection in sorted(closed)
-        for owner in find_listening_members(design, connection)
-        if owner == member
-        or (connection.source == member.host and (owner in servers or owner.component == member.component))
-        # A service that is down refuses connections too; that is not a blocked port.
-        if not connection.refused or readings[owner].state is State.OK
-    ]
+    relevant = []
+    for connection in sorted(closed):
+        for listener in find_listening_members(design, connection):
+            is_server_or_peer = listener in servers or listener.component == member.component
+            affects_member = listener == member or (connection.source == member.host and is_server_or_peer)
+            # A service that is down refuses connections too; that is not a blocked port.
+            if affects_member and (not connection.refused or readings[listener].state is State.OK):
+                relevant.append(connection)
     return tuple(
         Finding(sentence, remedy=_format_firewall_remedy(relevant))
         for sentence in describe_blocked_connections(relevant)
@@ -266,16 +265,16 @@ def _format_firewall_remedy(closed: Iterable[BlockedConnection]) -> str:
 def describe_blocked_connections(closed: Iterable[BlockedConnection]) -> tuple[str, ...]:
     """Describe which hosts cannot reach which others, in as few sentences as possible."""
     connections = tuple(closed)
-    sources, targets = ({getattr(connection, end) for connection in connections} for end in ("source", "target"))
+    sources = {connection.source for connection in connections}
+    targets = {connection.target for connection in connections}
     if len(sources) == 1 and len(targets) > 1:
         ports = _format_list(sorted({connection.port for connection in connections}))
         return (f"{_format_list(sources)} cannot reach {_format_list(sorted(targets))} at {ports}",)
     sentences = []
     for target in sorted(targets):
         to_target = [connection for connection in connections if connection.target == target]
-        ports, source_names = (
-            _format_list(sorted({getattr(connection, end) for connection in to_target})) for end in ("port", "source")
-        )
+        ports = _format_list(sorted({connection.port for connection in to_target}))
+        source_names = _format_list(sorted({connection.source for connection in to_target}))
         sentences.append(f"{target} cannot be reached at {ports} by {source_names}")
     return tuple(sentences)
 

@@ -99,6 +99,6 @@ def list_unrotated_secrets(cluster: Cluster) -> Iterator[tuple[str, str]]:
             yield secret.file, "it is your own file. If it holds a secret, put a new one in, then holdfast apply"
     for layer, names in cluster.design.spec.given.items():
         for name in names:
-            yield name, f"you gave it. Get a new one, then holdfast secret set {name} --app {layer}"
+            yield name, f"you supplied it. Get a new one, then holdfast secret set {name} --app {layer}"
     for name in cluster.vault.unused(cluster.design):
         yield name, "nothing uses it now. If its layer comes back, rotate again"

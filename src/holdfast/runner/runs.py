@@ -115,7 +115,9 @@ def past_runs(cluster_file: Path) -> tuple[RunSummary, ...]:
 
 
 def _past_runs(folder: Path) -> Iterator[RunSummary]:
-    for run_dir in sorted(folder.glob("*-*-*")) if folder.is_dir() else ():
+    if not folder.is_dir():
+        return
+    for run_dir in sorted(folder.glob("*-*-*")):
         data, end = read_json(run_dir / "run.json"), read_json(run_dir / "result.json")
         if data:
             short_id = sha256(run_dir.name.encode()).hexdigest()[:6]

@@ -16,7 +16,7 @@ async def send_pieces(
 ) -> None:
     """Send the pieces that a host lacks beside the directory ``path``; ``packed`` returns a piece's local file.
 
-    Raises AskError, WireError.
+    Raises HelperError, WireError.
     """
     piece_names = sorted(pieces)
     missing = (
@@ -27,11 +27,11 @@ async def send_pieces(
         file = packed(piece)
         await send_for_unpacking(wire, file, path=path, piece=piece)
         sent_bytes += file.stat().st_size
-        message = f"{host}: part {number} of {len(to_send)} of the release is there, {sent_bytes / 1e6:.0f} MB so far"
+        message = f"{host}: sent part {number} of {len(to_send)} of the release, {sent_bytes / 1e6:.0f} MB so far"
         tell(Event(message, waiting=True))
 
 
 async def send_for_unpacking(wire: Wire, file: Path, **request: str) -> None:
-    """Have a host unpack a file; see `onhost.unpack.answer`. Raises AskError, WireError."""
+    """Have a host unpack a file; see `onhost.unpack.answer`. Raises HelperError, WireError."""
     options = {"size_bytes": file.stat().st_size, "keep": RELEASES_KEPT}
     await agent.ask(wire, "unpack", request | options, agent.read_in_pieces(file))

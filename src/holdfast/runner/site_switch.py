@@ -34,10 +34,8 @@ async def is_standby_site(site: Design, fleet: Fleet) -> bool:
     """Return whether a site's hosts report that the other site is in charge; False for a cluster without sites."""
     if not site.spec.site:
         return False
-    return find_site_in_charge(await observe(site, fleet, frozenset(find_term_keepers(site)))) not in (
-        "",
-        site.spec.site.name,
-    )
+    readings = await observe(site, fleet, frozenset(find_term_keepers(site)))
+    return find_site_in_charge(readings) not in ("", site.spec.site.name)
 
 
 def plan_site_switch(
@@ -85,7 +83,8 @@ def plan_site_switch(
         pending=pending,
     )
     fence = (_make_fence_task(old_site, command(term), term, other),) if lost and old_site else ()
-    return Operation(f"site switch {to}" + f" --lost {other}" * lost, (*fence, promote))
+    lost_option = f" --lost {other}" if lost else ""
+    return Operation(f"site switch {to}{lost_option}", (*fence, promote))
 
 
 def build_backup_start_commands(site: Design) -> dict[Member, tuple[str, ...]]:
@@ -113,10 +112,8 @@ async def start_backups(site: Design, connect: Connect, without: frozenset[str])
 
 def list_removal_obstacles(design: Design, site: str, readings: Readings) -> Iterator[str]:
     """Yield the reasons why a site cannot be removed now: the other must be in charge and have fully taken over."""
-    other, term = (
-        next(site_spec.name for site_spec in design.spec.sites if site_spec.name != site),
-        newest_term(readings),
-    )
+    other = next(site_spec.name for site_spec in design.spec.sites if site_spec.name != site)
+    term = newest_term(readings)
     hint = f"With the previous file, run holdfast site switch {other}; add --lost {site} if {site} is gone"
     other_keepers = (member for member in find_term_keepers(design.at(other)) if member in readings)
     if term.site == site:

@@ -70,8 +70,10 @@ class TwoSiteTransition(Transition):
 
     async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Describe the transition, even if only the layout changes, because an empty plan is not applied."""
-        stale = not self.without.issuperset(self.now.outdated)
-        return await Transition.checked(self, fleet, host_states) or ("record what runs at each site",) * stale
+        if moves := await Transition.checked(self, fleet, host_states):
+            return moves
+        is_current = self.without.issuperset(self.now.outdated)
+        return () if is_current else ("record the layout of each site",)
 
     def record(self, layout: Layout) -> None:
         """Record the layout, including the hosts that have missed a change of hosts."""

@@ -100,7 +100,7 @@ def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
     if newest.follows(read_stamp(folder)):
         raise RunError(
             f"{newest.by} changed the cluster at {newest.at} (holdfast {respell_command(newest.command)}), "
-            "and this folder does not know of it: holdfast join brings it up to date"
+            "and this folder lacks that change: holdfast join brings it up to date"
         )
 
 
@@ -260,7 +260,7 @@ async def pull_from_storage(
         else:
             reasons.append(f"{copy.place} has no state of this cluster")
     if not fetched:
-        raise RunError("\n".join(("no server has the cluster's state, and no backup storage returns it:", *reasons)))
+        raise RunError("\n".join(("no server has the cluster's state, and no backup storage returned it:", *reasons)))
     return await _install_newest(fetched, key, folder, _SERVER_SPECIFIC_FILES)
 
 
@@ -309,7 +309,7 @@ async def _install_newest(
     """Install the newest state in a folder, except the ``excluded`` files. Raises RunError if the folder is newer."""
     current = _select_newest(copies)
     if read_stamp(folder).number > current.stamp.number:
-        raise RunError(f"{folder} is newer than the state of {current.stamp.at} that is kept: nothing was changed")
+        raise RunError(f"{folder} is newer than the stored state of {current.stamp.at}: nothing was changed")
     _refuse_other_origin(current, folder)
     releases, warnings = Releases(folder), list(_warn_about_copies(copies, current.stamp))
     for digest, fetch in sorted(_find_missing_releases(copies, current, key, releases).items()):

@@ -94,7 +94,7 @@ def warn_of_dead_targets(ctx: RunContext, start: Layout, transfers: Sequence[Tra
 
 def _warn_of_gap(ctx: RunContext, history: History, keeper: str, dead: str) -> None:
     if history.immutable:
-        ctx.say(f"{history.folder} on {keeper} lacks what {dead} got last. {GAP_ADVICE}")
+        ctx.say(f"{history.folder} on {keeper} lacks the newest files from {dead}. {GAP_ADVICE}")
 
 
 async def is_lost(ctx: RunContext, transfer: Transfer) -> bool:
@@ -125,15 +125,13 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
                 await act(ctx, target.host, target.wire, {"stop": [history.unit]})
             ctx.say(f"copying {history.folder} from {source.host} to {target.host}")
             if moved_to := (await target.ask("begin", patterns=history.files))["aside"]:
-                ctx.say(
-                    f"{target.host}: what it kept in earlier times is now in {moved_to}; delete that to free room"
-                )
+                ctx.say(f"{target.host}: its old history was moved to {moved_to}; delete it to free space")
             # This may take hours, so backups continue meanwhile.
             if await mirror(ctx, source, target):
                 pairs.append((source, target))
     # Histories that cannot catch up later are copied last.
     for source, target in sorted(pairs, key=lambda pair: not pair[0].history.immutable):
-        ctx.say(f"copying what is new in {source.history.folder} on {source.host}, once its upkeep has ended")
+        ctx.say(f"copying new files in {source.history.folder} on {source.host}, once maintenance has ended")
         async with source.locked():
             await _mirror_until_stable(ctx, source, target)
 
@@ -143,15 +141,13 @@ async def _mirror_until_stable(ctx: RunContext, source: Store, target: Store) ->
     for _ in range(MAX_PASSES):
         if (await mirror(ctx, source, target)).keys() <= (await source.listing(source.history.files)).keys():
             return
-    raise RunError(f"{source.host}: files in {source.history.folder} vanish while they are copied. Apply again")
+    raise RunError(f"{source.host}: files in {source.history.folder} keep vanishing during the copy. Apply again")
 
 
 async def mirror(ctx: RunContext, source: Store, target: Store) -> Listing:
     """Make the target's files match the source's, and return the source's listing. Raises RunError."""
-    source_files, target_files = (
-        await source.listing(source.history.files),
-        await target.listing(source.history.files),
-    )
+    source_files = await source.listing(source.history.files)
+    target_files = await target.listing(source.history.files)
     changed = {name: metadata for name, metadata in source_files.items() if target_files.get(name) != metadata}
     await _copy(ctx, source, target, changed, sorted(target_files.keys() - source_files.keys()))
     return source_files
@@ -162,26 +158,25 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
     for transfer in transfers:
         final_keepers = history_hosts(layout_of(ctx.design), transfer.component)
         forward = transfer.target in final_keepers
-        twins = set(final_keepers) - {
+        other_keepers = set(final_keepers) - {
             transfer.source,
             *(other.target for other in transfers if other.component == transfer.component),
         }
-        for _, history in _list_histories(
-            ctx, transfer.component, transfer.target if forward else next(iter(final_keepers), "")
-        ):
+        keeper = transfer.target if forward else next(iter(final_keepers), "")
+        for _, history in _list_histories(ctx, transfer.component, keeper):
             target = Store(transfer.target, ctx.fleet.wires[transfer.target], history)
             await target.ask("end")
             if transfer.source not in ctx.fleet.wires:
                 # Another old keeper cannot help: its files are encrypted with other keys.
                 if forward:
                     _warn_of_gap(ctx, history, transfer.target, dead=transfer.source)
-                if forward and history.backfill and twins.isdisjoint(ctx.fleet.wires):
-                    ctx.say(f"{transfer.component} on {transfer.target} has only what the hosts can send again")
+                if forward and history.backfill and other_keepers.isdisjoint(ctx.fleet.wires):
+                    ctx.say(f"{transfer.component} on {transfer.target} has only the data that hosts can resend")
                 continue
             source = Store(transfer.source, ctx.fleet.wires[transfer.source], history)
             old, new = (source, target) if forward else (target, source)
             if await old.listing(history.immutable):
-                ctx.say(f"{history.folder} on {new.host} catches up with {old.host}, once their upkeep has ended")
+                ctx.say(f"{history.folder} on {new.host} catches up with {old.host}, once maintenance has ended")
                 async with old.locked(), new.locked():
                     for name in await add_missing(ctx, old, new):
                         ctx.say(f"{name} on {new.host} has other keys and cannot catch up. {GAP_ADVICE}")
@@ -189,10 +184,11 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
                 ctx.say(f"{transfer.component} on {old.host} sends its history to {new.host}")
                 async with new.locked():
                     result = await old.wire.run(history.backfill, timeout_s=DATA_TIMEOUT_S)
-                if result.exit_code and twins.isdisjoint(ctx.fleet.wires):
+                if result.exit_code and other_keepers.isdisjoint(ctx.fleet.wires):
                     raise RunError(f"{old.host}: {result.stderr.strip()}")
                 if result.exit_code:
-                    ctx.say(f"{old.host} could not send it; {new.host} will get it from {', '.join(sorted(twins))}")
+                    donors = ", ".join(sorted(other_keepers))
+                    ctx.say(f"{old.host} could not send its history; {new.host} will get it from {donors}")
 
 
 async def add_missing(ctx: RunContext, source: Store, target: Store) -> tuple[str, ...]:

@@ -6,7 +6,7 @@ file or a different one.
 
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -51,7 +51,7 @@ def read_layout(folder: Path, name: str = LAYOUT) -> Layout | None:
     except FileNotFoundError:
         return None
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-        raise RunError(f"{folder / name} cannot be read ({error}): holdfast join gets it again") from error
+        raise RunError(f"{folder / name} cannot be read ({error}): fetch it again with holdfast join") from error
 
 
 def write_layout(folder: Path, layout: Layout) -> None:
@@ -177,8 +177,8 @@ class Transition:
                 except WireError as error:
                     if host not in changed:
                         raise UnreachableError(
-                            f"{error}\n{host.name} is to leave, but does not answer; nothing was changed. If it "
-                            f"is dead for good, make sure that it stays off and add --without {host.name}"
+                            f"{error}\n{host.name} is being removed, but does not answer; nothing was changed. If it "
+                            f"is permanently lost, make sure that it stays off and add --without {host.name}"
                         ) from error
                     # The machine already has its new address, or a new machine has replaced it.
                     wires[host] = fleet.wires[changed[host].name]
@@ -213,7 +213,7 @@ class Transition:
             for host, wire in former.items():
                 fleet = Fleet({host.name: wire}, {})
                 # This run already holds the lock of that machine, under its new name or address.
-                with suppress(*((LockedError,) if host in changed else ())):
+                with suppress(LockedError) if host in changed else nullcontext():
                     for running_task in (await stack.enter_async_context(locked(fleet, command))).values():
                         await follow(replace(ctx, fleet=fleet), host.name, running_task)
             yield

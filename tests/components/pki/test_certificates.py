@@ -235,7 +235,7 @@ def test_each_certificate_is_judged_by_its_own_end(host: Host, tmp_path: Path, d
     found = certificates.look_certificates(parts)
     assert found["good"] == {}
     assert found["due"]["why"].startswith("ends ")
-    assert found["ended"]["why"].startswith("cannot be read" if damaged else "ends ")
+    assert found["ended"]["why"].startswith("cannot be read" if damaged else "expires ")
 
 
 def test_a_renewal_that_was_cut_off_is_finished_by_the_next(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -156,7 +156,7 @@ def test_without_a_layer_the_journals_answer_and_a_missing_one_is_named() -> Non
     fleet, told = Fleet(dict(wires), {"c": "no answer"}), list[Event]()
     assert [each.host for each in asyncio.run(search(plain, fleet, LogQuery(), told.append))] == ["a"]
     assert asyncio.run(search(plain, fleet, LogQuery(hosts=("b",)), told.append)) == ()
-    assert told == [Event("the lines of c are missing: no answer")]
+    assert told == [Event("the log lines of c are missing: no answer")]
 
 
 def test_no_field_of_a_line_steers_the_terminal() -> None:

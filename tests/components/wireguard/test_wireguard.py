@@ -154,7 +154,7 @@ def test_a_rotation_that_is_cut_off_goes_on_one_host_at_a_time(mesh: Mesh) -> No
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("words", ["a and b have the same key", "something else than public keys"])
+@pytest.mark.parametrize("words", ["a and b have the same key", "something other than public keys"])
 def test_a_host_cannot_write_what_it_likes_into_the_files_of_others(mesh: Mesh, words: str) -> None:
     mesh.keyed["b"].keys = mesh.keyed["a"].keys if "same" in words else ['", "address": "10.213.0.1']
     with pytest.raises(RunError, match=words):

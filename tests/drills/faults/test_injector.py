@@ -160,7 +160,7 @@ def test_the_switch_itself_insists_and_goes_on_after_a_failure(state: Path, tmp_
 
 def test_nothing_is_broken_without_a_switch(state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fault, "READY_TIMEOUT_S", 0.3)
-    with pytest.raises(Failed, match="nothing was broken"):
+    with pytest.raises(Failed, match="no fault was injected"):
         fault.answer(a_request(tmp_path / "broken", switch="raise SystemExit(1)\n"))
     assert not (tmp_path / "broken").exists()
     assert not (state / "one").exists()
@@ -168,11 +168,11 @@ def test_nothing_is_broken_without_a_switch(state: Path, tmp_path: Path, monkeyp
 
 def test_one_name_is_one_fault(state: Path, tmp_path: Path) -> None:
     fault.answer(a_request(tmp_path / "broken"))
-    with pytest.raises(Failed, match="armed already"):
+    with pytest.raises(Failed, match="already armed"):
         fault.answer(a_request(tmp_path / "other"))
     assert not (tmp_path / "other").exists()
     for wrong in ("../one", "", ".hidden", "a b"):
-        with pytest.raises(Failed, match="cannot name a fault"):
+        with pytest.raises(Failed, match="not a valid fault name"):
             fault.answer(a_request(tmp_path / "other", id=wrong))
 
 
@@ -235,7 +235,7 @@ def test_commands_run_here() -> None:
         assert time.monotonic() - begun < 5
         lines = [line async for line in wire.lines(("sh", "-c", "cat; echo end"), single_chunk(b"one\n"))]
         assert lines == ["one", "end"]
-        with pytest.raises(WireError, match="ended with 4"):
+        with pytest.raises(WireError, match="exited with code 4"):
             assert [line async for line in wire.lines(("sh", "-c", "exit 4"), single_chunk(b""))] == []
         assert await wire.forward(5432) == 5432
         with pytest.raises(WireError):

@@ -174,7 +174,7 @@ def entry(name: str, link: str = "", kind: bytes = tarfile.SYMTYPE) -> tarfile.T
 def test_an_archive_cannot_write_outside_its_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, strange: tarfile.TarInfo
 ) -> None:
-    with pytest.raises(Failed, match="does not belong"):
+    with pytest.raises(Failed, match="is not allowed"):
         unpacked(monkeypatch, tmp_path / "in" / "1", archive(strange))
     assert not (tmp_path / "in" / "evil").exists()
     assert not (tmp_path / "in" / "1").exists()
@@ -214,7 +214,7 @@ def test_releases_share_their_large_files(tmp_path: Path, monkeypatch: pytest.Mo
     # What no release has any more is gone with the next one.
     unpacked(monkeypatch, tmp_path / "releases/3", names(f'{{"film": "{film}"}}'), keep=2)
     assert [each.name for each in kept.iterdir()] == [film]
-    with pytest.raises(Failed, match="does not belong"):
+    with pytest.raises(Failed, match="is not allowed"):
         unpacked(monkeypatch, tmp_path / "releases/4", names(f'{{"../film": "{film}"}}'))
 
 
@@ -254,7 +254,7 @@ def test_a_step_runs_once_and_must_bring_its_state_about(tmp_path: Path) -> None
     flag = tmp_path / "flag"
     part = a_step(flag)
     assert state(part | {"argv": []}) == "differs"
-    with pytest.raises(Failed, match="its state is not there"):
+    with pytest.raises(Failed, match="its check still fails"):
         acted(part | {"argv": ["true"]})
     acted(part | {"argv": ["touch", str(flag)]})
     assert state(part | {"argv": []}) == "same"

@@ -265,7 +265,7 @@ def test_an_archive_that_does_not_fit_is_refused_before_it_fills_the_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=3))
-    with tarfile.open(fileobj=packed(("film", "large"))) as tar, pytest.raises(Failed, match="are free here"):
+    with tarfile.open(fileobj=packed(("film", "large"))) as tar, pytest.raises(Failed, match="GB are free"):
         archives.extract(tar, tmp_path)
     assert not list(tmp_path.iterdir())
 
@@ -316,11 +316,11 @@ def test_a_build_that_leaves_our_own_list_ends_there(tmp_path: Path) -> None:
     (tmp_path / "film").write_bytes(b"x" * LARGE_BYTES)
     assert list(build.split_into_pieces(tmp_path, tmp_path)) == ["film"]
     (tmp_path / PIECES).symlink_to(tmp_path / "taken")
-    with pytest.raises(Failed, match=rf"left something called {PIECES} in .*rm -r {PIECES}"):
+    with pytest.raises(Failed, match=rf"build created {PIECES} in .*rm -r {PIECES}"):
         build.split_into_pieces(tmp_path, tmp_path)
     (tmp_path / PIECES).unlink()
     os.mkfifo(tmp_path / "pipe")
-    with pytest.raises(Failed, match="'pipe', which is no file"):
+    with pytest.raises(Failed, match="'pipe', which is a pipe"):
         build.split_into_pieces(tmp_path, tmp_path)
     (tmp_path / "pipe").unlink()
     with (tmp_path / "holes").open("wb") as file:
@@ -361,7 +361,7 @@ def test_foreign_code_of_a_build_writes_nothing_as_root(
     with tarfile.open(fileobj=io.BytesIO(data)) as tar:
         assert tar.getnames()[0].endswith(PIECES)
         assert sorted(tar.getnames()) == [".", "./.pieces", "./link", "./page"]
-    with pytest.raises(Failed, match="left something called"):
+    with pytest.raises(Failed, match="name is reserved"):
         built(f"ln -s {tmp_path}/taken .pieces")
     assert not (tmp_path / "taken").exists()
     assert not list((tmp_path / "releases").iterdir())

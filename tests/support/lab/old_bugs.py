@@ -92,7 +92,7 @@ BUGS = (
         SoakFile(PLAIN, 1, PROGRAM, "postgres"),
         seed=24,
         steps=(Kind.RELEASE, Kind.POWER_CUT, Kind.RELEASE),
-        symptom=r"did not become healthy:.*soak-1@a is [^\n]*not as it was released",
+        symptom=r"did not become healthy:.*soak-1@a is [^\n]*differs from its release",
     ),
     # ff7cceb4. One kill comes early and one late, so that one falls between the first change and the end.
     OldBug(

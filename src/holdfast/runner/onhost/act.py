@@ -163,7 +163,7 @@ def verify(units: list[Data]) -> None:
         if part["verify"] and (result := run(part["verify"], VERIFY_TIMEOUT_S)).exit_code:
             output = (result.stderr or result.stdout).strip()
             verdict = "timed out checking" if result.exit_code in TIMED_OUT else "refuses"
-            raise Failed(f"{part['name']} {verdict} its new configuration (the old files are back): {output[-1500:]}")
+            raise Failed(f"{part['name']} {verdict} its new configuration (old files restored): {output[-1500:]}")
 
 
 def snapshot(path: Path) -> tuple[bytes, os.stat_result] | None:
@@ -261,7 +261,7 @@ def run_step(part: Data) -> bool:
             return False
         after = ask(part["unless"])
         if not after.ok:
-            raise Failed(f"step {part['name']} ran, but its state is not there: {after.stdout or after.stderr}")
+            raise Failed(f"step {part['name']} ran, but its check still fails: {after.stdout or after.stderr}")
     emit_event(event="done", key=part["key"])
     return True
 

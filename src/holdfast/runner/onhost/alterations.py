@@ -16,7 +16,7 @@ _OPTIONAL = re.compile(r"/usr/share/(doc|info|lintian|locale|man)\b")
 
 
 def find_alterations(inspection: Inspection, installed: set[str]) -> Alterations:
-    """Return the alterations that concern the units, packages and data of a cluster. Raises Unanswered."""
+    """Return the alterations that concern the units, packages and data of a cluster. Raises NoAnswerError."""
     # Debian keeps an engine's folders and settings in a separate package.
     common = {f"{name.partition('-')[0]}-common" for name in inspection.packages}
     packages = sorted({*inspection.packages, *common} & installed)

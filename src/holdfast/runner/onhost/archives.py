@@ -53,15 +53,17 @@ def extract_here(
     """
     folder.mkdir(parents=True, exist_ok=True)
     if any(folder.iterdir()):
-        raise Failed(f"{folder.resolve()} is not empty: nothing is unpacked there")
+        raise Failed(f"{folder.resolve()} is not empty, so nothing was unpacked")
     sources = [(source, member) for source in (archive, *more) for member in source.getmembers()]
     members = [member for _, member in sources]
     for member in members:
         if reason := _rejection_reason(member):
-            raise Failed(f"{member.name!r} does not belong into an archive of ours: {reason}")
+            raise Failed(f"{member.name!r} is not allowed in an archive: {reason}")
     size_bytes, free_bytes = sum(member.size for member in members if member.isfile()), shutil.disk_usage(folder).free
     if size_bytes > free_bytes:
-        raise Failed(f"it has {size_bytes / 1e9:.1f} GB unpacked, and {free_bytes / 1e9:.1f} GB are free here")
+        raise Failed(
+            f"the archive needs {size_bytes / 1e9:.1f} GB unpacked, but only {free_bytes / 1e9:.1f} GB are free"
+        )
     for source, member in sources:
         path = folder / member.name
         (path if member.isdir() else path.parent).mkdir(parents=True, exist_ok=True)
@@ -77,7 +79,7 @@ def extract_here(
     for path in links:
         # A link can escape through a chain of other links that all look harmless.
         if not path.readlink().is_absolute() and not any(map(path.resolve().is_relative_to, allowed_roots)):
-            raise Failed(f"{path.relative_to(folder)} does not belong into an archive of ours: it leads outside")
+            raise Failed(f"{path.relative_to(folder)} is not allowed in an archive: it links outside the archive")
 
 
 def _extract_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, unpacked: Path | None) -> None:
@@ -95,12 +97,12 @@ def _extract_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path,
 def _rejection_reason(member: tarfile.TarInfo) -> str:
     """Return the reason for rejecting an archive entry; "" if it is acceptable."""
     if not (member.isfile() or member.isdir() or member.issym()):
-        return "it is neither a file nor a directory nor a link"
+        return "it is not a file, directory or symbolic link"
     if _escapes_folder(member.name):
-        return "it lies outside"
+        return "its path is outside the archive"
     if member.issym() and _escapes_folder(str(Path(member.name).parent / member.linkname)):
         # A Python environment has links into /usr.
-        return "" if os.path.normpath(member.linkname).startswith("/usr/") else f"it leads to {member.linkname}"
+        return "" if os.path.normpath(member.linkname).startswith("/usr/") else f"it links to {member.linkname}"
     return ""
 
 
@@ -115,6 +117,6 @@ def give(folder: Path, owner: int) -> None:
             for name in (*folders, *file_names):
                 status = os.stat(name, dir_fd=parent_fd, follow_symlinks=False)
                 if not stat.S_ISDIR(status.st_mode) and status.st_nlink > 1:
-                    raise Failed(f"{folder / parent / name} has another name elsewhere: it stays whose it is")
+                    raise Failed(f"{folder / parent / name} has several hard links, so its owner was not changed")
                 os.chown(name, owner, owner, dir_fd=parent_fd, follow_symlinks=False)
         os.chown(f"/proc/self/fd/{top_fd}", owner, owner)

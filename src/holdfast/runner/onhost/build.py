@@ -87,7 +87,7 @@ def answer(request: Data) -> Data:
             # A build whose operator has disconnected ends within seconds.
             stack.enter_context(locked(FOLDER / "lock", 2 * MAX_REPORT_INTERVAL_S))
         except Busy:
-            raise Failed("another release is built here just now") from None
+            raise Failed("another release is being built on this host") from None
         # Stop a build that a disconnected operator left running.
         run(["systemctl", "stop", f"{UNIT}.service"])
         make_folder(SECRETS_FILE.parent, 0o700, 0, 0)
@@ -135,7 +135,9 @@ def ensure_build_root(packages: list[str], home: str) -> Path:
         move(root, root.with_suffix(".new"))
         remove(root.with_suffix(".new"))
     if not root.exists():
-        emit_event(event="note", text=f"making a clean Debian with {', '.join(packages) or 'nothing else'} (once)")
+        emit_event(
+            event="note", text=f"creating a Debian build root with {', '.join(packages) or 'no extras'} (once)"
+        )
         ensure_packages(["mmdebstrap"])
         fresh = root.with_suffix(".new")
         release = platform.freedesktop_os_release()["VERSION_CODENAME"]
@@ -148,7 +150,7 @@ def ensure_build_root(packages: list[str], home: str) -> Path:
         ]
         mirrors = [str(path) for path in sources if path.is_file() and path.read_text().strip()]
         run_with_progress(
-            ["mmdebstrap", "--variant=minbase", *options, release, str(fresh), *mirrors], "a clean Debian"
+            ["mmdebstrap", "--variant=minbase", *options, release, str(fresh), *mirrors], "creating the build root"
         )
         make_folder(path_in_root(fresh, HOME), 0o755, NOBODY, NOBODY)
         move(fresh, root)
@@ -168,9 +170,8 @@ def path_in_root(root: Path, path: str) -> Path:
 def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> None:
     """Install the application's dependencies, completely or not at all. Raises Failed."""
     remove(dependencies_dir)
-    for old in sorted(dependencies_dir.parent.glob("*/"), key=lambda path: path.stat().st_mtime)[
-        : -DEPENDENCIES_KEPT + 1
-    ]:
+    oldest_first = sorted(dependencies_dir.parent.glob("*/"), key=lambda path: path.stat().st_mtime)
+    for old in oldest_first[: -DEPENDENCIES_KEPT + 1]:
         replace(unfinished_marker(old), "")
         remove(old)
         remove(unfinished_marker(old))
@@ -262,7 +263,7 @@ def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
             "--files-from=-",
         ]
         if not (result := commands.run(argv, TIMEOUT_S, feed=b"\0".join(map(os.fsencode, members)))).ok:
-            raise Failed(f"what was built could not be bundled ({result.failure})")
+            raise Failed(f"the build output could not be bundled ({result.failure})")
         for member in members:
             discard(release_dir / member)
     return piece_paths
@@ -272,23 +273,21 @@ def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
     """Return the files that untrusted commands left in a directory. Raises Failed if they cannot form a release."""
     if os.path.lexists(folder / PIECES):
         raise Failed(
-            f"the build left something called {PIECES} in {folder}. Only Holdfast makes that (it names the large "
-            "files of a release), so nothing of this build is taken. See which command or package did it, and why; "
-            f"if it has good reason, let the last command of the build remove it: rm -r {PIECES}"
+            f"the build created {PIECES} in {folder}. That name is reserved for Holdfast's index of large files, "
+            "so the build was discarded. Find out which command or package created it, and why; "
+            f"if it is harmless, remove it in the last build command: rm -r {PIECES}"
         )
     names = sorted(Path(parent) / name for parent, _, names in os.walk(folder) for name in names)
     entries = [(path, status) for path in names if not stat.S_ISLNK((status := path.lstat()).st_mode)]
     for path, status in entries:
         if not stat.S_ISREG(status.st_mode):
-            problem = (
-                f"the build left {str(path.relative_to(folder))!r}, which is no file but a pipe, socket or device"
-            )
-            raise Failed(f"{problem}: let its last command remove that")
+            problem = f"the build left {str(path.relative_to(folder))!r}, which is a pipe, socket or device"
+            raise Failed(f"{problem}: remove it in the last build command")
     size_bytes, free_bytes = sum(status.st_size for _, status in entries), shutil.disk_usage(folder).free
     if size_bytes > free_bytes:
         largest = str(max(entries, key=lambda entry: entry[1].st_size)[0].relative_to(folder))
-        sizes = f"{size_bytes / 1e9:.1f} GB, and {free_bytes / 1e9:.1f} GB are free"
-        raise Failed(f"what was built has {sizes}; the largest file is {largest!r}")
+        sizes = f"{size_bytes / 1e9:.1f} GB, but only {free_bytes / 1e9:.1f} GB are free"
+        raise Failed(f"the build output needs {sizes}; the largest file is {largest!r}")
     return entries
 
 
@@ -371,4 +370,4 @@ def send_directory(name: str, folder: Path, excluded: Iterable[str], first: Path
             emit_event(event="data", part=name, data=base64.b64encode(data).decode())
         process.wait()
     if process.returncode:
-        raise Failed(f"what was built could not be packed (exit code {process.returncode})")
+        raise Failed(f"the build output could not be packed (exit code {process.returncode})")

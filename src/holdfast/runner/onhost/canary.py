@@ -31,7 +31,7 @@ WRITE_ONCE = (Verdict.PROTECTED, "the canary could be neither deleted nor overwr
 
 
 def answer(request: Data) -> Data:
-    """Return ``verdict`` and ``reason`` for the ``folder`` of a ``storage``, given by its options. Raises Failed.
+    """Return ``verdict`` and ``why`` for the ``folder`` of a ``storage``, given by its options. Raises Failed.
 
     ``keys``: the path prefix of the storage's key files on this server.
     """
@@ -85,12 +85,10 @@ class S3Object:
             response_text = reply.read(4096).decode(errors="replace")
         code = response_text.partition("<Code>")[2].partition("<")[0]
         # MinIO reports the deletion of a locked version as an invalid request.
-        allowed, refused = (
-            reply.status < HTTPStatus.MULTIPLE_CHOICES,
-            code == "AccessDenied" or "WORM" in response_text,
-        )
+        refused = code == "AccessDenied" or "WORM" in response_text
+        allowed = reply.status < HTTPStatus.MULTIPLE_CHOICES
         if not allowed and not refused:
-            raise Failed(f"{method} of the canary ends with {reply.status} {code}")
+            raise Failed(f"{method} of the canary failed with {reply.status} {code}")
         new_version = reply.getheader("x-amz-version-id", "null")
         return Reply(allowed, "" if new_version == "null" else new_version)
 
@@ -125,7 +123,7 @@ def try_destroy_in_bucket(canary: S3Object) -> Outcome:
     # A delete marker is a version that is never locked, so it shows what the key may do once a lock has ended.
     marker = canary.ask("DELETE").version
     if not marker:
-        return Verdict.LOCKED, "the canary has survived, but nothing shows what the key may do to older files"
+        return Verdict.LOCKED, "the canary has survived, but it is unknown whether the key may delete older files"
     if not canary.ask("DELETE", marker).allowed:
         return Verdict.PROTECTED, "the bucket keeps versions, and the key may not delete them"
     # So that the bucket's lifecycle rule removes the canary.

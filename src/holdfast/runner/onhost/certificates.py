@@ -42,7 +42,7 @@ def _certificate_state(part: Data, valid_names: set[str]) -> Data:
     if not (certificate.is_file() and issuer.is_file()):
         return {"state": "absent"}
     if digest_of(issuer) != part["issuer"]:
-        return {"state": "differs", "why": "for other names, or of another authority"}
+        return {"state": "differs", "why": "issued for other names, or by another CA"}
     if part["name"] in valid_names:
         return {}
     result = ask(
@@ -51,7 +51,7 @@ def _certificate_state(part: Data, valid_names: set[str]) -> Data:
     if result.ok:
         return {}
     end = re.search(r"notAfter=(.+)", result.stdout)
-    return {"state": "differs", "why": f"ends {end.group(1)}" if end else "cannot be read"}
+    return {"state": "differs", "why": f"expires {end.group(1)}" if end else "cannot be read"}
 
 
 def install_certificate(ledger: Ledger, member: str, part: Data) -> None:

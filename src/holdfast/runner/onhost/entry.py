@@ -12,7 +12,7 @@ from holdfast.runner.onhost.processes import Unanswered, lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
 
 DISK_FULL = (
-    "the disk is full and its reserve used up: remove something (du -xm / | sort -n | tail shows what is large)"
+    "the disk is full and its reserve is used up: free some space (du -xm / | sort -n | tail lists large folders)"
 )
 LOW_PRIORITY_REQUESTS = ("look", "observe", "survey", "evidence", "audit")
 

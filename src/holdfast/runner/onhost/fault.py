@@ -62,7 +62,7 @@ def inject(request: Data) -> Data:
 def folder_of(fault: str) -> Path:
     """Return the folder of a fault. Raises Failed for an invalid name."""
     if not ID.fullmatch(fault):
-        raise Failed(f"{fault!r} cannot name a fault: up to 100 letters, digits, '.', '_' and '-'")
+        raise Failed(f"{fault!r} is not a valid fault name: use up to 100 letters, digits, '.', '_' and '-'")
     return STATE / fault
 
 
@@ -71,7 +71,7 @@ def arm(folder: Path, request: Data) -> None:
     if is_abandoned(folder):
         heal({"id": folder.name, "heal": []})
     if is_folder(folder):
-        raise Failed(f"fault {folder.name} is armed already: heal it first")
+        raise Failed(f"fault {folder.name} is already armed: heal it first")
     make_folder(folder, 0o700, os.geteuid(), os.getegid())
     state = {"undo_after_s": request["undo_after_s"], "heal": request["heal"]}
     for name, text in ((ARMED, json.dumps(state)), ("switch.py", request["switch"])):
@@ -79,7 +79,7 @@ def arm(folder: Path, request: Data) -> None:
     start_switch(folder)
     if not holds_within((folder / READY).exists, READY_TIMEOUT_S, POLL_S):
         remove(folder)
-        raise Failed(f"the dead man's switch did not start within {READY_TIMEOUT_S:g} s, so nothing was broken")
+        raise Failed(f"the dead man's switch did not start within {READY_TIMEOUT_S:g} s, so no fault was injected")
 
 
 def start_switch(folder: Path) -> None:

@@ -90,10 +90,8 @@ def look_part(part: Data, facts: Data) -> Data:
 def look_at_systemd(parts_by_kind: dict[str, list[Data]]) -> Data:
     """Return the properties of all units, and which are outdated. Uses one query, as systemd is slow per unit."""
     names = [part["name"] for part in parts_by_kind.get("unit", [])]
-    units, running = (
-        read_unit_properties(names, "Id,ActiveState,UnitFileState,LoadState,ExecMainStartTimestamp"),
-        packages_by_running_unit(parts_by_kind),
-    )
+    units = read_unit_properties(names, "Id,ActiveState,UnitFileState,LoadState,ExecMainStartTimestamp")
+    running = packages_by_running_unit(parts_by_kind)
     return {
         "units": units,
         "outdated": find_outdated_units(running, {name: units[name] for name in running if name in units}),
@@ -113,16 +111,18 @@ def look_package(part: Data, facts: Data) -> Data:
         needless = part.get("physical_only") and ask(["systemd-detect-virt", "--quiet"]).ok
         return {} if needless else {"state": "absent"}
     if part["name"] in facts["installing"]:
-        return {"state": "differs", "why": "its installation was cut off"}
+        return {"state": "differs", "why": "its installation was interrupted"}
     loose = facts["loose"].get(part["name"], [])
-    return {"state": "differs", "why": f"would start {', '.join(loose)} beside ours"} if loose else {}
+    return {"state": "differs", "why": f"would start {', '.join(loose)} beside Holdfast's units"} if loose else {}
 
 
 def attribute_loose_units(packages: list[Data], loose: dict[str, list[str]]) -> dict[str, list[str]]:
-    """Group loose units by the design's package that reports them; the first one reports those of dependencies."""
+    """Group units that would autostart by the design's package; the first package gets those of dependencies."""
     app_packages = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
     by_package: dict[str, list[str]] = {}
-    for package, units in loose.items() if app_packages else ():
+    if not app_packages:
+        return by_package
+    for package, units in loose.items():
         by_package.setdefault(package if package in app_packages else app_packages[0], []).extend(units)
     return by_package
 
@@ -206,7 +206,7 @@ def look_unit(part: Data, facts: Data) -> Data:
 
 
 def look_step(part: Data) -> Data:
-    """Run the check of a Step or Once part. Raises Unanswered."""
+    """Run the check of a Step or Once part. Raises NoAnswerError."""
     result = ask(part["unless"])
     if result.ok:
         return {}

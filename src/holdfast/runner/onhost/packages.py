@@ -76,7 +76,7 @@ def repair(ledger: Ledger) -> None:
     dpkg flushes its own database, but nothing flushes apt's lists and downloads or the files that package scripts
     write. A package may therefore count as installed and have empty files.
     """
-    emit_event(event="note", text="an installation of packages was cut off: it is made again")
+    emit_event(event="note", text="a package installation was interrupted: repeating it")
     run_apt([*_APT, "clean"], 60)
     for path in LISTS.glob("*_*"):
         files.discard(path)
@@ -130,7 +130,7 @@ def mask_package_units(ledger: Ledger) -> None:
         return
     run_checked(["systemctl", "mask", "--now", "--quiet", "--", *units], 90)
     run(["systemctl", "reset-failed", "--", *units])
-    emit_event(event="note", text=f"kept off: {', '.join(units)}")
+    emit_event(event="note", text=f"masked units: {', '.join(units)}")
 
 
 def run_apt(argv: list[str], timeout_s: float) -> str:
@@ -148,7 +148,7 @@ def run_apt(argv: list[str], timeout_s: float) -> str:
         elif holder != announced:
             emit_event(event="note", text=f"waiting for apt, which is in use by {holder}")
             announced = holder
-    raise Failed(f"apt is still in use by {announced} after {LOCK_TIMEOUT_S:.0f} s; when that has ended, try again")
+    raise Failed(f"apt is still in use by {announced} after {LOCK_TIMEOUT_S:.0f} s; try again when it has finished")
 
 
 def find_lock_holder(lock_path: str) -> str:

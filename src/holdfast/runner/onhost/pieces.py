@@ -29,16 +29,16 @@ def group_into_bundles(sizes_bytes: Mapping[str, int]) -> dict[str, list[str]]:
     Files are assigned by directory, so a change within one directory changes only one bundle.
     A directory that is larger than a bundle, such as a shop's images, is assigned file by file.
     """
-    small_files, folder_bytes = (
-        sorted(name for name, size in sizes_bytes.items() if size < LARGE_BYTES),
-        Counter[str](),
-    )
+    small_files = sorted(name for name, size in sizes_bytes.items() if size < LARGE_BYTES)
+    folder_bytes = Counter[str]()
     for name in small_files:
         folder_bytes[dirname(name)] += sizes_bytes[name]
     # A power of two, so that the assignment stays the same when the source grows a little.
     bundle_count = 1 << (folder_bytes.total() // BUNDLE_BYTES).bit_length()
+    if bundle_count == 1:
+        return {}
     files_by_bundle: dict[str, list[str]] = {}
-    for name in small_files if bundle_count > 1 else ():
+    for name in small_files:
         key = name if folder_bytes[dirname(name)] > BUNDLE_BYTES else dirname(name)
         number = int(sha256(key.encode(errors="surrogateescape")).hexdigest(), 16) % bundle_count
         files_by_bundle.setdefault(f"{BUNDLES}{number}", []).append(name)

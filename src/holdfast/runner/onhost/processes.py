@@ -60,8 +60,10 @@ def run_checked(argv: Argv, timeout_s: float = 60.0) -> str:
 
 
 def ask(argv: Argv, timeout_s: float = 20.0) -> Result:
-    """Run a read-only command whose result will be taken as fact. Raises Unanswered if it times out twice."""
+    """Run a read-only command whose result will be taken as fact. Raises NoAnswerError if it times out twice."""
     for attempt_timeout_s in (timeout_s, timeout_s * RETRY_FACTOR):
         if (result := run(argv, attempt_timeout_s)).exit_code not in TIMED_OUT:
             return result
-    raise Unanswered(f"{' '.join(map(str, argv[:2]))} timed out twice: what it asks hangs, or the host is too busy")
+    raise Unanswered(
+        f"{' '.join(map(str, argv[:2]))} timed out twice: the queried service hangs, or the host is too busy"
+    )

@@ -24,7 +24,7 @@ def answer(request: Data) -> Data:
     if not ledger["vault"]:
         return {"left": []}
     if ledger["vault"] != request["vault"]:
-        raise Failed("it belongs to another cluster by now: nothing is removed from it (see --without)")
+        raise Failed("it now belongs to another cluster, so nothing was removed from it (see --without)")
     if "member" not in request:
         return {"left": clear_server(ledger, request["system"], request["unmask"])}
     member_units = [name for name, member in members_by_unit(ledger).items() if member == request["member"]]

@@ -73,9 +73,8 @@ def try_command(argv: list[str]) -> str:
     if result.returncode == 0:
         return ""
     last_lines = (result.stderr or result.stdout).decode(errors="replace").strip().splitlines()[-3:]
-    return ": ".join(
-        [" ".join(argv[:4]), f"exit code {result.returncode}", *([" / ".join(last_lines)] if last_lines else [])]
-    )
+    message = f"{' '.join(argv[:4])}: exit code {result.returncode}"
+    return f"{message}: {' / '.join(last_lines)}" if last_lines else message
 
 
 def write_atomically(path: Path, text: str) -> None:

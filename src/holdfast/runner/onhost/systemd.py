@@ -6,12 +6,12 @@ Properties = dict[str, str]
 
 
 def unit_states(names: list[str]) -> dict[str, Properties]:
-    """Return the state of units by name; UnitFileState is "" for a unit that does not exist. Raises Unanswered."""
+    """Return the state of units by name; UnitFileState is "" for a unit that does not exist. Raises NoAnswerError."""
     return read_unit_properties(names, "Id,ActiveState,UnitFileState,LoadState,NeedDaemonReload")
 
 
 def read_unit_properties(names: list[str], properties: str) -> dict[str, Properties]:
-    """Return the properties of units by name; timestamps are ``@`` followed by Unix time. Raises Unanswered."""
+    """Return the properties of units by name; timestamps are ``@`` followed by Unix time. Raises NoAnswerError."""
     if not names:
         return {}
     result = ask(["systemctl", "show", "--timestamp=unix", "-p", properties, "--", *names])

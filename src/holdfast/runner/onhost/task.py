@@ -70,7 +70,7 @@ def start_task(request: Data) -> None:
         run_checked(RESET_FAILED_ARGV)
     make_folder(FOLDER, 0o700, 0, 0)
     if not (owner := APPLY_LOCK.read_text()):
-        raise Failed("nobody was heard here for half a minute, so this server has given the lock free: try again")
+        raise Failed("the lock on this host expired after 30 s without a heartbeat; run the command again")
     task_info = json.loads(owner) | {"what": request["what"], "aloud": request.get("aloud", False)}
     replace(INFO_FILE, json.dumps(task_info).encode(), 0o600)
     remove(OUTPUT_FILE)
@@ -92,11 +92,8 @@ def start_task(request: Data) -> None:
 def follow_task() -> Data:
     """Wait for the unit to end and return its result, sending all output or periodically the last line."""
     started_s = reported_s = time.monotonic()
-    streaming, offset_bytes, replaces_progress = (
-        INFO_FILE.exists() and json.loads(INFO_FILE.read_text()).get("aloud", False),
-        0,
-        False,
-    )
+    streaming = INFO_FILE.exists() and json.loads(INFO_FILE.read_text()).get("aloud", False)
+    offset_bytes, replaces_progress = 0, False
     while (unit_state := read_task_unit())["ActiveState"] in RUNNING_STATES:
         wait_for_exit(int(unit_state["MainPID"]), STREAM_INTERVAL_S if streaming else PROGRESS_INTERVAL_S)
         if streaming and (new_offset_bytes := forward_output(offset_bytes)) > offset_bytes:
@@ -143,7 +140,7 @@ def wait_for_exit(pid: int, timeout_s: float) -> None:
 def task_result(unit_state: Data) -> Data:
     """Return the task's result, given the final state of its unit."""
     exit_code = TIMED_OUT if unit_state["Result"] == "timeout" else int(unit_state["ExecMainStatus"])
-    output_tail = " / ".join(read_output_lines()[-LAST_LINES:]) or "it wrote nothing"
+    output_tail = " / ".join(read_output_lines()[-LAST_LINES:]) or "no output"
     return {
         "exit_code": exit_code,
         "last": read_output_lines()[-1:],

@@ -81,7 +81,7 @@ def store_piece(piece: Path, file: IO[bytes]) -> None:
         member = next((entry for entry in archive if entry.isfile()), None)
         data = archive.extractfile(member) if member and PIECE_NAME_PATTERN.fullmatch(piece.name) else None
         if member is None or data is None:
-            raise Failed(f"{piece.name} is no piece of a release")
+            raise Failed(f"{piece.name} is not a valid piece of a release")
         with replacing(
             piece, 0o755 if piece.name.endswith("x") else 0o644, os.geteuid(), os.getegid()
         ) as destination:
@@ -89,7 +89,7 @@ def store_piece(piece: Path, file: IO[bytes]) -> None:
                 digest.update(block)
                 destination.write(block)
             if digest.hexdigest() != piece.name.removesuffix("x"):
-                raise Failed(f"{piece.name} has another content than its name says: rebuild the release")
+                raise Failed(f"{piece.name} does not match its checksum: rebuild the release")
 
 
 def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
@@ -108,7 +108,8 @@ def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
         # Keep a live copy that was never checked: its host has not been drained. The next inspection checks it.
         spared = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
         manifests.keep(path, manifests.make_manifest(new_dir))
-        if is_new := not spared and bool(manifests.state_of(path, "")):
+        is_new = not spared and bool(manifests.state_of(path, ""))
+        if is_new:
             swap_into_place(ledger, part, new_dir)
     ledger["archives"] = [
         *(archive_path for archive_path in ledger["archives"] if archive_path != part["path"]),
@@ -172,7 +173,7 @@ def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:
     names: dict[str, str] = json.loads(file.read(_NAMES_MAX_BYTES)) if file else {}
     for name, piece in names.items():
         if os.path.normpath(name).startswith(("..", "/")) or not PIECE_NAME_PATTERN.fullmatch(piece):
-            raise Failed(f"{name!r} ({piece!r}) does not belong into a release")
+            raise Failed(f"{name!r} ({piece!r}) is not allowed in a release")
     return names
 
 

@@ -129,15 +129,18 @@ class WatchSession:
     def _listen(self, deadline_s: float) -> bool:
         """Collect answers for one round; return whether the operator's side is still connected."""
         while (remaining_s := deadline_s - time.monotonic()) > 0:
-            sources: dict[int, Any] = {poller.fd: poller for poller in self._askers if poller.fd is not None}
+            fds = [poller.fd for poller in self._askers if poller.fd is not None]
             if self._neighbours and self._neighbours.fd is not None:
-                sources[self._neighbours.fd] = self._neighbours
-            ready = select.select([sys.stdin.fileno(), *sources], [], [], remaining_s)[0]
+                fds.append(self._neighbours.fd)
+            ready = select.select([sys.stdin.fileno(), *fds], [], [], remaining_s)[0]
             now_s = time.monotonic()
             if sys.stdin.fileno() in ready and not self._hear_operator():
                 return False
-            replies = [sources[fd].hear(now_s) for fd in ready if fd in sources]
-            self._answers += [reply for reply in replies if reply]
+            for poller in self._askers:
+                if poller.fd in ready and (reply := poller.hear(now_s)):
+                    self._answers.append(reply)
+            if self._neighbours and self._neighbours.fd in ready:
+                self._neighbours.hear(now_s)
         return True
 
     def _hear_operator(self) -> bool:

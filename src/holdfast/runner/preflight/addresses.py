@@ -31,7 +31,7 @@ def check_clones(identities: Identities) -> Iterator[Finding]:
     for (host, first), (other_host, second) in combinations(sorted(identities.items()), 2):
         if first.instance == second.instance:
             remedy = "correct their addresses in the cluster file: each host needs a server of its own"
-            yield refusal(Check.IDENTITY, (host, other_host), "these are names for one machine", remedy)
+            yield refusal(Check.IDENTITY, (host, other_host), "these hosts are the same machine", remedy)
         elif not (first.vault and second.vault):
             for field, name, remedy in _CLONE_FIELDS:
                 if getattr(first, field) and getattr(first, field) == getattr(second, field):
@@ -50,7 +50,7 @@ def check_architectures(identities: Identities) -> Iterator[Finding]:
         return
     for host, identity in identities.items():
         if identity.architecture != TESTED_ARCHITECTURE and not identity.vault:
-            problem = f"Holdfast has never been tried on {identity.architecture}"
+            problem = f"Holdfast has never been tested on {identity.architecture}"
             yield warning(
                 Check.ARCHITECTURE, host, problem, f"use {TESTED_ARCHITECTURE}, or run holdfast drill prove first"
             )
@@ -67,9 +67,7 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
             if not IPv4Interface(address).is_loopback
         ]
         problem = f"no interface has its address {host.address}; it has {', '.join(addresses) or 'none'}"
-        remedy = (
-            "bring that interface up, or correct address; one that the provider maps to it (NAT) belongs in public"
-        )
+        remedy = "bring that interface up, or correct the address option; a provider's NAT address goes under public"
         yield refusal(Check.ADDRESS, host.name, problem, remedy)
     elif macs := facts.claimed.get(host.address):
         problem = f"another machine ({macs[0]}) also answers for its address {host.address}"
@@ -79,10 +77,12 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
     for name, other_identity in identities.items():
         if host.public and other_identity.card_of(host.public) and other_identity.instance != identity.instance:
             problem = f"its public address {host.public} belongs to {name}"
-            yield refusal(Check.ADDRESS, host.name, problem, "correct public in the cluster file")
-    for interface in identity.cards if spec.wireguard else ():
+            yield refusal(Check.ADDRESS, host.name, problem, "correct the public option in the cluster file")
+    if not spec.wireguard:
+        return
+    for interface in identity.cards:
         if any(IPv4Interface(address).network.overlaps(spec.network) for address in interface.addresses):
-            problem = f"the network of {interface.name} overlaps {spec.network}, that of the tunnel"
+            problem = f"the network of {interface.name} overlaps the tunnel's network {spec.network}"
             yield warning(Check.ADDRESS, host.name, problem, "choose another network in the cluster file")
 
 
@@ -106,9 +106,9 @@ def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[F
         and entry.interface not in (names := [interface.name for interface in identity.cards])
     ):
         problem = f"it has no interface {entry.interface} that is up, only {', '.join(names)}"
-        yield refusal(Check.VIP, host, problem, "correct interface in the edge layer, or leave it out")
+        yield refusal(Check.VIP, host, problem, "correct or remove the interface option of the edge layer")
     elif entry.vip and not entry.moved_by_provider and not find_interface_towards(identity, entry.vip):
-        problem = f"the floating address {entry.vip} is in none of its subnets, so no neighbour will ask it by ARP"
+        problem = f"the floating address {entry.vip} is in none of its subnets, so ARP cannot resolve it"
         # An address outside the cluster's network may be routed to the link, or to the only edge host.
         cannot_work = IPv4Address(entry.vip) in site.network and len(site.hosts_of("edge")) > 1
         yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP_REMEDY)
@@ -119,7 +119,7 @@ def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Facts) ->
     vip, routed = site.entry.vip or "", site.entry.moved_by_provider
     if interface := identity.card_of(vip):
         problem = f"the floating address {vip} is already set on {interface.name}"
-        remedy = "take it out of the server's network settings: Holdfast sets it on one host at a time"
+        remedy = "remove it from the server's network settings: Holdfast sets it on one host at a time"
         yield (warning if routed else refusal)(Check.VIP, host, problem, remedy)
     elif not routed and (macs := facts.claimed.get(vip)):
         problem = f"the floating address {vip} is in use by {macs[0]}"

@@ -36,8 +36,8 @@ async def examine(
 ) -> Preflight:
     """Examine the hosts that are not set up yet, without changing them or leaving anything behind.
 
-    ``vault`` is the ID of the cluster's vault. ``first`` means that no earlier host of the cluster can be holding
-    its floating address. ``spared`` lists addresses that this computer must not connect to.
+    ``vault`` is the ID of the cluster's vault. ``is_first_apply`` means that no earlier host of the cluster can be
+    holding its floating address. ``spared`` lists addresses that this computer must not connect to.
     """
     return await _Examination(design, fleet, spared).run(vault, is_first_apply)
 
@@ -73,10 +73,10 @@ def judge_hosts(
             yield from machine.check_machine(design, name, facts[name])
             yield from addresses.check_host_addresses(site, host, identities, facts[name])
             yield from addresses.check_domains(design.spec, name, facts[name])
-            yield from (
-                addresses.check_vip_interface(site, name, identities[name]) if name in site.hosts_of("edge") else ()
-            )
-            yield from addresses.check_vip_unused(site, name, identities[name], facts[name]) if is_first_apply else ()
+            if name in site.hosts_of("edge"):
+                yield from addresses.check_vip_interface(site, name, identities[name])
+            if is_first_apply:
+                yield from addresses.check_vip_unused(site, name, identities[name], facts[name])
 
 
 @dataclass
@@ -94,15 +94,15 @@ class _Examination:
             self.found.append(
                 refusal(Check.LOGIN, host, reason, "check its address, the firewalls, and your SSH key")
             )
-        greetings = await self._each(self.fleet.wires, lambda _, wire: system.fetch_system_info(wire))
+        system_infos = await self._each(self.fleet.wires, lambda _, wire: system.fetch_system_info(wire))
         unusable = {
             host: obstacle
-            for host, greeting in greetings.items()
-            if (obstacle := system.check_usable(host, greeting))
+            for host, system_info in system_infos.items()
+            if (obstacle := system.check_usable(host, system_info))
         }
         self.found += unusable.values()
         identities = await self._each(
-            greetings.keys() - unusable, lambda _, wire: _request_record(wire, "identity", Identity)
+            system_infos.keys() - unusable, lambda _, wire: _request_record(wire, "identity", Identity)
         )
         new_hosts = [host for host, identity in identities.items() if not identity.vault]
         for host in (host for host, identity in identities.items() if identity.vault not in ("", vault)):
@@ -111,7 +111,8 @@ class _Examination:
             )
             self.found.append(refusal(Check.IDENTITY, host, "it belongs to a cluster with other secrets", remedy))
         if new_hosts:
-            self.found += [obstacle for host in new_hosts for obstacle in system.check_clock(host, greetings[host])]
+            for host in new_hosts:
+                self.found += system.check_clock(host, system_infos[host])
             facts = await self._each(new_hosts, self._facts)
             self.found += judge_hosts(
                 self.design, identities, facts, is_first_apply and len(new_hosts) == len(identities)
@@ -202,7 +203,7 @@ class _Examination:
             Fleet({host: self.fleet.wires[host] for host in sorted(hosts)}, {}), run_with_timeout
         )
         for host, reason in failures.items():
-            problem = f"it could not be examined to the end: {reason}"
+            problem = f"its checks could not be completed: {reason}"
             self.found.append(warning(Check.UNCHECKED, host, problem, "run holdfast check servers again"))
         return answers
 
@@ -248,16 +249,20 @@ def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict
 
     The result is empty unless all hosts are new: a neighbour drops packets from an address that it holds itself.
     """
-    return {
-        host: vip
-        for site in spec.by_site
-        if (vip := site.entry.vip) and not site.entry.moved_by_provider and not spec.wireguard
-        if not any(identity.vault or identity.card_of(vip) for identity in identities.values())
-        for host in site.hosts_of("edge")
-        if host in identities
-        if addresses.find_interface_towards(identities[host], vip)
-        == identities[host].card_of(site.host(host).address)
-    }
+    vips: dict[str, str] = {}
+    for site in spec.by_site:
+        vip = site.entry.vip
+        if not vip or site.entry.moved_by_provider or spec.wireguard:
+            continue
+        if any(identity.vault or identity.card_of(vip) for identity in identities.values()):
+            continue
+        for host in site.hosts_of("edge"):
+            if host not in identities:
+                continue
+            cluster_interface = identities[host].card_of(site.host(host).address)
+            if addresses.find_interface_towards(identities[host], vip) == cluster_interface:
+                vips[host] = vip
+    return vips
 
 
 async def _request_record(wire: Wire, module: str, record_type: type[T], **request: object) -> T:

@@ -46,7 +46,7 @@ DATA_ADVISED_BYTES = 5 * GB
 EXECUTABLE_PATHS = ("/usr", "/usr/local", "/opt", "/var/lib")
 VOLATILE_PATHS = ("/run", "/var/cache", "/var/log", SHARED_MEMORY, *TEMPORARY)
 FLUSH_WARN_S = 0.02
-_OWN_FIREWALL = "Holdfast brings its own firewall, and a packet has to pass both"
+_OWN_FIREWALL = "Holdfast installs its own firewall, and a packet has to pass both"
 _CONTAINERS = "Holdfast's firewall forwards nothing, so its containers will lose their network"
 # Services that conflict with a cluster, each with the reason and the remedy.
 CONFLICTING_SERVICES = {
@@ -56,8 +56,8 @@ CONFLICTING_SERVICES = {
         _CONTAINERS,
         "move them to another server, then: systemctl disable --now docker.socket docker",
     ),
-    "kubelet.service": (_CONTAINERS, "use a server that is no node of Kubernetes"),
-    "k3s.service": (_CONTAINERS, "use a server that is no node of Kubernetes"),
+    "kubelet.service": (_CONTAINERS, "use a server that is not a Kubernetes node"),
+    "k3s.service": (_CONTAINERS, "use a server that is not a Kubernetes node"),
     "cloud-final.service": ("the server is still being set up", "wait for it: cloud-init status --wait"),
 }
 _SYSTEMD_CONFIG_HINT = "/etc/systemd/system.conf and system.conf.d, and reboot"
@@ -114,15 +114,15 @@ def check_memory(spec: Spec, host: str, facts: Facts) -> Iterator[Finding]:
     elif (total_bytes := sum(bytes_by_layer.values())) > facts.memory_bytes:
         problem = (
             f"it has {format_size(facts.memory_bytes)} of memory, "
-            f"and the file gives {format_size(total_bytes)} to {', '.join(layer_names)}"
+            f"but the cluster file assigns {format_size(total_bytes)} to {', '.join(layer_names)}"
         )
-        yield warning(Check.MEMORY, host, problem, "give it more, or them less")
+        yield warning(Check.MEMORY, host, problem, "add memory, or assign less to these layers")
     elif facts.available_bytes < AVAILABLE_MIN_BYTES:
         problem = (
             f"only {format_size(facts.available_bytes)} of its {format_size(facts.memory_bytes)} "
             "of memory are available"
         )
-        yield warning(Check.MEMORY, host, problem, "stop what takes it (ps aux --sort -rss | head), or give it more")
+        yield warning(Check.MEMORY, host, problem, "stop large processes (ps aux --sort -rss | head), or add memory")
 
 
 def check_mount(host: str, place: Place) -> Iterator[Finding]:
@@ -151,7 +151,7 @@ def check_permissions(host: str, modes: Mapping[str, int]) -> Iterator[Finding]:
     """Check that service users can access the system's files and folders."""
     for path, needed in REQUIRED_MODES.items():
         if (mode := modes.get(path, needed)) & needed != needed:
-            problem = f"{path} has mode {mode:o}, which keeps out apt and the users of services"
+            problem = f"{path} has mode {mode:o}, which denies access to apt and service users"
             yield refusal(Check.MOUNT, host, problem, f"chmod {mode | needed:o} {path}")
 
 
@@ -161,7 +161,7 @@ def check_free_space(host: str, places: tuple[Place, ...]) -> Iterator[Finding]:
     for place in {place.mount: place for place in ordered if not place.read_only}.values():
         need_bytes, need_inodes = REQUIRED_FREE.get(place.path, _LARGE_MINIMUM)
         problem = f"{place.mount} has {format_size(place.free_bytes)} free of {format_size(place.size_bytes)}"
-        remedy = f"make it larger, or remove something: du -xm {place.mount} | sort -n | tail"
+        remedy = f"enlarge it, or free some space: du -xm {place.mount} | sort -n | tail"
         nearly_full = 100 * place.free_bytes < (100 - UPLOADS_REFUSED_PERCENT) * place.size_bytes
         if place.free_bytes < need_bytes:
             yield refusal(Check.DISK, host, f"{problem}, and needs {format_size(need_bytes)}", remedy)
@@ -185,9 +185,9 @@ def check_time_servers(host: str, facts: Facts) -> Iterator[Finding]:
     """Check the time servers. Without any, a server never becomes healthy unless something else sets its clock."""
     if unreachable := [name for name, responded in facts.time_servers.items() if not responded]:
         has_no_time = len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container
-        remedy = "allow UDP port 123 outwards, or name servers that it can reach under time_servers"
+        remedy = "allow outgoing UDP port 123, or list reachable servers under time_servers"
         yield (refusal if has_no_time else warning)(
-            Check.CLOCK, host, f"no time comes from {', '.join(unreachable)}", remedy
+            Check.CLOCK, host, f"it cannot get the time from {', '.join(unreachable)}", remedy
         )
 
 
@@ -197,11 +197,11 @@ def check_dns_and_gateway(host: str, facts: Facts) -> Iterator[Finding]:
     A proxy may replace both, so `check_apt_sources` checks that packages are reachable.
     """
     if facts.resolved is None:
-        remedy = "correct /etc/resolv.conf, and allow port 53 outwards"
+        remedy = "correct /etc/resolv.conf, and allow outgoing port 53"
         yield warning(Check.DNS, host, "no DNS server answers, so names cannot be resolved", remedy)
     if not facts.default_route:
         problem = "it has no default route, so it cannot answer visitors from other networks"
-        yield warning(Check.ADDRESS, host, problem, "give it a gateway")
+        yield warning(Check.ADDRESS, host, problem, "configure a default gateway")
 
 
 def check_apt_sources(host: str, packages: Packages) -> Iterator[Finding]:
@@ -212,7 +212,7 @@ def check_apt_sources(host: str, packages: Packages) -> Iterator[Finding]:
         yield warning(Check.PACKAGES, host, "apt did not finish, so its sources are unchecked", remedy)
     elif packages.source_errors or packages.update_fails:
         blocks_apply = packages.missing and (packages.update_fails or packages.install_error)
-        problem = f"a package source fails: {next(iter(packages.source_errors), 'apt-get update ends with an error')}"
+        problem = f"a package source fails: {next(iter(packages.source_errors), 'apt-get update failed')}"
         yield (refusal if blocks_apply else warning)(Check.PACKAGES, host, problem, remedy)
     elif packages.asked and not has_debian:
         problem = f"apt has no source for Debian {DEBIAN} ({SUITE})"
@@ -221,8 +221,8 @@ def check_apt_sources(host: str, packages: Packages) -> Iterator[Finding]:
         problem = "apt has no source for security updates, so holdfast host patch would find none"
         yield warning(Check.PACKAGES, host, problem, f"add {SUITE}-security in /etc/apt/sources.list.d")
     if other_suites := [name for name in packages.releases if name.partition("-")[0] != SUITE]:
-        problem = f"apt has sources of another Debian: {', '.join(other_suites)}"
-        yield warning(Check.PACKAGES, host, problem, f"keep those of {SUITE} only")
+        problem = f"apt has sources for another Debian release: {', '.join(other_suites)}"
+        yield warning(Check.PACKAGES, host, problem, f"keep only the sources for {SUITE}")
 
 
 def check_installation(host: str, packages: Packages) -> Iterator[Finding]:
@@ -248,18 +248,19 @@ def check_services(host: str, facts: Facts) -> Iterator[Finding]:
     for unit in conflicting:
         reason, remedy = CONFLICTING_SERVICES[unit]
         yield warning(Check.SERVICES, host, f"{unit.removesuffix('.service')} is active: {reason}", remedy)
-    for table in () if conflicting else facts.filters:
-        problem = f"the nftables table {table} drops packets: {_OWN_FIREWALL}"
-        yield warning(Check.SERVICES, host, problem, f"nft delete table {table}, and remove what loads it")
+    if not conflicting:
+        for table in facts.filters:
+            problem = f"the nftables table {table} drops packets: {_OWN_FIREWALL}"
+            yield warning(Check.SERVICES, host, problem, f"nft delete table {table}, and stop loading it at boot")
     if facts.failed:
         problem = f"{', '.join(facts.failed)} failed, and a host with a failed unit does not count as healthy"
-        yield warning(Check.SERVICES, host, problem, "mend or disable it, then: systemctl reset-failed")
+        yield warning(Check.SERVICES, host, problem, "fix or disable it, then: systemctl reset-failed")
     if facts.needs_reboot:
-        yield warning(Check.SERVICES, host, "an update waits for a reboot", "reboot it now, while it serves nobody")
+        yield warning(Check.SERVICES, host, "an update requires a reboot", "reboot it now, before it is in use")
     if facts.accepts_passwords:
         yield warning(Check.LOGIN, host, PASSWORD_LOGIN, KEYS_ONLY)
     if not facts.forwards_ports:
-        problem = "sshd forwards no ports, which holdfast show console, tunnel and drill need"
+        problem = "sshd does not allow port forwarding, which holdfast show console, tunnel and drill need"
         yield warning(Check.LOGIN, host, problem, "set AllowTcpForwarding yes in /etc/ssh/sshd_config")
 
 
@@ -269,24 +270,24 @@ def check_leftovers(host: str, facts: Facts) -> Iterator[Finding]:
         problem = f"somebody has masked {', '.join(facts.masked)}, which the cluster needs"
         yield warning(Check.SERVICES, host, problem, "find out why: apply will unmask it")
     for folder in facts.in_use:
-        remedy = "move them away, or reinstall the server: an engine may take them for its own"
-        yield warning(Check.SERVICES, host, f"{folder} holds data of an earlier use", remedy)
+        remedy = "move it away, or reinstall the server: an engine may mistake it for its own data"
+        yield warning(Check.SERVICES, host, f"{folder} holds data from an earlier use", remedy)
 
 
 def check_alterations(host: str, altered: Alterations) -> Iterator[Finding]:
     """Check for system modifications that the engines would inherit. They may be intentional, so they only warn."""
     for names, problem, remedy in (
-        (altered.overrides, "units of the cluster are overridden by", "remove that, then: systemctl daemon-reload"),
+        (altered.overrides, "units of the cluster are overridden by", "remove them, then: systemctl daemon-reload"),
         (
             altered.environment,
             "services or commands inherit",
-            f"unset that in /etc/environment or {_SYSTEMD_CONFIG_HINT}",
+            f"unset them in /etc/environment or {_SYSTEMD_CONFIG_HINT}",
         ),
-        (altered.limits, "systemd limits every service too much", f"remove that from {_SYSTEMD_CONFIG_HINT}"),
+        (altered.limits, "systemd's default limits are too low", f"remove them from {_SYSTEMD_CONFIG_HINT}"),
         (altered.damaged, "files of packages are missing or changed", "find them with dpkg --search, and reinstall"),
-        (altered.shadowing, "Debian's programs or Python modules are shadowed by", "remove that from /usr/local"),
-        (altered.preloaded, "every program loads", "remove that from /etc/ld.so.preload"),
-        (altered.disowned, "an engine's user does not own its folder", "give it back with chown"),
+        (altered.shadowing, "Debian's programs or Python modules are shadowed by", "remove them from /usr/local"),
+        (altered.preloaded, "every program preloads", "remove them from /etc/ld.so.preload"),
+        (altered.disowned, "an engine's user does not own its folder", "correct the owner with chown"),
         (altered.pinned, "a permanent ARP entry would not follow a failover", "ip neighbour delete ADDRESS dev NAME"),
     ):
         if names:
@@ -304,12 +305,12 @@ def ports(host: str, facts: Facts, needed_ports: frozenset[tuple[str, int]]) -> 
     """Check for other programs that occupy the ports and units that the design needs."""
     for unit, used_ports in facts.in_the_way.items():
         on_ports = f" on port {', '.join(used_ports)}" if used_ports else ""
-        problem = f"{unit} runs{on_ports}, and the cluster needs its place"
-        yield refusal(Check.TAKEOVER, host, problem, "stop it for good; apply --take-over does that for a service")
+        problem = f"{unit} runs{on_ports}, and conflicts with a service of the cluster"
+        yield refusal(Check.TAKEOVER, host, problem, "stop and disable it; apply --take-over does that for a service")
     for listener in facts.listeners:
         if (listener.protocol, listener.port) in needed_ports and listener.unit not in facts.in_the_way:
             problem = (
-                f"{listener.program} ({listener.unit}) has {listener.protocol.upper()} port {listener.port}, "
+                f"{listener.program} ({listener.unit}) uses {listener.protocol.upper()} port {listener.port}, "
                 "which the cluster needs"
             )
-            yield refusal(Check.PORTS, host, problem, "stop it for good, or move it to another port")
+            yield refusal(Check.PORTS, host, problem, "stop and disable it, or move it to another port")

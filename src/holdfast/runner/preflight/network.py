@@ -81,7 +81,7 @@ def check_blocked_paths(reaches: Mapping[str, Reach]) -> Iterator[Finding]:
     for (host, address, error, is_vrrp, ports), sources in sources_by_failure.items():
         if not is_vrrp:
             problem = f"{', '.join(sources)} cannot reach it at {address} on {ports}: {error}"
-            remedy = f"allow that between the hosts, {_FIREWALLS}"
+            remedy = f"allow this traffic between the hosts, {_FIREWALLS}"
             hint = "" if all((source, host) in routed for source in sources) else "check subnets and routes, and "
             yield refusal(Check.REACH, str(host), problem, hint + remedy)
         # A path on which nothing at all passes is already reported by the branch above.
@@ -116,14 +116,13 @@ def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[
         ((route.host, route.mtu), (source, route)) for source, route in holes
     ).items():
         problem = (
-            f"packets of {mtu} bytes from {', '.join(source for source, _ in host_holes)} vanish, "
+            f"packets of {mtu} bytes from {', '.join(source for source, _ in host_holes)} are dropped, "
             "so connections would hang"
         )
         passes_bytes = min(route.passes_bytes for _, route in host_holes)
-        remedy = (
-            "set the MTU of the interfaces to that of their network"
-            f"{f': {passes_bytes} passes' if passes_bytes else ''}"
-        )
+        remedy = "set the MTU of the interfaces to that of their network"
+        if passes_bytes:
+            remedy += f": {passes_bytes} works"
         # On a lossy path, large packets may be lost by chance. A tunnel's packets are smaller than the MTU.
         matters = not spec.wireguard or passes_bytes < TUNNEL_PACKET_BYTES
         certain = matters and any(not route.lost for _, route in host_holes)
@@ -135,9 +134,9 @@ def check_packet_loss(reaches: Mapping[str, Reach]) -> Iterator[Finding]:
     for (host, peer), routes in _group_routes_by_pair(reaches).items():
         if (lost := sum(route.lost for route in routes)) >= LOST_WARN:
             problem = (
-                f"packets get lost: {lost} of {sum(route.sent for route in routes)} tries between {host} and {peer}"
+                f"packets are lost: {lost} of {sum(route.sent for route in routes)} tries between {host} and {peer}"
             )
-            remedy = "look at cables, load and rate limits: loss causes needless failovers"
+            remedy = "check cables, load and rate limits: loss causes needless failovers"
             yield warning(Check.LOSS, (host, peer), problem, remedy)
 
 
@@ -149,9 +148,9 @@ def check_latency(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Finding]
         if len({spec.host(name).site for name in pair}) > 1:
             if round_trip_s > BETWEEN_SITES_WARN_S:
                 problem += ", so the standby will lag"
-                yield warning(Check.DELAY, pair, problem, "choose sites that are nearer")
+                yield warning(Check.DELAY, pair, problem, "choose sites that are closer together")
         elif round_trip_s > ROUND_TRIP_WARN_S:
-            remedy = "keep the hosts of a site in one region; distant ones make a second site"
+            remedy = "keep the hosts of a site in one region; use a second site for distant hosts"
             yield warning(Check.DELAY, pair, f"{problem}, and commits wait for it", remedy)
 
 
@@ -174,7 +173,7 @@ def check_mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Findi
             f"{mtu} on {', '.join(host_names)}" for mtu, host_names in hosts.items()
         )
         names = tuple(name for host_names in hosts.values() for name in host_names)
-        yield warning(Check.MTU, names, problem, "give all the MTU of their network")
+        yield warning(Check.MTU, names, problem, "set all interfaces to the MTU of their network")
 
 
 def check_public_ports(
@@ -190,11 +189,11 @@ def check_public_ports(
             problem = f"its address {address} leads to {min(others)}"
             yield refusal(Check.ADDRESS, host, problem, "correct the addresses in the cluster file")
         elif len(failed) == len(results) and not identities[host].card_of(address):
-            problem = f"no interface has the address {address}, and from this computer it does not lead there"
+            problem = f"no interface has the address {address}, and this computer cannot reach the host at it"
             yield warning(Check.ADDRESS, host, problem, f"correct it, or allow {format_ports(failed)} {_FIREWALLS}")
         elif failed:
-            problem = f"this computer does not reach it on {format_ports(failed)}, so visitors may not either"
-            yield warning(Check.REACH, host, problem, f"allow that {_FIREWALLS}")
+            problem = f"this computer cannot reach it on {format_ports(failed)}, so visitors may be blocked too"
+            yield warning(Check.REACH, host, problem, f"allow these ports {_FIREWALLS}")
 
 
 def check_vip_filtering(

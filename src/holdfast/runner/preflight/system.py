@@ -54,17 +54,17 @@ async def fetch_system_info(wire: Wire) -> SystemInfo:
 async def explain_failure(host: str, wire: Wire) -> None:
     """After a failed request, raise WireError with a clear explanation if the server cannot run any request."""
     try:
-        greeting = await fetch_system_info(wire)
+        system_info = await fetch_system_info(wire)
     except WireError:
         return
     # Empty output adds nothing to the original error.
-    if (greeting.output.stdout or greeting.output.stderr) and (obstacle := check_usable(host, greeting)):
+    if (system_info.output.stdout or system_info.output.stderr) and (obstacle := check_usable(host, system_info)):
         raise WireError(f"{host}: {obstacle.what}; {obstacle.remedy}")
 
 
-def check_usable(host: str, greeting: SystemInfo) -> Finding | None:
+def check_usable(host: str, system_info: SystemInfo) -> Finding | None:
     """Return the obstacle that prevents all further requests to a server, or None."""
-    output, values = greeting.output, greeting.values
+    output, values = system_info.output, system_info.values
     if output.timed_out:
         return warning(Check.UNCHECKED, host, "it is too busy to answer", "run holdfast check servers again")
     if "now" not in values:
@@ -80,18 +80,18 @@ def check_usable(host: str, greeting: SystemInfo) -> Finding | None:
         return refusal(Check.SYSTEM, host, f"it lacks {', '.join(missing)}", f"apt-get install {' '.join(missing)}")
     if values.get("python") != "True":
         problem = "its python3 is too old, or lacks the standard library"
-        return refusal(Check.SYSTEM, host, problem, "apt-get install python3, and take any other one off root's PATH")
+        return refusal(Check.SYSTEM, host, problem, "apt-get install python3, and remove others from root's PATH")
     if not output.stdout.startswith("now="):
         problem = f"every command first prints {output.stdout.partition('now=')[0].strip()[:80]!r}"
         return refusal(Check.LOGIN, host, problem, "let ~/.bashrc and ~/.ssh/rc print only in interactive shells")
     return None
 
 
-def check_clock(host: str, greeting: SystemInfo) -> Iterator[Finding]:
+def check_clock(host: str, system_info: SystemInfo) -> Iterator[Finding]:
     """Compare a server's clock with this computer's, allowing for the duration of the request."""
-    now_s = float(greeting.values["now"])
-    ahead_s, behind_s = now_s - greeting.answered_s, greeting.asked_s - now_s
+    now_s = float(system_info.values["now"])
+    ahead_s, behind_s = now_s - system_info.answered_s, system_info.asked_s - now_s
     if (offset_s := max(ahead_s, behind_s)) > CLOCK_WARN_S:
         problem = f"its clock is {offset_s:.0f} s {'ahead of' if ahead_s > 0 else 'behind'} this computer's"
-        remedy = "set the one that is wrong: timedatectl set-ntp true, or date --set"
+        remedy = "correct the wrong clock: timedatectl set-ntp true, or date --set"
         yield (refusal if offset_s > CLOCK_MAX_S else warning)(Check.CLOCK, host, problem, remedy)
