@@ -131,7 +131,7 @@ def messages(*layers: str) -> list[str]:
     [
         (", vip: 10.9.0.1", "layers.edge.vip: vip 10.9.0.1 lies outside the network 10.5.0.0/24"),
         (", vip: 10.5.0.2", "layers.edge.vip: vip 10.5.0.2 is the address of host b"),
-        (", vip: 10.5.0.255", "layers.edge.vip: vip 10.5.0.255 is the network's own or broadcast address"),
+        (", vip: 10.5.0.255", "layers.edge.vip: vip 10.5.0.255 is the network or broadcast address"),
         (", vip: nowhere", "layers.edge.vip: must be an IPv4 address such as 10.0.0.11, not 'nowhere'"),
         (", certificate: x.pem", "layers.edge.certificate: certificate is given without key"),
         (", key: x.key", "layers.edge.key: key is given without certificate"),

@@ -91,7 +91,7 @@ def test_a_dump_is_refused_wherever_it_is_cut(site: Site) -> None:
     dumps = find_database(site.cluster.design, site.till.app).dumps
     for option in VARIANTS[site.till]:
         assert accepted_cuts(dumps, site.dump(option)) == [], option
-    assert "has no end" in site.load(site.dump().rpartition(b"CREATE TABLE")[0], "--replace", expect=1)
+    assert "truncated" in site.load(site.dump().rpartition(b"CREATE TABLE")[0], "--replace", expect=1)
     site.assert_intact()
 
 

@@ -189,7 +189,7 @@ def test_an_export_is_tried_and_imported_unless_it_is_cut(cluster: LabCluster, t
     cluster.holdfast("export", str(tmp_path), *app)
     new_table(cluster, till, "exported", 3)
     cut.write_bytes(gzip.decompress(dump.read_bytes()).rpartition(b"CREATE TABLE")[0])
-    assert "has no end" in cluster.holdfast("import", str(cut), *app, "--replace", "-y", expect=1).stderr
+    assert "truncated" in cluster.holdfast("import", str(cut), *app, "--replace", "-y", expect=1).stderr
     assert "took the whole dump" in cluster.holdfast("import", str(dump), *app, "--plan").stderr
     assert sql(cluster, till, "SELECT id FROM exported") == ["3"]
     cluster.holdfast("import", str(dump), *app, "--replace", "-y")

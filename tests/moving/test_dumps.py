@@ -144,8 +144,8 @@ def test_sorting_that_mariadb_lacks_is_translated() -> None:
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        (HEAD + b"INSERT INTO `a` VALUES (1,'x", "in the middle of what begins on line 3"),
-        (HEAD + b"INSERT INTO `a` VALUES (1);\n", "has no end"),
+        (HEAD + b"INSERT INTO `a` VALUES (1,'x", "in the middle of the statement on line 3"),
+        (HEAD + b"INSERT INTO `a` VALUES (1);\n", "is truncated"),
         (b"USE `a`;\nUSE `b`;\n" + END, "several databases, a and b"),
     ],
 )
@@ -241,7 +241,7 @@ def test_unlogged_tables_become_logged_and_settings_of_the_database_are_named() 
         (b"SELECT 1;\n\\copy a from program 'id'\n" + DONE, "line 2 is a command"),
         (b"\\connect a\n\\connect b\n" + DONE, "several databases: a and b"),
         (b"COPY a (x) FROM stdin;\n1\n2\n", "ends among rows"),
-        (b"SELECT 1;\n", "has no end"),
+        (b"SELECT 1;\n", "is truncated"),
         (b"SELECT 'x", "ends in the middle"),
     ],
 )

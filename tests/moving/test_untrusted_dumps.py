@@ -76,7 +76,7 @@ def test_a_compressed_block_is_inflated_piece_by_piece() -> None:
 @pytest.mark.parametrize("dumps", [MARIADB, POSTGRES])
 def test_an_endless_statement_is_refused(dumps: Dumps, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.model.dump.STATEMENT_BYTES_MAX", 10_000)
-    with pytest.raises(DumpError, match="longer than a database takes"):
+    with pytest.raises(DumpError, match="too long to load"):
         dumps.read(chain([b"SELECT '"], repeat(b"x" * 1000, 1000)))
 
 

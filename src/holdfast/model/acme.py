@@ -8,7 +8,7 @@ from holdfast.model.fields import Address, FieldError, PackageName, Section, She
 
 
 class AcmeDns(Section):
-    """A name server that takes updates (RFC 2136), or a command that adds and removes a TXT record."""
+    """A name server that accepts dynamic updates (RFC 2136), or a command that adds and removes a TXT record."""
 
     server: Address | None = Field(default=None, description="The primary name server of all your domains.")
     command: ShellCommand | None = Field(

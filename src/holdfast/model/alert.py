@@ -79,7 +79,7 @@ class ActiveAlert:
 class AlertCommands:
     """The commands for a host that sends alerts.
 
-    ``listing`` lists the active alerts; ``read`` parses its output, or raises ValueError. ``trial`` sends a test
+    ``listing`` lists active alerts; ``read`` parses its output, or raises ValueError. ``trial`` sends a test
     alert and waits until all receivers accept it or one refuses; it is empty if there are no receivers.
     """
 

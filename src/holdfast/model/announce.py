@@ -27,12 +27,12 @@ Endpoint = Annotated[
 
 
 class Announce(Section):
-    """A provider or a command that moves the floating address, or a name server that takes updates (RFC 2136)."""
+    """A provider or a command that moves the floating address, or a name server that accepts updates (RFC 2136)."""
 
     provider: Literal["hetzner", "digitalocean"] | None = Field(
         default=None, description="The cloud whose API moves the floating address."
     )
-    endpoint: Endpoint | None = Field(default=None, description="Another address of that API, for a lab.")
+    endpoint: Endpoint | None = Field(default=None, description="An alternative URL of that API, for a lab.")
     takes: Duration = Field(default="15s", description="How long the provider needs to move the address, at most.")
     command: ShellCommand | None = Field(
         default=None, description="Or: shell command that directs traffic to the host on which it runs."
@@ -63,7 +63,7 @@ class Announce(Section):
         if self.endpoint and self.endpoint.startswith("http:") and self.endpoint != LAB_ENDPOINT:
             raise FieldError("must have an endpoint with https://", "the token would travel unencrypted")
         if bool(self.command) != bool(self.dry_run):
-            raise FieldError("must have command and dry_run together", "the dry run finds a key that has expired")
+            raise FieldError("must have command and dry_run together", "the dry run detects an expired key")
         if self.is_here and not self.command:
             raise FieldError("must have a command for is_here")
         if self.dns and not self.key:

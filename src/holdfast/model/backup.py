@@ -70,7 +70,11 @@ class Backups:
     @property
     def shortfall(self) -> str:
         """The reason why the repository cannot restore the newest data; "" if it can."""
-        return self.problem or ("its archive has a gap" if self.is_cut else "" if self.backups else "no backup yet")
+        if self.problem:
+            return self.problem
+        if self.is_cut:
+            return "its archive has a gap"
+        return "" if self.backups else "no backup yet"
 
     def as_json(self) -> dict[str, Any]:
         """Return the listing as stable JSON data; times are in UTC, and None means never."""
@@ -109,12 +113,14 @@ class Inventory:
 
 def listing_options(thorough: bool, folder: str) -> tuple[str, ...]:
     """Return the command-line options for the program that an `Inventory` runs."""
-    return ("--from", folder) if folder else ("--try",) if thorough else ()
+    if folder:
+        return ("--from", folder)
+    return ("--try",) if thorough else ()
 
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """A database restored to an earlier time, beside production. ``enter``: the command to open it, run as root."""
+    """A database restored to an earlier time, beside production. Root runs ``enter`` to open it."""
 
     task: Task
     enter: tuple[str, ...]

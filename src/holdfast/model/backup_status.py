@@ -82,8 +82,8 @@ def state_fault(repository: str, upload: Mapping[str, Any]) -> str:
     if upload.get("foreign"):
         # As long as a server has a state, `join` uses it and does not query the storage.
         return (
-            f"{repository} has the backups and the state of another vault, which are left alone: to go on with them, "
+            f"{repository} has the backups and the state of another vault, which are left alone: to keep using them, "
             "reinstall the servers and run holdfast join in a fresh folder; to start over, use another repository"
         )
     reason = upload.get("why")
-    return f"{repository} lacks the cluster's state, with the key of the backups: {reason}" if reason else ""
+    return f"{repository} lacks the cluster's state, which holds the backup key: {reason}" if reason else ""

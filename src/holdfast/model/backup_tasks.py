@@ -32,7 +32,7 @@ def partial_restore_task(
     member: Member, argv: Argv, part: Argv, database: str, fact: str, requested_at: datetime
 ) -> Task:
     """Return the task that restores a ``part`` (the names of a database and a table) into the running database."""
-    description = f"{'.'.join(filter(None, part))} comes back into the running {database} on {member.host}"
+    description = f"{'.'.join(filter(None, part))} is restored into the running {database} on {member.host}"
     reason = "it is taken from a temporary copy beside the database; nothing is overwritten"
     return data_task(member, argv, description, reason, fact, requested_at, aside=False)
 
@@ -40,5 +40,5 @@ def partial_restore_task(
 def open_copy_task(member: Member, argv: Argv, database: str, fact: str, requested_at: datetime) -> Task:
     """Return the task that restores a copy of the database for inspection."""
     description = f"a copy of {database} is restored on {member.host}, beside the database"
-    reason = "nothing of it reaches production or its backups; it ends after a week, or when a new one is made"
+    reason = "it does not affect production or its backups; it is removed after a week, or when a new one is made"
     return data_task(member, argv, description, reason, fact, requested_at, aside=False)

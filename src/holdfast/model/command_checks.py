@@ -24,7 +24,9 @@ def command_findings(line: str, location: str) -> Iterator[Finding]:
         expansion = not is_script and _EXPANSION.search(re.sub(r"\\.|'[^']*'", "", token))
         if shell_syntax := expansion or _OPERATOR.search(re.sub(_QUOTED, "_", token)):
             # The rest of the word may be a secret.
-            message = f"no shell runs the command: the program gets {quote_input(shell_syntax[0])} as it stands there"
+            message = (
+                f"no shell runs the command: the program gets {quote_input(shell_syntax[0])} as a literal argument"
+            )
             yield Finding(message, location, "put the command into a script: sh start.sh")
             return
         if is_script:

@@ -27,7 +27,7 @@ class Offer(Generic[T_co]):
     """A service that a member provides on a port; ``terms`` describe how to use it. ``public``: open to everyone.
 
     ``layer``: the layer that owns the service, if the member only routes to it; by default the member's own layer.
-    ``trusting``: the service does not authenticate, so on cluster hosts only its clients' system users may connect.
+    ``trusting``: it has no login, so on cluster hosts only its clients' system users may connect.
     """
 
     terms: T_co

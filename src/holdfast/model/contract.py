@@ -28,7 +28,7 @@ from holdfast.model.task import Task
 from holdfast.model.tree import Tree
 
 HostCommand = Callable[[Context, Host], tuple[str, ...]]
-_DEFAULT_OUTAGE_RULE = outage_if_all_fail("it is away")
+_DEFAULT_OUTAGE_RULE = outage_if_all_fail("it is unavailable")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class Rules:
     - ``outage``: the effect on customers when several members fail at once, by the engine's own failover rules.
     - ``files``: option → path of a small text file of the user, such as a certificate. ``examine``: validates the
       contents of those files, keyed by option. The contents are not part of the design.
-    - ``not_in_lab``: options that `holdfast lab copy` leaves out: they reach the outside, or fit real servers only.
+    - ``not_in_lab``: options that `holdfast lab copy` omits: they reach the outside, or fit real servers only.
     - ``not_alone``: options that `holdfast restore --survivor` removes: they need several hosts.
     - ``guarantees``: a database's guarantees, from which `components/databases.py` derives rules.
     """
@@ -146,7 +146,7 @@ class BackupTasks:
       tests that new log arrives there. ``folder`` lists another site's off-site backups instead.
     - ``back_up(contexts, asked)``: the tasks, if any, that make backups now. ``contexts`` omits hosts that were left
       out on purpose, and begins with the leader if that is known.
-    - ``prove(context, asked)``: a restore test beside a database on this host.
+    - ``test_restore(context, asked)``: a restore test beside a database on this host.
     - ``start_due``: the command that starts due backups ahead of their timer. It does not wait for them.
     - ``open_copy(context, database, target, asked)``: a restored copy to inspect; ``target``: the recovery target.
     - ``restore_part(context, database, target, part, asked)``: restores a table or database in place.
@@ -211,7 +211,7 @@ class Diagnostics:
 class Monitoring:
     """The hooks of an engine that monitors other members.
 
-    - ``look_after(context, neighbours)``: additional parts, given all members on the host in start order.
+    - ``monitor_neighbours(context, neighbours)``: additional parts, given all members on the host in start order.
     - ``alert_commands``: list alerts and send a test alert (`holdfast alert`). ``log_search``: searches the stored
       logs (`holdfast logs`). ``web_console``: where the engine serves the console page.
     """

@@ -18,7 +18,7 @@ BATCH_BYTES = 2**20
 STATEMENT_BYTES_MAX = 2**30
 # Appended to an application's account name, for the account and database of a trial import.
 TRIAL_SUFFIX = "-trial"
-TRUNCATED = "the dump has no end: its last lines are missing. Make it again, or copy it again"
+TRUNCATED = "the dump is truncated: its last lines are missing. Export or copy it again"
 _BLANK = re.compile(rb"\s*+")
 Rows: TypeAlias = tuple[tuple[Any, ...], ...]
 # Returns whether a text fits into a column. Dumps turn strict mode off, so a longer text is silently truncated.
@@ -96,7 +96,7 @@ class Dumps:
     ``load`` and ``count`` receive their session's database: the application's own, or that of a temporary account of
     the same name (for a trial, or as named by ``beside``). The other scripts run as the application.
 
-    - ``known``: recognises the engine's dumps by their first bytes. ``takes``: describes the accepted format.
+    - ``known``: recognises the engine's dumps by their first bytes. ``takes``: the accepted format.
     - ``export``: the command that prints a dump on the old server.
     - ``import_bytes_per_s``: how fast an uncompressed dump is imported; see "Real data sizes" in docs/measured.md.
     - ``read``: summarises a whole dump. Raises DumpError.
@@ -110,8 +110,8 @@ class Dumps:
     - ``clean(database)``: removes the leftovers of an interrupted load; None if the engine leaves none.
     - ``count(database, tables)``: the loaded rows of each table, counted before they are put in place; None for a
       missing table. Tables that ``load`` skips on purpose are omitted.
-    - ``beside(database)``: where a real import is loaded; None for a transaction in the application's database.
-    - ``texts(dump, table)``: the text values in a table's rows. ``editing``: a ``load`` that edits text values.
+    - ``load_target(database)``: where a real import is loaded; None for a transaction in the application's database.
+    - ``texts(dump, table)``: the text values in a table's rows. ``editing``: a ``load`` that edits them.
     """
 
     known: Callable[[bytes], bool]
@@ -176,7 +176,7 @@ class DumpBuffer:
         Raises DumpError if the unconsumed text exceeds `STATEMENT_BYTES_MAX`.
         """
         if len(self) > STATEMENT_BYTES_MAX:
-            raise DumpError(f"what begins on line {self.line} is longer than a database takes: the dump is damaged")
+            raise DumpError(f"the statement or row on line {self.line} is too long to load: the dump is damaged")
         wanted_bytes = min(len(self), STATEMENT_BYTES_MAX - len(self))
         pieces, added_bytes = [self.buffer[self.at :]], 0
         while added_bytes <= wanted_bytes and (piece := next(self._pieces, b"")):
@@ -200,7 +200,7 @@ class DumpBuffer:
     def take_to(self, end: int) -> bytes:
         """Consume and return the text up to the offset ``end``. Raises DumpError for -1 (no end was found)."""
         if end < 0:
-            raise DumpError(f"the dump ends in the middle of what begins on line {self.line}: make or copy it again")
+            raise DumpError(f"the dump ends in the middle of the statement on line {self.line}: export it again")
         return self.take(end)
 
     def behind(self, needle: bytes, start: int) -> int:

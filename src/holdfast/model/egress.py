@@ -11,7 +11,7 @@ class UntrustedUser:
 
     In the cluster it may reach only public ports, the member's ports, and needed services of the kinds in ``uses``.
     ``ids``: the first and last UID of further, unnamed users that run the same code.
-    ``layer``: the layer that the code belongs to. ``barred``: TCP ports that are blocked outside the cluster, too.
+    ``layer``: the layer that the code belongs to. ``barred``: TCP ports blocked outside the cluster, too.
     """
 
     user: User

@@ -157,7 +157,7 @@ def _domain_hint(value: str) -> str:
     """Return the name that was probably meant, as a hint."""
     bare = re.sub("^[a-z]+://", "", value.strip()).split("/")[0].split(":")[0].rstrip(".")
     if bare.startswith("*."):
-        return "write _ : every name is served then"
+        return "write _ to serve every name"
     if " " in bare or "," in bare:
         return "write _ to serve several names"
     try:
@@ -184,7 +184,7 @@ def check_command(value: str) -> str:
     try:
         argv = shlex.split(line)
     except ValueError as error:
-        raise FieldError(f"cannot be split into words: {str(error).lower()}", "quotes come in pairs") from None
+        raise FieldError(f"cannot be split into words: {str(error).lower()}", "close every quote") from None
     if "\n" in line:
         raise FieldError("must be one line, as no shell runs it", "put the lines into a script: sh start.sh")
     _check_program(argv[0] if argv else "", " …" if argv[1:] else "")
@@ -207,12 +207,10 @@ def _check_program(program: str, rest: str) -> None:
     if "=" in program:
         raise FieldError("must begin with a program, not with an assignment", "variables belong in environment")
     if program in _BUILTINS:
-        raise FieldError(
-            f"must begin with a program; {program!r} is a word of the shell", "write a script: sh start.sh"
-        )
+        raise FieldError(f"must begin with a program; {program!r} is a shell builtin", "write a script: sh start.sh")
     if "/" in program and not program.startswith("/"):
         raise FieldError(
-            f"must begin with a program's name or its whole path, not {quote_input(program)}",
+            f"must begin with a program's name or absolute path, not {quote_input(program)}",
             _interpreter_hint(program, rest),
         )
 
@@ -220,7 +218,7 @@ def _check_program(program: str, rest: str) -> None:
 def _interpreter_hint(program: str, rest: str) -> str:
     """Return a hint on how to start a program that was given by a relative path."""
     if program.startswith("~"):
-        return "the application has no home directory: write the whole path"
+        return "the application has no home directory: write the absolute path"
     bare = program.removeprefix("./")
     runner = _INTERPRETERS.get(bare.rpartition(".")[2], "env")
     return f"write {runner} {program if runner == 'env' else bare}{rest}"
@@ -343,7 +341,7 @@ SiteFolder = Annotated[str, AfterValidator(check_site_folder)]
 Command = Annotated[str, AfterValidator(check_length), AfterValidator(check_command)]
 # A complete shell command line.
 ShellCommand = Annotated[str, AfterValidator(check_length), Field(min_length=1)]
-Variable = Annotated[str, matching(VARIABLE, "letters, digits and '_', and begin with no digit")]
+Variable = Annotated[str, matching(VARIABLE, "letters, digits and '_', not beginning with a digit")]
 Text = Annotated[
     str,
     BeforeValidator(as_text),

@@ -5,8 +5,8 @@ from ipaddress import IPv4Address, IPv4Network
 from holdfast.model.spec import Spec
 
 _UNREACHABLE_HINT = (
-    "take an unused one of it; for a public block, give the edge hosts their public addresses or name the interface; "
-    "for a provider's address, set announce"
+    "choose an unused address in it; for a public block, give the edge hosts their public addresses or name the "
+    "interface; for a provider's address, set announce"
 )
 
 
@@ -16,7 +16,7 @@ def find_vip_error(site: Spec) -> tuple[str, str] | None:
     if not _is_reachable(site):
         return f"vip {vip} lies outside the network {site.network}", _UNREACHABLE_HINT
     if vip in (str(site.network.network_address), str(site.network.broadcast_address)):
-        return f"vip {vip} is the network's own or broadcast address", "take an unused one"
+        return f"vip {vip} is the network or broadcast address", "choose an unused one"
     if owner := next((host.name for host in site.hosts if vip in (host.address, host.public)), ""):
         return f"vip {vip} is the address of host {owner}", "the floating address must be one that no host owns"
     return None

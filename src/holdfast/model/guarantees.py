@@ -9,10 +9,10 @@ class Feature(Enum):
     """A capability that only some database engines have."""
 
     DURABILITY_MODES = "`promises.durability` chooses what a commit waits for"
-    ISOLATION = "an application that is taken over reaches no database of another one"
+    ISOLATION = "a compromised application cannot reach the database of another one"
     ALL_WRITE = "every server can take writes"
     SESSION_DRAIN = "a switchover lets short transactions finish"
-    LARGE_CHANGES = "a very large change holds up its own session only"
+    LARGE_CHANGES = "a very large change blocks only its own session"
     EXACT_RESTORE = "point-in-time recovery is exact to the microsecond"
     RELEASE_ROLLBACK = "a restore brings back the release that fits the data"
     MIGRATION_GUARD = "a migration that blocks customers is aborted"
@@ -25,7 +25,8 @@ class Guarantees:
     """The guarantees that one layer gets from its engine and options.
 
     - ``engine``: the engine's display name. ``copies``: the hosts that store the data.
-    - ``failover_s``: the longest write outage when the leader's host dies. ``sooner``: advice to shorten it, if any.
+    - ``failover_s``: the longest write outage when the leader's host dies.
+    - ``sooner``: advice to shorten that outage, if any.
     - ``lacks``: for each missing feature, whole sentences that say what happens instead.
     """
 

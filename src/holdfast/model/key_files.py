@@ -50,13 +50,13 @@ def find_malformed_files(
     layer: Layer, texts: Mapping[str, str], forms: Mapping[str, KeyFormat]
 ) -> tuple[Finding, ...]:
     """Return a finding for each malformed file, without quoting it. Both mappings are keyed by option."""
-    key_files = ((option, form, texts[option].strip()) for option, form in forms.items() if option in texts)
-    return tuple(
-        Finding(
-            f"this file must hold {form.what}, but " + ("holds something else" if text else "is empty"),
-            f"layers.{layer.name}.{option}",
-            form.remedy,
-        )
-        for option, form, text in key_files
-        if not form.fits(text)
-    )
+    findings = []
+    for option, key_format in forms.items():
+        if option not in texts:
+            continue
+        text = texts[option].strip()
+        if not key_format.fits(text):
+            actual = "holds something else" if text else "is empty"
+            message = f"this file must hold {key_format.what}, but {actual}"
+            findings.append(Finding(message, f"layers.{layer.name}.{option}", key_format.remedy))
+    return tuple(findings)

@@ -15,7 +15,7 @@ ADDRESS = "[A-Za-z0-9][A-Za-z0-9._+=-]*@[A-Za-z0-9][A-Za-z0-9.-]*"
 MailAddress = Annotated[str, matching(ADDRESS, "a mail address such as web@example.org")]
 MailMode = Annotated[
     Literal["send", "catch"],
-    Field(description="What becomes of its mail. catch: it never leaves the host; `holdfast mail list` shows it."),
+    Field(description="How its mail is handled. catch: it never leaves the host; `holdfast mail list` shows it."),
 ]
 MailDomains = Annotated[
     tuple[Domain, ...],

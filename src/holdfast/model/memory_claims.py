@@ -1,4 +1,4 @@
-"""What the layers of a cluster claim of each host's memory."""
+"""The claims of a cluster's layers on each host's memory."""
 
 from dataclasses import asdict
 

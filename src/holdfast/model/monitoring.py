@@ -11,7 +11,7 @@ from holdfast.model.fields import Section, matching
 from holdfast.model.spec import Options, Spec
 from holdfast.model.terms import Terms
 
-UserName = Annotated[str, matching("[a-z][a-z0-9-]{0,31}", "a name of small letters, digits and '-'")]
+UserName = Annotated[str, matching("[a-z][a-z0-9-]{0,31}", "a name of lower-case letters, digits and '-'")]
 PageUrl = Annotated[str, matching(r"https?://[\w.:/~%?&=+-]+", "a URL such as https://example.org/runbook.html")]
 
 

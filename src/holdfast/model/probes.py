@@ -158,7 +158,7 @@ def _timeout_reading(probe: Probe) -> Reading:
 
 
 def _journal_hint(units: tuple[str, ...]) -> str:
-    return f"journalctl {' '.join(f'-u {unit}' for unit in units)} on that host tells more" if units else ""
+    return f"journalctl {' '.join(f'-u {unit}' for unit in units)} on that host has details" if units else ""
 
 
 def _with_default_remedy(reading: Reading, units: tuple[str, ...]) -> Reading:

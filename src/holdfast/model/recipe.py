@@ -44,7 +44,10 @@ class Recipe:
     def made(self, release: str) -> tuple[str, ...]:
         """Return the digests of those parts of a release that are built, not just copied from the directory."""
         files_digest, dependencies_digest = split_release_name(release)
-        return (*((files_digest,) if self.finish else ()), *((dependencies_digest,) if dependencies_digest else ()))
+        digests = [files_digest] if self.finish else []
+        if dependencies_digest:
+            digests.append(dependencies_digest)
+        return tuple(digests)
 
     def release(self, source: str) -> str:
         """Return the name of the release that this recipe builds from the directory with the digest ``source``."""

@@ -63,7 +63,7 @@ class EntryOptions(Options):
     """
 
     vip: Address | None = Field(default=None, description="Floating address of the cluster; one edge host holds it.")
-    interface: Interface = Field(default="", description="Interface that carries it; by default found by the routes.")
+    interface: Interface = Field(default="", description="Interface that carries it; by default taken from routes.")
     announce: Announce | None = Field(
         default=None,
         description="Redirects traffic where the network cannot: `{provider, key}` moves the address at `hetzner` or "
@@ -77,12 +77,12 @@ class EntryOptions(Options):
         "renews itself; you agree to its terms.",
     )
     acme_server: str = Field(
-        default="", pattern=r"^(https://\S+)?$", description="Another authority: the address of its ACME directory."
+        default="", pattern=r"^(https://\S+)?$", description="The ACME directory URL of another authority."
     )
     acme_dns: AcmeDns | None = Field(
         default=None,
         description="Proves the domains by DNS instead of port 80, as wildcards require: `{server, key}` for a name "
-        "server that takes updates, `{command, packages, key}` for a provider's API.",
+        "server that accepts updates, `{command, packages, key}` for a provider's API.",
     )
     max_body_size: BodySize = Field(
         default="64m",
@@ -106,7 +106,7 @@ class EntryOptions(Options):
 
 
 class SiteOptions(Options):
-    """Options that every engine of applications has: the names under which visitors find one."""
+    """Options that every engine of applications has: its domains, files, cache and mail."""
 
     domains: tuple[SiteName, ...] = Field(
         default=(),
@@ -201,7 +201,7 @@ class Layer:
     """One layer of the stack: its name, kind, engine and hosts, and the engine's options.
 
     ``owner``: the only application that uses it. One layer in the cluster file may be split into one for each
-    application; see `design.shares`.
+    application; see `design.cache_per_app`.
     """
 
     name: str

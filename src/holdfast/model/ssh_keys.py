@@ -17,12 +17,10 @@ _DSA = re.compile(r"ssh-dss ([A-Za-z0-9+/]{4})+([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]
 
 
 def parse_public_key(line: str) -> str:
-    """Return a key's type and data, without its comment. Raises WordError, which never quotes the input."""
+    """Return a key's type and data, without its comment. Raises FieldError, which never quotes the input."""
     key = " ".join(line.split()[:2])
     if re.search(r"\S\s+(ssh|ecdsa|sk)-\S+ AAAA", line.strip().partition("\n")[0]):
-        raise FieldError(
-            "must be a key without options such as from=", "remove all that stands before the key's type"
-        )
+        raise FieldError("must be a key without options such as from=", "remove everything before the key type")
     try:
         if not _DSA.fullmatch(key):
             load_ssh_public_key(key.encode())

@@ -1,4 +1,4 @@
-"""Backup repositories: hosts of the file, a bucket, or a directory on a server that speaks SFTP."""
+"""Backup repositories: hosts of the cluster, a bucket, or a directory on an SFTP server."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -14,7 +14,7 @@ Word = Annotated[str, matching("[!-~]+", "one word")]
 Bucket = Annotated[str, matching("[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", "the name of a bucket")]
 Days = Annotated[str, matching("[1-9][0-9]{0,3}d", "a number of days such as 14d")]
 TimeOfDay = Annotated[str, matching("([01][0-9]|2[0-3]):[0-5][0-9]", "a time of day such as 02:30")]
-Folder = Annotated[str, matching("/[A-Za-z0-9._/-]+", "the whole path of a directory")]
+Folder = Annotated[str, matching("/[A-Za-z0-9._/-]+", "the absolute path of a directory")]
 
 
 class OffsiteStorage(Section):
@@ -34,7 +34,7 @@ class OffsiteStorage(Section):
 class S3(OffsiteStorage):
     """A bucket of any object storage that speaks the S3 protocol."""
 
-    endpoint: Server = Field(description="Where it answers over HTTPS: s3.eu-central-1.amazonaws.com, or NAME:PORT.")
+    endpoint: Server = Field(description="Its HTTPS endpoint: s3.eu-central-1.amazonaws.com, or NAME:PORT.")
     bucket: Bucket = Field(description="The bucket. It must exist; backups are in a folder with the cluster's name.")
     region: Word = Field(default="us-east-1", description="Its region; most self-hosted stores ignore it.")
     access_key: Word = Field(description="The name of the access key.")
@@ -56,7 +56,7 @@ class Sftp(OffsiteStorage):
     """A directory on a server elsewhere, reached over SSH."""
 
     server: Server = Field(description="Its name or address; NAME:PORT when SSH does not answer on port 22.")
-    user: Word = Field(description="Who logs in there.")
+    user: Word = Field(description="The user to log in as.")
     path: Folder = Field(description="The directory. It must exist, and belong to that user.")
     key: str = Field(min_length=1, description="File beside this one with the private SSH key, without a passphrase.")
     known_hosts: str = Field(
@@ -77,7 +77,9 @@ class Sftp(OffsiteStorage):
 class Place(Section):
     """One item of ``to``: hosts of this file, or somewhere else."""
 
-    hosts: tuple[str, ...] = Field(default=(), description="Hosts of this file; each keeps a whole set of backups.")
+    hosts: tuple[str, ...] = Field(
+        default=(), description="Hosts of this file; each keeps a complete set of backups."
+    )
     s3: S3 | None = Field(default=None, description="Or: a bucket of an object storage.")
     sftp: Sftp | None = Field(default=None, description="Or: a directory on a server elsewhere.")
 
@@ -92,7 +94,7 @@ class BackupOptions(Options):
 
     to: tuple[Place, ...] = Field(
         default=(),
-        description="Repositories, each with a whole set of backups. By default two hosts of the layer, if "
+        description="Repositories, each with a complete set of backups. By default two hosts of the layer, if "
         "possible spare ones, else those with a database.",
     )
     keep: Days = Field(
@@ -164,7 +166,9 @@ def folder_of(spec: Spec | None) -> str:
 def _default_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     exposed = exposed_hosts(spec)
     safe = tuple(host for host in layer.hosts if host not in exposed)
-    return spec.pair(safe) if len(safe) > 1 else spec.spread(safe, layer.hosts, 2) if safe else spec.pair(layer.hosts)
+    if len(safe) == 1:
+        return spec.spread(safe, layer.hosts, 2)
+    return spec.pair(safe or layer.hosts)
 
 
 def exposed_hosts(spec: Spec) -> frozenset[str]:
@@ -183,7 +187,6 @@ def repositories_served_by(spec: Spec, layer: Layer, host: str, sources: Iterabl
     ``sources``: the candidates for that one host if no host has a repository.
     """
     all_repositories = repositories(spec, layer)
-    offsite_host = next((repository.host for repository in all_repositories if repository.host), "") or max(
-        sources, default=""
-    )
+    first_host = next((repository.host for repository in all_repositories if repository.host), "")
+    offsite_host = first_host or max(sources, default="")
     return tuple(repository for repository in all_repositories if (repository.host or offsite_host) == host)

@@ -17,7 +17,7 @@ class Code(Enum):
     FIREWALL_RELOADED = "the firewall was flushed within the last day, and the host reloaded it"
     PORT_UNREACHABLE = "a host cannot reach a port that it needs on another host"
     TUNNEL_PEER_SILENT = "a host has had no WireGuard handshake with another one for three minutes"
-    DEVICE_FAILING = "a disk, memory module, sensor, network card or clock shows early signs of failure"
+    DEVICE_FAILING = "a disk, memory module, sensor, network adapter or clock shows early signs of failure"
     DISK_MISSING = "a disk that was there last week can no longer be read"
 
     RESTART_NEEDED = "a service runs an older version than the one installed"
@@ -39,8 +39,8 @@ class Code(Enum):
     JOB_DELAYED = "a scheduled job started late"
     LOCK_BROKER_DOWN = "one of the brokers that give single workers and jobs their lock does not run"
 
-    MAIL_STUCK = "mail has waited for over five minutes, because the mail service does not take it"
-    MAIL_REFUSED = "the mail service has refused mail for good"
+    MAIL_STUCK = "mail has waited for over five minutes, because the mail service does not accept it"
+    MAIL_REFUSED = "the mail service has permanently rejected mail"
     MAIL_HELD = "an application has sent more mail than its limit allows, and the rest is held"
 
     ENGINE_PATCH_SKIPPED = "one of Holdfast's run-time patches does not fit the installed version of an engine"
@@ -57,7 +57,7 @@ class Code(Enum):
 
     BRICK_UNREACHABLE = "a brick of the shared folder is unreachable; one more failure loses the quorum"
     BRICK_NOT_DURABLE = "a brick may lose acknowledged writes in a power cut"
-    UPLOADS_REFUSED = "a brick or an edge takes no uploads, so that its disk keeps room for the databases"
+    UPLOADS_REFUSED = "a brick or an edge refuses uploads, to keep disk space free for the databases"
     HEAL_PAUSED = "the shared folder does not heal until a change of hosts is finished"
     SCRUB_RUNNING = "the bricks are being compared after an unclean stop"
     SCRUB_OVERDUE = "the weekly scrub of the bricks has not run"
@@ -65,13 +65,13 @@ class Code(Enum):
 
     STANDBY_SITE_NOT_READY = "the standby site is silent, lagging or not replicating"
     MIRROR_FAILING = "files are not being mirrored to the standby site"
-    FILES_OF_LOST_SITE = "a site that was given up had files that never reached the other one; they were put aside"
+    FILES_OF_LOST_SITE = "a site that was given up had files that never reached the other one; they were moved aside"
 
     NO_BACKUP_YET = "the first backup has not finished"
     BACKUP_FAILED = "the last attempt to make a backup failed"
     BACKUP_OVERDUE = "the newest backup is too old"
     BACKUP_TIMER_STALLED = "the program that makes backups has not run for too long"
-    BACKUP_SHRUNK = "the newest backup of an application has far fewer files than one before"
+    BACKUP_SHRUNK = "the newest backup of an application has far fewer files than an earlier one"
     BACKUP_INCOMPLETE = "backups of an application leave out a file that is larger than its disk"
     ARCHIVING_FAILING = "a repository is not receiving the database's WAL or binlog"
     RESTORE_TEST_FAILED = "a backup failed its restore test"

@@ -43,7 +43,7 @@ LISTS_BYTES, LISTS_INODES = 200 * 10**6, 100
 
 
 def answer(request: Data) -> Data:
-    """Return the `Facts` that an `Inspection` asks for."""
+    """Return the `PreflightFacts` that an `Inspection` asks for."""
     inspection = records.load(Inspection, request["inspection"])
     os.environ["RES_OPTIONS"] = "timeout:2 attempts:2"
     container = ask(["systemd-detect-virt", "--container", "--quiet"]).ok
