@@ -25,7 +25,7 @@ Each heading below names a kind of layer and an engine for it. All layers take t
 
 | key | type | default | meaning |
 |---|---|---|---|
-| `kind` | text | the layer's name | What the layer is. |
+| `kind` | text | the layer's name | The kind of layer. |
 | `engine` | text | the one marked as default below | The engine that serves the layer. |
 | `hosts` | list of text | all hosts | Names of the hosts it runs on, in any order. |
 """

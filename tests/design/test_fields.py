@@ -50,7 +50,7 @@ def content(design: Design, member: str, path: str) -> str:
         ("interface: a-name-of-sixteen", "ip link shows their names"),
         ("server_name: a..b", ""),
         ("server_name: https://shop.example.org/", "write shop.example.org"),
-        ("server_name: '*.example.org'", "write _ : every name is served then"),
+        ("server_name: '*.example.org'", "write _ to serve every name"),
         ("server_name: bücher.example", "write xn--bcher-kva.example"),
         ("server_name: shop.example.org; return 200", "write _ to serve several names"),
         ("max_body_size: 100", "write 100m"),
@@ -75,7 +75,7 @@ def test_an_option_of_the_edge_is_refused_in_its_place(option: str, hint: str) -
         ("web/main.py", "write python3 web/main.py"),
         ("cd web && ./start", "write a script: sh start.sh"),
         ("DEBUG=1 python3 main.py", "variables belong in environment"),
-        ("say 'hello", "quotes come in pairs"),
+        ("say 'hello", "close every quote"),
         ("+", "for example: command: python3 -m shop"),
         ('"a\\nb"', "put the lines into a script: sh start.sh"),
     ],
@@ -158,7 +158,8 @@ def test_clients_that_would_find_no_way_in_are_thought_of(layers: str, what: str
         (text(hosts=HOSTS.replace("hosts", "host")), "f:2:1: unknown key 'host' in the file; did you mean 'hosts'?"),
         (
             text(hosts=HOSTS.replace("a:", "localhost:")).replace("[a,", "[localhost,"),
-            "f:2:9: the name 'localhost' in hosts belongs to every host itself (127.0.0.1); take another name",
+            "f:2:9: the name 'localhost' in hosts is reserved for the loopback address (127.0.0.1); "
+            "choose another name",
         ),
         (
             text().replace("192.0.2.100", "false"),
@@ -175,8 +176,7 @@ def test_clients_that_would_find_no_way_in_are_thought_of(layers: str, what: str
         ("kind: Pod\nspec: {}\n", "f:1:1: this is not a cluster file; it needs name, hosts and layers at the top"),
         (
             text().replace("layers:\n  ", "layers:\n").replace("\n  app", "\napp"),
-            "f:3:1: layers has no value; indent what belongs to it below it, for example layers: {cache: {hosts: "
-            "[a, b, c]}}",
+            "f:3:1: layers has no value; indent its keys below it, for example layers: {cache: {hosts: [a, b, c]}}",
         ),
         (
             text(more="network: 10.0.0.0/24\n"),

@@ -105,7 +105,7 @@ def _matching_offers(
     )
     if not matches and not need.optional:
         description = f"{need.kind} of layer {need.layer}" if need.layer else need.kind
-        raise BindError(f"{client.name} needs {description} ({need.scope} host) and nobody offers it")
+        raise BindError(f"{client.name} needs {description} ({need.scope} host), but no member offers it")
     return matches
 
 

@@ -43,7 +43,7 @@ class Status:
     behind_s: Mapping[str, float] = field(default_factory=dict)
 
     def good_after(self, waited_s: float) -> bool:
-        """Return whether a caller may stop waiting. Non-vital members are only waited for until `NOT_VITAL_S`."""
+        """Return whether a caller may stop waiting. Non-vital members get only `NOT_VITAL_S`."""
         return self.health == HEALTHY or (self.serving and waited_s > NOT_VITAL_S)
 
     def as_json(self) -> dict[str, Any]:
@@ -167,7 +167,7 @@ def _all_in_states(design: Design, component: str, readings: Mapping[Member, Rea
 def summarize_problems(status: Status | None) -> str:
     """Summarize the cluster's problems for a progress message. ``status`` is None before the first answer."""
     if status is None:
-        return "nobody has answered yet"
+        return "no host has answered yet"
     problems = [
         f"{member.name}: {reading.reason or reading.state}"
         for member, reading in status.members

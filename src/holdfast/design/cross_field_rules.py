@@ -24,8 +24,8 @@ def cross_field_faults(document: Document, data: Mapping[str, Any]) -> Iterator[
     if document.network not in (None, network):
         yield FieldError(("network",), f"no host is in the network {document.network}", f"write {network}")
     for address, (owner, *others) in group_by_key((address, name) for name, address in addresses.items()).items():
-        message = f"duplicate address {address}: host {owner} has it already"
-        hint = "give it another address inside the tunnel" if document.wireguard else "every host has its own"
+        message = f"duplicate address {address}: host {owner} already has it"
+        hint = "give it another address inside the tunnel" if document.wireguard else "each host needs its own"
         yield from (FieldError(("hosts", name, "address"), message, hint) for name in others)
     # A host that names a site may be in another network; the real fault then is the missing `sites` key.
     if not document.sites and not any(
@@ -68,12 +68,12 @@ def address_faults(network: IPv4Network, is_explicit: bool, addresses: Addresses
             )
         elif address in (network.network_address, network.broadcast_address):
             kind = "network" if address == network.network_address else "broadcast"
-            yield FieldError(path, f"{subject} is the {kind} address of {network}", "take another one")
+            yield FieldError(path, f"{subject} is the {kind} address of {network}", "choose another one")
 
 
 def _network_hint(is_explicit: bool, addresses: Addresses) -> str:
     if is_explicit:
-        return "every host must lie inside network"
+        return "every host must be inside network"
     low, high = min(map(IPv4Address, addresses.values())), max(map(IPv4Address, addresses.values()))
     bits = (int(low) ^ int(high)).bit_length()
     if bits > 24:

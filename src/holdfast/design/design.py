@@ -238,8 +238,8 @@ def _build_parts(
                 _make_neighbour(instance.component, contexts[member], parts[member])
             )
     for member, context in contexts.items():
-        if look_after := instances[member.component].component.monitoring.look_after:
-            parts[member] += look_after(context, tuple(neighbours[member.host]))
+        if monitor := instances[member.component].component.monitoring.look_after:
+            parts[member] += monitor(context, tuple(neighbours[member.host]))
     return parts
 
 
@@ -271,7 +271,7 @@ def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
     for member, member_parts in parts.items():
         for part in member_parts:
             if isinstance(part, File) and (missing := values_in(part.content) - declared):
-                raise ValueError(f"{part.path} of {member.name} names values nobody declares: {sorted(missing)}")
+                raise ValueError(f"{part.path} of {member.name} refers to undeclared values: {sorted(missing)}")
 
 
 def problems(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Problem, ...]:

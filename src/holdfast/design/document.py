@@ -31,7 +31,8 @@ def parse_duration(value: Any) -> float:
     elif isinstance(value, str) and (match := re.fullmatch(DURATION, value)):
         value_s = float(match[1]) * _UNIT_S[match[3]]
     if not 0 <= value_s <= YEAR_S:
-        raise FieldError("must be a duration such as 30s, 500ms or 2m" + ", a year at most" * (value_s > YEAR_S))
+        limit = ", a year at most" if value_s > YEAR_S else ""
+        raise FieldError(f"must be a duration such as 30s, 500ms or 2m{limit}")
     return value_s
 
 
@@ -58,7 +59,7 @@ def parse_network(value: Any) -> IPv4Network:
 
 
 def validate_cluster_name(value: str) -> str:
-    """Validate and return a cluster name. Raises WordError."""
+    """Validate and return a cluster name. Raises FieldError."""
     if re.fullmatch(CLUSTER_NAME, value):
         return value
     suggestion = re.sub("[^a-z0-9]+", "-", value.lower()).strip("-")[:31]
@@ -69,11 +70,11 @@ def validate_cluster_name(value: str) -> str:
 
 
 def validate_host_name(value: str) -> str:
-    """Validate and return a host name. Raises WordError."""
+    """Validate and return a host name. Raises FieldError."""
     if value in ("layers", "promises", "drills"):
         raise FieldError("is a section of the file, not a host", "begin it in the first column")
     if value in LOCAL_NAMES:
-        raise FieldError("belongs to every host itself (127.0.0.1)", "take another name")
+        raise FieldError("is reserved for the loopback address (127.0.0.1)", "choose another name")
     if re.fullmatch(HOST_NAME, value):
         return value
     label = value.lower().split(".")[0].replace("_", "-")
@@ -82,7 +83,7 @@ def validate_host_name(value: str) -> str:
 
 
 def validate_layer_name(value: str) -> str:
-    """Validate and return a layer name, after which units, users and folders are named. Raises WordError."""
+    """Validate and return a layer name, after which units, users and folders are named. Raises FieldError."""
     if re.fullmatch(LAYER_NAME, value):
         return value
     suggestion = re.sub("[^a-z0-9]+", "-", value.lower())[:24].strip("-")
@@ -135,7 +136,7 @@ LayerName = Annotated[str, AfterValidator(validate_layer_name)]
 Zone = Annotated[str, matching(r"[\w][\w .:/-]{0,62}", "a short name such as rack1")]
 User = Annotated[str, matching("[a-z_][a-z0-9_-]{0,31}", "the name of a user")]
 
-KeyFile = Annotated[str, matching("(~/|[^~]|$).*", "a path; ~ stands for your own folder only")]
+KeyFile = Annotated[str, matching("(~/|[^~]|$).*", "a path; ~ may only mean your own home directory")]
 # These values reach ssh's command line, and a shell through ProxyCommand.
 _SSH_NAME = r"\w[\w.-]*"
 Destination = Annotated[
@@ -168,12 +169,12 @@ class HostEntry(Section):
         "address inside the tunnel, and by default follows from the host's name.",
     )
     public: Address | None = Field(
-        default=None, examples=["203.0.113.11"], description="Its public IPv4 address, if that is another one."
+        default=None, examples=["203.0.113.11"], description="Its public IPv4 address, if that differs."
     )
     ssh: Destination | None = Field(
         default=None,
         examples=["db1.example.org"],
-        description="What your computer connects to: an address, a DNS name, or a `Host` of `~/.ssh/config`. By "
+        description="The SSH destination: an address, a DNS name, or a `Host` of `~/.ssh/config`. By "
         "default `public`, or else `address`.",
     )
     host_key: Fingerprint | None = Field(
@@ -182,7 +183,7 @@ class HostEntry(Section):
     )
     zone: Zone | None = Field(
         default=None,
-        description="Failure domain: what can fail together (rack, room, power feed). By default the host's name: "
+        description="Failure domain: hosts that fail together (rack, room, power feed). By default the host's name: "
         "a domain of its own.",
     )
     site: LayerName | None = Field(default=None, description="Its site. By default the one that is not the standby.")
@@ -208,7 +209,7 @@ class LayerEntry(Section):
 
     model_config = ConfigDict(extra="allow", frozen=True)
 
-    kind: str | None = Field(default=None, description="What the layer is. By default its name says so.")
+    kind: str | None = Field(default=None, description="The kind of layer. By default the layer's name.")
     engine: str | None = Field(default=None, description="The engine that serves the layer.")
     hosts: tuple[str, ...] = Field(
         default_factory=tuple,
@@ -218,7 +219,7 @@ class LayerEntry(Section):
 
 
 class SitePromisesEntry(Section):
-    """What the loss of a site may cost; the drill site-lost measures it."""
+    """Recovery objectives for the loss of a site; the drill site-lost measures them."""
 
     rto: Rto = Field(
         default=SitePromises().rto_s,
@@ -233,7 +234,7 @@ class SitePromisesEntry(Section):
 
 
 class PromisesEntry(Section):
-    """What the owner of the cluster was promised; drills measure it."""
+    """The promises to the owner of the cluster; drills measure them."""
 
     rto: Rto = Field(
         default=30.0,
@@ -265,7 +266,7 @@ class SshEntry(Section):
     user: User = Field(
         default="root",
         description="User to log in as: root, or one with sudo without a password. Without this key and `operators`, "
-        "a `User` in `~/.ssh/config` counts.",
+        "a `User` in `~/.ssh/config` applies.",
     )
     port: int = Field(default=22, ge=1, le=65535, description="Port on which sshd listens; the firewall opens it.")
     jump: Jump = Field(
@@ -294,7 +295,7 @@ class DrillsEntry(Section):
         default=10,
         ge=3,
         le=100,
-        description="The load of a drill on each application. Fewer measure gaps less exactly.",
+        description="The load of a drill on each application. A lower rate measures outages less precisely.",
     )
 
 
@@ -351,7 +352,7 @@ class Document(Section):
         ge=2,
         le=40,
         description="Number of the standby site; by default the next one. Needed only when a removed site has left "
-        "off-site backups under that: `plan` then says what to write.",
+        "off-site backups under that number: `plan` then says what to write.",
     )
     layers: dict[LayerName, LayerEntry] = Field(
         json_schema_extra={"minProperties": 1},

@@ -33,7 +33,7 @@ _STAND_INS: Mapping[str, Any] = {"name": "unnamed", "hosts": {}, "layers": {}}
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """A possibly incomplete spec, the faults found so far, and the layers that could not be parsed (``broken``).
+    """A possibly incomplete spec, the faults found so far, and the names of the layers that could not be parsed.
 
     A host with a faulty entry gets an unused placeholder address in the spec.
     """
@@ -147,7 +147,7 @@ def _parse_layer(
 def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> Iterator[FieldError]:
     """Yield the faults in a layer's name and kind. The names of kinds and engines are reserved."""
     kinds = catalog.engines
-    # "staging" is not reserved: it is a common application name, and `obstacle` prevents confusion with a copy.
+    # "staging" is not reserved: it is a common application name, and `find_obstacle` detects a clash with a copy.
     reserved = [component.name for component in catalog.components.values() if component.beside != "app"]
     engine = catalog.called(kind)
     choice = f"engine: {engine.name}" if engine and not engine.default else ""
@@ -156,16 +156,16 @@ def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> It
         yield FieldError(("layers", name, "kind"), f"unknown kind {quote_input(kind)} of layer {name}", hint)
     elif is_explicit and name != kind and (name in kinds or name in reserved):
         message = f"a layer of kind {kind} cannot be called {name}"
-        yield FieldError(("layers", name), message, "take another name", on_key=True)
+        yield FieldError(("layers", name), message, "choose another name", on_key=True)
     elif kind not in kinds and engine and name in (engine.name, *engine.aliases):
         hint = f"{engine.name} serves layer {engine.kind}: write {engine.kind}" + (choice and f": {{{choice}}}")
         yield FieldError(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
     elif name in reserved and name not in kinds:
-        hint = "take another name"
+        hint = "choose another name"
         yield FieldError(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
     elif kind not in kinds:
         hint = (
-            did_you_mean(name, kinds) if closest_match(name, kinds) else f"say what it is by kind: {', '.join(kinds)}"
+            did_you_mean(name, kinds) if closest_match(name, kinds) else f"set its kind to one of: {', '.join(kinds)}"
         )
         yield FieldError(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
 
@@ -185,7 +185,9 @@ def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalo
 
 def _hint_other_engine(fault: FieldError, engine: Component, catalog: Catalog) -> FieldError:
     """Return a fault with a better hint, if its unknown key is an option of another engine of the same kind."""
-    for other in catalog.engines[engine.kind] if fault.on_key and len(fault.path) == 3 else ():
+    if not fault.on_key or len(fault.path) != 3:
+        return fault
+    for other in catalog.engines[engine.kind]:
         if fault.path[2] in catalog.components[other].options.model_fields:
             return replace(fault, hint=f"it is only for engine {other}, and this layer has {engine.name}: remove it")
     return fault

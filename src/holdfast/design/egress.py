@@ -25,13 +25,13 @@ def egress_rules(
     udp_ports = {peer.port for peer in peers if peer.protocol == "udp" and not peer.outside}
     host_declarations = {member: declaration for member, declaration in declarations.items() if member.host == host}
     host_bindings = [binding for binding in bindings if binding.client.host == host]
-    reaches = {
+    allowed_by_user = {
         untrusted.user.name: _allowed_reach(member, untrusted, host_declarations[member], host_bindings)
         for member in host_declarations
         for untrusted in host_declarations[member].untrusted
     }
     return EgressRules(
-        tuple(reaches[name] for name in sorted(reaches)),
+        tuple(allowed_by_user[name] for name in sorted(allowed_by_user)),
         _trusting_ports(spec, declarations, host_bindings),
         tuple(sorted(ports)),
         tuple(sorted((ports | udp_ports) - public_ports)),
@@ -69,4 +69,4 @@ def _trusting_ports(
         UnauthenticatedPort(spec.host(member.host).address, port, tuple(sorted(port_users - {""})))
         for (member, port), port_users in users.items()
     )
-    return tuple(sorted(ports, key=lambda trusting: (trusting.address, trusting.port)))
+    return tuple(sorted(ports, key=lambda entry: (entry.address, entry.port)))

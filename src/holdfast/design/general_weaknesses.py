@@ -38,12 +38,12 @@ _HARMFUL_PACKAGES = (
     ("certbot|python3-certbot.*", "cannot give the edge its certificate", "set acme in the edge layer instead"),
     (
         "rabbitmq-server|mongodb.*-server|mosquitto|supervisor",
-        "will not run: services of an application's packages are kept off",
+        "will not run: the services of an application's packages are disabled",
         "run it under workers, or outside the cluster",
     ),
     (
         "unattended-upgrades",
-        "knows nothing of the cluster, and could restart a service on all hosts at once",
+        "is not cluster-aware, and could restart a service on all hosts at once",
         "use patch.every instead",
     ),
     ("sysvinit-core|runit-init|linux-image-.*|grub-(pc|efi.*)", "changes how the server boots", "remove it"),
@@ -85,12 +85,14 @@ def general_weaknesses(spec: Spec, components: Mapping[str, Component]) -> Itera
 
 def unknown_time_zones(spec: Spec, known: Collection[str]) -> Iterator[Finding]:
     """Yield a finding for each unknown time zone in the options (Europe/Munich); none if ``known`` is empty."""
-    for layer in spec.layers.values() if known else ():
+    if not known:
+        return
+    for layer in spec.layers.values():
         for path, text in _walk_strings(layer.options.model_dump(exclude_defaults=True)):
             zone = re.search(r"(?i)(?<!\S)[a-z]+/\S+$", text)
             if zone and re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1]) and zone[0] not in known:
                 location = ".".join(("layers", layer.written, *path))
-                yield Finding(f"no time zone is called {zone[0]}", location, "timedatectl list-timezones lists them")
+                yield Finding(f"unknown time zone {zone[0]}", location, "timedatectl list-timezones lists them")
 
 
 def _walk_strings(value: object, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], str]]:
@@ -115,10 +117,14 @@ def _check_secret(layer: Layer, path: tuple[str, ...], text: str, location: str)
     elif path[0] in ("announce", "acme_dns"):
         remedy = 'put it into a file, name that under key, and read it from "$HOLDFAST_KEY_FILE"'
     elif layer.kind == "app":
-        remedy = f"read it from a variable: {command}" + ", and list that under build_secrets" * (path[0] == "build")
+        remedy = f"read it from a variable: {command}"
+        if path[0] == "build":
+            remedy += ", and list that under build_secrets"
     else:
         remedy = "remove it"
-    yield Finding("this looks like a secret in plain text: whoever can read this file has it", location, remedy)
+    yield Finding(
+        "this looks like a secret in plain text: anyone who can read this file can see it", location, remedy
+    )
 
 
 def _check_package(name: str, location: str, components: Mapping[str, Component]) -> Iterator[Finding]:
@@ -128,7 +134,7 @@ def _check_package(name: str, location: str, components: Mapping[str, Component]
     server = re.sub(r"^default-|-(server|\d+)$", "", name)
     for engine in components.values():
         if engine.kind in ("database", "cache") and server in (engine.name, *engine.aliases):
-            message = f"{name} is a server: as a mere package, it has no failover and no backup"
+            message = f"{name} is a server: installed as a package, it has no failover and no backup"
             yield Finding(message, location, f"remove it, and use the layer {engine.kind}: {{engine: {engine.name}}}")
         elif name == engine.name and "edge" in (engine.kind, engine.beside):
             yield Finding(f"{name} is part of the edge, which Holdfast sets up itself", location, "remove it")
@@ -142,13 +148,13 @@ def _check_floating_address(site: Spec) -> Iterator[Finding]:
     location = f"sites.{site.site.name}.vip" if site.site and site.site.standby else f"layers.{edge.name}.vip"
     if re.fullmatch(r"lo|(docker|podman|virbr|dummy|tun|wg|tailscale)\d+", entry.interface):
         message = f"{entry.interface} cannot announce the floating address to the network that visitors come from"
-        yield Finding(message, f"layers.{edge.name}.interface", "remove it: the routes tell the right interface")
+        yield Finding(message, f"layers.{edge.name}.interface", "remove it: the interface is found from the routes")
     if entry.moved_by_provider or vip not in site.network:
         return
     if vip in (site.network[1], site.network[-2]):
-        message = f"{vip} is often the router's address: if it is, taking it cuts the whole network off"
+        message = f"{vip} is often the router's address: if so, using it disconnects the whole network"
         yield Finding(
-            message, location, "take an unused address", Severity.MEDIUM if vip == site.network[1] else Severity.LOW
+            message, location, "choose an unused address", Severity.MEDIUM if vip == site.network[1] else Severity.LOW
         )
     subnets = group_by_key((IPv4Network(f"{site.host(name).address}/24", strict=False), name) for name in edge.hosts)
     if len(subnets) > 1:
@@ -159,7 +165,9 @@ def _check_floating_address(site: Spec) -> Iterator[Finding]:
             (f": hosts: [{', '.join(names)}]" for subnet, names in subnets.items() if vip in subnet), ""
         )
         yield Finding(
-            message, location, f"unless {site.network} is one subnet, keep the edge in that of {vip}{hosts_hint}"
+            message,
+            location,
+            f"unless {site.network} is one subnet, keep the edge in the subnet of {vip}{hosts_hint}",
         )
 
 
@@ -167,7 +175,9 @@ def _check_zones(spec: Spec) -> Iterator[Finding]:
     zones = sorted({host.zone for host in spec.hosts} - {host.name for host in spec.hosts})
     for spellings in group_by_key((re.sub(r"(?<=\D)[ _-]", "", zone.lower()), zone) for zone in zones).values():
         if spellings[1:]:
-            yield Finding("these count as different zones", ", ".join(spellings), "if they are one, spell them alike")
+            yield Finding(
+                "these count as different zones", ", ".join(spellings), "if they are one zone, use the same spelling"
+            )
 
 
 def _check_engine_files(layer: Layer, components: Mapping[str, Component]) -> Iterator[Finding]:
@@ -187,7 +197,7 @@ def _check_engine_files(layer: Layer, components: Mapping[str, Component]) -> It
 def _check_logins(spec: Spec) -> Iterator[Finding]:
     for key, names in group_by_key((key, name) for name, key in spec.ssh.operators.items()).items():
         if names[1:]:
-            message = f"{' and '.join(names)} have the same key: removing one of them locks nobody out"
+            message = f"{' and '.join(names)} have the same key: removing one of them revokes no access"
             yield Finding(message, "ssh.operators", "give each operator a key of their own")
         if message := find_key_weakness(key):
             yield Finding(message, f"ssh.operators.{names[0]}", NEW_KEY_REMEDY)
@@ -203,7 +213,9 @@ def _check_logins(spec: Spec) -> Iterator[Finding]:
 def _check_external_services(spec: Spec) -> Iterator[Finding]:
     """Yield a finding for each mail server, time server or jump host that is wrongly inside the cluster."""
     if spec.mail and _LOCALHOST.fullmatch(spec.mail.endpoint[0]):
-        yield Finding("each host would pass mail to itself: none gets out", "mail.server", "name your mail service")
+        yield Finding(
+            "each host would relay mail to itself: nothing is delivered", "mail.server", "name your mail service"
+        )
     host_by_alias = {
         name: host.name for host in spec.hosts for name in (host.name, host.address, host.public, host.ssh) if name
     }
@@ -211,7 +223,9 @@ def _check_external_services(spec: Spec) -> Iterator[Finding]:
         if server in host_by_alias or _LOCALHOST.fullmatch(server):
             yield Finding(f"{server} is in this cluster, whose hosts do not serve time", "time_servers", "remove it")
     if (jump := host_by_alias.get(spec.ssh.jump.rpartition("@")[2].partition(":")[0])) and spec.hosts[1:]:
-        yield Finding(f"while {jump} is down, you reach no server", "ssh.jump", "use a jump host outside the cluster")
+        yield Finding(
+            f"while {jump} is down, no server is reachable", "ssh.jump", "use a jump host outside the cluster"
+        )
 
 
 def _check_limits(spec: Spec) -> Iterator[Finding]:

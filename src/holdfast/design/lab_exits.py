@@ -65,7 +65,7 @@ def _edge_exits(spec: Spec) -> Iterator[str]:
     if entry.acme_dns and not _is_in_lab(spec, entry.acme_dns.server or ""):
         yield "acme_dns would change real DNS records"
     if entry.announce and not _stays_in_lab(spec, entry.announce):
-        yield "announce would lead customers away from the real servers"
+        yield "announce would redirect customers away from the real servers"
 
 
 def _stays_in_lab(spec: Spec, announce: Announce) -> bool:

@@ -27,7 +27,7 @@ def unreachable_layers(spec: Spec, instances: Instances) -> tuple[Finding, ...]:
     if any(offer.public for declaration in bind.declare(spec, instances).values() for offer in declaration.offers):
         return ()
     layer_names = ", ".join(sorted(spec.layers))
-    message = "the firewall lets only hosts of the cluster in: clients elsewhere reach nothing but SSH"
+    message = "the firewall admits only hosts of the cluster: clients elsewhere reach nothing but SSH"
     return (
         Finding(
             message,
@@ -45,7 +45,7 @@ def _duplicate_layers(spec: Spec, components: Mapping[str, Component]) -> Iterat
         if layer != other and not components[layer.engine].several:
             message = (
                 f"layer {layer.name} is a second {layer.kind} with engine {layer.engine}, beside {other.name}; "
-                "a file can have one"
+                "only one is allowed"
             )
             yield Problem(("layers", layer.name), message, "remove one of them", on_key=True)
 

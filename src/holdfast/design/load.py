@@ -42,7 +42,7 @@ CLUSTER_FILE = "cluster.yaml"
 MAX_FILE_BYTES = 1024 * 1024
 MAX_SOURCE_FILES = 200_000
 MAX_SOURCE_BYTES = 4 * 1024**3
-# What tools leave behind; linting an application must not make it another release.
+# Files of development tools; linting an application must not change its release digest.
 IGNORED = frozenset(
     {"__pycache__", ".git", ".venv", ".holdfast", "node_modules"}
     | {".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
@@ -135,7 +135,7 @@ def source_files(root: Path, private: FileIds = frozenset()) -> tuple[tuple[str,
         raise SourceError(f"holds more than {MAX_SOURCE_FILES} files", "name the directory of the application only")
     size_bytes = sum(path.lstat().st_size for _, path, _ in files)
     if size_bytes > MAX_SOURCE_BYTES:
-        message = f"holds {size_bytes / 1024**3:.1f} GiB; at most {MAX_SOURCE_BYTES // 1024**3} GiB go to the hosts"
+        message = f"holds {size_bytes / 1024**3:.1f} GiB; at most {MAX_SOURCE_BYTES // 1024**3} GiB are allowed"
         raise SourceError(message, "move data and build results out of it")
     return tuple(files)
 
@@ -219,12 +219,12 @@ def cluster_text(path: Path) -> str:
     if path == STDIN:
         return _decode(path, _read_stdin())
     try:
-        st = path.stat()
-        if not stat.S_ISREG(st.st_mode):
-            kind = "a directory" if stat.S_ISDIR(st.st_mode) else "a device or pipe"
+        file_stat = path.stat()
+        if not stat.S_ISREG(file_stat.st_mode):
+            kind = "a directory" if stat.S_ISDIR(file_stat.st_mode) else "a device or pipe"
             raise _file_error(path, f"this is {kind}, not a cluster file", _directory_hint(path))
-        if st.st_size > MAX_FILE_BYTES:
-            raise _file_error(path, f"the file has {st.st_size} bytes; a cluster file has at most {MAX_FILE_BYTES}")
+        if (size_bytes := file_stat.st_size) > MAX_FILE_BYTES:
+            raise _file_error(path, f"the file has {size_bytes} bytes; a cluster file has at most {MAX_FILE_BYTES}")
         return _decode(path, path.read_bytes())
     except FileNotFoundError:
         raise _file_error(path, "no such file", _missing_file_hint(path)) from None
@@ -237,7 +237,7 @@ def _read_stdin() -> bytes:
     """Read standard input and cache it, because one command may need the cluster file several times."""
     content = sys.stdin.buffer.read(MAX_FILE_BYTES + 1)
     if len(content) > MAX_FILE_BYTES:
-        raise _file_error(STDIN, f"more than {MAX_FILE_BYTES} bytes came in; that is the limit for a cluster file")
+        raise _file_error(STDIN, f"the input exceeds {MAX_FILE_BYTES} bytes, the limit for a cluster file")
     return content
 
 
@@ -274,7 +274,7 @@ def _missing_file_hint(path: Path) -> str:
         return f"did you mean {str(folder / match)!r}?"
     return (
         f"the current folder is {Path.cwd()}: go to the folder of your cluster file or give it with --file; "
-        "holdfast init writes a first one"
+        "holdfast init creates one"
     )
 
 
@@ -334,7 +334,7 @@ def _read_pinned_release(release: Path) -> str:
     except FileNotFoundError:
         return ""
     except PermissionError:
-        hint = f'if sudo has made it: sudo chown -R "$USER" {release.parent}'
+        hint = f'if it was created with sudo: sudo chown -R "$USER" {release.parent}'
         raise _file_error(release, "you have no permission to read this", hint) from None
     except (OSError, ValueError, LookupError, TypeError, RecursionError):
         digest = ""
@@ -368,7 +368,7 @@ def _missing_path_hint(path: Path) -> str:
     if path.is_symlink():
         return "it is a broken symbolic link"
     if "~" in path.parts:
-        return "write the whole path: only a shell knows ~"
+        return "write the full path: only a shell expands ~"
     names = [entry.name for entry in path.parent.iterdir()] if path.parent.is_dir() else []
     hint = did_you_mean(path.name, names) if closest_match(path.name, names) else ""
     return hint or "the path is relative to the cluster file"
@@ -389,10 +389,8 @@ def _normalize_mode(root: Path, name: str, path: Path, st_mode: int) -> int:
     if stat.S_ISLNK(st_mode):
         target = Path(os.path.normpath(path.parent / path.readlink()))
         if path.readlink().is_absolute() or not target.is_relative_to(os.path.normpath(root)):
-            raise SourceError(
-                f"contains a symbolic link that points outside it: {name}",
-                "copy what it points to into the directory",
-            )
+            hint = "copy what it points to into the directory"
+            raise SourceError(f"contains a symbolic link that points outside it: {name}", hint)
         return LINK_MODE
     if not stat.S_ISREG(st_mode):
         raise SourceError(f"contains something that is not a regular file: {name}", "remove it")

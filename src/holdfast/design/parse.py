@@ -122,9 +122,8 @@ def _engine_faults(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator
 
 def _without_damaged_layers(spec: Spec, damaged_paths: Set[Path], layer: Layer) -> Spec:
     """Return the spec without the other layers of this kind that lost an invalid value, to avoid false conflicts."""
-    excluded = {other.name for other in spec.of_kind(layer.kind) if ("layers", other.name) in damaged_paths} - {
-        layer.name
-    }
+    excluded = {other.name for other in spec.of_kind(layer.kind) if ("layers", other.name) in damaged_paths}
+    excluded.discard(layer.name)
     return replace(spec, layers={name: other for name, other in spec.layers.items() if name not in excluded})
 
 
@@ -135,7 +134,7 @@ def _idle_host_faults(spec_draft: Draft, instances: Iterable[Instance]) -> Itera
     used |= {name for instance in instances if not instance.component.system for name in instance.hosts}
     for host in spec_draft.spec.hosts:
         if host.name not in used:
-            message = f"host {host.name} is in no layer: it would get nothing"
+            message = f"host {host.name} is in no layer: nothing would run on it"
             yield Problem(("hosts", host.name), message, "add it to a layer, or remove it", on_key=True)
 
 

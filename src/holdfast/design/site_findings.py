@@ -46,7 +46,7 @@ def _single_server_findings(site: Spec, name: str) -> Iterator[Finding]:
     if len(site.hosts) == 1:
         message = (
             f"one server cannot fail over. While {name} is in charge, {site.hosts[0].name} carries all load, "
-            "each restart interrupts customers, and its death is the loss of a site"
+            "each restart interrupts customers, and its failure is the loss of a site"
         )
         yield Finding(
             message, f"site {name}", "keep it in charge only briefly, or give it three servers", Severity.LOW
@@ -55,7 +55,7 @@ def _single_server_findings(site: Spec, name: str) -> Iterator[Finding]:
 
 def _site_loss_findings(spec: Spec, first: str, second: str) -> Iterator[Finding]:
     costs = {
-        "database": f" Commits that have not reached {second} are lost: more, the further it is behind.",
+        "database": f" Commits that have not reached {second} are lost; the loss grows with its lag.",
         "files": " Files uploaded since the last copy are missing.",
         "cache": " Caches start empty, without their sessions and queued jobs.",
     }
@@ -67,7 +67,7 @@ def _site_loss_findings(spec: Spec, first: str, second: str) -> Iterator[Finding
         Severity.LOW,
     )
     yield Finding(
-        f"if it is lost as the standby, {first} goes on. But after a power cut {first} serves nothing until you act",
+        f"if it is lost as the standby, {first} keeps serving. But after a power cut it stays down until you act",
         f"site {second}",
         f"holdfast site switch {first} --lost {second}",
         Severity.LOW,

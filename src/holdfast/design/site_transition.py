@@ -23,7 +23,7 @@ def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> 
             "gone. Then remove it"
         )
     elif current.removed_site:
-        yield f"site {current.removed_site} is gone already. Apply the file without it first"
+        yield f"site {current.removed_site} has already been removed. Apply the file without it first"
     elif current.site_number != target.spec.site_number:
         yield _keep_number_message(current)
     elif current.sites:
@@ -33,10 +33,10 @@ def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> 
         if current.transfers or not current.unsettled.issubset(second.members):
             yield _UNFINISHED
         elif not same_places(current, layout_of(first)):
-            yield "a site is added by itself: make it the standby, and change other hosts with another apply"
+            yield "adding a site needs its own apply: make it the standby, and change other hosts separately"
         elif target.spec.standby_number <= current.last_folder:
             yield (
-                f"a removed site had number {current.last_folder}: the new one would write among its off-site "
+                f"a removed site had number {current.last_folder}: the new one would write to its off-site "
                 f"backups, and expire them. Write `standby_number: {current.last_folder + 1}` at the top of the file"
             )
 
@@ -53,18 +53,18 @@ def reused_number_obstacles(former: Layout, target: Design, record: str) -> Iter
     if spec.site_number in removed:
         yield (
             f"site number {spec.site_number} was removed, so its backups are outdated. Write `site_number: "
-            f"{former.site_number}` at the top of the file. To start from those backups all the same, delete {record}"
+            f"{former.site_number}` at the top of the file. To start from those backups anyway, delete {record}"
         )
     if spec.sites and spec.standby_number in removed:
         yield (
-            f"a removed site had number {spec.standby_number}: the standby would write among its off-site backups. "
+            f"a removed site had number {spec.standby_number}: the standby would write to its off-site backups. "
             f"Write `standby_number: {former.standby_number or former.last_folder + 1}` at the top of the file"
         )
 
 
 def _keep_number_message(site: Layout, key: str = "site_number") -> str:
     return (
-        "a site keeps its number, by which its transactions, its off-site folder and its tunnel addresses are known. "
+        "a site keeps its number, which identifies its transactions, its off-site folder and its tunnel addresses. "
         f"Write `{key}: {site.site_number}` at the top of the file"
     )
 
@@ -102,26 +102,24 @@ def _removal_obstacles(current: Layout, target: Design, without: frozenset[str])
     elif not may_move or desired.layers.keys() - remaining_layout.layers.keys():
         yield from _other_change_obstacles(remaining_layout, desired)
     for host in sorted(without & desired.names):
-        yield f"{host} is left out, and would go on waiting for the other site. Bring it back, or remove it first"
+        yield f"{host} is left out, and would keep waiting for the other site. Bring it back, or remove it first"
 
 
 def _other_change_obstacles(remaining_layout: Layout, desired: Layout) -> Iterator[str]:
     if remaining_layout.layers.keys() != desired.layers.keys() or not same_places(
         replace(remaining_layout, archives={}), desired
     ):
-        yield "a site is removed by itself: change other hosts and layers with another apply"
+        yield "removing a site needs its own apply: change other hosts and layers separately"
         return
     for component, places in remaining_layout.archives.items():
         if dropped := ", ".join(sorted(set(places).difference(desired.archives.get(component, ())))):
-            yield f"{component} has its history on {dropped}, and would move away. Name that in its layer"
+            yield f"{component} has its history on {dropped}, but would move elsewhere. List that place in its layer"
 
 
 def remaining_site_layout(removal: Phase) -> Layout:
     """Return the layout of the site that remains after a removal, as a cluster without sites."""
-    remaining, released_names = (
-        removal.start.at(removal.before.spec.sites[0].name),
-        {host.name for host in removal.released},
-    )
+    remaining = removal.start.at(removal.before.spec.sites[0].name)
+    released_names = {host.name for host in removal.released}
     unsettled = frozenset(member for member in remaining.unsettled if member.host not in released_names)
     return replace(remaining, hosts=tuple(replace(host, site="") for host in remaining.hosts), unsettled=unsettled)
 
@@ -129,10 +127,8 @@ def remaining_site_layout(removal: Phase) -> Layout:
 def layout_during_removal(removal: Phase, layout: Layout) -> Layout:
     """Extend a `remaining_site_layout` layout with the data that the next apply needs to resume the removal."""
     remaining_site, removed_site = (site.name for site in removal.before.spec.sites)
-    hosts, removed_layers = (
-        tuple(replace(host, site=remaining_site) for host in layout.hosts),
-        removal.start.at(removed_site).layers,
-    )
+    hosts = tuple(replace(host, site=remaining_site) for host in layout.hosts)
+    removed_layers = removal.start.at(removed_site).layers
     layers = {name: layer_hosts + removed_layers.get(name, ()) for name, layer_hosts in layout.layers.items()}
     return replace(
         layout, hosts=hosts + removal.released, layers=layers, standby=removed_site, removed_site=removed_site

@@ -40,7 +40,7 @@ def site_faults(document: Document) -> Iterator[FieldError]:
             hint = did_you_mean(name, document.sites) if document.sites else "list both sites under sites"
             yield FieldError(("hosts", host, "site"), f"site {name} of host {host} is not in sites", hint)
     for name in sorted(document.sites.keys() - site_by_host.values()):
-        yield FieldError(("sites", name), f"site {name} has no host", f"write site: {name} at a host", on_key=True)
+        yield FieldError(("sites", name), f"site {name} has no host", f"add site: {name} to a host", on_key=True)
 
 
 def with_sites(spec: Spec, document: Document) -> Spec:

@@ -271,7 +271,7 @@ def lasting_archives(phases: tuple[Phase, ...], component: str) -> set[str]:
 def _last_archive_obstacles(phases: tuple[Phase, ...], lost: set[str]) -> Iterator[str]:
     current, target = phases[0].start, phases[-1].after
     if current.transfers and displaced_hosts(current, target):
-        yield "history is on its way to new hosts. Finish that apply before a host gets another name or address"
+        yield "history is being moved to new hosts. Finish that apply before a host gets another name or address"
     for component, places in current.archives.items():
         if component not in target.components or lasting_archives(phases, component):
             continue
@@ -279,7 +279,7 @@ def _last_archive_obstacles(phases: tuple[Phase, ...], lost: set[str]) -> Iterat
             yield (
                 f"the history of layer {layer_of(target, component)} is on {_join_names(places)} only. "
                 "It is copied only between hosts, from one that keeps its name and address. "
-                "Name an old place beside the new ones, and drop it when they have enough history"
+                "List an old location with the new ones, and drop it when they have enough history"
             )
         elif seeded := {transfer.target for transfer in current.transfers if transfer.component == component} - lost:
             yield (
@@ -292,9 +292,9 @@ def _left_out_obstacles(phases: tuple[Phase, ...], absent: frozenset[str]) -> It
     for phase in phases:
         voters = (member for component in phase.regrouped for member in phase.after.of(component))
         needed = {member.host for member in (*voters, *phase.leaving, *phase.joining)}
-        for host in sorted(
-            absent & needed.union(*((transfer.source, transfer.target) for transfer in phase.transfers))
-        ):
+        for transfer in phase.transfers:
+            needed |= {transfer.source, transfer.target}
+        for host in sorted(absent & needed):
             yield f"{host} is left out, but this change needs it. Bring it back, or remove it from the file too"
 
 
@@ -319,9 +319,8 @@ def _describe_departures(phase: Phase, without: frozenset[str]) -> Iterator[str]
             folder for member in members for folder in _retained_data_folders(phase.before, member)
         )
         switchover_text = ", after a switchover of whatever it leads" if leads else ""
-        yield f"{host} leaves {names}{switchover_text}" + (
-            f". Its data stays in {data_folders}" if data_folders else ""
-        )
+        data_text = f". Its data stays in {data_folders}" if data_folders else ""
+        yield f"{host} leaves {names}{switchover_text}{data_text}"
     for old in phase.released:
         if new := changed.get(old):
             yield f"{old.name} ({old.address}) becomes {new.name} ({new.address}); until then, one host is missing"

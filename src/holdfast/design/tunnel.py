@@ -68,13 +68,13 @@ def _site_network(document: Document, host: str) -> IPv4Network:
 def tunnel_faults(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
     """Yield faults for missing or invalid host addresses.
 
-    ``document`` is `with_tunnel_addresses`; ``data`` is the raw input.
+    ``document`` is the result of `with_tunnel_addresses`; ``data`` is the raw input.
     """
     required_key = "public" if document.wireguard else "address"
     entries = {name: entry for name, entry in document.hosts.items() if isinstance(entry, HostEntry)}
     for name in entries:
         if isinstance(data["hosts"][name], dict) and required_key not in data["hosts"][name]:
-            hint = "the other hosts reach it there" if document.wireguard else ""
+            hint = "the other hosts connect to that address" if document.wireguard else ""
             yield FieldError(
                 ("hosts", name), f"missing key {required_key!r} in host {name}", hint, lacks=required_key
             )
@@ -83,23 +83,25 @@ def tunnel_faults(document: Document, data: Mapping[str, Any]) -> Iterator[Field
     for name, entry in entries.items():
         if entry.address and is_public(entry.address):
             message = f"address {entry.address} of host {name} is public, but a tunnel address must be private"
-            yield FieldError(("hosts", name, "address"), message, "leave it out, or take a private one")
+            yield FieldError(("hosts", name, "address"), message, "leave it out, or use a private one")
     for public, (owner, *others) in group_by_key((entry.public, name) for name, entry in entries.items()).items():
-        message = f"duplicate public address {public}: host {owner} has it already"
+        message = f"duplicate public address {public}: host {owner} already has it"
         yield from (
-            FieldError(("hosts", name, "public"), message, "every host has its own") for name in others if public
+            FieldError(("hosts", name, "public"), message, "each host needs its own") for name in others if public
         )
 
 
 def vip_in_tunnel_faults(spec: Spec) -> Iterator[FieldError]:
     """Yield a fault for a floating address inside the tunnel."""
-    for site in spec.by_site if spec.wireguard else ():
+    if not spec.wireguard:
+        return
+    for site in spec.by_site:
         if (vip := site.entry.vip) and IPv4Address(vip) in site.network:
             standby = site.site if site.site and site.site.standby else None
             parent_path = ("sites", standby.name) if standby else ("layers", site.of_kind("edge")[0].name)
             message = f"vip {vip} lies inside the tunnel, where visitors cannot reach it"
             yield FieldError(
-                (*parent_path, "vip"), message, "take a public one that your provider moves: see announce"
+                (*parent_path, "vip"), message, "use a public one that your provider moves: see announce"
             )
 
 

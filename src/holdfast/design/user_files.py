@@ -53,9 +53,7 @@ def source_folder_findings(source: Source, folder: PurePath, cluster_file: PureP
     """Yield a finding if a source directory holds more than the application. Both paths must be resolved."""
     location, remedy = f"layers.{source.name}.source", "give the application a folder of its own"
     if cluster_file.is_relative_to(folder):
-        message = (
-            f"{quote_input(source.path)} is also the folder of this file: all that lies there goes to the servers"
-        )
+        message = f"{quote_input(source.path)} is also the folder of this file: everything in it goes to the servers"
         yield Finding(message, location, f"{remedy}. (This file and the keys that it names are left out.)")
     elif is_system_path(str(folder)) and not folder.is_relative_to(cluster_file.parent):
         message = (
@@ -71,7 +69,9 @@ def login_key_findings(path: str, text: str) -> Iterator[Finding]:
 
 
 def _mail_file_problems(spec: Spec, read: ReadText) -> Iterator[Problem]:
-    for option, secret in spec.mail.secrets.items() if spec.mail else ():
+    if not spec.mail:
+        return
+    for option, secret in spec.mail.secrets.items():
         location = f"mail.{option}: {quote_input(secret.file)}"
         try:
             text = read(secret.file)

@@ -57,7 +57,7 @@ KeysAtPath = Callable[[Path], frozenset[str]]
 class FieldError(Problem):
     """A Problem with the details that `drop_consequences` needs to distinguish causes from consequences.
 
-    ``lacks``: the missing key. ``empty``: a required section is empty, so its keys may be misindented next to it.
+    ``empty``: a required section is empty, so its keys may be misindented next to it.
     ``about``: a name that is undefined elsewhere; only the first error about it is reported.
     """
 
@@ -174,7 +174,7 @@ def _no_value_error(path: Path, expected: str) -> FieldError:
     example = _EXAMPLES.get((str(path[0]), len(path)))
     omit_hint = "" if example or path[-1] in _REQUIRED or isinstance(path[-1], int) else ", or leave it out"
     if expected == "a mapping of keys":
-        hint = f"indent what belongs to it below it{omit_hint}" + (f", for example {example}" if example else "")
+        hint = f"indent its keys below it{omit_hint}" + (f", for example {example}" if example else "")
         return FieldError(path, f"{describe_path(path)} has no value", hint, empty=True)
     return FieldError(path, f"{describe_path(path)} has no value", f"give it {expected or 'one'}{omit_hint}")
 
@@ -213,7 +213,7 @@ def _describe_type(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float):
-        return "a number with a decimal point" if abs(value) < 2**53 else "such a large one"
+        return "a number with a decimal point" if abs(value) < 2**53 else "a number this large"
     names = {str: "text", int: "a number", dict: "a mapping", list: "a list"}
     return names.get(type(value), type(value).__name__)
 
@@ -226,12 +226,12 @@ def _type_hint(path: Path, expected: list[str], value: Any) -> str:
         return f"for example {example}"
     if "text" in expected and isinstance(value, bool | int | float):
         if value is True:
-            return "it is not a switch (see docs/reference/cluster-yaml.md); for the word itself, use quotes"
+            return "it is not a boolean option (see docs/reference/cluster-yaml.md); for the word itself, use quotes"
         return "leave it out" if value is False else "write it in quotes"
     if _NUMBERS & set(expected) and isinstance(value, str):
         return "write it without quotes" if value.strip().isdecimal() else ""
     if "true or false" in expected and isinstance(value, str):
-        return "write true or false, without quotes; YAML 1.2 knows no yes, no, on and off"
+        return "write true or false, without quotes; in YAML 1.2, yes, no, on and off are text"
     if "a list" in expected and isinstance(value, str):
         return "write it in [ ]"
     return ""
@@ -246,7 +246,8 @@ def _error_text(error: Any) -> str:
     if kind == "string_pattern_mismatch":
         return f"must have the form {context['pattern']}"
     if kind == "too_short":
-        return f"must have at least {context['min_length']} item{'s'[: context['min_length'] != 1]}"
+        noun = "item" if context["min_length"] == 1 else "items"
+        return f"must have at least {context['min_length']} {noun}"
     return _rephrase_library_message(error["msg"])
 
 

@@ -51,14 +51,14 @@ _PARSER_MESSAGES = (
     (
         "mapping values are not allowed",
         "a second ':' on this line, or a wrong indentation",
-        "quote the text, or begin the key below its neighbours",
+        "quote the text, or align the key with its siblings",
     ),
-    ("expected '<document start>'", "something follows the end of the only value", "one mapping makes a file"),
+    ("expected '<document start>'", "unexpected text after the top-level value", "the file must be a single mapping"),
     ("could not find expected ':'", "a key without ':'", "write 'key: value'"),
     ("but found '}'", "a '}' without '{'", ""),
     ("but found ']'", "a ']' without '['", ""),
-    ("but found ','", "a ',' that belongs to no list", "put texts with commas in quotes"),
-    ("expected <block end>", "not indented like its neighbours", "keys of one mapping begin in one column"),
+    ("but found ','", "a ',' outside a list", "quote values that contain commas"),
+    ("expected <block end>", "not indented like its siblings", "keys of a mapping must start in the same column"),
     ("expected ',' or '}'", "a '{' is not closed, or a ',' is missing", ""),
     ("expected ',' or ']'", "a '[' is not closed, or a ',' is missing", ""),
     ("unexpected end of stream", "a quote is not closed", ""),
@@ -214,7 +214,9 @@ def _tab_errors(text: str, file: str) -> tuple[Located, ...]:
 
 def find_missing_space(text: str) -> str:
     """Return the character (":" or "-") after which ``text`` appears to lack a space, or ""."""
-    return ":" if _KEY_WITHOUT_SPACE.match(text) else "-" if re.match(r"-[^\s-]", text) else ""
+    if _KEY_WITHOUT_SPACE.match(text):
+        return ":"
+    return "-" if re.match(r"-[^\s-]", text) else ""
 
 
 def _find_root_cause(text: str, stop: _FatalSyntaxError) -> tuple[Mark, str, str] | None:
@@ -355,7 +357,7 @@ class _Builder:
     def _entry(self, event: Any, depth: int, entries: dict[str, Entry]) -> None:
         at = _from_parser_mark(event.start_mark)
         if not isinstance(event, ScalarEvent):
-            hint = "quote texts that begin with * { ["
+            hint = "quote text that begins with * { ["
             raise _FatalSyntaxError(at, "a key must be plain text, not a list, mapping or alias", hint)
         name = "" if self._scalar(event, at).value == "" else _join_surrogates(event.value)
         node = self._node(next(self._events), depth + 1)
@@ -380,7 +382,7 @@ class _Builder:
         if anchored is None:
             written = quote_input(f"*{event.anchor}")
             hint = f"a wildcard needs quotes: write {written}" if event.anchor.startswith(".") else ""
-            raise _FatalSyntaxError(at, f"the alias {written} has no finished anchor before it", hint)
+            raise _FatalSyntaxError(at, f"the alias {written} refers to no complete, earlier anchor", hint)
         self._count(at, anchored.size)
         return replace(anchored, at=at)
 

@@ -144,7 +144,7 @@ def test_a_server_is_drained_for_one_application_only() -> None:
         ("hosts: [a, b]", "environment: {LD_LIBRARY_PATH: '/usr/lib:'}", "may name only files below /usr"),
         (", command: miniflux,", ",", "command is missing; for example: command: miniflux"),
         ("  news: {", "  rollback: {", "6:3: an application cannot be called rollback: holdfast release rollback"),
-        ("  database: {}", "  postgres: {kind: database}", "kind database cannot be called postgres; take another"),
+        ("  database: {}", "  postgres: {kind: database}", "kind database cannot be called postgres; choose"),
     ],
 )
 def test_what_would_mix_them_up_is_refused(before: str, after: str, said: str) -> None:

@@ -207,7 +207,7 @@ def test_every_file_passes_its_check(desk: Desk, answers: str) -> None:
         ("-a software=docker -a storage=folders", "containers cannot share"),
         ("-a software=2xwordpress -a trust=no", "cannot isolate"),
         ("-a traffic=250rps -a servers=3", "-a servers=any"),
-        ("-a peak=2 10.0.0.1 10.0.0.2", "takes three servers"),
+        ("-a peak=2 10.0.0.1 10.0.0.2", "needs three servers"),
     ],
 )
 def test_what_cannot_be_had_is_refused(desk: Desk, words: str, reason: str) -> None:

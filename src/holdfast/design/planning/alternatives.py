@@ -47,9 +47,9 @@ MANUAL_RESPONSE_S = {
     Staff.TEAM: 20 * MINUTE_S,
     Staff.ADMINISTRATOR: HOUR_S,
     Staff.DEVELOPER: 2 * HOUR_S,
+    Staff.PART_TIME: 12 * HOUR_S,
     Staff.NOBODY: DAY_S,
 }
-MANUAL_RESPONSE_S[Staff.PART_TIME] = 12 * HOUR_S
 HOSTER_S, MANAGED_S, DNS_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
 # Time to set up a new server, and to restore each GB of its backups.
 REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
@@ -108,10 +108,8 @@ def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, 
     # The lab's floating address is a placeholder for the real entry point, and cluster files cannot describe DNS
     # health checks.
     by_dns = answers.hosting is Hosting.VPS and not (spec.entry.vip or spec.entry.balanced)
-    external_entry, ignored_edges = (
-        by_dns or spec.entry.vip == LAB_VIP,
-        {layer.engine for layer in spec.of_kind("edge") if by_dns},
-    )
+    external_entry = by_dns or spec.entry.vip == LAB_VIP
+    ignored_edges = {layer.engine for layer in spec.of_kind("edge") if by_dns}
 
     def outage_s(*hosts: str) -> float:
         cost = cost_of(design, Failure("", frozenset(hosts)))
@@ -170,9 +168,9 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
         hours = 1 + answers.app_count // 4
         alternative = Alternative(name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, hours)
         yield replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
-    hosts = [frozenset({"app", "files"})] * app_server_count(answers) + [
-        frozenset({"database", "backup"})
-    ] * 2 * has_database
+    hosts = [frozenset({"app", "files"})] * app_server_count(answers)
+    if has_database:
+        hosts += [frozenset({"database", "backup"})] * 2
     if sizes := size_servers(answers, prices, hosts, 1):
         cloud = replace(rented, hosting=answers.hosting) if answers.hosting is Hosting.HYPERSCALER else rented
         name, costs = "managed cloud hosting", _monthly_costs(cloud, prices, sizes, 1, prices.managed)
@@ -204,11 +202,8 @@ def _monthly_costs(
     provider_factor = {Hosting.HYPERSCALER: prices.hyperscaler, Hosting.DIGITALOCEAN: prices.digitalocean}.get(
         hosting, 1
     )
-    all_servers, existing_size, load = (
-        [size for size in sizes for _ in range(size.count)],
-        answers.existing_size,
-        estimate_load(answers),
-    )
+    all_servers = [size for size in sizes for _ in range(size.count)]
+    existing_size, load = answers.existing_size, estimate_load(answers)
     reused, to_buy = all_servers[: answers.existing], all_servers[answers.existing :]
     to_buy += [size for size in reused if existing_size and not existing_size.runs(size.need)]
     needing_disks = to_buy + [
@@ -218,7 +213,10 @@ def _monthly_costs(
     ]
     dedicated_price = prices.dedicated if hosting is Hosting.VPS else 0
     rents = (max(size.server.price, dedicated_price if size.need.disk_gb > VPS_GB else 0) for size in to_buy)
-    entry = "floating address" if hosting.provider else DNS_FAILOVER if hosting is Hosting.VPS else "load balancer"
+    if hosting.provider:
+        entry = "floating address"
+    else:
+        entry = DNS_FAILOVER if hosting is Hosting.VPS else "load balancer"
     off_site_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
     per_gb = {Hosting.OWN: prices.own_disk_gb, Hosting.VPS: prices.local_disk_gb}.get(hosting, prices.disk_gb)
     items = {
@@ -253,7 +251,7 @@ def _unmet_goals(alternative: Alternative, answers: Answers, prices: Prices) -> 
     if answers.has_data and (
         not alternative.loses or list(Loss).index(alternative.loses) < list(Loss).index(answers.loss)
     ):
-        yield "loss", f"a dead server may take {'the latest changes' if alternative.loses else 'all data'} with it"
+        yield "loss", f"a dead server may lose {'the latest changes' if alternative.loses else 'all data'}"
     if answers.second_place is SecondPlace.STANDBY and not any("standby" in size.role for size in alternative.sizes):
         yield "second_place", "it has no second site that can take over"
     if answers.hosting is Hosting.OWN and not alternative.by_holdfast:

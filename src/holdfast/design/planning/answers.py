@@ -164,8 +164,12 @@ class Answers:
 
     def caches(self, app: App) -> list[str]:
         """Return the layers of kind cache that an application uses. PHP keeps its sessions in one."""
-        cache = Extra.CACHE in self.extras or app.software.sample == "php"
-        return ["cache"] * cache + ["queue"] * (Extra.QUEUE in self.extras and not app.software.fixed)
+        layers = []
+        if Extra.CACHE in self.extras or app.software.sample == "php":
+            layers.append("cache")
+        if Extra.QUEUE in self.extras and not app.software.fixed:
+            layers.append("queue")
+        return layers
 
     @property
     def traffic_horizon_s(self) -> float:
@@ -200,7 +204,9 @@ class Answers:
     @property
     def on_disk(self) -> float:
         """The share of uploads that is on the servers. Beside object storage, PHP sites still keep working files."""
-        return 1 if self.storage is Storage.FOLDERS else 0.05 * any(app.software.hosted for app in self.apps)
+        if self.storage is Storage.FOLDERS:
+            return 1
+        return 0.05 if any(app.software.hosted for app in self.apps) else 0.0
 
     @property
     def has_uploads(self) -> bool:

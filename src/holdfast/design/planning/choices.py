@@ -37,7 +37,7 @@ class Choice(StrEnum):
 
 
 class Pick(NamedTuple):
-    """A selected choice, the ``name`` that matched it, its count (``times``), and the unmatched text (``rest``)."""
+    """A selected choice, the ``name`` that matched it, its ``times``, and the unmatched text (``rest``)."""
 
     choice: Any
     name: str
@@ -55,13 +55,13 @@ def format_menu(menu: Menu) -> list[str]:
 
 
 def parse_picks(text: str, menu: Menu, other: Choice | None = None) -> list[Pick]:
-    """Parse a list of choices, such as "2, 5" or "12 wordpress and node". Raises WordError."""
+    """Parse a list of choices, such as "2, 5" or "12 wordpress and node". Raises FieldError."""
     parts = re.split(r"[,;+&]|\b(?:and|plus)\b|(?<=[0-9]) (?=[0-9 ]+$)", text)
     return [parse_pick(part, menu, other) for part in [piece.strip() for piece in parts if piece.strip()] or [text]]
 
 
 def parse_pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
-    """Return the choice that ``text`` names, else ``other``. Raises WordError if it is ambiguous or negated."""
+    """Return the choice that ``text`` names, else ``other``. Raises FieldError if it is ambiguous or negated."""
     phrase, times = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", re.sub("^(an?|our|my|the) ", "", text)), 1
     if count_match := re.fullmatch(r"([1-9][0-9]{0,2})(?: ?[x×] ?| )(?!year)(.+)", phrase):
         phrase, times = count_match[2], int(count_match[1])

@@ -77,7 +77,7 @@ class Servers:
         if answers.servers not in (0, len(self.hosts)):
             raise UsageError(f"you named {len(self.hosts)} servers, and your answers say {answers.servers}")
         if bool(self.standby) != (answers.second_place is SecondPlace.STANDBY):
-            raise UsageError("a second site takes both the answer second_place=standby and --standby ADDRESS")
+            raise UsageError("a second site needs both the answer second_place=standby and --standby ADDRESS")
         if several and not self.vip and (hosting is Hosting.OWN or hosting.provider):
             raise UsageError("name a floating address with --vip; or for a load balancer, add -a hosting=rented")
         if self.vip and not (hosting is Hosting.OWN or hosting.provider):
@@ -113,7 +113,6 @@ def first_file(name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, 
     databases = {
         database: slugify(database.name) if index else "database" for index, database in enumerate(answers.databases)
     }
-    # The kernel's page cache holds the rest of the hot data.
     text = render(
         __package__,
         "cluster.yaml.j2",
@@ -172,11 +171,10 @@ def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
 
 def _backup_hosts(names: list[str], has_database: bool) -> list[str]:
     """Return the hosts that `backup: {}` chooses, so that listing them next to a bucket moves no repository."""
-    return (
-        sorted(names if len(names) == SERVERS_FOR_TWO_FAILURES else names[:MIN_SERVERS])[-2:]
-        if has_database
-        else sorted(names)[:2]
-    )
+    if not has_database:
+        return sorted(names)[:2]
+    database_hosts = names if len(names) == SERVERS_FOR_TWO_FAILURES else names[:MIN_SERVERS]
+    return sorted(database_hosts)[-2:]
 
 
 def spec_of(text: str) -> Spec:

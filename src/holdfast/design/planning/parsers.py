@@ -1,6 +1,6 @@
 """Parsers for answers that are quantities.
 
-They take text normalized by `units.normalize_answer`, and raise WordError.
+They take text normalized by `units.normalize_answer`, and raise FieldError.
 """
 
 import re
@@ -75,8 +75,8 @@ class Hardware:
         return self.processors >= need.processors and self.memory_gb >= need.memory_gb
 
     def __str__(self) -> str:
-        processors = f"{self.processors:g} processor{'s' * (self.processors != 1)}"
-        return f"{processors}, {self.memory_gb:g} GB of memory and {self.disk_gb:g} GB of disk"
+        noun = "processor" if self.processors == 1 else "processors"
+        return f"{self.processors:g} {noun}, {self.memory_gb:g} GB of memory and {self.disk_gb:g} GB of disk"
 
 
 MAX_SERVERS = 30
@@ -108,9 +108,10 @@ def parse_quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
     text = re.sub(rf"{NUMBER}(?: ?[-–] ?| to | or )(?=[0-9])", "", text, count=1)
     # A leading head count is less informative than the rate that follows it.
     prefix_match = re.match(rf"(?:{NUMBER} {_PEOPLE}[,;] )?([a-z ,:]+ )?(?=[$€£]?[0-9])", text)
-    for prefix in (
-        ("", prefix_match[0]) if prefix_match and not re.search(_MEANINGFUL, prefix_match[1] or "") else ("",)
-    ):
+    prefixes = [""]
+    if prefix_match and not re.search(_MEANINGFUL, prefix_match[1] or ""):
+        prefixes.append(prefix_match[0])
+    for prefix in prefixes:
         tokens = text.removeprefix(prefix).split()
         for end in range(len(tokens), 0, -1):
             head, rest = " ".join(tokens[:end]).rstrip(",;"), " ".join(tokens[end:])

@@ -77,11 +77,14 @@ def _candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers, Alt
     if needed_processors > APP_PROCESSORS:
         counts.add(max(MIN_SERVERS, MIN_SERVERS * bool(answers.databases) + app_server_count(answers)))
     for count in sorted(counts):
-        # With the loss goal `never`, a site of one server could not accept writes.
-        standby_counts = (
-            [min(count, MIN_SERVERS), count] if answers.loss is Loss.NEVER else [1, min(count, MIN_SERVERS), count]
-        )
-        for standby in standby_counts if answers.second_place is SecondPlace.STANDBY else [0]:
+        if answers.second_place is not SecondPlace.STANDBY:
+            standby_counts = [0]
+        elif answers.loss is Loss.NEVER:
+            # With the loss goal `never`, a site of one server could not accept writes.
+            standby_counts = [min(count, MIN_SERVERS), count]
+        else:
+            standby_counts = [1, min(count, MIN_SERVERS), count]
+        for standby in standby_counts:
             servers = lab_servers(count, standby)
             if alternative := cluster_alternative(answers, prices, sketch_design(answers, servers)):
                 yield servers, alternative
@@ -112,10 +115,8 @@ def _choose_servers(answers: Answers, prices: Prices) -> Servers:
 
 
 def _evaluate_design(answers: Answers, prices: Prices, design: Design) -> Proposal:
-    chosen, clusters = (
-        cluster_alternative(answers, prices, design),
-        (alternative for _, alternative in _candidates(answers, prices)),
-    )
+    chosen = cluster_alternative(answers, prices, design)
+    clusters = (alternative for _, alternative in _candidates(answers, prices))
     by_name = {
         alternative.name: alternative
         for alternative in (*hosted_alternatives(answers, prices), *clusters, chosen)

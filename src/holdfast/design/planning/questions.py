@@ -14,7 +14,8 @@ from holdfast.design.planning.software import DATABASES, SOFTWARE
 class Question:
     """A question that offers a ``menu``, parses a quantity with ``read``, or else accepts any text.
 
-    ``usual``: the default answer, or "" if it is derived from others. ``unit``: the suffix of its field in `Answers`.
+    ``usual``: the default answer, or "" if it is derived from others.
+    ``unit``: the suffix of its field in `Answers`.
     """
 
     text: str
@@ -39,11 +40,13 @@ QUESTIONS = {
         "How many machines do you already have, of what size?", "none", _MACHINES, parsers.parse_server_count
     ),
     "budget": Question(
-        "What may it cost a month, without wages?", "no limit", "0; $90; 5k EUR once", parsers.parse_budget
+        "What is your monthly budget, without wages?", "no limit", "0; $90; 5k EUR once", parsers.parse_budget
     ),
     "business": Question("How is it mainly used?", "other", menu=Business.menu()),
     "extras": Question("What else do the applications need?", "mail", "queue, cache, mail", menu=Extra.menu()),
-    "traffic": Question("How busy is it usually, in all?", "1,000 visits a day", _TRAFFIC, parsers.parse_traffic),
+    "traffic": Question(
+        "How much traffic is usual, in total?", "1,000 visits a day", _TRAFFIC, parsers.parse_traffic
+    ),
     "peak": Question("How busy is your busiest day, or your biggest rush?", "", _PEAK, parsers.parse_peak),
     "growth": Question(
         "How much will traffic grow in a year?", "20 %", "none; 3 times in 6 months", parsers.parse_growth
@@ -65,10 +68,10 @@ QUESTIONS = {
         "When a server dies, how long may you be down?", "", "30 s; 1 day", units.parse_duration_s, "_s"
     ),
     "downtime": Question(
-        "How much downtime may a year have?", "no goal", "8 h; 99.9 %", parsers.parse_downtime_s, "_s"
+        "How much downtime a year is acceptable?", "no goal", "8 h; 99.9 %", parsers.parse_downtime_s, "_s"
     ),
     "loss": Question("When a server dies, how much saved data may be lost?", menu=Loss.menu()),
-    "second_place": Question("In case of a fire, what do you want elsewhere?", "backups", menu=SecondPlace.menu()),
+    "second_place": Question("What do you want off-site, in case of a fire?", "backups", menu=SecondPlace.menu()),
     "logs": Question(
         "How long must logs be kept?", "30 days", "90 days; 10 years", parsers.parse_log_retention_s, "_s"
     ),

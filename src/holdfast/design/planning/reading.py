@@ -73,11 +73,9 @@ def validate_answer(key: str, text: str) -> str:
 def _parse_answer(key: str, text: str) -> tuple[Any, list[str]]:
     """Return the value of an answer, and the parts of its text that were not used."""
     text = extract_hardware(text)[1] if key == "existing" else text
-    question, normalized, remarks = (
-        QUESTIONS[key],
-        normalize_answer(re.sub(_REMARK, " ", text)),
-        re.findall(_REMARK, text),
-    )
+    question = QUESTIONS[key]
+    normalized = normalize_answer(re.sub(_REMARK, " ", text))
+    remarks = re.findall(_REMARK, text)
     if question.read:
         value, rest = parse_quantity(question.read, normalized)
         return value, [rest, *remarks]
@@ -119,7 +117,7 @@ def _implied_extras(normalized: str) -> list[Extra]:
 
 
 def interpret_answers(given: Mapping[str, str]) -> Answers:
-    """Interpret `validate_answer` answers, assuming defaults for missing ones. Raises FieldError if they conflict."""
+    """Interpret validated answers, assuming defaults for missing ones. Raises FieldError if they conflict."""
     given = {key: given[key] for key in QUESTIONS if given.get(key)}
     values: dict[str, Any] = {"rush": None, "existing_size": extract_hardware(given.get("existing", ""))[0]}
     unused: list[tuple[str, str]] = []
@@ -247,13 +245,9 @@ def format_answer(answers: Answers, key: str) -> str:
         averaged = bool(yearly and value) and answers.horizon_s != YEAR_S
         return f"{round(value, 2 if value >= 1 else 6):.12g} GB{yearly}" + (" on average" if averaged else "")
     if question.unit == "_s":
-        return (
-            question.usual
-            if isinf(value)
-            else format_months(value)
-            if key == "horizon"
-            else format_rough_duration(value) + yearly
-        )
+        if isinf(value):
+            return question.usual
+        return format_months(value) if key == "horizon" else format_rough_duration(value) + yearly
     if key == "growth":
         return f"{round((value - 1) * 100, 1):g} % a year" if value <= 2 else f"{value:.3g} times as much in a year"
     formats = {"peak": str(answers.rush or "{:g} times") if answers.peak > 1 else "the same", "page_ms": "{:g} ms"}

@@ -173,10 +173,8 @@ def _role(duties: Duties, has_database: bool) -> str:
 def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: bool) -> float:
     # Any kind of application may hold nearly all of the data. Those of one kind share it evenly.
     sharing_apps = min((app.count for app in answers.apps if app.software.sample != "static"), default=1)
-    staged_share, logs_copies = (
-        (Extra.STAGING in answers.extras) / sharing_apps,
-        2 if load.logs_gb > LEAST_LOGS_GB else 1,
-    )
+    staged_share = 1 / sharing_apps if Extra.STAGING in answers.extras else 0.0
+    logs_copies = 2 if load.logs_gb > LEAST_LOGS_GB else 1
     gb_by_duty = {
         # A restore test needs a second copy of the data.
         "database": DATABASE_DISK_FACTOR * load.data_gb + load.data_gb,

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database product. ``instead``: the recommended protection, if Holdfast has no ``engine`` for it.
+    """A database product. ``instead``: the advice, if Holdfast has no ``engine`` for it.
 
     ``connections``: its default connection limit.
     """
@@ -27,12 +27,12 @@ DATABASES = {
     DEFAULT_DATABASE: "also: Postgres, PostGIS, pgvector",
     MYSQL: "also: MariaDB, Percona",
     NO_DATABASE: ": no, no database",
-    EXTERNAL: "somebody else runs it, and will go on doing so: RDS",
+    EXTERNAL: "somebody else runs it, and will continue to: RDS",
     SQLITE: "",
     Database("SQL Server", instead="log shipping or an Always On availability group"): "also: MSSQL",
     Database("Oracle", instead="Oracle Data Guard"): "",
     Database("MongoDB", instead="a replica set, or rent it as a managed service"): "",
-    Database("another database", instead="its maker's replication"): ": other, Access, Db2, Firebird, Cassandra",
+    Database("another database", instead="its vendor's replication"): ": other, Access, Db2, Firebird, Cassandra",
 }
 EXTENSIONS = {"postgis": "postgis", "pgvector": "vector"}
 CACHE_WORDS = "a cache for sessions or pages: Redis"
@@ -43,7 +43,7 @@ class Software:
     """A kind of application. ``sample``: the starter application used as its placeholder. ``database``: the default.
 
     ``page_ms``: processor time for one page with its queries. ``worker_gb``: the memory of one process. Both are
-    rules of thumb. ``unfit``: the reason why Holdfast cannot run it; ``advice`` then gives an alternative.
+    rules of thumb. ``unfit``: why Holdfast cannot run it; ``advice`` then gives an alternative.
     """
 
     name: str
@@ -90,7 +90,7 @@ SOFTWARE = {
     Software(
         "Windows",
         unfit="your application needs Windows, and Holdfast runs on Debian only",
-        advice="Ask its maker for a hosted version. If it stays with you, keep daily off-site backups of the whole "
+        advice="Ask its vendor for a hosted version. If it stays with you, keep daily off-site backups of the whole "
         "server, and test a restore. If a day's outage is too long, replicate it as a virtual machine.",
     ): "needs Windows, as older C# does: IIS, .NET Framework, ASP.NET Framework",
     Software(
@@ -100,13 +100,13 @@ SOFTWARE = {
     ): ": game server, Minecraft, mail server, file server, telephony, MQTT",
     Software(
         "hosted",
-        unfit="a hosted service ({}) runs on its maker's servers, and cannot be moved to yours",
+        unfit="a hosted service ({}) runs on its vendor's servers, and cannot be moved to yours",
         advice="You need no servers for it. Export your data regularly, and keep the domain in your own name.",
     ): "a service that you subscribe to: Shopify, Wix, Squarespace, WordPress.com",
     Software(
         "appliance",
         unfit="your software ({}) runs as a single instance, or brings its own database and services",
-        advice="Take its maker's hosted version, or install it by its manual, on one server with off-site backups.",
+        advice="Use its vendor's hosted version, or install it as documented, on one server with off-site backups.",
     ): "runs only once, or installs its own services: GitLab, Ghost, Jenkins, Discourse, Gitea, Forgejo",
 }
 

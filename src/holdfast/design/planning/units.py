@@ -1,6 +1,6 @@
 """Parse and format numbers, sizes and durations as people write them.
 
-Each parser consumes the whole text or raises WordError. Ambiguous text is rejected with both interpretations.
+Each parser consumes the whole text or raises FieldError. Ambiguous text is rejected with both interpretations.
 """
 
 import math
@@ -134,14 +134,14 @@ def format_rough_duration(length_s: float) -> str:
     for unit_s, name in ((YEAR_S, "year"), (DAY_S, "day"), (HOUR_S, "hour"), (MINUTE_S, "minute")):
         if length_s >= 2 * unit_s or length_s == unit_s:
             count = round(length_s / unit_s, 1 if length_s < 10 * unit_s else 0)
-            return f"{count:g} {name}{'s' * (count != 1)}"
+            return f"1 {name}" if count == 1 else f"{count:g} {name}s"
     return f"{length_s:.3g} s"
 
 
 def format_months(length_s: float) -> str:
     """Format a duration in whole months."""
     count = round(length_s / MONTH_S)
-    return f"{count} month{'s' * (count != 1)}"
+    return "1 month" if count == 1 else f"{count} months"
 
 
 def format_estimate(value: float) -> str:

@@ -30,7 +30,7 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     """Yield the refusals that rule out every cluster, regardless of the answers to later questions."""
     yield from _unsupported_software(answers)
     hosting_advice = (
-        "Take a managed platform or the maker's hosted version, where the provider runs servers and backups."
+        "Use a managed platform or the vendor's hosted version, where the provider runs servers and backups."
     )
     if answers.hosted:
         hosting_advice = (
@@ -59,7 +59,7 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
         instead = "Keep uploads in object storage, or run the application without a container."
         yield Refusal("storage", "containers cannot share a folder of uploads", instead, (_BUCKET,))
     if answers.servers == 2:
-        reason = "automatic failover takes three servers: two cannot tell which of them is cut off"
+        reason = "automatic failover needs three servers: two cannot tell which of them is cut off"
         add_third = Change("add a third server", {"servers": "3"})
         yield Refusal("servers", reason, "Use three servers, or one.", (add_third, _SINGLE_SERVER))
 
@@ -98,8 +98,8 @@ def _unsupported_software(answers: Answers) -> Iterator[Refusal]:
 def mismatches(answers: Answers, spec: Spec) -> Iterator[Refusal]:
     """Yield a refusal for each requirement in the answers that the cluster file does not meet."""
     engines = {layer.engine for layer in spec.of_kind("database")}
-    for database in answers.databases if "database" in answers.given else ():
-        if database.engine not in engines:
+    for database in answers.databases:
+        if "database" in answers.given and database.engine not in engines:
             yield Refusal("database", f"the cluster file has no {database}", f"Add one: `engine: {database.engine}`.")
     if answers.app_count > len(spec.of_kind("app")):
         yield Refusal("software", "the cluster file lacks some of your applications", "Add a layer for each.")
@@ -153,15 +153,19 @@ def _changes_for_goal(key: str, proposal: Proposal, cluster: Alternative) -> Ite
 
 
 def _format_rounded_up(length_s: float) -> str:
-    unit_s, unit = (HOUR_S, "h") if length_s > 2 * HOUR_S else (MINUTE_S, "min") if length_s > MINUTE_S else (1, "s")
-    return f"{ceil(length_s / unit_s)}{unit}"
+    if length_s > 2 * HOUR_S:
+        return f"{ceil(length_s / HOUR_S)}h"
+    if length_s > MINUTE_S:
+        return f"{ceil(length_s / MINUTE_S)}min"
+    return f"{ceil(length_s)}s"
 
 
 def savings(proposal: Proposal) -> Iterator[Change]:
     """Yield changes that may make the cluster cheaper. A remark "only if ..." carries a condition into the plan."""
     answers, is_shop = proposal.answers, proposal.answers.business is Business.SHOP
     doubling = answers.growth >= 2 or answers.data_growth_gb >= max(answers.data_gb, MUCH_DATA_GB)
-    for count in (12, 6, 3) if doubling else (12,):
+    horizons_months = (12, 6, 3) if doubling else (12,)
+    for count in horizons_months:
         if count * MONTH_S < answers.horizon_s:
             yield Change(f"buy for the next {count} months only, then plan again", {"horizon": f"{count}months"})
     if answers.peak >= RARE_PEAK and answers.rush and answers.rush.period_s <= HOUR_S and is_shop:
