@@ -100,7 +100,7 @@ def test_what_was_not_fetched_is_unknown_since_its_day() -> None:
     said = packages.summarize_checks({"a": facts(lists_s=0.0, debians=[])}, old, NOW)
     unknown = [each.why for each in said if isinstance(each, Unknown)]
     assert unknown[0] == "the list of vulnerabilities: unknown since 2026-12-15 (no way)"
-    assert unknown[1] == "the list of exploited ones: unknown"
+    assert unknown[1] == "the list of exploited vulnerabilities: unknown"
     assert [why.partition(" (")[0] for why in unknown[2:]] == [
         "available updates: unknown",
         "origins of packages: unknown",

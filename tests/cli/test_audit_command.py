@@ -80,4 +80,4 @@ def test_what_cannot_be_known_is_told(desk: Desk) -> None:
 
 def test_a_server_that_talks_nonsense_is_unknown(desk: Desk) -> None:
     desk.machines["c"].tells["audit"] = {"listening": "everything"}
-    assert "c: c gave an answer that cannot be read" in desk.holdfast("audit")[1]
+    assert "c: c sent an invalid response" in desk.holdfast("audit")[1]

@@ -51,7 +51,7 @@ def _judge_files(host: str, facts: Facts, designed_files: Mapping[str, File]) ->
         summary = f"the private key {path} can be read by every user and service of the server"
         remedy = f"chmod 600 {path}; if anyone may have read it, replace the key"
         yield make_finding(
-            SECRETS, path, Severity.HIGH, summary, "everybody may read the file and enter its folder", remedy, (host,)
+            SECRETS, path, Severity.HIGH, summary, "all users may read the file and enter its folder", remedy, (host,)
         )
 
 
@@ -71,7 +71,7 @@ def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[Finding]
         for key in account.keys:
             if key.kind == "ssh-dss" or 0 < key.bits < MIN_RSA_BITS:
                 summary = f"{user} has an authorized key that is too weak"
-                remedy = "make a new one (ssh-keygen -t ed25519), and remove this one from authorized_keys"
+                remedy = "create a new key (ssh-keygen -t ed25519), and remove this one from authorized_keys"
                 yield make_finding(
                     ACCOUNTS, key.fingerprint, Severity.MEDIUM, summary, _describe_key(key), remedy, (host,)
                 )
@@ -80,7 +80,9 @@ def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[Finding]
 def find_unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[Finding]:
     """Yield a finding for each authorized key that is not in ``ssh.operators``, unless that list is empty."""
     operator_keys = set(map(fingerprint, ssh.operators.values()))
-    for account in facts.accounts if operator_keys else ():
+    if not operator_keys:
+        return
+    for account in facts.accounts:
         severity = Severity.HIGH if account.user == ssh.user or not account.uid else Severity.MEDIUM
         summary = f"{account.user} has an authorized key that is not in ssh.operators"
         remedy = (
@@ -121,7 +123,8 @@ def list_logins(facts: Mapping[str, Facts]) -> tuple[Login, ...]:
     for host, host_facts in sorted(facts.items()):
         for account in host_facts.accounts:
             methods = [_describe_key(key) for key in account.keys]
-            methods += ["a password"] if account.password else []
+            if account.password:
+                methods.append("a password")
             for method in dict.fromkeys(methods):
                 hosts_by_login.setdefault((account.user, method), []).append(host)
     return tuple(Login(user, method, tuple(hosts)) for (user, method), hosts in sorted(hosts_by_login.items()))

@@ -71,7 +71,7 @@ async def _fetch_facts(design: Design, host: str, wire: Wire) -> Facts:
     try:
         return read_facts(answer)
     except ValueError as error:
-        raise HelperError(f"{host} gave an answer that cannot be read: {error}") from error
+        raise HelperError(f"{host} sent an invalid response: {error}") from error
 
 
 def _summarize_host_checks(

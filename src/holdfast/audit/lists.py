@@ -46,7 +46,7 @@ def read_lists(folder: Path, fetch_errors: Mapping[str, str]) -> VulnerabilityLi
             parsed = parse(path.read_bytes())
             dates[name] = datetime.fromtimestamp(path.stat().st_mtime, UTC)
         except FileNotFoundError:
-            errors.setdefault(name, f"{path} is not there")
+            errors.setdefault(name, f"{path} does not exist")
             return default
         except (OSError, ValueError) as error:
             errors[name] = f"{path}: {error}"

@@ -12,7 +12,7 @@ from holdfast.model.updates import read_updates
 
 VULNERABILITIES, UPDATES, THIRD_PARTY = "known vulnerabilities", "missing updates", "packages from elsewhere"
 DEBIAN = "Debian"
-# The lists of vulnerabilities change daily. Debian's own lists for apt are good for a week.
+# The lists of vulnerabilities change daily. apt's package lists are valid for a week.
 MAX_LIST_AGE, MAX_APT_AGE = timedelta(days=2), timedelta(days=7)
 REMEDY = "holdfast host patch installs security updates, host by host; with --all, the other updates too"
 
@@ -107,7 +107,7 @@ def summarize_checks(
     yield Check(THIRD_PARTY, f"{count} packages")
     for name, label in (
         (TRACKER_FILE, "the list of vulnerabilities"),
-        (EXPLOITED_FILE, "the list of exploited ones"),
+        (EXPLOITED_FILE, "the list of exploited vulnerabilities"),
     ):
         if now - lists.of.get(name, _NEVER) > MAX_LIST_AGE:
             yield Unknown(

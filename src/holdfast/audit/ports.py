@@ -125,9 +125,9 @@ async def scan_ports(
     scanning_fleet = Fleet({host: wire for host, wire in fleet.wires.items() if host in listening_ports}, {})
     accepted, failures = await run_on_hosts(scanning_fleet, scan_from_host)
     origins = frozenset(filter(None, map(_source_address_for, {address for address, _ in targets[""]})))
-    return PortScan(targets, {"": await outside_scan} | accepted, origins), find_unscanned_hosts(
-        design, await outside_scan, listening_ports
-    ) | failures
+    accepted_from_outside = await outside_scan
+    scan = PortScan(targets, {"": accepted_from_outside} | accepted, origins)
+    return scan, find_unscanned_hosts(design, accepted_from_outside, listening_ports) | failures
 
 
 def _source_address_for(address: str) -> str:
@@ -204,8 +204,6 @@ def _port_finding(
 def summarize_checks(scan: PortScan, failures: Mapping[str, str]) -> Iterable[Check | Unknown]:
     """Yield the scope of the scan, and an `Unknown` for each host where it failed."""
     internal_count = sum(len(targets) for source, targets in scan.attempts.items() if source in scan.taken and source)
-    looked_at = (
-        f"{len(scan.attempts[''])} ports tried from outside, {internal_count} between servers, and every listener"
-    )
-    yield Check(NAME, looked_at)
+    scope = f"{len(scan.attempts[''])} ports tried from outside, {internal_count} between servers, and every listener"
+    yield Check(NAME, scope)
     yield from (Unknown(NAME, reason, (host,)) for host, reason in failures.items())

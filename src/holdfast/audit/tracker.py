@@ -62,9 +62,9 @@ def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]
                 )
                 by_package.setdefault(package, []).append(entry)
     except (zlib.error, StopIteration, IndexError, UnicodeDecodeError) as error:
-        raise ValueError(f"it cannot be read: {str(error) or 'it ends too early'}") from error
+        raise ValueError(f"it cannot be read: {str(error) or 'it is truncated'}") from error
     if not by_package:
-        raise ValueError("it names no package")
+        raise ValueError("it lists no packages")
     return {package: tuple(vulnerabilities) for package, vulnerabilities in by_package.items()}
 
 
