@@ -123,7 +123,7 @@ def test_counters_of_a_server_are_read_from_its_kernel() -> None:
         (200, {}, ""),
         (404, {}, "HTTP 404"),
         (429, {}, "HTTP 429"),
-        (302, {"location": "/login"}, "/ leads to /login"),
+        (302, {"location": "/login"}, "/ redirects to /login"),
         (503, {}, "HTTP 503"),
     ],
 )
@@ -137,5 +137,5 @@ def test_a_page_that_is_not_there_is_refused_before_the_test() -> None:
         async def ask(self, *_words: object, **_options: object) -> HttpResponse:
             return HttpResponse(404, {}, b"not found")
 
-    with pytest.raises(LoadError, match=r"GET /serch gives no page.*HTTP 404"):
+    with pytest.raises(LoadError, match=r"GET /serch returns no page.*HTTP 404"):
         asyncio.run(Visitors(cast("HttpRequester", Lost()), ("/serch",), 0.5).arrive())

@@ -32,9 +32,9 @@ def find_bottleneck(step: Step, usages: Sequence[Usage]) -> Bottleneck:
 
 _UNKNOWN = Bottleneck(
     "nothing on the servers is at its limit",
-    ("processors, disks and databases have room left",),
-    "the application itself is waiting: see how many requests it serves at a time (workers, database pool), and whom "
-    "else it asks",
+    ("processors, disks and databases have spare capacity",),
+    "the application itself is waiting: check how many requests it serves at a time (workers, database pool), and "
+    "which other services it calls",
 )
 
 
@@ -55,7 +55,7 @@ def _find_causes(step: Step, usages: Sequence[Usage]) -> Iterator[Bottleneck]:
 def _disk_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
     slowest = max(usages, key=lambda usage: usage.disk, default=None)
     if slowest and slowest.disk >= DISK_WAIT_LIMIT:
-        evidence = (f"on {usage.host} something waits for the disk {usage.disk:.0%} of the time" for usage in usages)
+        evidence = (f"on {usage.host} processes wait for the disk {usage.disk:.0%} of the time" for usage in usages)
         remedy = "a faster disk, or fewer writes to it"
         yield Bottleneck(f"the disk of {slowest.host}", tuple(evidence), remedy)
 
@@ -69,7 +69,7 @@ def _wait_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
 
 
 _SLOW_STATEMENT = "a slow statement in the database"
-_SLOW_STATEMENT_REMEDY = "EXPLAIN (ANALYZE, BUFFERS) shows what it does; an index often helps"
+_SLOW_STATEMENT_REMEDY = "EXPLAIN (ANALYZE, BUFFERS) shows its plan; an index often helps"
 
 
 def _main_activity(usages: Sequence[Usage]) -> Activity | None:
@@ -91,7 +91,7 @@ def _cpu_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
     top_units = ", ".join(f"{name} {amount:.1f}" for name, amount in units.most_common(3))
     evidence = [
         *(
-            f"{usage.host}: {usage.busy:.0%} busy, something waits {usage.waiting:.0%} of the time"
+            f"{usage.host}: {usage.busy:.0%} busy, processes wait {usage.waiting:.0%} of the time"
             for usage in saturated
         ),
         f"processors used by {top_units}",
@@ -100,7 +100,7 @@ def _cpu_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
         evidence.append(f"the hypervisor steals processor time: {', '.join(stolen)}")
     activity = _main_activity(saturated)
     if activity and not activity.waits_for:
-        evidence.insert(0, f"{activity.sessions:.1f} sessions at a time compute it")
+        evidence.insert(0, f"{activity.sessions:.1f} sessions at a time execute it")
         yield Bottleneck(f"{_SLOW_STATEMENT}: {activity.statement}", tuple(evidence), _SLOW_STATEMENT_REMEDY)
     hosts = ", ".join(usage.host for usage in saturated)
     yield Bottleneck(f"the processors of {hosts}", tuple(evidence), "more or faster processors")

@@ -86,7 +86,7 @@ class CapacityTest:
             if not step.kept and (overload is None or rate <= overload[0].rate_per_s):
                 overload = step, usages
         if overload is None:
-            raise LoadError("no rate was too much: this cannot be")
+            raise LoadError("internal error: the search ended without overloading the cluster")
         return Capacity(without, highest_served_rate(steps), tuple(steps), find_bottleneck(*overload), request_ms)
 
     async def _hold(self, rate_per_s: float, without: str) -> tuple[Step, tuple[Usage, ...]]:
@@ -120,7 +120,7 @@ class CapacityTest:
     @asynccontextmanager
     async def _out_of_use(self, host: str) -> AsyncIterator[None]:
         injector, stop = Injector(self._environment.connect), stop_services_injection(self._environment.design, host)
-        self._environment.say(f"{host} goes out of use")
+        self._environment.say(f"taking {host} out of service")
         try:
             # The name is unique, because a killed test may have left its own (harmless) undo timer on the host.
             await injector.inject(stop, f"load-without-{host}-{time.time_ns()}", AUTO_UNDO_S)

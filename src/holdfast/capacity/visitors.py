@@ -46,7 +46,7 @@ class Visitors:
             result = await shop.visit(self._door, page, TIMEOUT_S)
             if result.outcome is not Outcome.OK:
                 raise LoadError(
-                    f"GET {page} gives no page, so nothing can be measured: {result.reason} "
+                    f"GET {page} returns no page, so nothing can be measured: {result.reason} "
                     "(--page names another one)"
                 )
         return "pages, and one order in ten requests" if self._orders else f"GET {', '.join(self._pages)}"
