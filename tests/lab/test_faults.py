@@ -212,7 +212,7 @@ def test_power_is_cut_and_given_back(site: Site) -> None:
     async def story(injector: Injector) -> None:
         await injector.open(["b"])
         await injector.inject(injection, "test-power", 60)
-        assert await injector.evidence(injection) == ("b has no process and no cable",)
+        assert await injector.evidence(injection) == ("b has no process and no network link",)
         await injector.heal(injection, "test-power")
         with contextlib.suppress(WireError):
             # The connection of before has not been told that its machine is gone.
@@ -331,7 +331,7 @@ def test_heal_removes_what_nobody_else_will(site: Site) -> None:
             os.kill(pid, number)
     said: list[str] = []
     Lab(site.lab.plan, said.append).heal()
-    assert [word in said[0] for word in ("slow cable of b", "frozen a", "dropped frames")] == [True] * 3
+    assert [word in said[0] for word in ("slow link of b", "frozen a", "dropped frames")] == [True] * 3
     Lab(site.lab.plan, said.append).heal()
     assert len(said) == 1
     listing = subprocess.run(["nft", "list", "tables", "bridge"], capture_output=True, text=True, check=True).stdout

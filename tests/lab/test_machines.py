@@ -185,7 +185,7 @@ def test_a_shell_needs_no_ssh(lab: Lab) -> None:
 def test_a_name_that_is_not_there_is_refused(lab: Lab, spare: Lab) -> None:
     with pytest.raises(LabError, match="there are: a, b"):
         lab.power_off("nobody")
-    with pytest.raises(LabError, match="not made yet"):
+    with pytest.raises(LabError, match="does not exist yet"):
         spare.power_on("a")
     assert [one.power for one in spare.status()] == ["absent", "absent"]
 

@@ -142,7 +142,7 @@ def test_frames_that_were_dropped_are_evidence() -> None:
 
 def test_evidence_of_power_and_ice() -> None:
     off, ice = HYPERVISOR_OF_LAB.power_off("a").evidence[0].read, HYPERVISOR_OF_LAB.freeze("a").evidence[0].read
-    assert off(Output(0, "off\n")) == "a has no process and no cable"
+    assert off(Output(0, "off\n")) == "a has no process and no network link"
     assert [off(each) for each in (Output(0, "on\n"), Output(0), Output(1, "off\n"))] == ["", "", ""]
     assert ice(Output(0, "frozen 1\n")) == "all processes of a are frozen"
     assert [ice(each) for each in (Output(0, "frozen 0\n"), Output(0), Output(1))] == ["", "", ""]

@@ -119,7 +119,7 @@ def lab_obstacle() -> str | None:
         return "Debian's signing keys are missing: apt-get install debian-archive-keyring"
     probe = run_unchecked([*PRIVATE_MOUNTS, "true"])
     if probe.returncode != 0:
-        return f"this root may not make mount namespaces ({probe.stderr.strip()}): use a real or virtual machine"
+        return f"root may not create mount namespaces here ({probe.stderr.strip()}): use a real or virtual machine"
     return None
 
 

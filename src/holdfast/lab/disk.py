@@ -61,7 +61,7 @@ def unsupported_reason() -> str:
     if not Path("/dev/loop-control").exists():
         return "this computer has no loop devices"
     has_ext4 = "ext4" in Path("/proc/filesystems").read_text().split()
-    return "" if has_ext4 else "the kernel of this computer does not know ext4"
+    return "" if has_ext4 else "the kernel of this computer does not support ext4"
 
 
 def make(machine_dir: Path, size_gb: int) -> None:

@@ -34,7 +34,8 @@ class LabHypervisor:
             find_machine(self.plan, host)
         name, subject = self.plan.name, f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
         evidence = Evidence(
-            module_argv("power", "show", name, *hosts), _expect_stdout("off", f"{subject} no process and no cable")
+            module_argv("power", "show", name, *hosts),
+            _expect_stdout("off", f"{subject} no process and no network link"),
         )
         heal = module_argv("power_on", serialize_plan(self.plan), *hosts)
         return _make_injection(module_argv("power", "off", name, *hosts), heal, evidence)
@@ -142,7 +143,7 @@ def _describe_slow_disk(output: Output, host: str) -> str:
 
 def _describe_oom(output: Output, host: str) -> str:
     hits, kills = map(int, output.stdout.split()) if output.exit_code == 0 and output.stdout else (0, 0)
-    return f"{host} ran out of memory {hits:,} times, and the OOM killer ended {kills} processes" if kills else ""
+    return f"{host} ran out of memory {hits:,} times, and the OOM killer killed {kills} processes" if kills else ""
 
 
 def _capability_obstacle(plan: LabPlan, capability: str) -> str:
@@ -164,7 +165,7 @@ def _capability_obstacle(plan: LabPlan, capability: str) -> str:
         return next(
             filter(None, (memory.unsupported_reason(plan.name, machine.name) for machine in plan.machines)), ""
         )
-    return f"the lab cannot do {capability!r}"
+    return f"the lab does not support {capability!r}"
 
 
 def _disk_obstacle(plan: LabPlan) -> str:

@@ -44,7 +44,7 @@ PHASES = {
     "I: installing essential packages...": "installing the essential packages",
     "I: installing remaining packages inside the chroot...": "downloading and installing the other packages",
     "I: installing packages...": "downloading and installing the packages",
-    "I: running commands...": "building what Debian has as source only",
+    "I: running commands...": "building source-only Debian packages",
     "I: cleaning package lists and apt cache...": "cleaning up",
 }
 
@@ -249,7 +249,7 @@ def _build(target: ImageContents, parent: str, argv: Sequence[str], say: Say) ->
     started_s, draft = time.monotonic(), _make_draft_dir(target)
     log = draft / "build.log"
     if _run_build([*_isolation_prefix(), *argv], log, say) != 0:
-        raise LabError(f"building the machine image failed (all of it: {log}):\n{extract_errors(log.read_text())}")
+        raise LabError(f"building the machine image failed (full log: {log}):\n{extract_errors(log.read_text())}")
     metadata = {"parent": parent, "packages": sorted(target.packages), "commands": sorted(target.commands)}
     (draft / METADATA_FILE).write_text(json.dumps(metadata))
     # An existing image of this name has lost one of its lower layers.

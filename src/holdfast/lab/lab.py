@@ -71,7 +71,9 @@ class Lab:
         """Stop and remove the whole lab. Its image is kept for the next lab."""
         name = self.plan.name
         if namespaces.is_current(namespaces.outside_namespace(name)):
-            raise LabError("this is the lab's outside, which cannot remove itself: leave its shell first")
+            raise LabError(
+                "cannot remove the lab from its outside network: leave the `holdfast lab outside` shell first"
+            )
         with self._locked():
             self._heal()
             power.cut_power(name, machine.machine_names(name))
@@ -147,7 +149,10 @@ class Lab:
         )
 
     def _ensure_network(self) -> None:
-        (provider if self.plan.plays_provider else network).ensure(self.plan, self._say)
+        if self.plan.plays_provider:
+            provider.ensure(self.plan, self._say)
+        else:
+            network.ensure(self.plan, self._say)
 
     def _heal(self) -> None:
         name, hosts = self.plan.name, machine.machine_names(self.plan.name)
@@ -194,9 +199,9 @@ class Lab:
 
     def _warn(self) -> None:
         if "nameserver" not in network.resolv_conf():
-            self._say("this computer's name server is for itself only: machines cannot look up names")
+            self._say("this computer's name server listens only on loopback: machines cannot look up names")
         if reason := disk.unsupported_reason():
-            self._say(f"power cuts in this lab keep what was not flushed, unlike real ones: {reason}")
+            self._say(f"power cuts in this lab keep unflushed data, unlike real ones: {reason}")
 
     def _create_missing(self, disk_gb: int) -> None:
         missing = [
@@ -207,7 +212,7 @@ class Lab:
         if missing:
             image_name = image.ensure_image(self.plan, self._say)
             if not self.plan.authorized_key:
-                raise LabError("new machines need an SSH key that opens them")
+                raise LabError("new machines need an authorized SSH key")
             for machine_plan in missing:
                 machine.create(self.plan, machine_plan, image_name, disk_gb)
 
@@ -233,11 +238,15 @@ class Lab:
     def _check_alive(self, waiting: Sequence[MachinePlan], waited_s: float) -> None:
         running_machines = find_running_machines(self.plan.name)
         dead = [machine_plan for machine_plan in waiting if machine_plan.name not in running_machines]
-        for machine_plan in dead or (waiting if waited_s > READY_WITHIN_S else []):
-            address = machine_plan.external_address
-            reason = "died while starting" if dead else f"does not answer SSH at {address} after {waited_s:.0f} s"
-            tail = machine.console_tail(self.plan.name, machine_plan.name)
-            raise LabError(f"machine {machine_plan.name} {reason}; the end of its console:\n{tail}")
+        if dead:
+            failed, reason = dead[0], "died while starting"
+        elif waiting and waited_s > READY_WITHIN_S:
+            failed = waiting[0]
+            reason = f"does not answer SSH at {failed.external_address} after {waited_s:.0f} s"
+        else:
+            return
+        tail = machine.console_tail(self.plan.name, failed.name)
+        raise LabError(f"machine {failed.name} {reason}; the end of its console:\n{tail}")
 
     def _state(
         self, machine_plan: MachinePlan, created: Collection[str], running_machines: Mapping[str, Processes]
@@ -257,7 +266,7 @@ class Lab:
         if name not in planned:
             raise LabError(f"no machine {name} in this cluster; there are: {', '.join(planned)}")
         if name not in machine.machine_names(self.plan.name):
-            raise LabError(f"machine {name} is not made yet: holdfast lab up")
+            raise LabError(f"machine {name} does not exist yet: holdfast lab up")
         return planned[name]
 
 

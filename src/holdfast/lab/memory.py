@@ -113,7 +113,7 @@ def limit(lab: str, host: str) -> None:
         with suppress(OSError):
             limit_file.write_text(str(_unreclaimable_bytes(limit_file) + steps * SPARE_BYTES))
             return
-    raise LabError(f"the kernel refuses a limit for the memory of {host}")
+    raise LabError(f"the kernel rejected the memory limit for {host}")
 
 
 def free(lab: str, host: str) -> bool:

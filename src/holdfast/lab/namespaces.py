@@ -57,7 +57,7 @@ def enter_namespace(name: str) -> Iterator[None]:
     Sockets, threads and processes created in the block stay in the namespace.
     """
     if not exists(name):
-        raise LabError("the lab's network is not there: holdfast lab up")
+        raise LabError("the lab's network does not exist: holdfast lab up")
     with CURRENT_NETNS.open() as original, (NETNS_DIR / name).open() as target:
         _setns(target.fileno())
         try:

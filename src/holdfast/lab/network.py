@@ -66,11 +66,11 @@ def remove_machine_links(lab: str, hosts: Sequence[str]) -> None:
 
 def _run_on_links(lab: str, hosts: Sequence[str], command_template: str) -> None:
     namespace_prefix = namespaces.links_prefix(lab)
-    links = [
-        make_name(lab, host)
-        for host in hosts
-        for make_name in ((link_name, public_link_name) if namespace_prefix else (link_name,))
-    ]
+    links = []
+    for host in hosts:
+        links.append(link_name(lab, host))
+        if namespace_prefix:
+            links.append(public_link_name(lab, host))
     run_unchecked([*namespace_prefix, "ip", "-force", "-batch", "-"], "".join(map(command_template.format, links)))
 
 
@@ -97,9 +97,8 @@ def find_overlaps(plan: LabPlan, interfaces: list[dict[str, Any]]) -> list[tuple
     for interface in interfaces:
         for address in interface.get("addr_info", []):
             interface_address = ipaddress.IPv4Interface(f"{address['local']}/{address['prefixlen']}")
-            if interface["ifname"] != bridge_name(plan.name) and any(
-                map(interface_address.network.overlaps, lab_networks)
-            ):
+            is_lab_bridge = interface["ifname"] == bridge_name(plan.name)
+            if not is_lab_bridge and any(map(interface_address.network.overlaps, lab_networks)):
                 conflicts.append((interface["ifname"], str(interface_address)))
     return conflicts
 

@@ -34,7 +34,7 @@ def uses_public_addresses(folder: Path) -> bool:
         return False
     if not namespaces.is_current(namespaces.outside_namespace(lab)):
         raise LabError(
-            "the lab of this folder plays a provider, and only its outside reaches it: "
+            "the lab of this folder simulates a provider, and is reachable only from its outside network: "
             "run this command in the shell that `holdfast lab outside` opens"
         )
     return True

@@ -191,7 +191,7 @@ def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
     Raises LabError unless ``percent`` is from 1 to 100.
     """
     if not 0 < percent <= 100:
-        raise LabError(f"cannot lose {percent} % of all frames: from 1 to 100")
+        raise LabError(f"cannot lose {percent} % of all frames: the percentage must be from 1 to 100")
     machines = [find_machine(plan, host) for host in hosts]
     random_match = f"numgen random mod 100 < {percent} "
     sent, received = (

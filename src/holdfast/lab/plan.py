@@ -176,15 +176,14 @@ def find_network(plan: LabPlan, machine: MachinePlan) -> str:
         if parsed.network_address < address < parsed.broadcast_address:
             return network
     network_list = " or ".join(networks(plan))
-    raise LabError(f"machine {machine.name}: {machine.address} is no host address of network {network_list}")
+    raise LabError(f"machine {machine.name}: {machine.address} is not a host address of network {network_list}")
 
 
 def gateway(plan: LabPlan, network: str = "") -> str:
     """Return the first free address of a network (default: the first site's). Raises LabError if there is none."""
     network = network or plan.network
-    used_addresses = {address for machine in plan.machines for address in (machine.address, machine.public)} | set(
-        plan.reserved
-    )
+    used_addresses = {address for machine in plan.machines for address in (machine.address, machine.public)}
+    used_addresses.update(plan.reserved)
     for host in ipaddress.IPv4Network(network).hosts():
         if str(host) not in used_addresses:
             return str(host)
@@ -206,7 +205,7 @@ def refuse_change(lab: str, before: dict[str, str], after: dict[str, str]) -> No
     for key in sorted(before.keys() & after.keys()):
         if before[key] != after[key]:
             raise LabError(
-                f"lab {lab} was made with {key} {before[key]} and should now have {after[key]}: "
+                f"lab {lab} was created with {key} {before[key]} and should now have {after[key]}: "
                 "run `holdfast lab down`, then `holdfast lab up`"
             )
     for key in sorted(before.keys() - after.keys()):
@@ -234,7 +233,7 @@ def check(plan: LabPlan) -> None:
     for machine in plan.machines:
         _check_machine(plan, machine)
     if "\n" in plan.authorized_key.strip():
-        raise LabError("the lab's SSH key must be one line, as in an .pub file")
+        raise LabError("the lab's SSH key must be one line, as in a .pub file")
     for network in networks(plan):
         gateway(plan, network)
 
@@ -244,7 +243,7 @@ def parse_network(text: str) -> ipaddress.IPv4Network:
     try:
         return ipaddress.IPv4Network(text)
     except ValueError as error:
-        raise LabError(f"network {text!r} is no IPv4 network ({error}): write it like 10.77.0.0/24") from None
+        raise LabError(f"network {text!r} is not an IPv4 network ({error}): write it like 10.77.0.0/24") from None
 
 
 def check_unique(values: list[str], label: str) -> None:
@@ -256,5 +255,5 @@ def check_unique(values: list[str], label: str) -> None:
 
 def _check_machine(plan: LabPlan, machine: MachinePlan) -> None:
     if not HOST_NAME.fullmatch(machine.name):
-        raise LabError(f"machine name {machine.name!r}: use a-z, 0-9 and '-', at most 63")
+        raise LabError(f"machine name {machine.name!r}: use a-z, 0-9 and '-', at most 63 characters")
     find_network(plan, machine)

@@ -55,7 +55,7 @@ def _kill_all(lab: str, hosts: Sequence[str]) -> None:
         waited_s = time.monotonic() - started_s
         for host, processes in remaining.items():
             if waited_s > KILL_TIMEOUT_S:
-                raise LabError(f"machine {host} does not die: process {processes.supervisor} outlived SIGKILL")
+                raise LabError(f"machine {host} does not stop: process {processes.supervisor} survived SIGKILL")
             if processes.init is not None:
                 _kill(processes.init)
             elif waited_s > CLEANUP_TIMEOUT_S:

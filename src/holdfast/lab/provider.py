@@ -84,11 +84,9 @@ def _ensure_uplink(plan: LabPlan, say: Say) -> None:
 
 
 def _ensure_site_router(plan: LabPlan) -> None:
-    provider_netns, device, namespace_prefix = (
-        namespaces.provider_namespace(plan.name),
-        router_name(plan.name),
-        namespaces.provider_prefix(plan.name),
-    )
+    provider_netns = namespaces.provider_namespace(plan.name)
+    device = router_name(plan.name)
+    namespace_prefix = namespaces.provider_prefix(plan.name)
     _add_ignoring_errors(
         provider_netns,
         [f"tuntap add dev {device} mode tun", f"link set {device} up", *provider_rules.site_route_commands(plan)],

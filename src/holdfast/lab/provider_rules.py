@@ -126,7 +126,9 @@ def render_firewall(plan: LabPlan) -> str:
 
 def _anti_spoofing_rules(plan: LabPlan) -> Iterator[str]:
     """Yield rules that limit each interface to its assigned addresses and any untranslated floating addresses."""
-    for machine in plan.machines if plan.topology is not Topology.LAYER2 else ():
+    if plan.topology is Topology.LAYER2:
+        return
+    for machine in plan.machines:
         for interface in machine_interfaces(plan, machine):
             floating = plan.reserved if machine.public in interface.own and not anchor_address(plan, machine) else ()
             allowed = _render_set((*interface.own, *floating))

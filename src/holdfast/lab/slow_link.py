@@ -35,7 +35,7 @@ def unsupported_reason() -> str:
     try:
         frames.open_tap("lo").close()
     except OSError as error:
-        return f"the kernel of this computer lets nobody take frames from a cable ({error.strerror})"
+        return f"the kernel of this computer does not allow packet sockets ({error.strerror})"
     return ""
 
 
@@ -43,15 +43,15 @@ def start_delay(lab: str, host: str, delay_ms: int, jitter_ms: int) -> None:
     """Start delaying a machine's frames. Raises LabError if the machine is off or the relay does not start."""
     stop_delay(lab, host)
     if not link_exists(link_name(lab, host)):
-        raise LabError(f"machine {host} is off: it has no cable that could be slow")
+        raise LabError(f"machine {host} is off: it has no network link to delay")
     if not 0 <= jitter_ms <= delay_ms:
-        raise LabError(f"cannot delay by {delay_ms} ms, more or less {jitter_ms} ms: the jitter is the larger one")
+        raise LabError(f"cannot delay by {delay_ms} ms with a jitter of {jitter_ms} ms: the jitter exceeds the delay")
     detach(slow_link_argv(RELAY_VERB, lab, host, delay_ms, jitter_ms))
     started_s = time.monotonic()
     while master_of(link_name(lab, host)) or not master_of(delayed_link_name(lab, host)):
         if time.monotonic() - started_s > TIMEOUT_S:
             stop_delay(lab, host)
-            raise LabError(f"the slow cable of {host} did not come about within {TIMEOUT_S:g} s")
+            raise LabError(f"the slow link of {host} did not start within {TIMEOUT_S:g} s")
         time.sleep(POLL_S)
 
 
@@ -60,7 +60,7 @@ def stop_delay(lab: str, host: str) -> None:
     started_s = time.monotonic()
     while pids := relay_pids(lab, host):
         if time.monotonic() - started_s > TIMEOUT_S:
-            raise LabError(f"the slow cable of {host} does not end: process {pids[0]} outlived SIGKILL")
+            raise LabError(f"the slow link of {host} does not stop: process {pids[0]} survived SIGKILL")
         for pid in pids:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
@@ -76,7 +76,7 @@ def stop_all_delays(lab: str, hosts: Sequence[str]) -> list[str]:
             run([*namespace_prefix, *slow_link_argv("stop", lab, host)])
         else:
             stop_delay(lab, host)
-    return [f"slow cable of {host}" for host in slow_hosts]
+    return [f"slow link of {host}" for host in slow_hosts]
 
 
 def count_frames(lab: str, host: str) -> int:
@@ -111,11 +111,9 @@ def run_relay(lab: str, host: str, delay_ms: int, jitter_ms: int) -> None:
 
 def create_veth_pair(lab: str, host: str) -> None:
     """Create the veth pair and add one end to the bridge. ARP is off, so that this computer does not reply on it."""
-    machine_link, delayed_link, relay_link = (
-        link_name(lab, host),
-        delayed_link_name(lab, host),
-        relay_link_name(lab, host),
-    )
+    machine_link = link_name(lab, host)
+    delayed_link = delayed_link_name(lab, host)
+    relay_link = relay_link_name(lab, host)
     mtu = (LINKS / machine_link / "mtu").read_text().strip()
     run(["ip", "link", "add", delayed_link, "mtu", mtu, "type", "veth", "peer", "name", relay_link, "mtu", mtu])
     for link in (delayed_link, relay_link):

@@ -89,10 +89,8 @@ def machine_interfaces(plan: LabPlan, machine: MachinePlan) -> tuple[NetworkInte
                 NetworkInterface("eth1", *main_link, 1500, (private,)),
             )
         case Topology.NAT:
-            addresses, router = (
-                (f"{machine.address}/24", f"{anchor_address(plan, machine)}/24"),
-                _router_address(plan, machine.address),
-            )
+            addresses = (f"{machine.address}/24", f"{anchor_address(plan, machine)}/24")
+            router = _router_address(plan, machine.address)
             return (NetworkInterface("ens5", *main_link, 1500, addresses, router, routers=(router,)),)
         case Topology.LAYER2:
             router = _router_address(plan, public)
@@ -117,14 +115,8 @@ def anchor_address(plan: LabPlan, machine: MachinePlan) -> str:
 
 def addresses_of(plan: LabPlan, machine: MachinePlan) -> tuple[str, ...]:
     """Return all addresses that the provider has assigned exclusively to this machine."""
-    return tuple(
-        dict.fromkeys(
-            (
-                *(address for interface in machine_interfaces(plan, machine) for address in interface.own),
-                machine.public,
-            )
-        )
-    )
+    addresses = [address for interface in machine_interfaces(plan, machine) for address in interface.own]
+    return tuple(dict.fromkeys([*addresses, machine.public]))
 
 
 def private_networks(plan: LabPlan) -> tuple[str, ...]:
@@ -160,12 +152,12 @@ def check(plan: LabPlan) -> None:
                 f"write {machine.name}: {{address: {machine.address}, public: 198.51.100.11}}"
             )
     if plan.other_networks and plan.topology is not Topology.PUBLIC:
-        raise LabError(f"the network {plan.topology} has one site: play two with --network public")
+        raise LabError(f"the network {plan.topology} has one site: simulate two with --network public")
     check_unique([address for machine in plan.machines for address in addresses_of(plan, machine)], "address")
     blocks = {_address_block(machine.public) for machine in plan.machines}
     for floating in plan.reserved:
         if any(IPv4Address(floating) in IPv4Network(network) for network in private_networks(plan)):
-            raise LabError(f"the floating address {floating} is out of reach from the outside: give it a public one")
+            raise LabError(f"the floating address {floating} is unreachable from the outside: give it a public one")
         if plan.topology is Topology.LAYER2 and blocks != {_address_block(floating)}:
             raise LabError(
                 f"on layer 2 all public addresses are in one block: move them into {_address_block(floating)}"

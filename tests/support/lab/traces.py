@@ -26,7 +26,7 @@ def traces(lab: Lab) -> list[str]:
     mounts = Path("/proc/self/mountinfo").read_text().splitlines()
     return [
         *(f"process {pid}" for pid in processes.find_running_machines(name).values()),
-        *(f"slow cable {pid}" for one in lab.plan.machines for pid in relay_pids(name, one.name)),
+        *(f"slow link {pid}" for one in lab.plan.machines for pid in relay_pids(name, one.name)),
         *(f"link {link}" for link in sorted(links) if Path("/sys/class/net", link).exists()),
         *(f"namespace {each}" for each in filter(namespaces.exists, spaces)),
         *(f"API {pid}" for pid in processes.read_process_table() if processes.read_cmdline(pid)[3:5] == api),

@@ -113,9 +113,8 @@ class Handler(BaseHTTPRequestHandler):
             ("text/plain", answer.body) if isinstance(answer.body, str) else (JSON, json.dumps(answer.body))
         )
         self.send_response(answer.status)
-        for name, value in (
-            answer.headers | {"Content-Type": content_type, "Content-Length": str(len(text))}
-        ).items():
+        headers = answer.headers | {"Content-Type": content_type, "Content-Length": str(len(text))}
+        for name, value in headers.items():
             self.send_header(name, value)
         self.end_headers()
         self.wfile.write(text.encode())
