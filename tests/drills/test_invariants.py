@@ -107,7 +107,7 @@ def test_a_neighbour_that_hears_two_holders_sees_a_duplicate() -> None:
     ]
     (found,) = find_violations((ADDRESS,), samples, {}, PERIOD_S)
     assert (round(found.at_s, 3), found.until_s) == (4.251, 7.0)
-    assert "heard by a and c" in found.text
+    assert "observed by a and c" in found.text
 
 
 def test_a_holder_that_is_cut_off_has_a_moment_to_notice() -> None:

@@ -119,7 +119,7 @@ def test_what_all_clients_saw_fits_together(cluster: LabCluster, measured: Measu
     failed = [each for history in loads.histories.values() for each in history if not each.ok]
     with measured.in_time():
         # Of many only the reasons: what fails on a full computer fails in hundreds.
-        assert Counter(each.reason for each in failed if each.reason != "another value was there") == {}
+        assert Counter(each.reason for each in failed if each.reason != "the register had another value") == {}
     writes = [each for history in loads.histories.values() for each in history if each.kind is Kind.WRITE]
     measured("operations", sum(map(len, loads.histories.values())))
     measured("of these writes", len(writes))

@@ -71,8 +71,9 @@ def test_a_lost_order_breaks_the_promise_and_is_named() -> None:
     result = told(lost=1)
     assert result.writes.lost == 1
     assert result.kept is False
-    assert f"lost: 1 of {result.writes.acknowledged} acknowledged writes are gone in the end. {WRITE}-1" in "\n".join(
-        describe_demo(result)
+    assert (
+        f"lost: 1 of {result.writes.acknowledged} acknowledged writes are missing from the final read. {WRITE}-1"
+        in "\n".join(describe_demo(result))
     )
     assert "BROKEN" in describe_verdict(result)
 

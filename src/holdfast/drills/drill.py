@@ -134,8 +134,6 @@ class _Drill:
         """Return whether the cluster is healthy enough. Only a drill of both sites depends on the standby site."""
         return status.health == HEALTHY if self.scenario.both_sites else status.good_after(self.clock() - since_s)
 
-    # Prepare
-
     async def prepare(self) -> None:
         """Wait for a healthy cluster, and for clients that are served in time. Raises DrillError."""
         await self.injector.open([HYPERVISOR] if self.environment.hypervisor else [])
@@ -143,8 +141,8 @@ class _Drill:
         try:
             await self.loads.start()
         except LoadError as error:
-            raise DrillError(f"the clients could not begin: {error}") from error
-        await self._watch(CALM_S, "all is well")
+            raise DrillError(f"the clients could not start: {error}") from error
+        await self._watch(CALM_S, "warming up")
         await self._until_served()
         await self.monitor.pause()
         # Targets are resolved from the latest status, whose probes may have timed out under the clients' load.
@@ -156,7 +154,7 @@ class _Drill:
         while (status := self.monitor.status) is None or not self._is_good(status, begun_s):
             if self.clock() - begun_s > READY_TIMEOUT_S:
                 problems = summarize_problems(status)
-                raise DrillError(f"the cluster is not healthy, so nothing could be shown: {problems}")
+                raise DrillError(f"the cluster is not healthy, so the drill cannot start: {problems}")
             self.environment.live(f"waiting for a healthy cluster ({summarize_problems(status)})")
             await asyncio.sleep(POLL_S)
         self.site = status.term.site if status.term else ""
@@ -173,8 +171,6 @@ class _Drill:
                 reason = f"clients are not served in time although nothing is broken ({', '.join(slow_paths)})"
                 raise DrillError(f"{reason}: too slow for this load. For heavy pages, lower drills.pages_per_second")
             await self._watch(POLL_S, "waiting until clients are served in time")
-
-    # Inject
 
     async def inject(self) -> None:
         """Start the maintenance and inject each fault at its time; return when all are undone. Raises DrillError."""
@@ -217,7 +213,7 @@ class _Drill:
         host_list, all_hosts = ", ".join(hosts), tuple(host.name for host in design.spec.hosts)
         injections = fault.injections(Targets(hosts, all_hosts), self.environment.hypervisor)
         if not injections:
-            raise DrillError(f"{fault.name} finds nothing to break on {host_list}")
+            raise DrillError(f"{fault.name} is not applicable to {host_list}")
         self.diagnoses.append(fault.diagnosis.format(hosts=host_list))
         # An instantaneous fault, such as a kill, has no hold time.
         hold_s = fault.hold_s if planned.hold_s is None else planned.hold_s
@@ -282,7 +278,7 @@ class _Drill:
         """Stop the drill after ``stop_s`` without an acknowledged write, or without a read if no client writes."""
         begun_s, timeout_s = self.clock(), self.environment.stop_s
         while True:
-            await self._watch(POLL_S, "in force")
+            await self._watch(POLL_S, "fault active")
             # A working cache does not make up for a shop that takes no orders.
             writes = self._seen(*WRITE_PATHS) or self._seen(*CACHE_PATHS)
             watched = writes or self._seen(*READ_PATHS)
@@ -293,12 +289,10 @@ class _Drill:
                 self.stop.set()
                 return
 
-    # Recover
-
     async def recover(self) -> None:
         """Wait until the cluster and the clients have recovered, stop the clients, and undo the maintenance."""
         self.whole_after_s = await self._until_whole()
-        await self._watch(AFTER_S, "after that")
+        await self._watch(AFTER_S, "after recovery")
         await self.loads.stop()
         await self._undo_maintenance()
 
@@ -312,7 +306,7 @@ class _Drill:
             # The probes of the first status after healing may have run before it.
             if status_updates >= 2 and status is not None and self._is_good(status, self.healed_s) and self._steady():
                 return self.clock() - self.healed_s
-            await self._watch(POLL_S, f"coming back: {summarize_problems(status)}")
+            await self._watch(POLL_S, f"recovering: {summarize_problems(status)}")
         self.say(f"not recovered after {timeout_s:.0f} s: {summarize_problems(self.monitor.status)}")
         return None
 
@@ -332,8 +326,6 @@ class _Drill:
         if self.maintenance.result.left:
             self.say(self.maintenance.result.left)
 
-    # Read back
-
     async def read_back(self) -> DrillRun:
         """Read the final data, remove the clients' data, and return everything that the drill recorded."""
         self.environment.live("reading everything back")
@@ -342,7 +334,7 @@ class _Drill:
             await self.loads.clear()
         except LoadError as error:
             # The next drill removes it.
-            self.say(f"what the clients made is still there: {error}")
+            self.say(f"could not remove the clients' test data: {error}")
         observations = await self.monitor.gather(self.fault_s, self.healed_s if self.lasting else None)
         return DrillRun(
             scenario=self.scenario,
@@ -371,8 +363,6 @@ class _Drill:
         finally:
             await self.injector.close()
             await self.loads.close()
-
-    # Client histories
 
     def _seen(self, *paths: str) -> dict[str, History]:
         """Return the histories of the given paths, for every application; paths without one are omitted."""

@@ -44,5 +44,5 @@ def find_obstacle(scenario: Scenario, environment: Environment) -> str:
             if environment.hypervisor and (reason := environment.hypervisor.lacks(need)):
                 return reason
     if scenario.during and scenario.during not in environment.maintenance:
-        return f"nothing here can do a {scenario.during} meanwhile"
+        return f"this environment cannot run a {scenario.during} during a drill"
     return ""

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 
 class Kind(StrEnum):
-    """What a request does."""
+    """Whether a request reads or writes."""
 
     READ = "read"
     WRITE = "write"

@@ -126,7 +126,7 @@ def _run_checker(
         results = check(history)
     except ValueError as error:
         # A malformed history is a bug in the drill's measurements, so the verdict is unknown.
-        return (CheckResult(f"{name}: checker", Verdict.UNKNOWN, f"the history makes no sense: {error}"),)
+        return (CheckResult(f"{name}: checker", Verdict.UNKNOWN, f"the history is malformed: {error}"),)
     return tuple(replace(result, rule=f"{name}: {result.rule}") for result in results)
 
 
@@ -140,9 +140,8 @@ def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verd
     if not present:
         return judge_read_only(reads, confirmed, anybody=bool(drill.loads.all))
     # A cache may lose writes, so its final read counts only if there is no other write path.
-    final_keys = [keys for path, keys in present.items() if without_application(path) in WRITE_PATHS] or [
-        *present.values()
-    ]
+    durable_keys = [keys for path, keys in present.items() if without_application(path) in WRITE_PATHS]
+    final_keys = durable_keys or list(present.values())
     return overall_verdict(
         checks,
         acknowledged=sum(write.ok for write in writes),
@@ -160,11 +159,11 @@ def judge_read_only(reads: int, confirmed: bool, *, anybody: bool) -> tuple[Verd
     """
     data = "no database and no cache with a primary"
     if not anybody:
-        return Verdict.UNKNOWN, f"No client has a way in: the file has no edge with a vip, {data}."
+        return Verdict.UNKNOWN, f"No client can reach the cluster: the file has no edge with a vip, {data}."
     if not confirmed:
-        return Verdict.UNKNOWN, "Too little was seen: nothing shows that the fault had an effect."
+        return Verdict.UNKNOWN, "Not enough evidence: nothing shows that the fault had an effect."
     if not reads:
-        return Verdict.UNKNOWN, "Too little was seen: no read succeeded."
+        return Verdict.UNKNOWN, "Not enough evidence: no read succeeded."
     return Verdict.KEPT, f"{reads} reads succeeded. No client writes: the file has {data}."
 
 
@@ -198,7 +197,7 @@ def _gap_end_s(path: PathNumbers) -> float:
 
 def _judge_outage(path: PathNumbers, label: str, outage_s: float, rto_s: float, slack_factor: float) -> Promise:
     recovered = path.recovered_s is not None
-    measured = f"{outage_s:.2f} s" + ("" if recovered else ", and not back in the end")
+    measured = f"{outage_s:.2f} s" + ("" if recovered else ", and never recovered")
     verdict = Verdict.KEPT if outage_s <= rto_s * slack_factor and recovered else Verdict.BROKEN
     suffix = path.name.removeprefix(without_application(path.name))
     target = f"{rto_s:g} s" + (f", on a busy computer {rto_s * slack_factor:g} s" if slack_factor > 1 else "")
@@ -219,7 +218,10 @@ def judge_writes_stop(drill: DrillRun, paths: Sequence[PathNumbers]) -> tuple[Pr
 def judge_failed_requests(requests: Mapping[str, History]) -> tuple[Promise, ...]:
     """Judge that no request at the edge failed. A try that a customer had to repeat counts as failed."""
     failed, total = _edge_tries(requests)
-    verdict = Verdict.BROKEN if failed else Verdict.KEPT if total else Verdict.UNKNOWN
+    if failed:
+        verdict = Verdict.BROKEN
+    else:
+        verdict = Verdict.KEPT if total else Verdict.UNKNOWN
     return (Promise("no request fails", "0 failed", f"{failed} failed of {total}", verdict),)
 
 
@@ -236,7 +238,10 @@ def judge_no_loss(paths: Sequence[PathNumbers], safety: Verdict) -> tuple[Promis
     write_paths = [path for path in paths if without_application(path.name) in WRITE_PATHS]
     counted = [path for path in write_paths if path.lost is not None]
     lost, acknowledged = sum(path.lost or 0 for path in counted), sum(path.acknowledged for path in counted)
-    verdict = Verdict.BROKEN if lost else safety if counted else Verdict.UNKNOWN
+    if lost:
+        verdict = Verdict.BROKEN
+    else:
+        verdict = safety if counted else Verdict.UNKNOWN
     promise = Promise("nothing acknowledged is lost", "0 lost", f"{lost} lost of {acknowledged}", verdict)
     return (promise,) if write_paths else ()
 
@@ -250,10 +255,8 @@ def judge_recovery_point(
     lost = sum(write.ok for ledger in ledgers for write in lost_tail(ledger, gone_s))
     acknowledged = sum(write.ok for ledger in ledgers for write in ledger.writes)
     loss_window_s = max(recovery_point_s(ledger, gone_s) for ledger in ledgers)
-    measured, verdict = (
-        f"{loss_window_s:.2f} s, {lost} lost of {acknowledged}",
-        Verdict.BROKEN if loss_window_s > rpo_s else safety,
-    )
+    measured = f"{loss_window_s:.2f} s, {lost} lost of {acknowledged}"
+    verdict = Verdict.BROKEN if loss_window_s > rpo_s else safety
     return (Promise("only the site's last writes are lost", f"{rpo_s:g} s", measured, verdict),)
 
 
@@ -288,7 +291,7 @@ def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tup
     name, promises = scenario.during, []
     if scenario.loses_site or (name and not scenario.faults):
         verdict = Verdict.BROKEN if maintenance.failed else Verdict.KEPT
-        promises.append(Promise(f"the {name} comes to its end", "done", maintenance.text, verdict))
+        promises.append(Promise(f"the {name} completes", "done", maintenance.text, verdict))
     elif maintenance.failed and not maintenance.begun:
         promises.append(
             Promise(f"the {name} is under way when the fault strikes", "begun", maintenance.text, Verdict.UNKNOWN)
@@ -300,7 +303,7 @@ def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tup
 
 def judge_completion(stopped: str) -> tuple[Promise, ...]:
     """Return an unknown verdict with the reason ``stopped`` if the drill was stopped early."""
-    return (Promise("the drill is played to its end", "to its end", stopped, Verdict.UNKNOWN),) if stopped else ()
+    return (Promise("the drill runs to completion", "completed", stopped, Verdict.UNKNOWN),) if stopped else ()
 
 
 def _sql_writes(drill: DrillRun) -> History:
@@ -314,12 +317,14 @@ def judge_no_failover(writes: History, fault_s: float) -> tuple[Promise, ...]:
 
     In a multi-primary database, all hosts that acknowledged writes before ``fault_s`` count as one leader.
     """
-    sentence, target = "nobody else takes the lead of the database", "0 failovers"
+    sentence, target = "the database does not fail over", "0 failovers"
     leaders = {write.timeline or write.host for write in writes}
+    if not leaders:
+        return (Promise(sentence, target, "not reported", Verdict.UNKNOWN),)
     peers = {write.host for write in writes if write.timeline is None and write.ended_s < fault_s}
     failovers = len(leaders) - max(1, len(peers))
-    verdict = Verdict.UNKNOWN if not leaders else Verdict.BROKEN if failovers else Verdict.KEPT
-    return (Promise(sentence, target, f"{failovers} failovers" if leaders else "not told", verdict),)
+    verdict = Verdict.BROKEN if failovers else Verdict.KEPT
+    return (Promise(sentence, target, f"{failovers} failovers", verdict),)
 
 
 def judge_self_healing(drill: DrillRun) -> Promise:

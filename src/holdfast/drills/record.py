@@ -96,7 +96,7 @@ class CheckResult:
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """A promise, its target and what was measured."""
+    """A promise, its target and the measured value."""
 
     sentence: str
     target: str

@@ -16,7 +16,7 @@ SITE_FAILOVER = "site failover"
 class PlannedFault:
     """One fault of a scenario.
 
-    ``target``: a target name for `targets.resolve`, or "" for the fault's default. ``at_s``: seconds after the start,
+    ``target``: a name from `faults.targets`, or "" for the fault's default. ``at_s``: seconds after the start,
     or after the first change made by the scenario's maintenance. ``hold_s``: how long the fault stays in force, or
     None for its default.
     """

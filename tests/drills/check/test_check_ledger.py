@@ -138,10 +138,10 @@ def test_a_rule_that_nothing_can_be_judged_by_is_unknown(rule: str, history: Led
 
 def test_findings_count_in_words() -> None:
     history = ledger(*(write(key, 0, 1) for key in "abcdefgh"), read("abcdefgh", 2, 3), final="a")
-    assert result(history, "lost").text == "7 of 8 acknowledged writes are gone in the end."
+    assert result(history, "lost").text == "7 of 8 acknowledged writes are missing from the final read."
     assert len(result(history, "lost").examples) == 5, "some of them, not a wall of keys"
-    assert result(history, "vanished").text == "7 of 8 keys that a client saw are gone in the end."
-    assert result(history, "phantom").text == "Nothing was read that nobody wrote (4 reads)."
+    assert result(history, "vanished").text == "7 of 8 keys that a client saw are missing from the final read."
+    assert result(history, "phantom").text == "No read returned a key that was never written (4 reads)."
 
 
 @pytest.mark.parametrize(("bound_s", "verdict"), [(0.5, Verdict.BROKEN), (1, Verdict.KEPT), (None, Verdict.UNKNOWN)])
@@ -177,7 +177,7 @@ def test_equal_times_overlap() -> None:
         (ledger(write("a", 0, 1), write("a", 2, 3)), "written by two operations"),
         (ledger(write("a", 1, 0)), "ended at 0 and began at 1"),
         (ledger(read("a", 1, float("nan"))), "ended at nan"),
-        (ledger(read("a", 0, 1, endpoint="leader")), "no endpoint is called 'leader'"),
+        (ledger(read("a", 0, 1, endpoint="leader")), "unknown endpoint 'leader'"),
     ],
 )
 def test_what_cannot_be_a_history_is_refused(history: LedgerHistory, words: str) -> None:

@@ -82,7 +82,7 @@ BAD = [
         "acknowledged to s at",
     ),
     ("values", register(swap(1, "o", "a", 0, 1), look("b", 1, 2, 3)), "was read as b by r, but it is a"),
-    ("values", register(look("b", 1, 2, 3), swap(None, "o", "b", 4, 5)), "nobody had written it"),
+    ("values", register(look("b", 1, 2, 3), swap(None, "o", "b", 4, 5)), "but was never written"),
     ("values", register(swap(1, "o", "a", 0, 1), swap(2, "o", "b", 2, 3)), "but before it was a"),
     (
         "order",
@@ -106,8 +106,8 @@ BAD = [
     ),
     ("final", register(swap(1, "o", "a", 0, 1), final=("o", 0)), "ended with version 0, but version 1 was known"),
     ("final", register(swap(1, "o", "a", 0, 1), final=("b", 1)), "ended as b, but version 1 was a"),
-    ("final", register(swap(1, "o", "a", 0, 1), final=("c", 2)), "nobody wrote that"),
-    ("final", register(swap(None, "o", "a", 0, 1), final=("a", 2)), "2 of its versions were acknowledged to nobody"),
+    ("final", register(swap(1, "o", "a", 0, 1), final=("c", 2)), "which was never written"),
+    ("final", register(swap(None, "o", "a", 0, 1), final=("a", 2)), "2 of its versions were never acknowledged"),
     # Each step is possible alone: two doubtful writes from the same value, one after the other.
     ("linearizable", register(swap(None, "o", "a", 0, 1), swap(None, "o", "b", 0, 1), final=("b", 2)), "no order"),
 ]
@@ -130,7 +130,7 @@ def test_what_no_order_explains_is_broken(rule: str, history: RegisterHistory, w
 def test_a_register_that_is_gone_is_a_violation() -> None:
     history = RegisterHistory((), (), {"k": ("o", 0), "l": ("o", 0)}, {"k": ("o", 0)})
     (found,) = [each for each in check_register(history) if each.rule == "register final"]
-    assert (found.verdict, found.examples) == (Verdict.BROKEN, ("l: it is gone in the end",))
+    assert (found.verdict, found.examples) == (Verdict.BROKEN, ("l: it is missing from the final read",))
 
 
 def test_registers_that_nobody_used_are_unknown() -> None:
@@ -174,7 +174,7 @@ def test_a_bank_that_keeps_its_money() -> None:
     checks = check_bank(history)
     assert {each.verdict for each in checks} == {Verdict.KEPT}
     assert checks[0].text == (
-        "The total was 100 in each of 3 reads (the end among them), after 7 acknowledged transfers."
+        "The total was 100 in each of 3 reads (including the final read), after 7 acknowledged transfers."
     )
 
 
@@ -182,10 +182,10 @@ def test_a_bank_that_keeps_its_money() -> None:
     ("balances", "final", "rules", "example"),
     [
         ((60, 41), (), {"bank total"}, "101 instead of 100: read by r on a at 1.000 s"),
-        ((60, 40), (60, 39), {"bank total"}, "99 instead of 100: in the end"),
+        ((60, 40), (60, 39), {"bank total"}, "99 instead of 100: final read"),
         ((), (60, 40), {"bank total"}, "0 instead of 100: read by r on a at 1.000 s"),
         ((-1, 101), (), {"bank negative"}, "a balance of -1: read by r on a at 1.000 s"),
-        ((60, 40), (-1, 101), {"bank negative"}, "a balance of -1: in the end"),
+        ((60, 40), (-1, 101), {"bank negative"}, "a balance of -1: final read"),
         ((-1, 0), (60, 40), {"bank total", "bank negative"}, "-1 instead of 100: read by r on a at 1.000 s"),
     ],
 )
@@ -257,10 +257,10 @@ def test_a_cache_may_lose_the_last_seconds_before_a_failure(
     ("final", "failures_s", "example"),
     [
         ("acd", [], "b, acknowledged at 20.000 s, with no failure after it"),
-        ("acd", [(22.001, 60)], "b, acknowledged at 20.000 s, 2.001 s from a failure's begin"),
+        ("acd", [(22.001, 60)], "b, acknowledged at 20.000 s, 2.001 s from a failure's start"),
         ("abc", [(21, 39)], "d, acknowledged at 40.000 s, with no failure after it"),
         # A primary that is cut off and goes on acknowledging: a failure that lasts is no excuse for all of it.
-        ("abd", [(21, 60)], "c, acknowledged at 30.000 s, 9.000 s from a failure's begin"),
+        ("abd", [(21, 60)], "c, acknowledged at 30.000 s, 9.000 s from a failure's start"),
     ],
 )
 def test_a_cache_may_lose_nothing_else(final: str, failures_s: list[tuple[float, float]], example: str) -> None:
@@ -295,16 +295,16 @@ def test_a_promise_is_kept_when_it_was_really_tried() -> None:
 def test_a_drill_that_tried_nothing_shows_nothing(missing: str) -> None:
     verdict, reason = overall_verdict([KEPT], **{**ENOUGH, missing: 0}, confirmed=True, final_read=True)
     assert verdict is Verdict.UNKNOWN
-    assert reason.startswith("Too little was seen: no ")
+    assert reason.startswith("Not enough evidence: no ")
 
 
 @pytest.mark.parametrize(
     ("checks", "confirmed", "final_read", "reason"),
     [
-        ([KEPT], False, True, "Too little was seen: nothing shows that the fault had an effect."),
-        ([KEPT], True, False, "Too little was seen: nothing could be read back in the end."),
-        ([UNJUDGED], True, True, "Too little was seen: no rule could be judged."),
-        ([], True, True, "Too little was seen: no rule could be judged."),
+        ([KEPT], False, True, "Not enough evidence: nothing shows that the fault had an effect."),
+        ([KEPT], True, False, "Not enough evidence: nothing could be read back in the end."),
+        ([UNJUDGED], True, True, "Not enough evidence: no rule could be judged."),
+        ([], True, True, "Not enough evidence: no rule could be judged."),
     ],
 )
 def test_without_evidence_nothing_is_kept(

@@ -54,7 +54,7 @@ layers:
 
 
 def test_a_run_is_named_by_what_fits_into_keys(design: Design) -> None:
-    with pytest.raises(ValueError, match="cannot name a run"):
+    with pytest.raises(ValueError, match="is not a valid run name"):
         Loads(design, {}, no_wire, (), Path("ca.crt"), "my run")
 
 

@@ -297,7 +297,7 @@ ANSWERS = [
         Output(0, "/var/lib/etcd/shop is damaged; kept in use, as the other members have no quorum\n"),
         "",
     ),
-    ("machine-cpu", Output(0, "138407000\n"), "greedy processes took 0.1 s of the processors"),
+    ("machine-cpu", Output(0, "138407000\n"), "the busy loops used 0.1 s of processor time"),
     ("machine-cpu", Output(0, "[not set]\n"), ""),
     ("machine-cpu", Output(0, "18446744073709551615\n"), ""),
     ("nginx-flood", Output(0, "97"), "over 3,300 requests of 39 kB were sent, and the disk of a is 97 % full"),

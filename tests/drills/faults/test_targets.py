@@ -96,8 +96,8 @@ def test_every_word_is_explained_and_known() -> None:
 @pytest.mark.parametrize(
     ("word", "roles", "why"),
     [
-        ("leader", {"postgres": ("replica", "replica", "replica")}, "nobody is the leader of the database now"),
-        ("leader", {"postgres": ("leader", "leader", "replica")}, "a and b both say they are the leader"),
+        ("leader", {"postgres": ("replica", "replica", "replica")}, "no host is the leader of the database now"),
+        ("leader", {"postgres": ("leader", "leader", "replica")}, "a and b both claim to be the leader"),
         (
             "sync_standby",
             {"postgres": ("leader", "replica", "replica")},
@@ -105,12 +105,12 @@ def test_every_word_is_explained_and_known() -> None:
         ),
         ("replica", {"postgres": ("leader", "", "")}, "no host is a replica of the database now"),
         ("leader+replica+replica+replica", {}, "besides a, b, c"),
-        ("vip_holder", {"keepalived": ("standby",) * 3}, "nobody holds the floating address now"),
+        ("vip_holder", {"keepalived": ("standby",) * 3}, "no host holds the floating address now"),
         ("vip_holder", {"keepalived": ("holder", "holder", "standby")}, "a and b hold the floating address now"),
         ("vip_standby", {"keepalived": ("", "holder", "")}, "no host is a standby for the floating address now"),
         ("zone:moon", {}, "no host is in zone moon; zones: rack1, rack2, rack3"),
-        ("host:moon", {}, "'host:moon' is neither a host nor a word for one"),
-        ("laeder", {}, "'laeder' is neither a host nor a word for one; known: leader,"),
+        ("host:moon", {}, "'host:moon' is neither a host nor a target name"),
+        ("laeder", {}, "'laeder' is neither a host nor a target name; known: leader,"),
         ("", {}, "'' is neither a host"),
     ],
 )
@@ -131,7 +131,7 @@ def test_words_of_layers_that_are_not_there() -> None:
     roles = {"postgres": ROLES["postgres"], "etcd": ROLES["etcd"]}
     for word, why in (
         ("vip_holder", "no floating address"),
-        ("cache_primary", "nobody is the primary"),
+        ("cache_primary", "no host is the primary"),
         ("app", "no host is an application host"),
     ):
         with pytest.raises(TargetError, match=why):
@@ -159,7 +159,7 @@ def test_without_the_database_the_leader_of_the_dcs_is_in_the_minority() -> None
 
 def test_a_dcs_of_one_has_no_minority() -> None:
     made = build_design("name: one\nhosts: {x: 10.84.0.1}\nlayers:\n  database: {hosts: [x]}\n")
-    with pytest.raises(TargetError, match="the dcs has 1 members: it can do without none"):
+    with pytest.raises(TargetError, match="the dcs has 1 members: it cannot tolerate any failure"):
         resolve("minority", made, status(made, {"postgres": ("leader",), "etcd": ("leader",)}), first)
 
 

@@ -11,10 +11,9 @@ def check_bank(history: BankHistory) -> tuple[CheckResult, ...]:
     """Check that every read, including the final one, shows the initial total and no negative balance."""
     snapshots = tuple(_balance_snapshots(history))
     if not snapshots:
-        return unknown_result("bank total", "No balance was ever read."), unknown_result(
-            "bank negative", "No balance was ever read."
-        )
-    final_remark = "the end among them" if history.final else "but nothing could be read in the end"
+        reason = "No balance was ever read."
+        return unknown_result("bank total", reason), unknown_result("bank negative", reason)
+    final_remark = "including the final read" if history.final else "but the final read failed"
     return (
         make_result(
             "bank total",
@@ -25,7 +24,7 @@ def check_bank(history: BankHistory) -> tuple[CheckResult, ...]:
             ],
             f"The total was {history.total} in each of {len(snapshots)} reads ({final_remark}), "
             f"after {history.transfers_ok} acknowledged transfers.",
-            f"{{count}} of {len(snapshots)} reads saw another total than {history.total}.",
+            f"{{count}} of {len(snapshots)} reads saw a total other than {history.total}.",
         ),
         make_result(
             "bank negative",
@@ -42,4 +41,4 @@ def _balance_snapshots(history: BankHistory) -> Iterator[tuple[str, tuple[int, .
         on_node = f" on {read.node}" if read.node else ""
         yield f"read by {read.session}{on_node} at {format_time(read.started_s)}", read.balances or (0,)
     if history.final:
-        yield "in the end", history.final
+        yield "final read", history.final

@@ -34,7 +34,7 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
                 if abs(age_at_failure_s(write, history.failures_s)) > history.bound_s
             ],
             f"{counts}{_describe_loss_window(lost, history)} (allowed: {history.bound_s:g} s).",
-            f"{counts}{_describe_loss_window(lost, history)}; {{count}} of them farther from a failure's begin "
+            f"{counts}{_describe_loss_window(lost, history)}; {{count}} of them farther from the start of a failure "
             f"than the allowed {history.bound_s:g} s.",
         ),
     )
@@ -52,7 +52,7 @@ def age_at_failure_s(write: Request, failures_s: Iterable[tuple[float, float]]) 
 
 def _describe_lost_write(write: Request, history: CacheHistory) -> str:
     distance_s = abs(age_at_failure_s(write, history.failures_s))
-    timing = f"{distance_s:.3f} s from a failure's begin" if math.isfinite(distance_s) else "with no failure after it"
+    timing = f"{distance_s:.3f} s from a failure's start" if math.isfinite(distance_s) else "with no failure after it"
     return f"{write.key}, acknowledged at {format_time(write.ended_s)}, {timing}"
 
 

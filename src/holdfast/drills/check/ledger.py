@@ -13,7 +13,7 @@ from holdfast.drills.check.ordering import check_dual_primary, check_fork, check
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.record import CheckResult
 
-NO_FINAL_READ = "Nothing could be read back in the end."
+NO_FINAL_READ = "The final read failed."
 NO_READ = "Nothing was ever read."
 
 
@@ -52,8 +52,8 @@ def _check_lost(indexed: LedgerIndex) -> CheckResult:
             _describe_lost_write(indexed, position)
             for position in bit_positions(indexed.acked & ~indexed.kept_everywhere)
         ],
-        f"All {total} acknowledged writes are there in the end.",
-        f"{{count}} of {total} acknowledged writes are gone in the end.",
+        f"All {total} acknowledged writes are present in the final read.",
+        f"{{count}} of {total} acknowledged writes are missing from the final read.",
     )
 
 
@@ -69,8 +69,8 @@ def _check_phantom(indexed: LedgerIndex) -> CheckResult:
     return make_result(
         "phantom",
         _unique_keys(answer.unexpected for answer in indexed.answers),
-        f"Nothing was read that nobody wrote ({len(indexed.answers)} reads).",
-        "{count} keys were read that nobody wrote.",
+        f"No read returned a key that was never written ({len(indexed.answers)} reads).",
+        "{count} keys were read but never written.",
     )
 
 
@@ -92,8 +92,8 @@ def _check_duplicated(indexed: LedgerIndex) -> CheckResult:
     return make_result(
         "duplicated",
         _unique_keys(answer.doubled for answer in indexed.answers),
-        f"Each key was there once in each of {len(indexed.answers)} reads.",
-        "{count} keys were there more than once.",
+        f"Each key appeared once in each of {len(indexed.answers)} reads.",
+        "{count} keys appeared more than once.",
     )
 
 
@@ -110,8 +110,8 @@ def _check_vanished(indexed: LedgerIndex) -> CheckResult:
     return make_result(
         "vanished",
         indexed.names(seen & ~indexed.kept_everywhere),
-        f"All {seen.bit_count()} keys that a client ever saw are there in the end.",
-        f"{{count}} of {seen.bit_count()} keys that a client saw are gone in the end.",
+        f"All {seen.bit_count()} keys that a client ever saw are present in the final read.",
+        f"{{count}} of {seen.bit_count()} keys that a client saw are missing from the final read.",
     )
 
 
@@ -133,7 +133,7 @@ def _check_members_agree(history: LedgerHistory) -> CheckResult:
             if (other_counts := Counter(history.final[other])) != counts
         ],
         f"{len(members)} members have the same {counts.total()} keys: {abbreviate(members)}.",
-        f"{{count}} of {len(members)} members have other keys than {first}.",
+        f"{{count}} of {len(members)} members have different keys from {first}.",
     )
 
 

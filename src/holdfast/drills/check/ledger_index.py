@@ -65,7 +65,7 @@ class LedgerIndex:
     @property
     def answers(self) -> tuple[Keys, ...]:
         """Return the keys of every read, including the final reads."""
-        return (*(seen.keys for seen in self.reads), *self.finals.values())
+        return (*(observed.keys for observed in self.reads), *self.finals.values())
 
     @property
     def kept_everywhere(self) -> int:
@@ -86,13 +86,13 @@ def build_index(history: LedgerHistory) -> LedgerIndex:
     writes = tuple(sorted(history.writes, key=lambda write: write.started_s))
     index = {write.key: position for position, write in enumerate(writes)}
     reads = tuple(IndexedRead(read, encode_keys(read.keys, index)) for read in history.reads)
-    primary = tuple(seen for seen in reads if seen.read.endpoint == PRIMARY)
+    primary = tuple(observed for observed in reads if observed.read.endpoint == PRIMARY)
     return LedgerIndex(
         writes=writes,
         acked=_outcome_bitset(writes, Outcome.OK),
         refused=_outcome_bitset(writes, Outcome.FAIL),
         primary=primary,
-        replicas=tuple(seen for seen in reads if seen.read.endpoint == REPLICA),
+        replicas=tuple(observed for observed in reads if observed.read.endpoint == REPLICA),
         finals={member: encode_keys(keys, index) for member, keys in history.final.items()},
         replica_bound_s=history.replica_bound_s,
         known_s=visibility_deadlines(writes, primary),
@@ -141,10 +141,10 @@ def visibility_deadlines(writes: Sequence[Request], primary: Iterable[IndexedRea
     """
     known_s = [write.ended_s if write.outcome is Outcome.OK else math.inf for write in writes]
     seen_bits = 0
-    for seen in sorted(primary, key=lambda observed: observed.read.ended_s):
-        for position in bit_positions(seen.bits & ~seen_bits):
-            known_s[position] = min(known_s[position], seen.read.ended_s)
-        seen_bits |= seen.bits
+    for observed in sorted(primary, key=lambda observed: observed.read.ended_s):
+        for position in bit_positions(observed.bits & ~seen_bits):
+            known_s[position] = min(known_s[position], observed.read.ended_s)
+        seen_bits |= observed.bits
     return tuple(known_s)
 
 
@@ -164,6 +164,4 @@ def _validate_history(history: LedgerHistory) -> None:
             )
     invalid_endpoints = sorted({read.endpoint for read in history.reads} - {PRIMARY, REPLICA})
     if invalid_endpoints:
-        raise ValueError(
-            f"no endpoint is called {invalid_endpoints[0]!r}: a read is judged as {PRIMARY} or as {REPLICA}"
-        )
+        raise ValueError(f"unknown endpoint {invalid_endpoints[0]!r}: a read is judged as {PRIMARY} or as {REPLICA}")

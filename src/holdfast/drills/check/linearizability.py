@@ -14,7 +14,7 @@ from holdfast.drills.check.values import RegisterRead, RegisterWrite
 from holdfast.drills.history import Outcome
 
 MAX_STATES = 100_000
-"""So many states are tried at most; then the search gives up without an answer."""
+"""The search gives up without a result after this many states."""
 
 Value = tuple[str, int]
 
@@ -30,8 +30,8 @@ class Call:
 
     def next(self, state: Value) -> Value | None:
         """Return the register's state after this call, or None if the call is impossible in ``state``."""
-        fits = state == self.after if self.expected is None else state == (self.expected, self.after[1] - 1)
-        return self.after if fits else None
+        required_state = self.after if self.expected is None else (self.expected, self.after[1] - 1)
+        return self.after if state == required_state else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,8 @@ def _build_problem(
         Call(write.started_s, write.ended_s, (write.value, version_of(write)), write.expected) for write in acked
     ]
     calls += [Call(read.started_s, read.ended_s, (read.value, read.version)) for read in reads]
-    calls += [Call(math.inf, math.inf, final)] if final else []
+    if final:
+        calls.append(Call(math.inf, math.inf, final))
     doubtful: dict[str, list[tuple[int, RegisterWrite]]] = {}
     for position, write in enumerate(write for write in writes if write.outcome is Outcome.INDETERMINATE):
         doubtful.setdefault(write.expected, []).append((position, write))

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from holdfast.drills.record import CheckResult, Verdict
 
 MAX_EXAMPLES = 5
-"""So many violations are named; the count in the text is always that of all."""
+"""The number of violations listed as examples. The message still counts all of them."""
 
 
 def make_result(rule: str, violations: Iterable[str], kept: str, broken: str) -> CheckResult:

@@ -28,7 +28,7 @@ def check_stale(indexed: LedgerIndex) -> CheckResult:
     return make_result(
         "stale",
         [*_find_stale_reads(indexed, indexed.primary, 0.0), *_find_stale_reads(indexed, replicas, bound_s or 0.0)],
-        f"Each of {_describe_read_counts(indexed)} held all it had to.",
+        f"Each of {_describe_read_counts(indexed)} contained all required keys.",
         f"{{count}} of {total} reads ({_describe_read_counts(indexed)}) lacked keys that were known before.",
     )
 
@@ -46,26 +46,28 @@ def _find_stale_reads(indexed: LedgerIndex, reads: Sequence[IndexedRead], bound_
     """Describe each read that lacks required keys. Reads are visited in time order, so the required set grows."""
     order = sorted(range(len(indexed.writes)), key=indexed.known_s.__getitem__)
     required = cursor = 0
-    for moment_s, seen in sorted(
+    for moment_s, observed in sorted(
         ((_earliest_effect_s(indexed, read), read) for read in reads), key=lambda pair: pair[0]
     ):
         while cursor < len(order) and indexed.known_s[order[cursor]] < moment_s - bound_s:
             required |= 1 << order[cursor]
             cursor += 1
-        if required & ~seen.bits:
-            yield f"{format_read(seen)} lacks {abbreviate(indexed.names(required & ~seen.bits))}"
+        if required & ~observed.bits:
+            yield f"{format_read(observed)} lacks {abbreviate(indexed.names(required & ~observed.bits))}"
 
 
-def _earliest_effect_s(indexed: LedgerIndex, seen: IndexedRead) -> float:
+def _earliest_effect_s(indexed: LedgerIndex, observed: IndexedRead) -> float:
     """Return the earliest time a read can take effect: its start, or the latest start of a write that it saw."""
-    latest = indexed.writes[seen.bits.bit_length() - 1].started_s if seen.bits else seen.read.started_s
-    return max(latest, seen.read.started_s)
+    latest = indexed.writes[observed.bits.bit_length() - 1].started_s if observed.bits else observed.read.started_s
+    return max(latest, observed.read.started_s)
 
 
-def format_read(seen: IndexedRead) -> str:
+def format_read(observed: IndexedRead) -> str:
     """Describe a read by its endpoint, node, session and start time."""
-    on_node = f" on {seen.read.node}" if seen.read.node else ""
-    return f"{seen.read.endpoint} read{on_node} by {seen.read.session} at {format_time(seen.read.started_s)}"
+    on_node = f" on {observed.read.node}" if observed.read.node else ""
+    return (
+        f"{observed.read.endpoint} read{on_node} by {observed.read.session} at {format_time(observed.read.started_s)}"
+    )
 
 
 def check_fork(indexed: LedgerIndex) -> CheckResult:
@@ -75,7 +77,7 @@ def check_fork(indexed: LedgerIndex) -> CheckResult:
     """
     if len(indexed.primary) < 2:
         return unknown_result("fork", f"{len(indexed.primary)} reads at the primary endpoint: nothing to compare.")
-    by_size = sorted(indexed.primary, key=lambda seen: seen.bits.bit_count())
+    by_size = sorted(indexed.primary, key=lambda observed: observed.bits.bit_count())
     return make_result(
         "fork",
         [_describe_fork(indexed, small, large) for small, large in pairwise(by_size) if small.bits & ~large.bits],
@@ -99,12 +101,12 @@ def check_future(indexed: LedgerIndex) -> CheckResult:
     return make_result(
         "future",
         [
-            f"{format_read(seen)} saw {abbreviate(indexed.names(early))}"
-            for seen in indexed.reads
-            if (early := _bits_from(seen.bits, bisect_right(starts_s, seen.read.ended_s)))
+            f"{format_read(observed)} saw {abbreviate(indexed.names(early))}"
+            for observed in indexed.reads
+            if (early := _bits_from(observed.bits, bisect_right(starts_s, observed.read.ended_s)))
         ],
         f"None of {len(indexed.reads)} reads saw a write before it began.",
-        f"{{count}} of {len(indexed.reads)} reads saw a write before it began: the measuring itself is wrong.",
+        f"{{count}} of {len(indexed.reads)} reads saw a write before it began: the drill's clock is wrong.",
     )
 
 
@@ -116,7 +118,7 @@ def check_dual_primary(indexed: LedgerIndex) -> CheckResult:
     """Rule 8: after a newer timeline has acknowledged a write, no older one acknowledges a write begun later."""
     acknowledged = [(write, write.timeline) for write in indexed.writes if write.ok and write.timeline is not None]
     if not acknowledged:
-        return unknown_result("dual primary", "No acknowledgement told its timeline.")
+        return unknown_result("dual primary", "No acknowledgement reported its timeline.")
     timelines = sorted({timeline for _, timeline in acknowledged})
     return make_result(
         "dual primary",
@@ -150,11 +152,13 @@ def _find_old_timeline_writes(acknowledged: Sequence[tuple[Request, int]]) -> It
 
 def check_session(indexed: LedgerIndex) -> CheckResult:
     """Rule 9: at the primary endpoint a session sees its own acknowledged writes and every key it read before."""
-    ordered = sorted(indexed.primary, key=lambda seen: (seen.read.session, seen.read.started_s))
-    reads = group_by_key((seen.read.session, seen) for seen in ordered)
+    ordered = sorted(indexed.primary, key=lambda observed: (observed.read.session, observed.read.started_s))
+    reads = group_by_key((observed.read.session, observed) for observed in ordered)
     required = _required_by_session(indexed)
     checked_reads = sum(
-        _has_history(required.get(name, ()), seen) for name, session_reads in reads.items() for seen in session_reads
+        _has_history(required.get(name, ()), observed)
+        for name, session_reads in reads.items()
+        for observed in session_reads
     )
     if not checked_reads:
         return unknown_result(
@@ -167,8 +171,8 @@ def check_session(indexed: LedgerIndex) -> CheckResult:
             for name, session_reads in reads.items()
             for text in _find_session_violations(indexed, session_reads, required.get(name, ()))
         ],
-        f"{checked_reads} reads held what their own session had written and read before.",
-        f"{{count}} of {checked_reads} reads lacked what their own session had written or read before.",
+        f"{checked_reads} reads contained all keys that their session had written or read before.",
+        f"{{count}} of {checked_reads} reads lacked keys that their session had written or read before.",
     )
 
 
@@ -183,21 +187,23 @@ def _required_by_session(indexed: LedgerIndex) -> dict[str, RequiredKeys]:
     for position in bit_positions(indexed.acked):
         write = indexed.writes[position]
         by_session.setdefault(write.session, []).append((write.ended_s, 1, position))
-    for seen in indexed.primary:
-        by_session.setdefault(seen.read.session, []).append((seen.read.ended_s, seen.bits, 0))
+    for observed in indexed.primary:
+        by_session.setdefault(observed.read.session, []).append((observed.read.ended_s, observed.bits, 0))
     return {name: tuple(sorted(requirements)) for name, requirements in by_session.items()}
 
 
-def _has_history(requirements: RequiredKeys, seen: IndexedRead) -> bool:
-    return bool(requirements) and requirements[0][0] < seen.read.started_s
+def _has_history(requirements: RequiredKeys, observed: IndexedRead) -> bool:
+    return bool(requirements) and requirements[0][0] < observed.read.started_s
 
 
 def _find_session_violations(
     indexed: LedgerIndex, reads: Iterable[IndexedRead], requirements: RequiredKeys
 ) -> Iterator[str]:
     required = cursor = 0
-    for seen in reads:
-        while cursor < len(requirements) and requirements[cursor][0] < seen.read.started_s:
-            required, cursor = required | requirements[cursor][1] << requirements[cursor][2], cursor + 1
-        if required & ~seen.bits:
-            yield f"{format_read(seen)} lacks {abbreviate(indexed.names(required & ~seen.bits))}"
+    for observed in reads:
+        while cursor < len(requirements) and requirements[cursor][0] < observed.read.started_s:
+            _, bits, shift = requirements[cursor]
+            required |= bits << shift
+            cursor += 1
+        if required & ~observed.bits:
+            yield f"{format_read(observed)} lacks {abbreviate(indexed.names(required & ~observed.bits))}"

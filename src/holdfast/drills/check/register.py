@@ -12,7 +12,7 @@ from holdfast.drills.record import CheckResult
 from holdfast.model.grouping import group_by_key
 
 MAX_SEARCH_OPERATIONS = 5_000
-"""The search is asked about registers with at most so many operations."""
+"""Registers with more operations than this skip the linearizability search."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,9 +143,7 @@ def _find_value_conflicts(register: Register) -> Iterator[str]:
         if known != read.value:
             yield f"version {read.version} was read as {read.value} by {read.session}, but it is {known}"
         elif read.version not in values and not _may_have_been_written(register, read.value, read.ended_s):
-            yield (
-                f"{read.value} was read by {read.session} at {format_time(read.started_s)}, but nobody had written it"
-            )
+            yield (f"{read.value} was read by {read.session} at {format_time(read.started_s)}, but was never written")
 
 
 def _may_have_been_written(register: Register, value: str, until_s: float) -> bool:
@@ -184,7 +182,7 @@ def _find_stale_events(register: Register) -> Iterator[tuple[VersionEvent, str]]
 def _find_final_conflicts(register: Register) -> Iterator[str]:
     """Describe why the final state is neither the newest known version nor that of a later indeterminate write."""
     if register.gone:
-        yield "it is gone in the end"
+        yield "it is missing from the final read"
     if register.final is None:
         return
     value, version = register.final
@@ -195,16 +193,12 @@ def _find_final_conflicts(register: Register) -> Iterator[str]:
     if values.get(version, value) != value:
         yield f"it ended as {value}, but version {version} was {values[version]}"
     if version not in values and not any(write.value == value for write in register.doubtful):
-        yield f"it ended as {value}, and nobody wrote that"
-    unacked = (
-        version
-        - register.initial[1]
-        - sum(register.initial[1] < known_version <= version for known_version in values)
-    )
+        yield f"it ended as {value}, which was never written"
+    initial_version = register.initial[1]
+    acked = sum(initial_version < known_version <= version for known_version in values)
+    unacked = version - initial_version - acked
     if unacked > len(register.doubtful):
-        yield (
-            f"{unacked} of its versions were acknowledged to nobody, and only {len(register.doubtful)} are in doubt"
-        )
+        yield (f"{unacked} of its versions were never acknowledged, and only {len(register.doubtful)} are in doubt")
 
 
 RULES = (
@@ -228,8 +222,8 @@ RULES = (
         name="register order",
         judges=lambda register: len(register.acked),
         violations=lambda register: (text for event, text in _find_stale_events(register) if event.made),
-        kept="The versions of {total} acknowledged writes are in the order of time.",
-        broken="{count} of {total} acknowledged writes made a version that was known to be passed.",
+        kept="The versions of {total} acknowledged writes are in chronological order.",
+        broken="{count} of {total} acknowledged writes created a version that was already outdated.",
         nothing="No write to a register was acknowledged.",
     ),
     Rule(
@@ -244,8 +238,8 @@ RULES = (
         name="register final",
         judges=lambda register: register.gone + (register.final is not None),
         violations=_find_final_conflicts,
-        kept="{total} registers ended as their acknowledgements say.",
-        broken="{count} contradictions between the end of {total} registers and their acknowledgements.",
+        kept="{total} registers ended in the state that was acknowledged.",
+        broken="{count} contradictions between the final state of {total} registers and their acknowledgements.",
         nothing="No register could be read in the end.",
     ),
 )
@@ -275,7 +269,8 @@ def _check_linearizable(registers: Sequence[Register], searched: int) -> CheckRe
     ]
     if unchecked and not violations:
         return unknown_result(
-            name, f"Too large to search an order for: {abbreviate(unchecked)} (of {len(registers)} registers)."
+            name,
+            f"Too large for the linearizability search: {abbreviate(unchecked)} (of {len(registers)} registers).",
         )
     return make_result(
         name,

@@ -36,7 +36,7 @@ def overall_verdict(
     )
     reasons = [reason for applies, reason in gaps if applies]
     if reasons:
-        return Verdict.UNKNOWN, f"Too little was seen: {'; '.join(reasons)}."
+        return Verdict.UNKNOWN, f"Not enough evidence: {'; '.join(reasons)}."
     return Verdict.KEPT, _describe_kept(results, acknowledged, reads, attempted_during_fault)
 
 

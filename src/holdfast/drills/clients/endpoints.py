@@ -47,20 +47,23 @@ def applications(design: Design, ca: Path, site: str = "") -> tuple[Application,
     }
     site_specs = sorted(design.spec.by_site, key=lambda site_spec: site_spec.hosts[0].site != site)
     addresses = [address for site_spec in site_specs for address in _entry_addresses(site_spec)]
-    return tuple(
-        Application(name, doors[0], terms.path or "/", doors[1:])
-        for name, terms in sorted(terms_by_name.items())
-        for domain in visited(terms.domains)[:1] or ("",)
-        if (doors := tuple(HttpDoor(f"https://{address}", ca, name=domain) for address in addresses))
-    )
+    if not addresses:
+        return ()
+    result = []
+    for name, terms in sorted(terms_by_name.items()):
+        domain = next(iter(visited(terms.domains)), "")
+        clients = tuple(HttpDoor(f"https://{address}", ca, name=domain) for address in addresses)
+        result.append(Application(name, clients[0], terms.path or "/", clients[1:]))
+    return tuple(result)
 
 
 def _entry_addresses(spec: Spec) -> tuple[str, ...]:
     """Return the floating address. Without one, a cluster with sites or WireGuard is visited at its edge hosts."""
     if spec.entry.vip:
         return (spec.entry.vip,)
-    edges = map(spec.host, spec.hosts_of("edge") if spec.sites or spec.wireguard else ())
-    return tuple(host.external_address for host in edges)
+    if not spec.sites and not spec.wireguard:
+        return ()
+    return tuple(spec.host(name).external_address for name in spec.hosts_of("edge"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -51,14 +51,14 @@ class Loads:
     ) -> None:
         """Create the loads for a design.
 
-        ``values``: the vault's secrets. ``connect`` opens the loads' own connections to hosts. ``applications``: the
+        ``values`` come from the vault. ``connect`` opens the loads' own connections to hosts. ``applications``: the
         ones that customers visit. ``ca``: the CA's certificate file. ``run``: a short name for this drill; raises
         ValueError unless it consists of letters, digits and ``-``. ``shop_only``: no SQL or cache clients.
         ``ledgers_only``: no registers and no bank, whose rules allow no loss at all. ``changes_files``: add a client
         of the shared folder.
         """
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run):
-            raise ValueError(f"{run!r} cannot name a run: it becomes part of keys; use letters, digits and -")
+            raise ValueError(f"{run!r} is not a valid run name: it becomes part of keys; use letters, digits and -")
         pace = LoadPace(CustomerPace(reads_per_s=design.spec.drills_pages_per_s))
         self._tunnels, self._clock = Tunnels(connect), clock
         sql = None if shop_only else sql_endpoints(design)
@@ -67,7 +67,7 @@ class Loads:
         timeout_s = pace.connect_timeout_s
         sql_connector = SqlConnector(sql, self._tunnels, ca, values[sql.secret], timeout_s) if sql else None
         cache_connector = CacheConnector(cache, self._tunnels, ca, values[cache.secret], timeout_s) if cache else None
-        self._doors = [door for application in applications for door in (application.door, *application.others)]
+        self._doors = [client for application in applications for client in (application.door, *application.others)]
         self.customers = {
             application.name if len(applications) > 1 else "": CustomerLoad(
                 FailoverHttpClient((application.door, *application.others)), pace, run, clock, application.page
@@ -144,7 +144,7 @@ class Loads:
     async def close(self) -> None:
         """End all sessions and connections; safe to call again."""
         await asyncio.gather(*(load.close() for load in self.all), return_exceptions=True)
-        await asyncio.gather(self._tunnels.close(), *(door.close() for door in self._doors))
+        await asyncio.gather(self._tunnels.close(), *(client.close() for client in self._doors))
 
     @property
     def histories(self) -> Mapping[str, History]:

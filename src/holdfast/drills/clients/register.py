@@ -108,5 +108,5 @@ class Registers(SqlLoad):
 def classify_cas_result(result: Result[int]) -> Result[int]:
     """Return the result of a compare-and-set, as a failure if it did not find the expected value."""
     if result.outcome is Outcome.OK and not result.value:
-        return Result(Outcome.FAIL, reason="another value was there")
+        return Result(Outcome.FAIL, reason="the register had another value")
     return result

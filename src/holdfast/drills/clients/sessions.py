@@ -1,4 +1,4 @@
-"""Session pools of clients: which host each session starts from, which are free, and what follows a failure."""
+"""Session pools of clients: the host of each session, its use by requests, and reconnection after a failure."""
 
 import asyncio
 import time
@@ -53,7 +53,7 @@ async def run_from_any_host(
             except (*REQUEST_ERRORS, WireError) as error:
                 reason = f"{host}: {error}"
         if time.monotonic() > deadline_s:
-            raise LoadError(f"{service_name} could not be asked within {timeout_s:g} s: {reason}")
+            raise LoadError(f"{service_name} could not be queried within {timeout_s:g} s: {reason}")
         await asyncio.sleep(PAUSE_S)
 
 
@@ -151,7 +151,10 @@ class SessionPool(Generic[L]):
         free = [slot for slot in host_slots if not slot.busy]
         slot = next((slot for slot in free if slot.connection), None)
         if slot is None and sum(slot.opening for slot in host_slots) < self._each:
-            slot = free[0] if free else self._add(host) if len(host_slots) < self._most else None
+            if free:
+                slot = free[0]
+            elif len(host_slots) < self._most:
+                slot = self._add(host)
         if slot is None:
             self.refused += 1
             return None
@@ -249,7 +252,7 @@ class SessionLoad(Load, Generic[L]):
 
     @property
     def refused(self) -> int:
-        """See `Load.refused`."""
+        """The number of requests for which no pool had a free session."""
         return sum(pool.refused for pool in self._pools)
 
     def taken(self, number: int, pool: SessionPool[L] | None = None) -> Slot[L] | None:

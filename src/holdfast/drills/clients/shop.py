@@ -34,7 +34,7 @@ class Attempt:
 
 
 async def read(door: HttpRequester, path: str, timeout_s: float, *, known: bool = True) -> Attempt:
-    """Read a page. Pass ``known=False`` for an application other than the shop, whose content is unknown."""
+    """Read a page. Unless ``known`` is true, only the status is checked, not the content."""
     try:
         answer = await door.ask("GET", path, timeout_s=timeout_s)
         return judge_read(path, answer) if known else judge_visit(answer)
@@ -83,7 +83,7 @@ def judge_page(path: str, answer: HttpResponse) -> Attempt:
     if 200 <= answer.status < 300:
         return Attempt(Outcome.OK, host)
     target = answer.headers.get("location", "")
-    reason = f"{path} leads to {target}" if target else f"HTTP {answer.status}"
+    reason = f"{path} redirects to {target}" if target else f"HTTP {answer.status}"
     return Attempt(Outcome.FAIL, host, reason=reason)
 
 
@@ -130,4 +130,4 @@ async def orders_page(
     except (NotSentError, UnansweredError) as error:
         return None, str(error)
     except (KeyError, TypeError, ValueError):
-        return None, f"HTTP {answer.status} with an answer that is no list of orders"
+        return None, f"HTTP {answer.status} with a body that is not a list of orders"

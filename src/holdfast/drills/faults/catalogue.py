@@ -13,12 +13,10 @@ from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Fault
 
 NEEDS_BACKUPS = "the file has no backup layer with repositories on hosts"
-NEEDS_RESTORE = "a drill counts what a restore gives up as lost: try holdfast restore on a lab"
-NEEDS_LOGS = "no drill plays it; with a layer logs, holdfast lab power off on the hosts of both servers does"
-_NO_IO_ERRORS = (
-    "nothing makes a system call of a running server fail here: no strace on the servers, no device mapper"
-)
-_NO_CLOCK = "the machines share one clock, and a server's own cannot be turned back without harm"
+NEEDS_RESTORE = "a drill would count the writes that a restore discards as lost: try holdfast restore on a lab"
+NEEDS_LOGS = "no drill simulates it; with a logs layer, use holdfast lab power off on both log servers"
+_NO_IO_ERRORS = "I/O errors cannot be injected into a running server: the servers have no strace and no device mapper"
+_NO_CLOCK = "the machines share one clock, and a server's clock cannot be set back safely"
 
 
 def faults_of(design: Design) -> tuple[Fault, ...]:

@@ -22,7 +22,7 @@ _TARGET_OF_KIND = {
 }
 _SERVES = "clients are served within the promised time, and nothing acknowledged is lost"
 _CACHE_SERVES = (
-    "clients are served within the promised time; the cache may lose its last moments, but nothing else is lost"
+    "clients are served within the promised time; the cache may lose its latest writes, but nothing else is lost"
 )
 
 
@@ -98,8 +98,8 @@ _ACTIONS: dict[str, tuple[Callable[[str, str], Injection], str, str]] = {
     ),
     "hang": (
         hang_unit,
-        "stop {unit} on {{hosts}} where it stands (SIGSTOP)",
-        "{unit} on {{hosts}} is there but does nothing: its processes are stopped",
+        "suspend {unit} on {{hosts}} (SIGSTOP)",
+        "{unit} on {{hosts}} does not respond: its processes are stopped",
     ),
     "restart": (restart_unit, "restart {unit} on {{hosts}}", "{unit} on {{hosts}} was restarted by an operator"),
     "down": (

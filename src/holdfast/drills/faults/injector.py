@@ -60,7 +60,7 @@ class Injector:
         except HelperError as error:
             raise InjectionError(f"{_format_place(injection.place)}: {id} could not be injected: {error}") from error
         except WireError as error:
-            raise InjectionError(f"{id}: nobody knows whether it was injected: {error}") from error
+            raise InjectionError(f"{id}: cannot tell whether it was injected: {error}") from error
         return float(answer["took_s"])
 
     async def evidence(self, injection: Injection) -> tuple[str, ...]:

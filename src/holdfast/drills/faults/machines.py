@@ -1,4 +1,4 @@
-"""Faults that every machine has: power, cables, packets, processors, disks, memory."""
+"""Faults that every machine has: power, links, packets, processors, disks, memory."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -102,7 +102,7 @@ def _power_faults() -> tuple[Fault, ...]:
         _hypervisor_fault(
             "machine-power-off",
             "cut the power of {hosts}",
-            "{hosts} vanished without a word and came back later",
+            "{hosts} went down without warning and came back later",
             "power",
             lambda hypervisor, targets: (hypervisor.power_off(*targets.hosts),),
             hold_s=40.0,
@@ -125,8 +125,8 @@ def _power_faults() -> tuple[Fault, ...]:
         ),
         _hypervisor_fault(
             "machine-freeze",
-            "freeze {hosts} as a paused virtual machine, then let it go on",
-            "{hosts} stood still and woke later, with an old idea of who leads",
+            "freeze {hosts} as a paused virtual machine, then resume it",
+            "{hosts} was paused and resumed later, with an outdated view of the leader",
             "freeze",
             lambda hypervisor, targets: tuple(hypervisor.freeze(host) for host in targets.hosts),
             hold_s=60.0,
@@ -138,20 +138,20 @@ def _partition_faults() -> tuple[Fault, ...]:
     return (
         _partition_fault(
             "machine-cut",
-            "cut {hosts} off from everybody",
-            "nobody reaches {hosts}, which goes on running",
+            "cut {hosts} off from all hosts and clients",
+            "{hosts} is unreachable but still running",
             _isolate_hosts,
         ),
         _partition_fault(
             "machine-cut-in",
             "let {hosts} send and not receive",
-            "nothing reaches {hosts}; what it sends arrives",
+            "{hosts} receives no packets, but its own packets arrive",
             lambda targets: tuple(("", host) for host in targets.hosts),
         ),
         _partition_fault(
             "machine-cut-out",
             "let {hosts} receive and not send",
-            "nothing that {hosts} sends arrives; it hears everything",
+            "packets from {hosts} are lost, but it still receives packets",
             lambda targets: tuple((host, "") for host in targets.hosts),
         ),
         _partition_fault(
@@ -163,8 +163,8 @@ def _partition_faults() -> tuple[Fault, ...]:
         ),
         _partition_fault(
             "pair-cut",
-            "cut the way between {hosts}; everybody else reaches both",
-            "only the way between {hosts} is broken: both are healthy",
+            "cut the link between {hosts}; all others reach both",
+            "only the link between {hosts} is broken: both are healthy",
             _separate_hosts,
             target="leader+sync_standby",
         ),
@@ -224,7 +224,7 @@ def _delay_fault(delay_ms: int) -> Fault:
     return _hypervisor_fault(
         f"machine-delay-{delay_ms}",
         f"delay all frames to and from {{hosts}} by {delay_ms} ms",
-        f"the way to {{hosts}} takes {delay_ms} ms more in each direction",
+        f"the link to {{hosts}} has {delay_ms} ms more latency in each direction",
         "delay",
         lambda hypervisor, targets: tuple(hypervisor.delay(host, delay_ms, delay_ms // 5) for host in targets.hosts),
         promise=_UNNOTICED if delay_ms < 100 else _SERVES,
@@ -246,7 +246,7 @@ def _dns_fault() -> Fault:
     diagnosis = "{hosts} get no answers from name servers; everything else passes"
     return Fault(
         "inside-dns",
-        "let {hosts} lose every question to a name server",
+        "drop all DNS queries of {hosts}",
         "everyone",
         promise,
         diagnosis,
@@ -261,10 +261,10 @@ def _resource_faults() -> tuple[Fault, ...]:
     return (
         Fault(
             "machine-cpu",
-            "let {hosts} compute for nothing, with two greedy processes a core",
+            "overload the processors of {hosts} with two busy loops per core",
             "leader",
             _UNNOTICED,
-            "the processors of {hosts} are busy with something that is not ours",
+            "the processors of {hosts} are busy with unrelated processes",
             _starve_cpu,
         ),
         Fault(
@@ -282,14 +282,14 @@ def _resource_faults() -> tuple[Fault, ...]:
         _hypervisor_fault(
             "machine-disk-hang",
             "let every write to the disk of {hosts} hang",
-            "the disk of {hosts} takes no write, and reports no error",
+            "the disk of {hosts} completes no write, and reports no error",
             "slow_disk",
             lambda hypervisor, targets: tuple(hypervisor.hang_disk(host) for host in targets.hosts),
             hold_s=45.0,
         ),
         _hypervisor_fault(
             "machine-no-memory",
-            "leave {hosts} no memory to spare, and let something leak 128 MiB there",
+            "leave {hosts} no memory to spare, and let a process leak 128 MiB there",
             "{hosts} has run out of memory",
             "memory",
             _leak_memory,
@@ -338,7 +338,7 @@ def read_cpu_time(output: Output) -> str:
     cpu_ns = output.stdout.strip()
     took_s = int(cpu_ns) / 1e9 if output.exit_code == 0 and cpu_ns.isdigit() else 0.0
     # systemd reports 2^64-1 for a unit that is not running.
-    return f"greedy processes took {took_s:.1f} s of the processors" if 0.1 < took_s < 1e9 else ""
+    return f"the busy loops used {took_s:.1f} s of processor time" if 0.1 < took_s < 1e9 else ""
 
 
 def _fill_disk(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:

@@ -63,7 +63,7 @@ def words() -> dict[str, str]:
         **{target: (resolver.__doc__ or "").splitlines()[0].rstrip(".") for target, resolver in _RESOLVERS.items()},
         "zone:NAME": "every host of a zone",
         "NAME, host:NAME": "that host",
-        "LAYER:WORD": "the same of another layer, where a file has several of a kind: newsdb:leader",
+        "LAYER:WORD": "the same target in another layer, if there are several of a kind: newsdb:leader",
         "WORD+WORD": "both, on two hosts",
     }
 
@@ -140,7 +140,7 @@ def _resolve_single(target: str, view: _View, taken: tuple[str, ...]) -> tuple[s
     if (host_name := name if kind == "host" and colon else target) in names:
         return (host_name,)
     known = ", ".join([*_LEADING, *_FOLLOWING, *_RESOLVERS, "zone:NAME", *sorted(names)])
-    raise UnknownTargetError(f"{target!r} is neither a host nor a word for one; known: {known}")
+    raise UnknownTargetError(f"{target!r} is neither a host nor a target name; known: {known}")
 
 
 def _zone_hosts(name: str, view: _View) -> tuple[str, ...]:
@@ -191,9 +191,9 @@ def _leader_hosts(view: _View, kind: str) -> tuple[str, ...]:
 def _find_leader(view: _View, kind: str, description: str) -> tuple[str, ...]:
     leaders = _leader_hosts(view, kind)
     if len(leaders) > 1:
-        raise TargetError(f"{' and '.join(leaders)} both say they are the {description}: nothing to aim at")
+        raise TargetError(f"{' and '.join(leaders)} both claim to be the {description}: cannot choose a target")
     if not leaders:
-        raise TargetError(f"nobody is the {description} now")
+        raise TargetError(f"no host is the {description} now")
     return leaders
 
 
@@ -218,9 +218,9 @@ def _pick_host(view: _View, hosts: Iterable[str], description: str, taken: tuple
 
 
 def _cache_shard(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
-    """A host that has a share of a cache without primary."""
+    """A host with a shard of a cache that has no primary."""
     hosts = (member.host for member in offering(view.design, "cache-shard"))
-    return _pick_host(view, hosts, "one with a share of a cache", taken)
+    return _pick_host(view, hosts, "a host with a cache shard", taken)
 
 
 def _vip_holder(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
@@ -229,8 +229,8 @@ def _vip_holder(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
     if not view.design.spec.entry.vip:
         raise TargetError("this cluster has no floating address")
     if len(holders) != 1:
-        subject = f"{' and '.join(holders)} hold" if holders else "nobody holds"
-        raise TargetError(f"{subject} the floating address now: nothing to aim at")
+        subject = f"{' and '.join(holders)} hold" if holders else "no host holds"
+        raise TargetError(f"{subject} the floating address now: cannot choose a target")
     return holders
 
 
@@ -256,11 +256,11 @@ def _app(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _minority(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
-    """As many hosts of the dcs as it can do without, the database's leader among them when it is one."""
+    """As many dcs hosts as may fail without losing the quorum, including the database's leader if it is one."""
     voters = sorted(member.host for member in offering(view.design, "dcs"))
     size = (len(voters) - 1) // 2
     if not size:
-        raise TargetError(f"the dcs has {len(voters)} members: it can do without none")
+        raise TargetError(f"the dcs has {len(voters)} members: it cannot tolerate any failure")
     chosen = [host for host in (*_leader_hosts(view, "sql"), *_leader_hosts(view, "dcs")) if host in voters][:1]
     rest = [host for host in voters if host not in chosen]
     while len(chosen) < size:

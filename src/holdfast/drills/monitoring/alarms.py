@@ -54,10 +54,9 @@ def alarm_moments(history: Sequence[StatusSample]) -> tuple[Moment, ...]:
     moments: list[Moment] = []
     for sample in history:
         current_alarms = {alarm.key: alarm for alarm in sample.alarms}
-        moments += [
-            _alarm_moment(*open_alarms.pop(key), sample.at_s)
-            for key in [key for key in open_alarms if key not in current_alarms]
-        ]
+        ended_keys = [key for key in open_alarms if key not in current_alarms]
+        for key in ended_keys:
+            moments.append(_alarm_moment(*open_alarms.pop(key), sample.at_s))
         open_alarms = {key: (sample.at_s, alarm) for key, alarm in current_alarms.items()} | open_alarms
     moments += [_alarm_moment(begun_s, alarm, None) for begun_s, alarm in open_alarms.values()]
     return tuple(sorted(moments, key=lambda moment: (moment.at_s, moment.text)))

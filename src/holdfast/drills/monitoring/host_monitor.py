@@ -186,7 +186,8 @@ class HostMonitor:
         number = 0
         while True:
             stopping = self._over.is_set()
-            for _ in range(CLOCK_BURST_REQUESTS if stopping or not number else 1):
+            request_count = CLOCK_BURST_REQUESTS if stopping or not number else 1
+            for _ in range(request_count):
                 number += 1
                 self._answered.clear()
                 self._sent[str(number)] = self._clock()

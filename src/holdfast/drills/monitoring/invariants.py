@@ -83,15 +83,13 @@ def _split_into_periods(samples: list[Sample]) -> Iterable[RolePeriod]:
     open_periods: dict[tuple[str, str], tuple[Sample, Sample]] = {}
     for sample in sorted(samples, key=lambda entry: entry.asked_s):
         holder_keys = {(host, sample.mark) for host in sample.holders}
-        for key in [
-            key
-            for key, (_, last) in open_periods.items()
-            if key not in holder_keys or _are_too_far_apart(last, sample)
-        ]:
-            yield _make_period(key, *open_periods.pop(key))
-        open_periods |= {
-            key: (open_periods[key][0] if key in open_periods else sample, sample) for key in holder_keys
-        }
+        for key, (first, last) in list(open_periods.items()):
+            if key not in holder_keys or _are_too_far_apart(last, sample):
+                del open_periods[key]
+                yield _make_period(key, first, last)
+        for key in holder_keys:
+            first = open_periods[key][0] if key in open_periods else sample
+            open_periods[key] = (first, sample)
     for key, (first, last) in open_periods.items():
         yield _make_period(key, first, last)
 
@@ -174,10 +172,10 @@ def find_violations(
 def _describe_overlap(overlap: Overlap, joined: bool, period_s: float) -> str:
     holders = " and ".join(_with_mark(host, mark) for host, mark in sorted(overlap.holders))
     length_s = overlap.to_s - overlap.from_s
-    observers = "" if joined else f", heard by {' and '.join(sorted(overlap.seen_by))}"
+    observers = "" if joined else f", observed by {' and '.join(sorted(overlap.seen_by))}"
     return (
         f"{overlap.role}: {holders} at once for {length_s:.2f} s{observers} "
-        f"(asked every {period_s:g} s: up to {2 * period_s:g} s more)"
+        f"(polled every {period_s:g} s: up to {2 * period_s:g} s more)"
     )
 
 
