@@ -187,7 +187,7 @@ def test_a_copy_begins_empty_and_stays_only_if_it_is_meant_to(copy: RestoredCopy
 
 
 def test_nothing_is_restored_without_room(copy: RestoredCopy) -> None:
-    with pytest.raises(Failed, match="no room for a copy"), copy.restoring(10**18):
+    with pytest.raises(Failed, match="no space for a copy"), copy.restoring(10**18):
         pytest.fail("it would fill the disk of the database")
     assert not copy.folder.exists()
 

@@ -69,7 +69,7 @@ class Gateway:
         if not self.stays:
             self._hang_up()
         if not isinstance(response, dict):
-            raise ValueError("no object")
+            raise ValueError("the response is not a JSON object")
         return response
 
     def _hang_up(self) -> None:

@@ -32,7 +32,7 @@ DOUBT_S, STALLED_S = 4.0, 7.0
 SLICE_S = 1.0
 # How often a repository's disk is checked while a backup runs.
 WATCH_S = 0.5
-NO_BACKUPS = f"its disk is over {BACKUPS_REFUSED_PERCENT} % full, and the rest is kept for databases: make room there"
+NO_BACKUPS = f"its disk is over {BACKUPS_REFUSED_PERCENT} % full, and the rest is kept for databases: free some space"
 
 
 class NoRoom(Failed):
@@ -68,13 +68,13 @@ def refuses_copy(folder: Path, size_bytes: int = 0) -> str:
     if size_bytes < available_bytes:
         return ""
     shortfall = f"{(size_bytes - available_bytes) // MIB + 1:,} MB"
-    return f"the disk lacks {shortfall} for the copy: all over {UPLOADS_REFUSED_PERCENT} % is kept for production"
+    return f"the disk lacks {shortfall} for the copy: space above {UPLOADS_REFUSED_PERCENT} % is kept for production"
 
 
 def run_backup(
     argv: commands.Argv, timeout_s: commands.Limit, refusal: Callable[[], str], **options: Unpack[commands.Options]
 ) -> commands.Result:
-    """Run a command as `commands.run` does, but stop it as soon as ``refusal`` returns a reason. Raises NoRoom."""
+    """Run a command as `commands.run` does, but stop it once ``refusal`` gives a reason. Raises BackupSpaceError."""
     ended, reason = threading.Event(), refusal()
 
     def watch(pid: int) -> None:

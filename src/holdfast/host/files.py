@@ -48,10 +48,10 @@ class Refused(Failed, OSError):
 def opened(path: Path, make: bool = False) -> Iterator[int]:
     """Yield an O_PATH descriptor, which can neither read nor write, for a file of any type.
 
-    With ``make``, missing folders are created. Raises FileNotFoundError, or Refused for an untrusted link.
+    With ``make``, missing folders are created. Raises FileNotFoundError, or UnsafePathError for an untrusted link.
     """
     if not path.is_absolute() or ".." in path.parts:
-        raise Refused(f"{path} is no whole path from / on: nothing is done there")
+        raise Refused(f"{path} is not an absolute path without '..': nothing was changed")
     current, remaining, link_count, trusted = os.open("/", _PATH_FLAGS), [*reversed(path.parts[1:])], 0, True
     try:
         while remaining:
@@ -108,14 +108,14 @@ def _format_link_refusal(link: str, target: str, owner: int) -> str:
     except KeyError:
         username = f"user {owner}"
     return (
-        f"{link} is a link to {target} (made by {username}), in a folder that others than root may write: it is not "
-        f"followed. See who made it and why, remove it (rm {link}), and run this again; another disk is mounted "
-        "there, not linked"
+        f"{link} is a link to {target} (made by {username}), in a folder that non-root users can write to: it is "
+        f"not followed. Find out why it was made, remove it (rm {link}), and run this again; to use another disk, "
+        "mount it there instead of linking it"
     )
 
 
 def status(path: Path) -> os.stat_result | None:
-    """Return the stat result of a path, or None if it does not exist. Raises Refused, see `opened`."""
+    """Return the stat result of a path, or None if it does not exist. Raises UnsafePathError, see `opened`."""
     try:
         with opened(path) as descriptor:
             return os.fstat(descriptor)
@@ -124,22 +124,22 @@ def status(path: Path) -> os.stat_result | None:
 
 
 def is_file(path: Path) -> bool:
-    """Return whether the path is a regular file. Raises Refused, see `opened`."""
+    """Return whether the path is a regular file. Raises UnsafePathError, see `opened`."""
     metadata = status(path)
     return metadata is not None and stat.S_ISREG(metadata.st_mode)
 
 
 def is_folder(path: Path) -> bool:
-    """Return whether the path is a directory. Raises Refused, see `opened`."""
+    """Return whether the path is a directory. Raises UnsafePathError, see `opened`."""
     metadata = status(path)
     return metadata is not None and stat.S_ISDIR(metadata.st_mode)
 
 
 def reading(path: Path) -> BufferedReader:
-    """Open a regular file for reading. Raises FileNotFoundError, or Refused for other types (a pipe never ends)."""
+    """Open a regular file for reading. Raises FileNotFoundError, or UnsafePathError for a pipe or other type."""
     with opened(path) as descriptor:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
-            raise Refused(f"{path} is no file")
+            raise Refused(f"{path} is not a regular file")
         with suppress(FileNotFoundError):
             return Path(f"/proc/self/fd/{descriptor}").open("rb")
         # The operator's computer may have no /proc.
@@ -167,13 +167,13 @@ def link_mark(target: str) -> str:
 
 
 def make_folder(path: Path, mode: int = 0o755, owner: int = -1, group: int = -1) -> None:
-    """Create a directory if it is missing, and set its owner and mode. Raises Refused for another file type."""
+    """Create a directory if it is missing, and set its owner and mode. Raises UnsafePathError for other types."""
     with opened(path.parent, make=True) as parent, suppress(FileExistsError):
         os.mkdir(path.name, 0o700, dir_fd=parent)
         _fsync_folder(parent)
     with opened(path) as descriptor:
         if not stat.S_ISDIR(os.fstat(descriptor).st_mode):
-            raise Refused(f"{path} is no directory: move it away, and run this again")
+            raise Refused(f"{path} is not a directory: move it away, and run this again")
         with _open_readable(descriptor) as folder:
             os.fchown(folder, owner, group)
             os.fchmod(folder, mode)
@@ -200,7 +200,7 @@ def replacing(path: Path, mode: int = 0o644, owner: int = -1, group: int = -1) -
 
 
 def copy(source: Path, target: Path) -> None:
-    """Copy a file with owner, mode and times. Raises Refused, see `reading`."""
+    """Copy a file with owner, mode and times. Raises UnsafePathError, see `reading`."""
     with reading(source) as file:
         metadata = os.fstat(file.fileno())
         mode = stat.S_IMODE(metadata.st_mode)
@@ -218,14 +218,14 @@ def link(path: Path, target: str) -> None:
 
 
 def hard_link(path: Path, source: Path) -> None:
-    """Create a hard link to a regular file atomically. Raises Refused for other file types."""
+    """Create a hard link to a regular file atomically. Raises UnsafePathError for other file types."""
     with (
         opened(path.parent, make=True) as folder,
         opened(source.parent) as other_folder,
         _reserve_draft(folder) as draft,
     ):
         if not stat.S_ISREG(os.stat(source.name, dir_fd=other_folder, follow_symlinks=False).st_mode):
-            raise Refused(f"{source} is no file")
+            raise Refused(f"{source} is not a regular file")
         os.link(source.name, draft, src_dir_fd=other_folder, dst_dir_fd=folder, follow_symlinks=False)
         _rename(folder, draft, folder, path.name)
 

@@ -28,11 +28,11 @@ def end(pid: int, pid_file: Path, wait_s: float = END_S) -> str:
     try:
         main_pidfd = os.pidfd_open(pid)
     except OSError as error:
-        return f"process {pid} had ended by itself ({error})"
+        return f"process {pid} had already exited ({error})"
     pidfds = {pid: main_pidfd}
     try:
         if not works_in(pid, pid_file.parent):
-            return f"process {pid} is not the database's any more: nothing was killed"
+            return f"process {pid} no longer belongs to the database: nothing was killed"
         _suspend(pid, main_pidfd)
         pidfds |= _open_children(pid)
         for pidfd in pidfds.values():
@@ -41,8 +41,8 @@ def end(pid: int, pid_file: Path, wait_s: float = END_S) -> str:
     finally:
         for pidfd in pidfds.values():
             os.close(pidfd)
-    summary = f"process {pid} and {len(pidfds) - 1} that it had started were killed"
-    return f"{summary}; still there: {', '.join(map(str, survivors))}" if survivors else summary
+    summary = f"process {pid} and {len(pidfds) - 1} of its children were killed"
+    return f"{summary}; still running: {', '.join(map(str, survivors))}" if survivors else summary
 
 
 def works_in(pid: int, folder: Path) -> bool:

@@ -10,10 +10,10 @@ def file_systems(mounts: str) -> dict[str, str]:
     """Return mount point → type, omitting bind mounts from the file system that contains them."""
     sources: dict[Path, str] = {}
     types = {}
-    for source, mount_point, fs_type in sorted(
-        (line.split()[:3] for line in mounts.splitlines()), key=lambda fields: fields[1]
-    ):
-        if next((sources[parent] for parent in Path(mount_point).parents if parent in sources), "") != source:
+    entries = sorted((line.split()[:3] for line in mounts.splitlines()), key=lambda fields: fields[1])
+    for source, mount_point, fs_type in entries:
+        parent_source = next((sources[parent] for parent in Path(mount_point).parents if parent in sources), "")
+        if parent_source != source:
             sources[Path(mount_point)], types[mount_point] = source, fs_type
     return types
 

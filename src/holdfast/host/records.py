@@ -62,7 +62,9 @@ def dump(value: object) -> Any:
         return {key: dump(item) for key, item in value.items()}
     if isinstance(value, list | tuple | frozenset):
         return [dump(item) for item in (sorted(value) if isinstance(value, frozenset) else value)]
-    return value.value if isinstance(value, Enum) else str(value) if isinstance(value, Path) else value
+    if isinstance(value, Enum):
+        return value.value
+    return str(value) if isinstance(value, Path) else value
 
 
 def text(value: object) -> str:

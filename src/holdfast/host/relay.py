@@ -106,7 +106,9 @@ async def session(
             # The client disconnected, or the router has no leader and reports that itself.
             return
         except (OSError, Failed) as error:
-            print(f"no session with port {port}: {str(error) or 'it timed out'}", file=sys.stderr, flush=True)
+            print(
+                f"cannot open a session to port {port}: {str(error) or 'it timed out'}", file=sys.stderr, flush=True
+            )
             return
         tasks = [asyncio.create_task(_forward(*ends)) for ends in ((client, server), (server, client))]
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

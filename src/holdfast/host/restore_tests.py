@@ -11,7 +11,7 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 # The key of a test that found no backup to restore.
 NO_REPOSITORY = "0"
-ON_LEADER = "this host takes the writes, so a replica tests the backups"
+ON_LEADER = "this host is the leader, so a replica tests the backups"
 NO_BACKUP_YET = "there is no backup to test yet"
 # Like every backup fault, this completes the sentence "backup LABEL …".
 FAILED_TEST = "failed its restore test"
@@ -88,10 +88,10 @@ def run_next(
 
 def report(results: Iterable[tuple[str, RestoreTest]], since: float) -> bool:
     """Print the subject and result of each test started at or after ``since``; return whether none failed."""
-    new = [(subject, result) for subject, result in results if result.at >= since]
-    for subject, result in new:
+    new_results = [(subject, result) for subject, result in results if result.at >= since]
+    for subject, result in new_results:
         print(f"{subject}: {result.why or result.words}")
-    return not any(result.why for _, result in new)
+    return not any(result.why for _, result in new_results)
 
 
 def run_now(unit: str, read_results: Callable[[], Iterable[tuple[str, RestoreTest]]]) -> bool:

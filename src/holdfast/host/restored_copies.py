@@ -38,7 +38,7 @@ def require_room(folder: Path, backup_bytes: int) -> None:
     needed_bytes, free_bytes = backup_bytes + SPARE_BYTES, shutil.disk_usage(folder).free
     if free_bytes < needed_bytes:
         raise Failed(
-            f"no room for a copy: {needed_bytes / 1e9:.1f} GB are needed, {free_bytes / 1e9:.1f} GB are free"
+            f"no space for a copy: {needed_bytes / 1e9:.1f} GB are needed, {free_bytes / 1e9:.1f} GB are free"
         )
 
 
@@ -49,7 +49,7 @@ def begin_dump(folder: Path, backup_bytes: int) -> None:
     """
     if reason := disks.refuses_copy(folder, 2 * backup_bytes):
         raise Failed(reason)
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("the dump was cut off"))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("the dump was interrupted"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,4 +117,4 @@ def refuse_outdated(own_s: float, other_s: float, folder: str, unanswered: Itera
     if other_s > own_s:
         raise OutdatedError(f"the other site has newer backups, in the folder {folder}: {advice}")
     if reasons := "; ".join(unanswered):
-        raise OutdatedError(f"the other site's folder {folder} cannot be read ({reasons}): mend that, or {advice}")
+        raise OutdatedError(f"the other site's folder {folder} cannot be read ({reasons}): fix that, or {advice}")

@@ -16,9 +16,9 @@ def view() -> SiteView:
     try:
         site_view = records.read(SiteView, Path(VIEW))
     except (OSError, records.Malformed) as error:
-        raise Failed(f"holdfast-site does not say which site is in charge: {error}") from error
+        raise Failed(f"holdfast-site does not report which site is in charge: {error}") from error
     if time.time() - site_view.at > FRESH_S:
-        raise Failed("holdfast-site does not say which site is in charge")
+        raise Failed("holdfast-site does not report which site is in charge")
     return site_view
 
 

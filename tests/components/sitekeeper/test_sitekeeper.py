@@ -95,7 +95,7 @@ def test_programs_refuse_a_view_that_is_missing_damaged_or_old(tmp_path: Path) -
     for text in (None, "{", records.text(SiteView(time.time() - FRESH_S - 1, NORTH, True, {}))):
         if text:
             path.write_text(text)
-        with pytest.raises(Failed, match="does not say which site is in charge"):
+        with pytest.raises(Failed, match="does not report which site is in charge"):
             sites.view()
     records.write(path, view)
     assert sites.view() == view

@@ -211,7 +211,7 @@ def test_nothing_of_a_stopped_database_survives(
     assert not any(alive(pid) for pid in children)
     assert bench.said == [
         f"the database (process {chief.pid}) has greeted nobody for 6 s: killing it, so that a replica takes over",
-        f"process {chief.pid} and 3 that it had started were killed",
+        f"process {chief.pid} and 3 of its children were killed",
     ]
     assert bench.kills == 1
     assert hangs.hang_status(cast(LocalDatabase, bench))["killed"]["why"] == bench.said[0]
@@ -226,7 +226,7 @@ def test_a_process_that_is_not_the_databases_is_not_killed(
     assert alive(chief.pid)
     chief.kill()
     chief.wait()
-    assert "had ended by itself" in killing.end(chief.pid, tmp_path / "pid")
+    assert "had already exited" in killing.end(chief.pid, tmp_path / "pid")
 
 
 def test_nobody_holds_a_process_without_a_debugger() -> None:
