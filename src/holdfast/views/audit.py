@@ -27,7 +27,7 @@ SEVERITY_MEANINGS = (
     ("critical", "it is known to be exploited: fix it today"),
     ("high", "an outsider, or any compromised service on a server, can exploit it: fix it this week"),
     ("medium", "it makes an attack easier"),
-    ("low", "good to know; nobody gets in by it alone"),
+    ("low", "informational; it cannot be exploited on its own"),
 )
 
 
@@ -41,7 +41,9 @@ def headline(audit: Audit) -> str:
 
 def audit_lines(audit: Audit) -> RenderableType:
     """Render an audit for the terminal, with the most severe findings first."""
-    look = SEVERITIES[audit.findings[0].severity] if audit.findings else UNKNOWN if audit.unknown else CLEAN
+    look = UNKNOWN if audit.unknown else CLEAN
+    if audit.findings:
+        look = SEVERITIES[audit.findings[0].severity]
     new_findings = set(audit.new)
     lines = [make_line((f"{look.symbol} {audit.cluster}", look.style), f": {headline(audit)}"), BLANK]
     for finding in audit.findings:

@@ -30,7 +30,8 @@ def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType
     """Render a plan. ``diffs`` adds the changed lines of each file; ``verbose`` lists every change separately."""
     blocks = group_by_key((change.member, change) for change in plan.changes if change.effect is not Effect.TAKEOVER)
     lines: list[Line] = [_takeover_line(change) for change in plan.takeovers]
-    lines += [BLANK] if lines else []
+    if lines:
+        lines.append(BLANK)
     if blocks:
         title = make_line((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
         lines += [title, BLANK, *_member_lines(blocks, plan.new_hosts, diffs, verbose), BLANK]
@@ -69,7 +70,7 @@ def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
     return Page(
         (
             make_line((f"{design.spec.name} stops serving, and is removed from {format_list(hosts)}.", "bold red")),
-            make_line("Its firewall, configuration, releases and keys go. Files that it had replaced come back."),
+            make_line("Its firewall, configuration, releases and keys are removed. Replaced files are restored."),
             make_line("Packages, users and backups outside the cluster stay, and so does this data:"),
             *columns(rows, indent=2),
         )

@@ -10,7 +10,7 @@ from holdfast.views.status import problem_report
 from holdfast.views.text import clean
 
 EVIDENCE_LENGTH = 200
-NOTHING, SEE_ABOVE = "  nothing: the cluster healed itself", "  first mend what is wrong now, as described above"
+NOTHING, SEE_ABOVE = "  nothing: the cluster healed itself", "  first fix the current problems, as described above"
 IF_AGAIN = "  nothing, if the cluster is healthy again; should it recur:"
 NO_ERRORS = "  the logs of that time show no failed request"
 
@@ -18,8 +18,8 @@ NO_ERRORS = "  the logs of that time show no failed request"
 def current_problem_lines(status: Status) -> Page:
     """Render the cluster's current problems, with their causes and remedies."""
     all_healthy = (
-        make_line("  nothing: every member is well"),
-        make_line("  → if the site fails all the same: holdfast runbook"),
+        make_line("  nothing: every member is healthy"),
+        make_line("  → if the site still fails: holdfast runbook"),
     )
     return Page(
         (make_line(("What is wrong now", "bold")), *(problem_report(status) or all_healthy), *_warning_lines(status))
@@ -38,7 +38,7 @@ def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, heal
     """
     if not diagnosis.first:
         span = f"between {since.astimezone():%Y-%m-%d %H:%M} and {until.astimezone():%H:%M}"
-        return Page((make_line(f"the logs {span} show no outage"), make_line("→ --at looks at another time")))
+        return Page((make_line(f"the logs {span} show no outage"), make_line("→ use --at to examine another time")))
     parts = [
         _section_lines("What happened first", (diagnosis.first,)),
         _section_lines("What else went wrong", diagnosis.others),
@@ -50,7 +50,9 @@ def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, heal
     lines = [line for part in parts if part for line in (*part, BLANK)]
     evidence = make_line("  ", (clean(diagnosis.first.line)[:EVIDENCE_LENGTH], "dim"), hang=2)
     actions = [make_line(f"→ {remedy}", indent=2, hang=2) for remedy in remedies]
-    lead = SEE_ABOVE if not healed else IF_AGAIN if actions else NOTHING
+    lead = SEE_ABOVE
+    if healed:
+        lead = IF_AGAIN if actions else NOTHING
     return Page((*lines[:2], evidence, *lines[2:], make_line(("What to do", "bold")), make_line(lead), *actions))
 
 

@@ -34,7 +34,9 @@ def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str)
     ]
     if any(Impact.DATABASE in cost.noticed for cost in single_costs):
         lines += [BLANK, make_line(READS_NOTICE)]
-    return Page((*lines, *([BLANK, make_line((f"→ {remedy}", "cyan"))] if remedy else [])))
+    if remedy:
+        lines += [BLANK, make_line((f"→ {remedy}", "cyan"))]
+    return Page(tuple(lines))
 
 
 def additional_costs(singles: Iterable[Cost], doubles: Iterable[Cost]) -> Iterator[Cost]:

@@ -92,7 +92,7 @@ def _check_patching(facts: Facts) -> Outcome:
 
 def _check_operators(facts: Facts) -> Outcome:
     count = len({key for key in facts.subject.spec.ssh.operators.values() if not ssh_keys.find_key_weakness(key)})
-    return _require(count > 1, f"the file lists {counted(count, 'operator')} with a sound key of their own")
+    return _require(count > 1, f"the file lists {counted(count, 'operator')} with a strong key of their own")
 
 
 def _check_heartbeat(facts: Facts) -> Outcome:
@@ -321,7 +321,7 @@ ITEMS = (
     Item(
         "audit",
         "The audit finds nothing serious",
-        "Run `holdfast check security`, and mend every finding above low.",
+        "Run `holdfast check security`, and fix every finding above low.",
         "audit.md",
         _check_audit,
     ),

@@ -11,5 +11,9 @@ def log_line(line: LogLine) -> Line:
     """Format a log line as time, host, unit and message. Errors are red, and warnings yellow."""
     unit = clean(line.unit.removesuffix(".service"))
     head = f"{line.at.astimezone():%Y-%m-%d %H:%M:%S}  {clean(line.host)}  {unit}  "
-    colour = "red" if line.level <= ERROR else "yellow" if line.level == WARNING else ""
+    colour = ""
+    if line.level <= ERROR:
+        colour = "red"
+    elif line.level == WARNING:
+        colour = "yellow"
     return make_line((head, "dim"), (clean(line.text), colour), hang=2)

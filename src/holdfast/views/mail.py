@@ -41,8 +41,10 @@ def readable_mail(source: str) -> str:
         head = [f"{name}: {message[name]}" for name in SHOWN_HEADERS if name in message]
         head += [f"Attachment: {name}" for part in message.walk() if (name := part.get_filename())]
         body = message.get_body(("plain", "html"))
-        encoded = body and str(body["Content-Transfer-Encoding"]).lower() in ("base64", "quoted-printable")
-        text = "" if body is None else body.get_content() if encoded else body.get_payload()
+        is_encoded = body and str(body["Content-Transfer-Encoding"]).lower() in ("base64", "quoted-printable")
+        text: object = ""
+        if body is not None:
+            text = body.get_content() if is_encoded else body.get_payload()
         source = "\n".join((*head, "", str(text)))
     except (LookupError, ValueError, AttributeError, RecursionError):
         # Show malformed mail undecoded.

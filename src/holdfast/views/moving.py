@@ -16,7 +16,8 @@ MAX_TABLES_SHOWN = 20
 
 def describe_pace(label: str, done_bytes: float, total_bytes: float, seconds: float) -> str:
     """Describe a transfer's progress, speed and remaining time, after ``seconds`` of work."""
-    share, per_s = done_bytes / total_bytes if total_bytes else 1.0, done_bytes / seconds if seconds else 0.0
+    share = done_bytes / total_bytes if total_bytes else 1.0
+    per_s = done_bytes / seconds if seconds else 0.0
     progress = f"{label}: {share:.0%} of {size_words(total_bytes)}, {size_words(per_s)}/s"
     return f"{progress}, {time_words((total_bytes - done_bytes) / per_s)} left" if per_s else progress
 

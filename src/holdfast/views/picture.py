@@ -30,7 +30,7 @@ class Link:
     def sentence(self) -> str:
         """A sentence that describes the link."""
         ports = ", ".join(map(str, self.ports))
-        verb = "uses" if self.flow else "takes the terms of"
+        verb = "uses" if self.flow else "reads the terms of"
         return f"{self.client.name} {verb} {self.kind} of {self.server.name} (port {ports})"
 
 

@@ -32,8 +32,9 @@ def summarize_preflight(preflight: Preflight) -> str:
     """Return a one-line summary: the hosts examined and the number of refusals and warnings."""
     refusals = sum(obstacle.refuses for obstacle in preflight.obstacles)
     counts = ((refusals, "refusal"), (len(preflight.obstacles) - refusals, "warning"))
-    result = join_names([counted(number, noun) for number, noun in counts if number]) or "nothing is in the way"
+    result = join_names([counted(number, noun) for number, noun in counts if number]) or "no problems found"
     if not preflight.examined and not preflight.obstacles:
-        return "preflight: every host is set up already; holdfast status shows how they are"
+        return "preflight: every host is set up already; holdfast status shows their state"
     rest = f" ({format_list(preflight.set_up)}: set up already)" if preflight.set_up else ""
-    return f"preflight{f' of {format_list(preflight.examined)}' if preflight.examined else ''}: {result}{rest}"
+    scope = f" of {format_list(preflight.examined)}" if preflight.examined else ""
+    return f"preflight{scope}: {result}{rest}"

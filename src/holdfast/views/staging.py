@@ -23,7 +23,8 @@ def change_lines(changes: Sequence[Change]) -> list[str]:
         ((_group_name(change.name), change.left_out), change.name) for change in changes if change.left_out
     )
     for (_, reason), (first, *others) in left_out.items():
-        lines.append(f"left out: {first!a}{f' and {len(others)} more' if others else ''}: {reason}")
+        more = f" and {len(others)} more" if others else ""
+        lines.append(f"left out: {first!a}{more}: {reason}")
     return lines
 
 

@@ -90,7 +90,9 @@ def _cell(reading: Reading | None) -> Text:
         return Text(NOT_AVAILABLE, "dim")
     look = STATES[reading.state]
     label = reading.role or ("" if reading.state is State.OK else reading.state.value)
-    style = "bold" if reading.role in LEADING_ROLES else "" if reading.role else look.style
+    style = "" if reading.role else look.style
+    if reading.role in LEADING_ROLES:
+        style = "bold"
     return Text.assemble((look.symbol, look.style), f" {label}" if not style else (f" {label}", style))
 
 
@@ -140,11 +142,11 @@ def problems(status: Status) -> tuple[Problem, ...]:
     all_problems = [
         problem for host, readings in sorted(by_host.items()) for problem in _problems_on(host, dict(readings))
     ]
-    if silent := [
-        problem.subject.removeprefix(_HOST) for problem in all_problems if problem.subject.startswith(_HOST)
-    ]:
+    subjects = (problem.subject for problem in all_problems)
+    lost_hosts = [subject.removeprefix(_HOST) for subject in subjects if subject.startswith(_HOST)]
+    if lost_hosts:
         # A problem without a known remedy is probably caused by the lost host, and ends with the failover.
-        apply_command = " --without ".join((APPLY, *silent))
+        apply_command = " --without ".join((APPLY, *lost_hosts))
         all_problems = [
             replace(problem, remedy=problem.remedy.replace(APPLY, apply_command) or _WATCH)
             for problem in all_problems

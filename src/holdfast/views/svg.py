@@ -74,8 +74,8 @@ def _document(design: Design, layout: PictureLayout, parts: Iterable[str], top: 
     width, height = f"{layout.width:g}", f"{layout.height - top:g}"
     title = xml(f"Topology of {design.spec.name}")
     hosts = counted(len(design.spec.hosts), "host")
-    which = "" if top else f", design {design.name}"
-    about = xml(f"{counted(len(design.members), 'member')} on {hosts}{which}")
+    design_suffix = "" if top else f", design {design.name}"
+    about = xml(f"{counted(len(design.members), 'member')} on {hosts}{design_suffix}")
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" class="holdfast" role="img" aria-label="{title}" '
         f'width="{width}" height="{height}" viewBox="0 {top:g} {width} {height}">',
@@ -199,8 +199,10 @@ def _link_curves(design: Design, layout: PictureLayout, readings: Mapping[Member
     pairs = group_by_key(((link.client, link.server), link) for link in drawn_links)
     for (client, server), pair_links in pairs.items():
         classes = ["tie", _hue(layout, server.component)]
-        classes += ["here"] if client.host == server.host else []
-        classes += ["off"] if silent & {client, server} else []
+        if client.host == server.host:
+            classes.append("here")
+        if silent & {client, server}:
+            classes.append("off")
         yield path(
             curve_path(box_ports, pair_links[0]), " ".join(classes), "; ".join(link.sentence for link in pair_links)
         )
@@ -277,6 +279,8 @@ def _legend(layout: PictureLayout, coloured: bool) -> Iterable[str]:
     for label, sample in (("uses", "tie h0 here"), ("on another host", "tie h0"), ("peers", "peer")):
         yield path(f"M{x:g} {y - 4:g}h26", sample) + text(x + 33, y, label, "small")
         x += 54 + 6.6 * len(label)
-    for state in State if coloured else ():
+    if not coloured:
+        return
+    for state in State:
         yield _sign_of(x + 6, y - 4, state) + text(x + 17, y, state.value, "small")
         x += 38 + 6.6 * len(state.value)

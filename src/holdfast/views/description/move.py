@@ -43,12 +43,13 @@ def move_plan(design: Design, application: str, move: Move, answers: Answers | N
     yield bullets(_explain_estimate(parts))
     steps = _move_steps(design, application, join_names(list(parts)))
     yield "\n".join(f"{number}. {step}" for number, step in enumerate(steps, start=1))
+    dump_caveat = " An older database may refuse a newer dump." if DATABASE in parts else ""
     yield (
         "**The way back.** Until DNS has changed, just reopen the old site: nothing is lost. After that, new data "
         f"exists only in the cluster. Close the site again, fetch {join_names(list(parts))} with "
         f"`holdfast app export FOLDER{_app_option(design, application)}`, "
         "load that on the old server, and point DNS back. "
-        "Try it during the rehearsal." + " An older database may refuse a newer dump." * (DATABASE in parts)
+        f"Try it during the rehearsal.{dump_caveat}"
     )
 
 

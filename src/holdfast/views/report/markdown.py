@@ -55,12 +55,16 @@ def escape_markdown(text: str) -> str:
 
 def escape_prose(text: str) -> str:
     """Escape a text as `escape_markdown` does, but keep code spans in backticks."""
-    return re.sub(rf"`[^`]+`|{_SPECIAL.pattern}", lambda match: "\\" * bool(match[1]) + match[0], clean(text))
+    return re.sub(rf"`[^`]+`|{_SPECIAL.pattern}", _escape_unless_code, clean(text))
+
+
+def _escape_unless_code(match: re.Match[str]) -> str:
+    return f"\\{match[0]}" if match[1] else match[0]
 
 
 def code_block(text: str) -> str:
     """Return one line as a code block, with a fence longer than any run of backticks in the line."""
-    line = clean(text) or "not told"
+    line = clean(text) or "not recorded"
     longest = max((len(run) for run in re.findall("`+", line)), default=0)
     fence = "`" * max(3, longest + 1)
     return f"{fence}sh\n{line}\n{fence}"

@@ -164,6 +164,6 @@ def _describe_recovery(result: DemoResult) -> str:
 def describe_verdict(result: DemoResult) -> str:
     """Return the verdict with its sample size, because one power cut proves nothing about the next."""
     if result.kept is None:
-        return "Verdict: unknown, for no order was acknowledged before the power was cut."
+        return "Verdict: unknown, because no order was acknowledged before the power was cut."
     count = f"1 power cut, {result.writes.acknowledged} acknowledged orders"
     return f"Verdict: the promise was {'kept' if result.kept else 'BROKEN'} ({count})."

@@ -109,7 +109,11 @@ def _promise_lines(promises: Sequence[Promise]) -> Iterable[Line]:
 
 def _loss_line(drill: DrillRecord) -> Line:
     lost_count, lossy_paths = count_lost_writes(drill.paths), describe_lossy_paths(drill.paths)
-    style = "bold red" if lost_count else "magenta" if lost_count is None or lossy_paths else "green"
+    style = "green"
+    if lost_count:
+        style = "bold red"
+    elif lost_count is None or lossy_paths:
+        style = "magenta"
     return make_line(
         ("acknowledged writes lost: ", "dim"), (clean(describe_loss(drill.paths)), style), indent=2, hang=4
     )
@@ -151,7 +155,8 @@ def matrix(proof: Proof) -> RenderableType:
         make_line((headline(proof), VERDICTS[worst(drill.verdict for drill in proof.drills)].style)),
     ]
     lines += [make_line(summarize_proof(proof))]
-    lines += [make_line((f"{skipped} unsupported here: the report says why", "dim"))] if proof.unsupported else []
+    if proof.unsupported:
+        lines.append(make_line((f"{skipped} unsupported here: the report says why", "dim")))
     return Page((*lines, make_line(("repeat: ", "dim"), (clean(proof.repeat), "cyan"))))
 
 

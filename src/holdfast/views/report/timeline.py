@@ -154,8 +154,10 @@ def place_notes(lane_moments: Sequence[Moment], time: TimeScale) -> tuple[Note, 
         label = truncate(describe_moment(moment), 64)
         left, right, before = _extent(moment, label, time)
         row = next((index for index, end in enumerate(row_ends) if end <= left), None)
-        placed.append(Note(moment, _MAX_ROWS - 1, "") if row is None else Note(moment, row, label, before))
-        if row is not None:
+        if row is None:
+            placed.append(Note(moment, _MAX_ROWS - 1, ""))
+        else:
+            placed.append(Note(moment, row, label, before))
             row_ends[row] = right
     return tuple(placed)
 
