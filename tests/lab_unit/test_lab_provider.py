@@ -47,9 +47,9 @@ def test_a_plain_lab_has_nothing_of_a_provider(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("page", "kind", "complaint"),
     [
-        (Topology.ROUTED, Topology.ROUTED, "would ask the real provider"),
+        (Topology.ROUTED, Topology.ROUTED, "would call the real provider"),
         (Topology.LAYER2, Topology.PUBLIC, "add `wireguard: true`"),
-        (Topology.PUBLIC, Topology.PLAIN, "take --network public"),
+        (Topology.PUBLIC, Topology.PLAIN, "use --network public"),
     ],
 )
 def test_a_file_that_does_not_fit_is_refused(page: Topology, kind: Topology, complaint: str, tmp_path: Path) -> None:

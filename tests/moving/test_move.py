@@ -211,7 +211,7 @@ def test_cron_never_runs_on_the_data_of_a_rehearsal(desk: Desk) -> None:
         ("old.sql.gz", DUMP.replace(b"bk7_", b"wp_"), "no table bk7_options"),
         ("old.sql.gz", DUMP.replace(b"bakery.example'", b"bakery.example/blog'"), "not at the top of a domain"),
         ("old/wp-config.php", b"<?php define('MULTISITE', true);", "multisite"),
-        ("cluster.yaml", b"name: mine", "is there already"),
+        ("cluster.yaml", b"name: mine", "already exists"),
     ],
 )
 def test_what_cannot_be_moved_is_refused_before_anything_is_written(

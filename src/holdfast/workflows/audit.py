@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from holdfast.audit.audit import run_audit as audited
+from holdfast.audit.audit import run_audit
 from holdfast.audit.lists import load_newest_lists
 from holdfast.audit.result import Audit, compare_with_previous
 from holdfast.runner.cluster import Cluster
@@ -33,7 +33,7 @@ async def _run_audit(cluster: Cluster, lists_folder: Path | None) -> Audit:
     async with cluster.reachable() as fleet:
         say("scanning the servers from outside, from each other and locally; this takes about a minute")
         lists = await load_newest_lists(cluster.file, lists_folder)
-        return await audited(cluster.design, fleet, lists, authority_file(cluster.file), datetime.now(UTC))
+        return await run_audit(cluster.design, fleet, lists, authority_file(cluster.file), datetime.now(UTC))
 
 
 def _read_previous_audit(file: Path) -> dict[str, Any]:

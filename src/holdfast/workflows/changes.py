@@ -47,7 +47,7 @@ def apply_plan(
             say("Write the recovery key on paper (holdfast secret recovery-key): another computer will need it")
     elif plan.unfinished:
         perform(cluster, Operation(command, (plan,)), yes=True)
-        say("the last command had not ended: the servers have the cluster's present state now")
+        say("the last command was interrupted: the cluster's state on the servers is now up to date")
     # An apply also finishes a rollback that was interrupted.
     for layer in spec.sources:
         Releases.beside(cluster.file).end_rollback(layer)
@@ -143,10 +143,12 @@ def remove_from_servers(cluster: Cluster, yes: bool) -> None:
     plan = asyncio.run(cluster.plan())
     require_all_hosts(plan, "nothing was removed; --without leaves a host out")
     if plan.moves:
-        raise RunError(f"{file} has other hosts than the cluster: apply it or undo the edit; nothing was removed")
+        raise RunError(
+            f"{file} lists different hosts from the cluster's: apply it or undo the edit; nothing was removed"
+        )
     show(removal_lines(design, cluster.without))
     confirm(f"Stop cluster {design.spec.name} and remove it from its servers?", yes)
     with on_interrupt("run holdfast remove again to continue, or holdfast apply to start the cluster again"):
         asyncio.run(cluster.remove())
-    say(f"done: cluster {design.spec.name} is off its servers")
+    say(f"done: cluster {design.spec.name} was removed from its servers")
     say(f"Keep {cluster.vault.path.parent}: it has the passwords of the data and the key of the backups")

@@ -46,9 +46,8 @@ def source_findings(file: Path, design: Design) -> Iterator[Finding]:
 
     A finding that occurs in many places is reported once.
     """
-    for first, *duplicates in group_by_key(
-        ((finding.what, finding.remedy), finding) for finding in _scan_sources(file, design)
-    ).values():
+    groups = group_by_key(((finding.what, finding.remedy), finding) for finding in _scan_sources(file, design))
+    for first, *duplicates in groups.values():
         if len(duplicates) < MAX_REPEATED_FINDINGS:
             yield from (first, *duplicates)
         else:

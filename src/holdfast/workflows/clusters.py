@@ -103,7 +103,7 @@ def site_in_charge(cluster: Cluster) -> str:
         return ""
     if site := find_site_in_charge(asyncio.run(cluster.observe(find_term_keepers(cluster.design)))):
         return site
-    raise RunError("no host says which site is in charge; holdfast status says why")
+    raise RunError("no host reports which site is in charge; holdfast status says why")
 
 
 def without_standby(cluster: Cluster) -> Cluster:
@@ -186,7 +186,7 @@ def stay_in_lab(file: Path, spec: Spec) -> None:
     if real := addresses_outside_lab(file, spec):
         raise UsageError(
             f"{file}: this folder has a lab, but {', '.join(real)} would lead to real servers; after holdfast lab "
-            "down, let the lab play their provider (holdfast lab up --network), or use a holdfast lab copy"
+            "down, simulate their provider (holdfast lab up --network), or use a holdfast lab copy"
         )
 
 
@@ -194,7 +194,7 @@ def refuse_exits(file: Path, spec: Spec) -> None:
     """Raise UsageError if the machines of a lab would use a service outside it, such as a storage or a provider."""
     if lab_exits := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
         raise UsageError(
-            f"{file}: in a lab, {', and '.join(lab_exits)}: take that out, or use a holdfast lab copy; "
+            f"{file}: in a lab, {', and '.join(lab_exits)}: remove that, or use a holdfast lab copy; "
             "before you go on to real servers, run holdfast lab down"
         )
 

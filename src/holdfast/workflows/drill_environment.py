@@ -42,7 +42,7 @@ def find_lab(file: Path, design: Design) -> Lab | None:
 def environment_of(file: Path, design: Design) -> Environment:
     """Return the drill environment of a cluster.
 
-    Raises RunError if the spec does not allow drills, VaultError, and the errors of `stay_in_lab`.
+    Raises RunError if the spec does not allow drills, VaultError, and the errors of `refuse_real_addresses`.
     """
     stay_in_lab(file, design.spec)
     lab = find_lab(file, design)

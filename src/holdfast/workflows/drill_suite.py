@@ -35,7 +35,7 @@ from holdfast.views.terminal import read_answer, show
 from holdfast.workflows.drill_environment import engine_versions, experiment
 
 INTERRUPT_MESSAGE = (
-    "the drill's faults are undone, at the latest by their timers; holdfast status shows whether all is well"
+    "the drill's faults are undone, at the latest by their timers; check the cluster with holdfast status"
 )
 
 
@@ -73,7 +73,7 @@ def confirm_by_name(environment: Environment, yes: bool, what: str = "This break
         raise RunError(f"{what}. These are real servers, and there is no terminal to confirm on: add --yes")
     name = environment.design.spec.name
     if read_answer(f"{what}. Type its name ({name}) to continue") != name:
-        raise RunError("that is not its name; nothing was done")
+        raise RunError("the name does not match; nothing was done")
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +154,8 @@ def _build_proof(
     design, promised = environment.design, environment.design.spec.promises
     where = "a lab of machines on one computer" if environment.hypervisor else "real servers"
     repeat_command = f"holdfast drill prove --{suite.name} --seed {suite.seed} -f {suite.file}"
+    if suite.name == "drill":
+        repeat_command = records[0].repeat if records else ""
     return Proof(
         cluster=design.spec.name,
         digest=design.digest,
@@ -171,7 +173,7 @@ def _build_proof(
         },
         drills=records,
         unsupported=missing,
-        repeat=repeat_command if suite.name != "drill" else records[0].repeat if records else "",
+        repeat=repeat_command,
         topology_svg=topology_svg(design),
         limits=LIMITS,
     )

@@ -40,7 +40,7 @@ def export_application(cluster: Cluster, app: str, folder: Path) -> None:
         if folders:
             _export_files(cluster, layer, folders, scratch_folder / FILES_FILE)
         files.move(scratch_folder, folder.resolve())
-    say(f"done: {folder}/ has the data of {layer}. Its code is not in there: take that from your source")
+    say(f"done: {folder}/ has the data of {layer}. Its code is not included: take that from your source")
 
 
 def _export_database(cluster: Cluster, database: Database, target: Path) -> None:

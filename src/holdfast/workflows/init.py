@@ -94,7 +94,7 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
         raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
     file.write_text(first.add_stamp(text), encoding="utf-8")
     folders = {file.parent / name: app for name, app in first.app_folders(answers).items()}
-    say(f"{file} is written, for the code in {format_list([f'{path}/' for path in folders])}.")
+    say(f"wrote {file}, for the code in {format_list([f'{path}/' for path in folders])}.")
     for folder, app in folders.items():
         if not folder.exists():
             _write_sample(folder, app.software.sample, app.layout.root)
@@ -102,7 +102,7 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
         "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= LARGEST_LAB else "holdfast show design"
     )
     if not servers and answers is not DEFAULT_ANSWERS:
-        say("Its addresses are a lab's. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
+        say("It uses lab addresses. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
     say(f"Next: holdfast check; {'holdfast plan' if servers else lab_commands}")
 
 
@@ -121,7 +121,7 @@ def _spec_errors_as_usage() -> Iterator[None]:
         yield
     except SpecError as error:
         messages = "; ".join(problem.message for problem in error.problems)
-        raise UsageError(f"no cluster can be made of these servers: {messages}") from error
+        raise UsageError(f"these servers cannot form a cluster: {messages}") from error
 
 
 def _previous_servers(file: Path, answers: Answers) -> Servers | None:

@@ -36,7 +36,7 @@ def join_cluster(file: Path, copy: Path | None) -> None:
             _pin_host_keys(file, cluster.design.spec)
             for warning in state.warnings:
                 say(warning)
-            say(f"this folder knows the cluster as {state.stamp.by} left it at {state.stamp.at}. Next: holdfast plan")
+            say(f"fetched the cluster's state as {state.stamp.by} left it at {state.stamp.at}. Next: holdfast plan")
             return
     raise WrongKeyError(
         f"{problem}\nset {KEY_VARIABLE} to what holdfast secret recovery-key prints for the last operator"

@@ -22,20 +22,20 @@ from holdfast.workflows.clusters import is_lab, refuse_exits, state_folder
 def check_topology(file: Path, spec: Spec, topology: Topology) -> None:
     """Raise UsageError if the file would not work on this topology, or would reach the real provider."""
     if topology is Topology.PUBLIC and not spec.wireguard:
-        raise UsageError(f"{file}: the network public has no private addresses: add `wireguard: true`")
+        raise UsageError(f"{file}: --network public has no private addresses: add `wireguard: true`")
     if topology is not Topology.PUBLIC and spec.wireguard:
-        raise UsageError(f"{file}: with wireguard, hosts have public addresses only: take --network public")
+        raise UsageError(f"{file}: with wireguard, hosts have public addresses only: use --network public")
     announce = spec.entry.announce
     # Only a provider's API can be replaced by the lab's. A command or a name server would be the real one.
     if announce and (topology is Topology.PLAIN or not announce.provider):
         addresses = (announce.dns, *(site.entry.vip for site in spec.by_site), *(host.public for host in spec.hosts))
         if real := [address for address in addresses if address and IPv4Address(address).is_global]:
             raise UsageError(
-                f"{file}: {real[0]} is a real address, and announce would lead customers away from the real servers: "
+                f"{file}: {real[0]} is a real address, and announce would divert customers from the real servers: "
                 "use a holdfast lab copy"
             )
     if topology is not Topology.PLAIN and announce and announce.provider and announce.endpoint != ENDPOINT:
-        raise UsageError(f"{file}: the lab would ask the real provider: add `endpoint: {ENDPOINT}` to announce")
+        raise UsageError(f"{file}: the lab would call the real provider: add `endpoint: {ENDPOINT}` to announce")
 
 
 def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:

@@ -62,13 +62,12 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
                 results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": plain(tally)}
                 return results, tally_lines(tally, workload, within_s)
             capacities = await _measure(file, environment, visitors, options.failures)
-            return {"visitors": workload, "capacity": list(map(plain, capacities))}, capacity_lines(
-                capacities, workload, within_s
-            )
+            page = capacity_lines(capacities, workload, within_s)
+            return {"visitors": workload, "capacity": list(map(plain, capacities))}, page
         finally:
             await edge.close()
 
-    stop_text = "the load test has stopped; holdfast status shows whether all is well"
+    stop_text = "the load test has stopped; check the cluster with holdfast status"
     # A fixed rate may run alongside other commands; a search for the limit needs the cluster to itself.
     run_context = (
         record_run(file, "load", design.digest) if rate_per_s else experiment(file, "load", design.digest, stop_text)
@@ -81,7 +80,7 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
         data = {"schema_version": 1, "cluster": design.spec.name, "application": target.name, "within_s": within_s}
         run.write(RESULT_FILES["load"], data | results)
     if environment.hypervisor:
-        say("The lab's machines share this computer's processors with the load generator. Real servers do more.")
+        say("The lab's machines share this computer's processors with the load generator. Real servers are faster.")
     return data | results, lines
 
 
@@ -100,8 +99,9 @@ async def _measure(file: Path, environment: Environment, visitors: Visitors, fai
     cluster = cluster_of(file, environment.design)
     async with CapacityTest(environment, visitors, cluster.status) as test:
         capacities = [await test.find()]
-        for host in environment.design.spec.hosts if failures else ():
-            capacities.append(await test.find_without(host.name, max(1.0, capacities[0].per_s / 2)))
+        if failures:
+            for host in environment.design.spec.hosts:
+                capacities.append(await test.find_without(host.name, max(1.0, capacities[0].per_s / 2)))
         return capacities
 
 

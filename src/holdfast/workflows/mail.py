@@ -32,7 +32,7 @@ def find_mails(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held:
     if app and app not in {*copies, *(mail.application for _, mail in queued)}:
         resolve_application(file, spec, app)
     if unknown := set(ids) - {mail.id for _, mail in queued}:
-        raise UsageError(f"no host has the mail {min(unknown)}: it may have left; see holdfast mail list")
+        raise UsageError(f"no host has the mail {min(unknown)}: it may have been sent; see holdfast mail list")
     return [
         (host, mail)
         for host, mail in queued

@@ -70,7 +70,7 @@ def move_site(file: Path, folder: Path, dump: Path, wishes: MoveOptions, again: 
     else:
         say("the site is open already, so its data stays as it is; --replace imports the dump and the uploads")
     if wordpress.REHEARSAL in file.read_text():
-        say(f"this is a rehearsal, so WordPress's cron rests: see schedule in {file}")
+        say(f"this is a rehearsal, so WordPress's cron is disabled: see schedule in {file}")
 
 
 def host_of_url(url: str) -> str:
@@ -96,9 +96,9 @@ def _read_old_site(folder: Path, file: Path) -> OldSite:
     if file.resolve().is_relative_to(folder.resolve()) or folder.resolve().is_relative_to(source.resolve()):
         raise UsageError(f"{folder} must stay as it is, and the move writes {file} and {source}/: run it elsewhere")
     if file.exists() and not file.read_text().startswith(wordpress.HEADING):
-        raise KnownError(f"{file} is there already: move in an empty folder, or see docs/how-to/move-in.md")
+        raise KnownError(f"{file} already exists: run this in an empty folder, or see docs/how-to/move-in.md")
     if source.exists() and not wordpress.is_copy(source):
-        raise KnownError(f"{source}/ is there already, and is no copy of an earlier move: move in an empty folder")
+        raise KnownError(f"{source}/ exists, and no earlier move created it: run this in an empty folder")
     return wordpress.read_old_site(folder)
 
 
@@ -107,12 +107,14 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, wishes: MoveO
     old_text = file.read_text() if file.exists() else ""
     if old_text and not is_unedited(old_text, _STAMP):
         if wishes != MoveOptions():
-            say(f"{file} was edited, so it stays as it is: the servers and options of this command do not count")
+            say(f"{file} was edited, so it stays as it is: the servers and options of this command are ignored")
         return
     previous = _previous_options(file) if old_text else MoveOptions()
     wishes = wishes.over(replace(previous, rehearsal=False) if again else previous)
     if old_text and wishes.servers != previous.servers and read_layout(file.resolve().parent / FOLDER):
-        raise UsageError(f"{file} runs on other servers. Leave yours out, or after a lab: sudo holdfast lab down")
+        raise UsageError(
+            f"{file} runs on other servers. Omit the addresses, or remove its lab: sudo holdfast lab down"
+        )
     if wishes.servers and not wishes.host:
         wishes = replace(wishes, host=origin.hosts[0].partition(":")[0])
     if wishes.mail.get("password") and not (file.parent / PASSWORD_FILE).exists():
@@ -124,7 +126,7 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, wishes: MoveO
         vault.save()
     if (text := add_stamp(wordpress.render_cluster_file(cluster_name(file), site, wishes), _STAMP)) != old_text:
         files.replace(file.resolve(), text)
-        say(f"{file} is written")
+        say(f"wrote {file}")
     if not (gitignore := file.resolve().with_name(".gitignore")).exists():
         files.replace(gitignore, f"{FOLDER}/\n{PASSWORD_FILE}\n")
 
@@ -152,7 +154,7 @@ def _ask_password(path: Path, user: str) -> None:
 
 def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
     if source.exists():
-        say(f"{source}/ is there already. If the old site's code has changed, delete it and run {AGAIN}")
+        say(f"{source}/ already exists. If the old site's code has changed, delete it and run {AGAIN}")
         return
     changed = wordpress.copy_code(site, origin, source)
     say(f"{source}/ has the site's code, with new settings in {', '.join(changed)}")
@@ -198,4 +200,4 @@ def _import_data(file: Path, site: OldSite, data: DumpImport, rewriting: DumpRew
     say(f"the old address or folder was replaced in {counted(rewriting.changed.total(), 'value')}")
     if rewriting.left:
         values = counted(rewriting.left.total(), "value")
-        say(f"it stays in {values} that this would damage, in {format_list(tuple(rewriting.left))}")
+        say(f"it was kept in {values} that a replacement would damage, in {format_list(tuple(rewriting.left))}")

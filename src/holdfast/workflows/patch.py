@@ -66,7 +66,11 @@ def patch_hosts(cluster: Cluster, options: PatchOptions, check: bool, yes: bool)
     if not steps:
         say("there is nothing to roll back" if rollback else "there is nothing to patch")
     elif not check:
-        arguments = ("--rollback",) if rollback else ("--all",) if options.everything else options.names
+        arguments = options.names
+        if rollback:
+            arguments = ("--rollback",)
+        elif options.everything:
+            arguments = ("--all",)
         command = " ".join(("patch", *arguments, *(f"--despite {name}" for name in ignored)))
         perform(cluster, Operation(command, steps), yes)
         say(f"{'rolled back' if rollback else 'patched'} {counted(len(steps), 'host')}. Next: holdfast status")

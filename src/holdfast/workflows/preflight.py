@@ -34,7 +34,7 @@ def require_fit(cluster: Cluster, plan: Plan) -> None:
     stderr_console.print(preflight_lines(result), soft_wrap=True, markup=False)
     if result.refuses:
         raise UnfitError(
-            "nothing was changed; mend what was refused, and see with holdfast check servers if that helped. "
+            "nothing was changed; fix the problems above, and verify with holdfast check servers. "
             "If a refusal is wrong, apply and host replace take --skip-preflight"
         )
 

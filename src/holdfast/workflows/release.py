@@ -64,7 +64,7 @@ def _select_source(file: Path, spec: Spec, name: str) -> Source:
     if not spec.sources:
         raise RunError(f"{file}: no layer has a source directory; a package is released by apply")
     if name and name not in spec.sources:
-        raise UsageError(f"{file}: no layer {name} has a source directory; these have: {app_names}")
+        raise UsageError(f"{file}: no layer {name} has a source directory; choose from: {app_names}")
     if not name and len(spec.sources) > 1:
         raise UsageError(f"which application? --app takes one of: {app_names}")
     return spec.sources[name or app_names]
@@ -119,7 +119,7 @@ def _roll_out(
         return
     show(plan_lines(plan, diffs=False))
     migrates = any(change.migrates for change in plan.changes)
-    if stall := migrates and asyncio.run(_describe_migration_stall(cluster, layer)):
+    if migrates and (stall := asyncio.run(_describe_migration_stall(cluster, layer))):
         say(stall)
     spec = cluster.design.spec
     subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"

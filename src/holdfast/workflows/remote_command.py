@@ -102,8 +102,9 @@ async def _run_on_host(cluster: Cluster, host: str, command: Sequence[str], live
 
     def on_output(lines: Sequence[str]) -> None:
         output_lines.extend(lines)
-        for line in lines if live else ():
-            show_plain(f"{host}: {line}")
+        if live:
+            for line in lines:
+                show_plain(f"{host}: {line}")
 
     try:
         wire = await cluster.connect(host)

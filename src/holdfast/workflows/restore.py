@@ -142,14 +142,14 @@ def _find_repositories(cluster: Cluster, layer: str, target_spec: str, local_rep
 def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task, ...], yes: bool) -> None:
     layer, moment = options.layer, options.target_spec.partition("@")[0]
     if options.beside or options.table or options.database or moment == BEFORE_DROP:
-        raise UsageError(f"{layer} has files: say --to, --latest or --undo, and --missing if only some are gone")
+        raise UsageError(f"{layer} has files: use --to, --latest or --undo, and --missing if only some are gone")
     command = ("restore", "--layer", layer, *options.target_args, *(("--missing",) if options.missing else ()))
     at = None if moment in (LATEST, UNDO) else datetime.fromisoformat(moment)
     match_steps = release_steps(cluster, cluster.design.serving(layer), at, options.keep_release)
     show_and_perform(cluster, Operation(shlex.join(command), (*tasks, *match_steps)), yes)
     if options.missing:
-        say("each host has said what it restored, if anything. A newer backup lacks what was deleted before it:")
-        say("if files are still missing, give --to a time when they were there")
+        say("each host has listed any files it restored. A backup lacks files deleted before it was taken:")
+        say("if files are still missing, use --to with a time when they existed")
     else:
         say(f"done. To undo this: holdfast restore --layer {layer} --undo")
 
@@ -178,7 +178,7 @@ def _restore_part(
 ) -> None:
     refuse_unfinished(target)
     task = plan_partial_restore(cluster.design, engine, target, part, datetime.now(UTC), readings)
-    say(f"as it was at {describe_recovery_target(target)}")
+    say(f"recovery target: {describe_recovery_target(target)}")
     show_and_perform(cluster, Operation(command, (task, *match_steps)), yes)
 
 
@@ -192,7 +192,7 @@ def _find_recovery_engine(design: Design, layer: str) -> str:
     engine = design.serving(layer)
     if not engine or design.components[engine].recovery is None:
         restorable = [name for name in design.spec.layers if design.components[design.serving(name)].recovery]
-        raise RunError(f"layer {layer} cannot be restored; these can: {', '.join(restorable) or 'none'}")
+        raise RunError(f"layer {layer} cannot be restored; restorable layers: {', '.join(restorable) or 'none'}")
     return engine
 
 

@@ -63,7 +63,8 @@ def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: fl
 
 def _describe_rotation(cluster: Cluster, new_key: bool) -> Iterator[str]:
     design = cluster.design
-    yield f"replaced: {len(design.certificates())} certificates and their CAs" + ", the recovery key" * new_key
+    key_suffix = ", the recovery key" if new_key else ""
+    yield f"replaced: {len(design.certificates())} certificates and their CAs{key_suffix}"
     if passwords := [secret.name for secret in design.secrets() if secret.rotates]:
         yield f"  passwords: {', '.join(passwords)}"
     if design.key_pairs():
@@ -81,7 +82,7 @@ def _describe_kept_secrets(cluster: Cluster) -> Iterator[str]:
     if operators := cluster.design.spec.ssh.operators:
         yield f"not replaced: the SSH keys of {', '.join(operators)}: change ssh.operators, then holdfast apply"
     else:
-        yield "not replaced: SSH keys. Whoever can log in can read the new secrets: list who may in ssh.operators"
+        yield "not replaced: SSH keys. Whoever can log in can read the new secrets: restrict that in ssh.operators"
 
 
 def _describe_result(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]:

@@ -55,13 +55,13 @@ def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
     task = tasks.fill_task(cluster.design.contexts[Member(Names(site).member, host)], dump, requested_at)
     show(step_lines(task))
     if existing:
-        say(f"all that was changed on {existing.domain} and not promoted is lost: holdfast staging status lists it")
+        say(f"unpromoted changes on {existing.domain} will be lost: holdfast staging status lists them")
     old_authority = authority_file(file).read_text()
     perform(cluster, Operation(format_command(spec, site, "create"), (task,) if plan.empty else (plan, task)), yes)
     if authority_file(file).read_text() != old_authority and not spec.entry.acme:
         say(f"{authority_file(file)} covers the new name now: whoever has imported it must import it again")
     say(
-        f"done: https://{domain}/ is the copy, once DNS leads there. "
+        f"done: https://{domain}/ serves the copy, once DNS points there. "
         f"Next: holdfast {format_command(spec, site, 'login')}"
     )
 
@@ -80,12 +80,14 @@ def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeo
     promotable = [change for change in changes if not change.left_out]
     show("\n".join(change_lines(changes) or ["the copy has no changes that are not promoted"]))
     recipe = recipe_of(file, spec, source)
-    if conflicts := [
-        *promotion.find_conflicts(folder, promotable, private_files(file, spec), bool(recipe and recipe.finish))
-    ]:
+    has_finish_step = bool(recipe and recipe.finish)
+    conflicts = list(promotion.find_conflicts(folder, promotable, private_files(file, spec), has_finish_step))
+    if conflicts:
         remedy = "name the paths that you want, or make a new copy"
         raise RunError(
-            "\n  ".join((f"these changes do not fit {source.path}, so nothing was promoted; {remedy}:", *conflicts))
+            "\n  ".join(
+                (f"these changes conflict with {source.path}, so nothing was promoted; {remedy}:", *conflicts)
+            )
         )
     promotion.require_free_space(folder, promotable)
     if release_of(file, spec, source) != source.digest:
@@ -108,7 +110,7 @@ def remove_staging(file: Path, app: str, yes: bool) -> None:
         if name.startswith(Names(site).secrets):
             cluster.vault.give(name, "")
     plan = _plan_and_show(cluster)
-    confirm(f"Remove the staging copy of {site.name}, and all that was not promoted?", yes)
+    confirm(f"Remove the staging copy of {site.name}, and its unpromoted changes?", yes)
     with on_interrupt(f"run holdfast {command} again to continue"):
         # Stop the copy first: an apply removes its firewall rules long before it stops its units.
         asyncio.run(_run_on_all_hosts(cluster, command, tasks.halt_command(site)))
@@ -131,7 +133,7 @@ def _choose_domain(spec: Spec, site: Layer, name: str) -> str:
     default = f"staging.{domains[0].removeprefix('*.').removeprefix('www.')}" if domains else ""
     domain = name.lower() or (existing.domain if existing else default)
     if not re.fullmatch(DOMAIN, domain) or not re.search("[a-z]", domain):
-        reason = f"{name!r} is no DNS name" if name else f"{site.name} has no domains"
+        reason = f"{name!r} is not a DNS name" if name else f"{site.name} has no domains"
         raise UsageError(f"{reason}: name the copy, as in --name staging.example.org")
     other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != site.name})
     # The edge rewrites production links into links to the copy, matching them by prefix.
@@ -179,7 +181,7 @@ def _cluster_with_staging(file: Path, spec: Spec, site: Layer, staging: Staging 
 def _plan_and_show(cluster: Cluster) -> Plan:
     """Make and show the plan. Raises RunError if it could affect customers, which staging must never do."""
     if cluster.vault.is_new:
-        raise RunError("this folder knows no running cluster: holdfast apply, or holdfast join")
+        raise RunError("this folder has no cluster state: run holdfast apply, or holdfast join")
     plan, engines = asyncio.run(cluster.plan()), cluster.design.components
     require_all_hosts(plan, "nothing was changed")
     interrupted = {change.member for change in plan.changes if change.is_intrusive and change.action != "-"}

@@ -59,5 +59,5 @@ def _find_switchover_engine(design: Design, layer: str) -> str:
         switchable = [
             name for name in design.spec.layers if design.components[design.serving(name)].leading.switchover
         ]
-        raise RunError(f"layer {layer} has no leader that can be switched over; these have: {', '.join(switchable)}")
+        raise RunError(f"layer {layer} has no leader that can be switched over; these do: {', '.join(switchable)}")
     return engine
