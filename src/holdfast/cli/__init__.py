@@ -1,4 +1,4 @@
-"""The command line: one function for each verb; wires everything else together."""
+"""The command line, with one function for each command."""
 
 import atexit
 import gc

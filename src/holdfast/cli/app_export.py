@@ -17,6 +17,6 @@ def app_export(
 ) -> None:
     """Download an application's database as plain SQL and its files as a tar archive, while it runs.
 
-    Any hoster takes them, and so does `holdfast app import`. The folder appears only when both are complete.
+    Other systems can load them, as can `holdfast app import`. The folder appears only when both are complete.
     """
     export_application(open_cluster(file), app, folder)

@@ -26,11 +26,11 @@ def app_move(
     url: Annotated[str, typer.Option("--url", help="The site's new address, if it changes.")] = "",
     acme: Annotated[str, typer.Option("--acme", help="Your mail address for Let's Encrypt; accepts its terms.")] = "",
     mail: Annotated[str, typer.Option("--mail", help="The SMTP server of your mail service: NAME[:PORT].")] = "",
-    mail_user: Annotated[str, typer.Option("--mail-user", help="The login there; it asks for the password.")] = "",
+    mail_user: Annotated[str, typer.Option("--mail-user", help="The SMTP login; prompts for the password.")] = "",
     mail_sender: Annotated[str, typer.Option("--mail-sender", help="The sender, if that is not the login.")] = "",
     mail_ca: Annotated[str, typer.Option("--mail-ca", help="The CA certificate of a mail server of your own.")] = "",
     rehearse: Annotated[
-        bool, typer.Option("--rehearse", help="The old site still runs: cron rests until a --replace without this.")
+        bool, typer.Option("--rehearse", help="The old site still runs: disable cron until a --replace without this.")
     ] = False,
     again: Annotated[bool, typer.Option("--replace", help="Import again; the cluster's data is lost.")] = False,
     file: FileOption = CLUSTER_FILE,
@@ -38,22 +38,22 @@ def app_move(
 ) -> None:
     """Move a WordPress site in: write the cluster file and a copy of the code, check, apply, and import.
 
-    The old address is replaced in the database. Visitors get in only when all has arrived. The old folder is not
+    The old address is replaced in the database. The site opens only after a full import. The old folder is not
     changed. It asks before it changes a server, and the same command continues where it stopped. Servers and
     options that you leave out stay as they were.
     """
     login = {"user": mail_user, "password": mail_user and PASSWORD_FILE, "ca": mail_ca}
     service = _mail_service(mail, mail_sender or mail_user, login)
-    wishes = MoveOptions(parse_servers(servers or (), vip, ()), url and host_of_url(url), acme, service, rehearse)
-    move_site(file, folder, dump, wishes, again, yes)
+    options = MoveOptions(parse_servers(servers or (), vip, ()), url and host_of_url(url), acme, service, rehearse)
+    move_site(file, folder, dump, options, again, yes)
 
 
 def _mail_service(server: str, sender: str, login: Mapping[str, str]) -> dict[str, str]:
     """Return the options of `mail`; none without a server. Raises UsageError."""
     if not server:
         if sender or any(login.values()):
-            raise UsageError("name the mail service, too: --mail smtp.example.org")
+            raise UsageError("the mail service is missing: add --mail smtp.example.org")
         return {}
     if "@" not in sender:
-        raise UsageError("from which address does the site's mail come? Add --mail-sender web@example.org")
+        raise UsageError("the sender's address is missing: add --mail-sender web@example.org")
     return {"server": server, "sender": sender, **login}

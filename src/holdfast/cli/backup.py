@@ -41,10 +41,8 @@ def backup_check(
     """
     cluster = without_standby(open_cluster(file, without=without))
     backups = asyncio.run(cluster.backups(thorough=True))
-    canaries, missing = (
-        asyncio.run(try_canaries(cluster)),
-        find_unlisted_backups(cluster.design, cluster.without, backups),
-    )
+    canaries = asyncio.run(try_canaries(cluster))
+    missing = find_unlisted_backups(cluster.design, cluster.without, backups)
     checked = {"unlisted": missing, "canaries": [asdict(canary) for canary in canaries]}
     emit(output, _as_json(cluster, backups) | checked, backups_lines(backups, canaries))
     faults = [f"{entry.database} on {entry.place}: {entry.shortfall}" for entry in backups if entry.shortfall]

@@ -11,7 +11,7 @@ from holdfast.cli.common import FileOption, WithoutOption, parse_time
 from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.design.cluster_status import HEALTHY
 from holdfast.model.logs import LogQuery
-from holdfast.runner.diagnosis import diagnose as diagnosed
+from holdfast.runner.diagnosis import diagnose as diagnose_outage
 from holdfast.runner.errors import RunError
 from holdfast.views.diagnosis import current_problem_lines, diagnosis_lines
 from holdfast.views.page import BLANK
@@ -49,7 +49,7 @@ def diagnose(
         emit(output, data, Group(*pages, BLANK.text, f"Past outages cannot be explained: {error}"))
         return
     symptoms = [symptom for engine in design.components.values() for symptom in engine.diagnostics.symptoms]
-    diagnosis = diagnosed(lines, symptoms, moment or now)
+    diagnosis = diagnose_outage(lines, symptoms, moment or now)
     healed = status is None or status.health == HEALTHY
     pages.append(diagnosis_lines(diagnosis, since, until or now, healed))
     emit(output, data | diagnosis.as_json(), Group(*(block for page in pages for block in (page, BLANK.text))))

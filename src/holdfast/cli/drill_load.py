@@ -43,6 +43,6 @@ def drill_load(
     if rate_per_s and failures:
         raise UsageError("--rate and --failures cannot be combined: with --rate, cause the failure yourself")
     if for_s and not rate_per_s:
-        raise UsageError("--for says how long a rate is held: give --rate, too")
+        raise UsageError("--for sets how long a rate is held, so it needs --rate")
     options = LoadOptions(app, tuple(page or ()), within_s, failures, rate_per_s, for_s or DEFAULT_DURATION_S)
     emit(output, *run_load_test(file, options, yes))

@@ -13,8 +13,8 @@ from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 from holdfast.workflows.patch import PatchOptions, patch_hosts
 
 _PACKAGE = re.compile(r"[a-z0-9][a-z0-9+.-]+")
-_TIMEOUT_HELP = "Seconds a host may take to become healthy, and an installation may be silent."
-_DESPITE_HELP = "Go on whatever the health of this application, even if it goes down. May be repeated."
+_TIMEOUT_HELP = "Seconds a host may take to become healthy, and an installation may run without output."
+_DESPITE_HELP = "Ignore the health of this application, even if it goes down. May be repeated."
 
 
 def host_patch(

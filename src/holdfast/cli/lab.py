@@ -30,13 +30,13 @@ def lab_up(
     file: FileOption = CLUSTER_FILE,
     bare: Annotated[bool, typer.Option("--bare", help="Base packages only: apply installs everything.")] = False,
     network: Annotated[
-        Topology | None, typer.Option("--network", help="Play the network of this kind of provider.")
+        Topology | None, typer.Option("--network", help="Simulate the network of this kind of provider.")
     ] = None,
     disk_gb: Annotated[
         int, typer.Option("--disk-gb", min=2, max=16000, help="The disk size of new machines; others keep theirs.")
     ] = DEFAULT_SIZE_GB,
 ) -> None:
-    """Make and start one Debian 13 machine for each host; what is there already stays."""
+    """Create and start one Debian 13 machine for each host. Existing machines are kept."""
     with on_interrupt("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
         design = open_design(file)
         topology = network or (Topology.PUBLIC if design.spec.wireguard else lab_of(file, design).plan.topology)
@@ -103,7 +103,7 @@ def lab_outside(
     command: Annotated[list[str] | None, typer.Argument(help="A command instead of a shell, after --.")] = None,
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Open a shell where the operator and the customers are. Only from there is a provider's lab reached."""
+    """Open a shell on the lab's outside network. A lab that simulates a provider is reachable only from there."""
     argv = lab_of(file, open_design(file)).outside_argv(command or [os.environ.get("SHELL", "sh")])
     os.execvp(argv[0], argv)  # noqa: S606
 

@@ -36,7 +36,9 @@ def lab_demo(
     emit(output, result.as_json(), "\n" + "\n".join(describe_demo(result)) + "\n")
     for line in _closing_lines(file, design):
         say(line)
-    raise typer.Exit(Exit.OK if result.kept else Exit.UNKNOWN if result.kept is None else Exit.UNSAFE)
+    if result.kept is None:
+        raise typer.Exit(Exit.UNKNOWN)
+    raise typer.Exit(Exit.OK if result.kept else Exit.UNSAFE)
 
 
 def _closing_lines(file: Path, design: Design) -> tuple[str, ...]:

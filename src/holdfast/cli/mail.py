@@ -26,7 +26,7 @@ HeldOption = Annotated[bool, typer.Option("--held", help="Only mail that is held
 
 
 def mail_test(
-    address: Annotated[str, typer.Argument(help="Who gets it.")],
+    address: Annotated[str, typer.Argument(help="The recipient's address.")],
     file: FileOption = CLUSTER_FILE,
     without: WithoutOption = None,
 ) -> None:
@@ -47,7 +47,7 @@ def _report_test(address: str, results: Mapping[str, str]) -> None:
             f"the mail service accepted a mail from {join_names(accepted)}; "
             f"look for it at {address}, in the spam folder too"
         )
-    if failed := [f"{host}: the mail did not get out: {reason}" for host, reason in results.items() if reason]:
+    if failed := [f"{host}: the mail was not sent: {reason}" for host, reason in results.items() if reason]:
         raise RunError("\n".join(failed))
 
 

@@ -74,7 +74,7 @@ def restore(
     """
     if survivor:
         if any((to, before_drop, latest, undo, beside, table, database, missing, source, layer != "database")):
-            raise UsageError("--survivor continues with all that this host has: it takes no target and no layer")
+            raise UsageError("--survivor continues with all data of this host: it takes no target and no layer")
         continue_from_survivor(survivor, file, timeout_s, yes)
         return
     target_spec, target_args = _parse_target(to, before_drop, latest, undo, datetime.now().astimezone())
@@ -114,5 +114,5 @@ def _add_folder(
 ) -> tuple[str, tuple[str, ...]]:
     """Extend both results of `_parse_target` with another site's backup folder, if one is given."""
     if folder and target_spec in (UNDO, BEFORE_DROP):
-        raise UsageError("--from goes with --to or --latest")
+        raise UsageError("--from requires --to or --latest")
     return (f"{target_spec}@{folder}", (*target_args, "--from", source)) if folder else (target_spec, target_args)

@@ -36,7 +36,7 @@ def secret_remove(name: NameArgument, app: AppOption = "", file: FileOption = CL
     design = open_design(file)
     layer = resolve_application(file, design.spec, app)
     if name not in design.spec.given.get(layer, ()):
-        raise UsageError(f"{layer} has no {name} of yours: holdfast secret list")
+        raise UsageError(f"{layer} has no secret {name}: see holdfast secret list")
     _store_secret(file, app, name, "")
     say(f"{layer} loses {name}: {APPLY_HINT}")
 
@@ -46,7 +46,7 @@ def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.T
     names_by_layer = open_design(file).spec.given
     lines = [f"{layer}  {name}" for layer, names in names_by_layer.items() for name in names]
     data = {"schema_version": 1, "secrets": {layer: list(names) for layer, names in names_by_layer.items()}}
-    emit(output, data, "\n".join(lines) or "none was given")
+    emit(output, data, "\n".join(lines) or "no secrets are set")
 
 
 def _store_secret(file: Path, app: str, name: str, value: str) -> str:

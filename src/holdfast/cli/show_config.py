@@ -17,7 +17,7 @@ def show_config(
 ) -> None:
     """Write every config file of the design in plain form into a new or empty folder."""
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
-        raise RunError(f"{folder} is not an empty folder: give one that is, or a new one")
+        raise RunError(f"{folder} is not an empty folder: name an empty or a new one")
     files = render_design(open_design(file))
     for name, text in files.items():
         path = folder / name

@@ -37,7 +37,7 @@ def staging_create(
 ) -> None:
     """Make a copy of an application on one server: the live release, the files, and the database from the backups.
 
-    It is behind a password, its mail is caught, its jobs rest, and its code is writable. An earlier copy is replaced.
+    It is behind a password, its mail is caught, its jobs are off, and its code is writable. It replaces any old copy.
     """
     create_staging(file, app, name, yes)
 
@@ -78,7 +78,7 @@ def staging_update(
     """Update WordPress, its plugins and its themes on the copy."""
     cluster, site, _ = open_staging(file, app)
     if not (argv := tasks.update_command(site, tuple(plugins or ()))):
-        raise UsageError(f"{site.name} is no PHP site: run its own updater with holdfast staging run")
+        raise UsageError(f"{site.name} is not a PHP site: run its own updater with holdfast staging run")
     if exit_code := asyncio.run(run_as_application(cluster, Names(site).member, argv)):
         raise typer.Exit(exit_code)
     say(f"Try the copy. Next: holdfast {format_command(cluster.design.spec, site, 'promote')}")

@@ -216,7 +216,7 @@ VERBS = {
     ),
     "app export": Verb(
         LOOK,
-        "Download an application's database and files, for any hoster.",
+        "Download an application's database and files, in portable formats.",
         ("holdfast app export out", "holdfast app export out --app blog"),
     ),
     "staging": Verb(CHANGE, "A copy with the real data, on which updates are tried."),
@@ -335,7 +335,7 @@ VERBS = {
     ),
     "lab outside": Verb(
         PROVE,
-        "Go where the operator and the customers are, when the lab plays a provider.",
+        "Open a shell on the outside network of a lab that simulates a provider.",
         ("sudo holdfast lab outside", "sudo holdfast lab outside -- holdfast apply"),
     ),
     "lab heal": Verb(PROVE, "Undo every fault that a drill left active.", ("sudo holdfast lab heal",)),
