@@ -19,9 +19,9 @@ from benchmarks import page
 from benchmarks.plan import HOLDFAST, SHOP, CommandError, cluster, run, say
 from holdfast.drills.clients.base import CustomerPace, LoadPace
 from holdfast.drills.clients.customers import CustomerLoad
-from holdfast.drills.history import Kind
+from holdfast.drills.history import RequestKind
 from holdfast.lab.lab import lab_obstacle
-from holdfast.wire.http import HttpDoor
+from holdfast.wire.http import HttpClient
 
 TITLE = "What backups cost"
 VIP = "10.78.3.100"
@@ -115,7 +115,7 @@ def weighted() -> Iterator[None]:
 
 async def order_s(folder: Path, meanwhile: "subprocess.Popen[bytes]") -> float:
     """Let customers order until a process has ended, and return the median time that an order took, in seconds."""
-    door = HttpDoor(f"https://{VIP}", folder / ".holdfast/ca.crt")
+    door = HttpClient(f"https://{VIP}", folder / ".holdfast/ca.crt")
     pace = LoadPace(customers=CustomerPace(reads_per_s=5.0, writes_per_s=20.0), order_reads_per_s=0.0)
     front = CustomerLoad(door, pace, "bench")
     front.is_shop = True
@@ -127,7 +127,9 @@ async def order_s(folder: Path, meanwhile: "subprocess.Popen[bytes]") -> float:
     finally:
         await front.close()
         await door.close()
-    orders = [each for done in front.histories.values() for each in done if each.kind is Kind.WRITE and each.ok]
+    orders = [
+        each for done in front.histories.values() for each in done if each.kind is RequestKind.WRITE and each.ok
+    ]
     return median(each.ended_s - each.started_s for each in orders)
 
 

@@ -215,14 +215,14 @@ def stop(plan: LabPlan, host: str) -> float:
     silence, begun = partitions.silence(plan, host), time.monotonic()
     try:
         run(silence.inject)
-        freezer.freezer("freeze", plan.name, host)
+        freezer.run_freezer("freeze", plan.name, host)
         time.sleep(max(0.0, begun + STOP_S - time.monotonic()))
     finally:
         # Frames first: who goes on finds in its queue what came in the last moment, as after a real stop.
         try:
             run(silence.heal)
         finally:
-            freezer.freezer("thaw", plan.name, host)
+            freezer.run_freezer("thaw", plan.name, host)
     return time.monotonic() - begun
 
 

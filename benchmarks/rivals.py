@@ -16,7 +16,7 @@ from typing import Any
 from holdfast.design.design import Design
 from holdfast.model.parts import File, Package, Unit
 from holdfast.runner.authority import now
-from holdfast.runner.manifest import content
+from holdfast.runner.manifest import render_content
 from holdfast.runner.vault import FOLDER, Vault
 
 KEY = f"{FOLDER}/ssh/id_ed25519"
@@ -132,7 +132,7 @@ def written(place: Path, file: File, values: Mapping[str, str]) -> dict[str, str
     """Write a file with its values, for its owner only, and return how it should be on the host."""
     place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     place.touch(mode=0o600)
-    place.write_text(content(file, values))
+    place.write_text(render_content(file, values))
     mode = f"{file.mode:04o}"
     return {"path": file.path, "source": str(place), "owner": file.owner, "group": file.group, "mode": mode}
 

@@ -22,8 +22,8 @@ from holdfast.design.planning.first_file import spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.reading import format_answer, interpret_answers, read_answers
-from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
-from holdfast.drills.faults.targets import words
+from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported_faults
+from holdfast.drills.faults.targets import target_descriptions
 from holdfast.model.aliases import ALIASES
 from holdfast.model.component import Declaration
 from holdfast.model.contract import Component
@@ -177,7 +177,7 @@ def answers_page() -> str:
     for key, it in questions.QUESTIONS.items():
         examples = "; ".join(filter(None, (f"[choices](#{key})" * bool(it.menu), it.examples)))
         lines.append(
-            f"| `{key}` | {it.text} | {examples} | {it.usual or format_answer(interpret_answers({}), key) + ' *'} |"
+            f"| `{key}` | {it.text} | {examples} | {it.default or format_answer(interpret_answers({}), key) + ' *'} |"
         )
     for key, it in questions.QUESTIONS.items():
         lines += ["", f"## {key}", "", "```text", *format_menu(it.menu), "```"] * bool(it.menu)
@@ -240,7 +240,7 @@ def faults_page(design: Design) -> str:
         "Faults that need only SSH also work on real servers; the others need the lab. Codes identify known "
         "disasters, and the last table lists the main ones."
     )
-    meanings = [f"| `{word}` | {meaning} |" for word, meaning in words().items()]
+    meanings = [f"| `{word}` | {meaning} |" for word, meaning in target_descriptions().items()]
     parts = (
         "# Faults and drills",
         FRESH,
@@ -298,7 +298,7 @@ def _disasters_table(design: Design) -> str:
     drills = {
         code: ", ".join(f"`{each.name}`" for each in scenarios(design) if code in each.codes) for code in DISASTERS
     }
-    told = {each.name: (each.title, f"unsupported: {each.reason}") for each in unsupported(design)}
+    told = {each.name: (each.title, f"unsupported: {each.reason}") for each in unsupported_faults(design)}
     told |= {code: (title, drills[code]) for code, title in DISASTERS.items()}
     rows = (f"| {code} | {title} | {how} |" for code, (title, how) in sorted(told.items(), key=_by_code))
     return "\n".join([*head, *rows]) + "\n"

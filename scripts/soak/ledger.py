@@ -12,8 +12,8 @@ from itertools import count
 from pathlib import Path
 from typing import TypeVar
 
-from holdfast.host.waiting import holds_within, retried
-from holdfast.wire.http import HttpDoor
+from holdfast.host.waiting import holds_within, retry_call
+from holdfast.wire.http import HttpClient
 from scripts.soak.cluster_file import domain_of
 from scripts.soak.errors import SoakError, UnsafeError
 from scripts.soak.receipts import (
@@ -76,7 +76,7 @@ class Ledger:
         """Send an idempotent request to a till, with retries, and return the response. Raises SoakError."""
         request = partial(post_json, path=path, data=data, timeout_s=READ_TIMEOUT_S)
         try:
-            return retried(lambda: self._send(till, request), _REQUEST_ERRORS, SERVED_TIMEOUT_S, 1.0)
+            return retry_call(lambda: self._send(till, request), _REQUEST_ERRORS, SERVED_TIMEOUT_S, 1.0)
         except _REQUEST_ERRORS as error:
             raise SoakError(f"{till} does not answer {path}: {error}") from None
 
@@ -139,7 +139,7 @@ class Ledger:
     ) -> None:
         client_id, numbers = secrets.token_hex(4), count()
 
-        async def next_request(client: HttpDoor) -> Receipt:
+        async def next_request(client: HttpClient) -> Receipt:
             sent_s, number = time.time(), next(numbers)
             name, detail = await request(client, f"{client_id}-{number}", number)
             return Receipt(name, sent_s, time.time(), detail)
@@ -150,11 +150,11 @@ class Ledger:
             except _REQUEST_ERRORS as error:
                 self._last_refusal = f"{till}: {error}"
 
-    def _send(self, till: str, request: Callable[[HttpDoor], Awaitable[T]]) -> T:
+    def _send(self, till: str, request: Callable[[HttpClient], Awaitable[T]]) -> T:
         """Send a request on a new connection. The CA is read each time, because a rotation replaces it."""
 
         async def send() -> T:
-            client = HttpDoor(f"https://{secrets.choice(self._addresses)}", self._authority, name=domain_of(till))
+            client = HttpClient(f"https://{secrets.choice(self._addresses)}", self._authority, name=domain_of(till))
             try:
                 return await request(client)
             finally:

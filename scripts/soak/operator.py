@@ -130,7 +130,7 @@ class Operator:
     def leaders(self, layer: str) -> list[str]:
         """Return the hosts that lead a layer."""
         design = make_design(self.spec)
-        engine, members = design.serving(layer), self.status()["members"]
+        engine, members = design.member_name_for(layer), self.status()["members"]
         roles = design.components[engine].leading.roles
         return [member["host"] for member in members if member["component"] == engine and member["role"] in roles]
 

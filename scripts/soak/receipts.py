@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 
 from holdfast.wire.base import NotSentError, UnansweredError
-from holdfast.wire.http import HttpDoor
+from holdfast.wire.http import HttpClient
 
 ANSWER_TIMEOUT_S = 5.0
 # Within one page, some pages, and more than Gluster sends at once.
@@ -56,7 +56,7 @@ class Rewind:
         return order.acknowledged_s < self.to_s or (order.sent_s > self.to_s and not self.takes_back(order))
 
 
-async def post_json(client: HttpDoor, path: str, data: object, timeout_s: float = ANSWER_TIMEOUT_S) -> list[str]:
+async def post_json(client: HttpClient, path: str, data: object, timeout_s: float = ANSWER_TIMEOUT_S) -> list[str]:
     """Send ``data`` to a till and return the response. Raises one of `NOT_ACKNOWLEDGED`."""
     response = await client.ask("POST", path, timeout_s=timeout_s, data=data)
     if response.status != 200:
@@ -64,7 +64,7 @@ async def post_json(client: HttpDoor, path: str, data: object, timeout_s: float 
     return list(json.loads(response.body))
 
 
-async def place_order(client: HttpDoor, name: str, _number: int) -> tuple[str, str]:
+async def place_order(client: HttpClient, name: str, _number: int) -> tuple[str, str]:
     """Place an order; return the name and the note of its receipt."""
     (mistakes,) = await post_json(
         client,
@@ -74,14 +74,14 @@ async def place_order(client: HttpDoor, name: str, _number: int) -> tuple[str, s
     return name, mistakes
 
 
-async def upload_file(client: HttpDoor, name: str, number: int) -> tuple[str, str]:
+async def upload_file(client: HttpClient, name: str, number: int) -> tuple[str, str]:
     """Upload a file; return the name and the note of its receipt."""
     text = secrets.token_hex(UPLOAD_BYTES[number % len(UPLOAD_BYTES)] // 2)
     await post_json(client, f"/{'rename' if number % 2 else 'write'}/{name}", text)
     return name, sha256(json.dumps(text).encode()).hexdigest()
 
 
-Request = Callable[[HttpDoor, str, int], Awaitable[tuple[str, str]]]
+Request = Callable[[HttpClient, str, int], Awaitable[tuple[str, str]]]
 
 
 def describe_order_errors(

@@ -10,7 +10,15 @@ import pytest
 
 from holdfast.audit import access, packages, ports
 from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE, VulnerabilityLists
-from holdfast.audit.result import SERVERS, Audit, Check, Unknown, compare_with_previous, make_finding, rank_findings
+from holdfast.audit.result import (
+    SERVERS,
+    Audit,
+    Check,
+    IncompleteCheck,
+    compare_with_previous,
+    make_finding,
+    rank_findings,
+)
 from holdfast.audit.tracker import Vulnerability, read_exploited, read_vulnerabilities
 from holdfast.audit.versions import version_sort_key
 from holdfast.design.design import Design
@@ -96,9 +104,9 @@ def test_a_package_from_elsewhere_is_found() -> None:
 
 
 def test_what_was_not_fetched_is_unknown_since_its_day() -> None:
-    old = replace(LISTS, of={TRACKER_FILE: NOW - timedelta(days=9)}, why={TRACKER_FILE: "no way"})
+    old = replace(LISTS, dates={TRACKER_FILE: NOW - timedelta(days=9)}, errors={TRACKER_FILE: "no way"})
     said = packages.summarize_checks({"a": facts(lists_s=0.0, debians=[])}, old, NOW)
-    unknown = [each.why for each in said if isinstance(each, Unknown)]
+    unknown = [each.why for each in said if isinstance(each, IncompleteCheck)]
     assert unknown[0] == "the list of vulnerabilities: unknown since 2026-12-15 (no way)"
     assert unknown[1] == "the list of exploited vulnerabilities: unknown"
     assert [why.partition(" (")[0] for why in unknown[2:]] == [
@@ -203,7 +211,7 @@ def test_changes_since_the_last_audit_are_told() -> None:
     former = json.loads(json.dumps(an_audit(FINDING, other).as_json()))
     now = compare_with_previous(an_audit(replace(FINDING, hosts=("a", "c"))), former)
     assert (now.new, now.gone) == ((replace(FINDING, hosts=("c",)),), (other,))
-    silent = compare_with_previous(an_audit(unknown=(Unknown(SERVERS, "off", ("a",)),)), former)
+    silent = compare_with_previous(an_audit(unknown=(IncompleteCheck(SERVERS, "off", ("a",)),)), former)
     assert silent.gone == (replace(other, hosts=("b",)),), "of a server that is silent nobody can say that"
     assert compare_with_previous(an_audit(FINDING), {}).former == ""
 
@@ -221,7 +229,7 @@ def test_an_answer_that_is_none_is_refused() -> None:
 
 def test_words_of_a_server_stay_words() -> None:
     evil = "<script>alert(1)</script> | [x](javascript:1) ![i](http://x/) \x1b[31m"
-    audit = an_audit(replace(FINDING, what=evil, evidence=evil), unknown=(Unknown("x", evil, ("a",)),))
+    audit = an_audit(replace(FINDING, what=evil, evidence=evil), unknown=(IncompleteCheck("x", evil, ("a",)),))
     for made in (audit_page(audit), markdown_to_html([audit_markdown(audit)])):
         assert "<script" not in made
         assert "<a " not in made

@@ -15,7 +15,7 @@ import asyncssh
 import pytest
 
 from holdfast.audit import ports, tls
-from holdfast.audit.result import Unknown
+from holdfast.audit.result import IncompleteCheck
 from holdfast.audit.tls import EXPIRY_MARGIN, Endpoint, judge_handshakes, probe_endpoints
 from holdfast.model.finding import Severity
 from holdfast.runner.onhost import audit
@@ -127,5 +127,5 @@ def test_what_could_not_be_tried_is_unknown(tmp_path: Path) -> None:
         *tls.summarize_checks(handshakes),
         *ports.summarize_checks(ports.PortScan({"": ()}, {}), {"b": "timed out"}),
     ]
-    unknown = [(each.check, each.hosts) for each in said if isinstance(each, Unknown)]
-    assert unknown == [(tls.NAME, ("a",)), (ports.NAME, ("b",))]
+    unknown = [(each.check, each.hosts) for each in said if isinstance(each, IncompleteCheck)]
+    assert unknown == [(tls.CHECK_NAME, ("a",)), (ports.CHECK_NAME, ("b",))]

@@ -10,8 +10,8 @@ import pytest
 
 from holdfast.capacity.bottleneck import find_bottleneck
 from holdfast.capacity.fixed_rate import Tally, Visit, tally_visits
-from holdfast.capacity.ramp import Step, highest_served_rate, next_rate
-from holdfast.capacity.usage import Usage, average_activities, usage_between
+from holdfast.capacity.ramp import RateStep, highest_served_rate, next_rate
+from holdfast.capacity.usage import HostUsage, average_activities, usage_between
 from holdfast.capacity.visitors import Visitors, judge_step
 from holdfast.components.postgres.activity import read_activity
 from holdfast.drills.clients import shop
@@ -22,24 +22,24 @@ from holdfast.model.probes import Output
 from holdfast.runner.onhost import usage
 from holdfast.wire.http import HttpRequester, HttpResponse
 
-IDLE = Usage("a", processors=4, busy=0.2, taken=0.0, waiting=0.1, disk=0.05)
-LATE = Step(400, kept=False, slow_s=2.0)
+IDLE = HostUsage("a", processors=4, busy=0.2, stolen=0.0, waiting=0.1, disk=0.05)
+LATE = RateStep(400, kept=False, slow_s=2.0)
 
 
 @pytest.mark.parametrize("limit_per_s", [3, 17, 150, 420, 9000])
 @pytest.mark.parametrize("noise", [0.0, 0.2])
 def test_the_limit_is_found_though_single_moments_are_bad(limit_per_s: float, noise: float) -> None:
-    dice, steps = random.Random(limit_per_s), list[Step]()
+    dice, steps = random.Random(limit_per_s), list[RateStep]()
     while (rate := next_rate(steps, 20)) is not None:
-        steps.append(Step(rate, kept=rate <= limit_per_s and dice.random() >= noise))
+        steps.append(RateStep(rate, kept=rate <= limit_per_s and dice.random() >= noise))
         assert len(steps) < 60
     assert limit_per_s * 0.85 <= highest_served_rate(steps) <= limit_per_s
 
 
 def test_a_cluster_that_serves_nobody_has_no_capacity() -> None:
-    steps = list[Step]()
+    steps = list[RateStep]()
     while (rate := next_rate(steps, 20)) is not None:
-        steps.append(Step(rate, kept=False))
+        steps.append(RateStep(rate, kept=False))
     assert highest_served_rate(steps) == 0
 
 
@@ -49,7 +49,7 @@ def test_a_cluster_that_serves_nobody_has_no_capacity() -> None:
 )
 def test_95_of_100_visitors_must_be_served_in_time(took_s: list[float | None], kept: bool) -> None:
     visits = [Visit(10 + index / 100, each) for index, each in enumerate(took_s)]
-    assert judge_step(100, visits, begun_s=5, limit_s=0.5, asking=0.1).kept is kept
+    assert judge_step(100, visits, begun_s=5, limit_s=0.5, generator_cpu=0.1).kept is kept
 
 
 def test_visitors_at_one_rate_count_every_failure_and_every_wait() -> None:
@@ -59,7 +59,7 @@ def test_visitors_at_one_rate_count_every_failure_and_every_wait() -> None:
 
 def test_the_first_seconds_do_not_count() -> None:
     visits = [*(Visit(index / 100, None) for index in range(100)), *(Visit(3, 0.1) for _ in range(100))]
-    assert judge_step(100, visits, begun_s=0, limit_s=0.5, asking=0.1).kept
+    assert judge_step(100, visits, begun_s=0, limit_s=0.5, generator_cpu=0.1).kept
 
 
 SLOW = Activity("SELECT * FROM orders", "another session's lock", 5.0)
@@ -78,7 +78,7 @@ SLOW = Activity("SELECT * FROM orders", "another session's lock", 5.0)
         (LATE, {}, "nothing on the servers is at its limit"),
     ],
 )
-def test_what_is_at_its_limit_is_named(step: Step, changes: dict[str, object], what: str) -> None:
+def test_what_is_at_its_limit_is_named(step: RateStep, changes: dict[str, object], what: str) -> None:
     found = find_bottleneck(step, [replace(IDLE, **changes), replace(IDLE, host="b")])  # type: ignore[arg-type]
     assert found.what.startswith(what)
     assert found.remedy
@@ -91,8 +91,8 @@ def test_usage_is_what_two_looks_differ_by() -> None:
     # The process with number 8 is another one now: all that it has used is new.
     now = {"7": old | {"spent_s": 51.0}, "8": {"unit": "nginx.service", "name": "nginx", "spent_s": 0.5}}
     found = usage_between("a", before | {"processes": {"7": old, "8": old}}, after | {"processes": now}, ())
-    assert (found.busy, found.taken, found.waiting, found.disk) == pytest.approx((0.75, 0.1, 0.5, 0.1))
-    assert found.used == pytest.approx(0.75)
+    assert (found.busy, found.stolen, found.waiting, found.disk) == pytest.approx((0.75, 0.1, 0.5, 0.1))
+    assert found.used_processors == pytest.approx(0.75)
     assert found.units == pytest.approx({"app.service": 0.5, "nginx.service": 0.25})
     assert found.process == ("python3", "app.service", 0.5)
 
@@ -101,7 +101,7 @@ def test_sessions_are_counted_without_the_values_of_their_statements() -> None:
     statement = "SELECT *\n FROM t WHERE key = 'it''s 1' AND n = 42"
     line = json.dumps({"type": "Timeout", "event": "PgSleep", "statement": statement})
     other = '{"type": null, "event": null, "statement": "SELECT $1"}'
-    found = read_activity(Output(0, f"{line}\n{line}\n\n{other}\n"), looks=4)
+    found = read_activity(Output(0, f"{line}\n{line}\n\n{other}\n"), sample_count=4)
     assert found == (
         Activity("SELECT * FROM t WHERE key = ? AND n = ?", "a sleep that it requested", 0.5),
         Activity("SELECT $1", "", 0.25),
@@ -138,4 +138,4 @@ def test_a_page_that_is_not_there_is_refused_before_the_test() -> None:
             return HttpResponse(404, {}, b"not found")
 
     with pytest.raises(LoadError, match=r"GET /serch returns no page.*HTTP 404"):
-        asyncio.run(Visitors(cast("HttpRequester", Lost()), ("/serch",), 0.5).arrive())
+        asyncio.run(Visitors(cast("HttpRequester", Lost()), ("/serch",), 0.5).detect_workload())

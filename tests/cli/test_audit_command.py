@@ -13,7 +13,7 @@ from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE
 from holdfast.model.errors import Exit
 from holdfast.runner.onhost.connect import OPEN, REFUSED, Target
 from holdfast.wire.base import NotSentError
-from holdfast.wire.http import HttpDoor
+from holdfast.wire.http import HttpClient
 from tests.support.audit import ANSWER, NOW, TRACKER, packed
 from tests.support.cli import Desk, a_shop
 
@@ -33,7 +33,7 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
 
     monkeypatch.setattr(ports, "tried", only_ssh)
     monkeypatch.setattr(tls, "probe_endpoints", lambda *_: ())
-    monkeypatch.setattr(HttpDoor, "ask", no_internet)
+    monkeypatch.setattr(HttpClient, "ask", no_internet)
     return made
 
 

@@ -30,9 +30,9 @@ def live(tmp_path: Path) -> Path:
     shutil.copy(ROOT / "cluster.yaml", tmp_path / "cluster.yaml")
     shop = tmp_path / "examples/shop"
     releases = Releases.beside(tmp_path / "cluster.yaml")
-    releases.keep(source_digest(shop), lambda: source_files(shop))
+    releases.store(source_digest(shop), lambda: source_files(shop))
     releases.pin({"app": source_digest(shop)})
-    releases.settle()
+    releases.mark_live()
     return tmp_path / "cluster.yaml"
 
 
@@ -93,24 +93,24 @@ def test_a_cluster_with_its_own_application_has_every_operation(live: Path) -> N
 @pytest.mark.slow
 def test_a_release_of_a_drill_is_the_live_version_with_a_note_and_never_pinned(live: Path, cluster: Cluster) -> None:
     releases, before = Releases.beside(live), open_design(live).digest
-    pinned = releases.line("app")
+    pinned = releases.history("app")
     (live.parent / "examples/shop/shop/unfinished.py").write_text("1 / 0")
     operation = maintenance_of(live, open_design(live))[RELEASE]
-    asyncio.run(cast("Any", operation.do(print)))
+    asyncio.run(cast("Any", operation.perform(print)))
     assert cluster.applied == [("release", own_files() | {MARKER_FILE})]
     assert cluster.in_force != before
     assert operation.undo
     asyncio.run(cast("Any", operation.undo()))
     assert cluster.applied[1:] == [("apply", own_files())]
     assert cluster.in_force == before
-    assert releases.line("app") == pinned
+    assert releases.history("app") == pinned
     assert [path.name for path in (releases.folder / "releases").iterdir()] == [f"{pinned[0]}.tar.gz"]
 
 
 @pytest.mark.slow
 def test_a_bad_release_is_refused_and_the_one_before_comes_back(live: Path, cluster: Cluster) -> None:
     before = cluster.in_force
-    words = asyncio.run(cast("Any", maintenance_of(live, open_design(live))[BAD_RELEASE].do(print)))
+    words = asyncio.run(cast("Any", maintenance_of(live, open_design(live))[BAD_RELEASE].perform(print)))
     assert "refused (app@a is not healthy)" in words
     assert cluster.applied == [("release", frozenset({MARKER_FILE})), ("rollback", own_files())]
     assert cluster.in_force == before
@@ -120,7 +120,7 @@ def test_a_bad_release_is_refused_and_the_one_before_comes_back(live: Path, clus
 def test_a_bad_release_that_nobody_notices_is_a_failure(live: Path, cluster: Cluster) -> None:
     cluster.sees_sickness = False
     with pytest.raises(RunError, match="its health check proves nothing"):
-        asyncio.run(cast("Any", maintenance_of(live, open_design(live))[BAD_RELEASE].do(print)))
+        asyncio.run(cast("Any", maintenance_of(live, open_design(live))[BAD_RELEASE].perform(print)))
 
 
 @pytest.mark.slow
@@ -128,7 +128,7 @@ def test_no_operation_begins_while_other_changes_wait(live: Path, cluster: Clust
     cluster.in_force = "something else"
     for name in (RELEASE, BAD_RELEASE, APPLY):
         with pytest.raises(RunError, match="other changes to make first"):
-            asyncio.run(cast("Any", maintenance_of(live, open_design(live))[name].do(print)))
+            asyncio.run(cast("Any", maintenance_of(live, open_design(live))[name].perform(print)))
     assert cluster.applied == []
 
 
@@ -210,4 +210,4 @@ def test_one_that_was_cut_off_ends_before_it_is_undone_and_what_is_left_is_told(
 
     run = asyncio.run(drill())
     assert order == ["locks given back", "undone"]
-    assert run.result.left == "the release is not undone: b does not answer"
+    assert run.result.undo_error == "the release is not undone: b does not answer"

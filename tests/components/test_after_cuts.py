@@ -21,7 +21,7 @@ from holdfast.components.galera.service.restore import PUT_IN_PLACE_SCRIPT, ROLL
 from holdfast.components.patcher.service import state
 from holdfast.components.postgres.service import restored_copy, start, wal
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
 from holdfast.model.templates import render
@@ -110,16 +110,16 @@ def test_a_dead_copy_of_postgres_counts_as_stopped(tmp_path: Path) -> None:
 
 def test_a_replica_whose_rewind_was_cut_off_is_copied_anew(tmp_path: Path) -> None:
     (tmp_path / "backup_label").touch()
-    assert not wal.has_checkpoint(databases.facts(data=str(tmp_path)), wal.Control("7", 1, 40, was_primary=False))
+    assert not wal.has_checkpoint(databases.facts(data=str(tmp_path)), wal.ControlData("7", 1, 40, was_primary=False))
 
 
 def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:
-    assert binlog_files.is_loss("DROP TABLE precious in shop")
-    assert not binlog_files.is_loss(f"DROP TABLE shop.{binlog_files.LOADING}")
-    assert not binlog_files.is_loss(f"DROP TABLE shop.{partial_restore.INCOMPLETE_MARKER}")
-    assert not binlog_files.is_loss("")
-    assert not binlog_files.is_loss(f"DROP DATABASE {replaced_database_name('shop')}")
-    assert not binlog_files.is_loss(f"DROP TABLE orders in {import_database_name('shop')}")
+    assert binlog_files.is_user_data_drop("DROP TABLE precious in shop")
+    assert not binlog_files.is_user_data_drop(f"DROP TABLE shop.{binlog_files.LOADING_TABLE}")
+    assert not binlog_files.is_user_data_drop(f"DROP TABLE shop.{partial_restore.INCOMPLETE_MARKER}")
+    assert not binlog_files.is_user_data_drop("")
+    assert not binlog_files.is_user_data_drop(f"DROP DATABASE {replaced_database_name('shop')}")
+    assert not binlog_files.is_user_data_drop(f"DROP TABLE orders in {import_database_name('shop')}")
 
 
 def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -130,11 +130,11 @@ def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: 
         with state.flush_afterwards("installing") as cut:
             seen.append((cut, bool(state.load_state(dict[str, str], "installing"))))
             if fails:
-                raise Failed
+                raise HostError
 
     for record in ({}, {"boot": "an earlier one"}):
         state.save_state("installing", record)
-        with pytest.raises(Failed):
+        with pytest.raises(HostError):
             attempt(fails=True)
         attempt(fails=False)
         assert not state.load_state(dict[str, str], "installing")

@@ -14,19 +14,19 @@ import pytest
 from holdfast.components.galera import names
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import facts, run, seed
-from holdfast.components.galera.service.catalog import NoBackupError, last_backup
-from holdfast.components.galera.service.decision import READY, Answer
-from holdfast.components.restic.build import KNOWN
+from holdfast.components.galera.service.catalog import NoBackupError, choose_seed_backup
+from holdfast.components.galera.service.decision import READY, BootstrapState
+from holdfast.components.restic.build import RESTORE_STATUS_FOLDER
 from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.service import cluster_state, progress, receipts, repository, restoring
 from holdfast.components.restic.service import settings as restic_settings
 from holdfast.components.restic.service.backups import back_up
 from holdfast.host import records
-from holdfast.host.errors import Failed
-from holdfast.model.backup import FETCHED_IN, STATE
+from holdfast.host.errors import HostError
+from holdfast.model.backup import STATE, STATE_FETCH_FOLDER
 from holdfast.model.backup_status import STATE_LAG_S
 from holdfast.model.member import Member
-from holdfast.model.parts import Step, put_values
+from holdfast.model.parts import Step, fill_values
 from holdfast.model.probes import Output, Reading, State
 from tests.support.backups import full, log
 from tests.support.file_backups import WITH_RESTIC, design, read, settings, write
@@ -100,22 +100,22 @@ def test_status_notices_a_storage_without_the_state(age_s: int, note: object, ex
 
 def test_a_cluster_without_data_goes_on_with_the_newest_backup_of_any_place_and_history() -> None:
     kept = (full(100, 5), full(300, 2, "two", "far"), full(200, 9), log(9, 20, 400))
-    assert last_backup(kept, {"dead": "dead does not answer"}) == kept[1]
+    assert choose_seed_backup(kept, {"dead": "dead does not answer"}) == kept[1]
 
 
 def test_a_database_is_new_only_if_every_place_says_that_it_has_nothing() -> None:
-    assert last_backup((), {}) is None
+    assert choose_seed_backup((), {}) is None
     with pytest.raises(NoBackupError, match="cannot determine whether there are backups: far does not answer"):
-        last_backup((), {"far": "far does not answer"})
+        choose_seed_backup((), {"far": "far does not answer"})
     with pytest.raises(NoBackupError, match="no matching full backup"):
-        last_backup((log(0, 5, 100),), {})
+        choose_seed_backup((log(0, 5, 100),), {})
 
 
 def test_a_cluster_without_data_waits_for_a_repository_that_may_be_newer(
-    alone: facts.Facts, monkeypatch: pytest.MonkeyPatch
+    alone: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(seed, "read_catalog", lambda _: ((full(100, 5),), {"far": "far does not answer"}))
-    with pytest.raises(Failed, match=r"far does not answer.*on a: touch /run/galera-seed/skip-unreachable"):
+    with pytest.raises(HostError, match=r"far does not answer.*on a: touch /run/galera-seed/skip-unreachable"):
         seed.seed(alone, "")
 
 
@@ -124,7 +124,7 @@ class WaitsError(Exception):
 
 
 @pytest.fixture
-def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.Facts:
+def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.GaleraFacts:
     """The only member of a database with backups, whose first pause ends the test's call."""
 
     def once(_timeout_s: float, _interval_s: float) -> Iterator[float]:
@@ -135,24 +135,24 @@ def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.Facts:
         monkeypatch.setattr(run, name, type(getattr(run, name))(tmp_path / name))
     monkeypatch.setattr(run, "polls", once)
     monkeypatch.setattr(run, "states", lambda *_: {})
-    told = dict.fromkeys(facts.Facts.__dataclass_fields__, "")
+    told = dict.fromkeys(facts.GaleraFacts.__dataclass_fields__, "")
     known: dict[str, Any] = told | {
         "own": "a",
         "members": {"a": ""},
         "store": "x",
         "starting": tmp_path / "starting",
     }
-    return facts.Facts(**known)
+    return facts.GaleraFacts(**known)
 
 
-def waiting(member: facts.Facts) -> Reading:
+def waiting(member: facts.GaleraFacts) -> Reading:
     with pytest.raises(WaitsError):
-        run.wait_for_turn(member, Answer(READY))
+        run.wait_for_turn(member, BootstrapState(READY))
     return read_member(Output(0, Path(member.starting).read_text()))
 
 
 def test_a_member_without_data_starts_no_cluster_until_it_is_known_to_be_new(
-    alone: facts.Facts, tmp_path: Path
+    alone: facts.GaleraFacts, tmp_path: Path
 ) -> None:
     assert waiting(alone).state is State.STARTING
     (tmp_path / "SEED_NOTE").write_text('{"restores": "the backup of noon"}')
@@ -160,14 +160,14 @@ def test_a_member_without_data_starts_no_cluster_until_it_is_known_to_be_new(
     (tmp_path / "SEED_NOTE").write_text('{"failed": "far does not answer"}')
     assert (waiting(alone).state, "far does not answer" in waiting(alone).reason) == (State.DOWN, True)
     (tmp_path / "SEED_WANTED").rename(tmp_path / "EMPTY")
-    assert run.wait_for_turn(alone, Answer(READY)) == ["--wsrep-new-cluster"]
+    assert run.wait_for_turn(alone, BootstrapState(READY)) == ["--wsrep-new-cluster"]
 
 
-def test_a_member_with_data_or_without_backups_asks_nobody(alone: facts.Facts, tmp_path: Path) -> None:
+def test_a_member_with_data_or_without_backups_asks_nobody(alone: facts.GaleraFacts, tmp_path: Path) -> None:
     (tmp_path / "SEED_WANTED").touch()
-    assert run.wait_for_turn(alone, Answer(READY, "one", 7)) == ["--wsrep-new-cluster"]
+    assert run.wait_for_turn(alone, BootstrapState(READY, "one", 7)) == ["--wsrep-new-cluster"]
     assert not (tmp_path / "SEED_WANTED").exists()
-    assert run.wait_for_turn(replace(alone, store=""), Answer(READY)) == ["--wsrep-new-cluster"]
+    assert run.wait_for_turn(replace(alone, store=""), BootstrapState(READY)) == ["--wsrep-new-cluster"]
 
 
 # With the real engine, and a real storage
@@ -185,7 +185,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: Event) -> It
         text = TEXT.replace("{hosts: [c]}, PLACES", place)
         told = json.dumps(settings(design(text), "c")).replace("/etc/restic/1.", f"{tmp_path}/storage.")
         own = {"folders": [f"{tmp_path}/uploads", f"{tmp_path}/invoices"], "user": "app-of-a-test"}
-        known = json.loads(put_values(told, {}).replace("storage.known_hosts", "storage.hosts"))
+        known = json.loads(fill_values(told, {}).replace("storage.known_hosts", "storage.hosts"))
         (tmp_path / "SETTINGS").write_text(json.dumps(known | {"applications": {"app": own}}))
         (tmp_path / "storage.key").chmod(0o600)
         (tmp_path / "KEY").write_text("the key of the backups")
@@ -213,8 +213,10 @@ def fetched(text: str, folder: Path) -> dict[str, str]:
     (here / "state").mkdir()
     values = {"backup/1/key": "storage.key", "backup/1/known_hosts": "storage.hosts"}
     for path, content in copy.files.items():
-        filled = put_values(content, {name: (folder / file).read_text() for name, file in values.items()})
-        (here / Path(path).name).write_text(filled.replace(FETCHED_IN, str(here)).replace(STATE, f"{folder}/STATE"))
+        filled = fill_values(content, {name: (folder / file).read_text() for name, file in values.items()})
+        (here / Path(path).name).write_text(
+            filled.replace(STATE_FETCH_FOLDER, str(here)).replace(STATE, f"{folder}/STATE")
+        )
         (here / Path(path).name).chmod(0o600)
     subprocess.run(["sh", str(here / "fetch")], check=True, capture_output=True)
     return read(here / "state")
@@ -251,19 +253,19 @@ def test_each_empty_folder_gets_its_files_and_none_counts_as_new_while_a_place_i
     uploads, invoices = tmp_path / "uploads", tmp_path / "invoices"
     write(uploads, picture="old")
     write(invoices, first="1", second="2")
-    assert back_up("app", restic_settings.read_settings().places, wait=repository.SHORT_LOCK_WAIT) == {}
+    assert back_up("app", restic_settings.read_settings().places, lock_wait=repository.SHORT_LOCK_WAIT) == {}
     write(uploads, picture="of the other hosts")
     write(invoices)
     silent.set()
-    with pytest.raises(Failed, match="cannot determine whether app has files"):
-        restoring.first("app")
+    with pytest.raises(HostError, match="cannot determine whether app has files"):
+        restoring.restore_initial_files("app")
     assert not progress.has_complete_files("app")
     silent.clear()
     # As after a restore that was cut off.
     progress.set_restore_status("app", str(invoices))
     write(invoices, first="")
     assert is_due(tmp_path)
-    restoring.first("app")
+    restoring.restore_initial_files("app")
     assert (read(uploads), read(invoices)) == ({"picture": "of the other hosts"}, {"first": "1", "second": "2"})
     assert not is_due(tmp_path)
 
@@ -271,5 +273,5 @@ def test_each_empty_folder_gets_its_files_and_none_counts_as_new_while_a_place_i
 def is_due(folder: Path) -> bool:
     """Tell whether `apply` would bring the files back."""
     (step,) = (part for part in design(BLOG).parts[Member("restic", "a")] if isinstance(part, Step))
-    argv = [word.replace(KNOWN, f"{folder}/KNOWN") for word in step.unless]
+    argv = [word.replace(RESTORE_STATUS_FOLDER, f"{folder}/KNOWN") for word in step.unless]
     return subprocess.run(argv, check=False).returncode != os.EX_OK

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.components.galera.service.catalog import last_backup
+from holdfast.components.galera.service.catalog import choose_seed_backup
 from holdfast.components.pgbackrest.service.backups import due_kind
 from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.model.backup_schedule import DAY_S, HOUR_S, is_due, retention_start
@@ -34,8 +34,8 @@ def test_a_web_host_can_sign_only_for_its_own_applications() -> None:
 
 def test_mariadb_avoids_a_flagged_backup_unless_that_loses_commits() -> None:
     clean, flagged = full(100, 5), replace(full(200, 9), fault=FAILED_TEST)
-    assert last_backup((clean, flagged, log(5, 20, 400)), {}) == clean
-    assert last_backup((clean, flagged, log(7, 20, 400)), {}) == flagged
+    assert choose_seed_backup((clean, flagged, log(5, 20, 400)), {}) == clean
+    assert choose_seed_backup((clean, flagged, log(7, 20, 400)), {}) == flagged
 
 
 @pytest.mark.parametrize(("jump_days", "kept"), [(0, 7), (5, 6), (365, 6)])
@@ -48,6 +48,6 @@ def test_a_clock_that_jumps_ahead_costs_one_day_of_retention(jump_days: int, kep
 def test_a_backup_from_the_future_replaces_none_and_postpones_none() -> None:
     future = NOW + 99 * DAY_S
     assert gone([made("real", 1), made("future", NOW - future)], []) == []
-    assert last_backup((full(future, 5), full(NOW, 9)), {}) == full(NOW, 9)
+    assert choose_seed_backup((full(future, 5), full(NOW, 9)), {}) == full(NOW, 9)
     assert is_due(NOW, future, HOUR_S)
     assert due_kind([{"type": "full", "timestamp": {"start": future}}], NOW, "02:30")

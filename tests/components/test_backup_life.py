@@ -14,17 +14,17 @@ import pytest
 from holdfast.components.galera.readings import read_archive
 from holdfast.components.galera.service import archive, archive_progress
 from holdfast.components.galera.service.archive import unresolved_failures
-from holdfast.components.galera.service.archive_progress import BackupRun, Progress, RepositoryState
-from holdfast.components.galera.service.catalog import Entry
+from holdfast.components.galera.service.archive_progress import ArchiveProgress, BackupRun, RepositoryState
+from holdfast.components.galera.service.catalog import CatalogEntry
 from holdfast.components.galera.service.state import MemberState
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.service import backups
 from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.service import backups as file_backups
-from holdfast.components.restic.service.progress import Progress as FilesProgress
+from holdfast.components.restic.service.progress import BackupProgress as FilesProgress
 from holdfast.components.restic.service.settings import Repository, ResticSettings
 from holdfast.host import commands, records, restore_tests, restored_copies
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import NO_REPOSITORY, RestoreTest, run_next
 from holdfast.host.restored_copies import RestoredCopy
 from holdfast.model import backup_status as status
@@ -36,7 +36,7 @@ NOON = datetime(2026, 12, 18, 12, 0, tzinfo=UTC).timestamp()
 
 
 def fail(*_: object, **__: object) -> str:
-    raise Failed("the disk is full")
+    raise HostError("the disk is full")
 
 
 # Due, and retry
@@ -70,7 +70,7 @@ def test_a_failed_retry_waits_ten_times_as_long_as_it_ran_within_bounds(took_s: 
 def test_postgres_backs_off_from_the_second_failure(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backups, "back_up", fail)
     monkeypatch.setattr(backups, "time", SimpleNamespace(time=count(NOON, 100).__next__))
-    first = backups.try_backup("shop", 1, "full", backups.Progress())
+    first = backups.try_backup("shop", 1, "full", backups.BackupState())
     pause_s = first.again - (NOON + 100)
     assert (pause_s, backups.try_backup("shop", 1, "full", first).again - (NOON + 300)) == (60, 1000)
 
@@ -78,7 +78,7 @@ def test_postgres_backs_off_from_the_second_failure(monkeypatch: pytest.MonkeyPa
 def test_postgres_retries_after_the_pause_and_not_before(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backups, "info", lambda *_: [])
     monkeypatch.setattr(backups, "back_up", fail)
-    first = backups.back_up_if_due("shop", 1, "02:30", backups.Progress(newest=5))
+    first = backups.back_up_if_due("shop", 1, "02:30", backups.BackupState(newest=5))
     assert (first.why, first.newest, first.again > time.time()) == ("the disk is full", 5, True)
     assert backups.back_up_if_due("shop", 1, "02:30", first) is first
     assert backups.back_up_if_due("shop", 1, "02:30", replace(first, again=1)).again > time.time()
@@ -86,7 +86,7 @@ def test_postgres_retries_after_the_pause_and_not_before(monkeypatch: pytest.Mon
 
 @pytest.mark.parametrize(("was_retry", "pause_s"), [(False, 60), (True, 1000)])
 def test_mariadb_retries_after_the_pause_and_not_before(was_retry: bool, pause_s: float) -> None:
-    known = Progress(
+    known = ArchiveProgress(
         places={"b": RepositoryState()}, backup=BackupRun(NOON - 100, 100, {"b": "it is full"}, was_retry)
     )
     assert [archive.due_repositories(NOON + pause_s + each, "02:30", known) for each in (-1, 1)] == [[], ["b"]]
@@ -99,7 +99,7 @@ def mariadb(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     for module in (archive, archive_progress):
         monkeypatch.setattr(module, "FOLDER", tmp_path)
     monkeypatch.setattr(archive, "state_of", lambda *_: MemberState("runs", "replica", cluster="one"))
-    monkeypatch.setattr(archive, "local_binlogs", lambda: [archive.Binlog("", "binlog.1", 0, 9, 0)])
+    monkeypatch.setattr(archive, "local_binlogs", lambda: [archive.LocalBinlog("", "binlog.1", 0, 9, 0)])
     monkeypatch.setattr(archive, "upload", lambda _facts, repository, *_: facts.uploads.append(repository))
     return facts
 
@@ -131,8 +131,8 @@ def test_no_backup_is_claimed_when_the_only_one_that_was_due_fails(
 def test_a_repository_that_stays_silent_is_reported(mariadb: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(archive, "read_catalog", lambda _: ((), {"c": "c does not answer"}))
     archive_progress.update_progress(places={"c": RepositoryState(why="c does not answer", since=NOON)})
-    known = Progress(places=archive.archive_binlogs(mariadb, "one"))
-    found = read_archive(Output(0, records.text({"now": NOON + status.ARCHIVE_LAG_S + 1, "note": known})))
+    known = ArchiveProgress(places=archive.archive_binlogs(mariadb, "one"))
+    found = read_archive(Output(0, records.to_json({"now": NOON + status.ARCHIVE_LAG_S + 1, "note": known})))
     said = "the binlog has not reached the repository on c since 2026-12-18 12:00 UTC: c does not answer"
     assert found.warnings == {Code.ARCHIVING_FAILING: said}
 
@@ -159,7 +159,7 @@ def test_an_operator_is_told_only_of_tests_that_ran_for_the_command(
 ) -> None:
     monkeypatch.setattr(commands, "systemctl", lambda *_, **__: None)
     old = ("old", RestoreTest(5, "it was damaged"))
-    with pytest.raises(Failed, match="no backup was tested: if there is one, see journalctl -u unit"):
+    with pytest.raises(HostError, match="no backup was tested: if there is one, see journalctl -u unit"):
         restore_tests.run_now("unit", lambda: [("old", RestoreTest(5, proven=5))])
     assert restore_tests.run_now("unit", lambda: [old, ("new", RestoreTest(time.time(), words="all read"))])
     assert capsys.readouterr().out == "new: all read\n"
@@ -187,22 +187,22 @@ def test_a_copy_begins_empty_and_stays_only_if_it_is_meant_to(copy: RestoredCopy
 
 
 def test_nothing_is_restored_without_room(copy: RestoredCopy) -> None:
-    with pytest.raises(Failed, match="no space for a copy"), copy.restoring(10**18):
+    with pytest.raises(HostError, match="no space for a copy"), copy.restoring(10**18):
         pytest.fail("it would fill the disk of the database")
     assert not copy.folder.exists()
 
 
 def test_a_failed_restore_is_removed_and_its_own_error_is_reported(copy: RestoredCopy) -> None:
-    with pytest.raises(Failed, match="full"), copy.restoring(1):
+    with pytest.raises(HostError, match="full"), copy.restoring(1):
         fail()
     assert not copy.folder.exists()
 
     def stop(folder: Path) -> None:
         if folder.exists():
-            raise Failed("the server does not stop")
+            raise HostError("the server does not stop")
 
     stuck = replace(copy, stop=stop)
-    with pytest.raises(Failed, match="full"), stuck.temporary(1):
+    with pytest.raises(HostError, match="full"), stuck.temporary(1):
         fail()
     assert copy.folder.exists(), "files are not removed under a server that still runs"
 
@@ -216,9 +216,9 @@ def test_an_open_copy_ends_by_itself_and_one_that_does_not_start_is_removed(
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     try:
-        with copy.opening(1, "copy.service", ("server",)):
+        with copy.restoring_and_serving(1, "copy.service", ("server",)):
             pass
-    except Failed:
+    except HostError:
         assert not starts
     stop, start = (tmp_path / "calls").read_text().splitlines()
     assert (stop, copy.folder.exists()) == ("stop copy.service", starts)
@@ -230,8 +230,8 @@ def test_an_open_copy_ends_by_itself_and_one_that_does_not_start_is_removed(
 
 def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
     tests = {"b": RestoreTest(NOON, "a page is damaged", 5)}
-    postgres = read_backup(Output(0, f"proofs notes={records.text({'shop': tests})}\nclock now={NOON:.0f}"), {})
-    mariadb = read_archive(Output(0, records.text({"now": NOON, "note": Progress(proofs=tests)})))
+    postgres = read_backup(Output(0, f"proofs notes={records.to_json({'shop': tests})}\nclock now={NOON:.0f}"), {})
+    mariadb = read_archive(Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(proofs=tests)})))
     said = "failed its restore test at 2026-12-18 12:00 UTC: a page is damaged"
     assert postgres.reason == f"the backup of shop {said}"
     assert mariadb.warnings == {Code.RESTORE_TEST_FAILED: f"the backup on b {said}"}
@@ -239,28 +239,30 @@ def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
 
 
 def test_what_never_happened_is_not_late() -> None:
-    mariadb = read_archive(Output(0, records.text({"now": NOON, "note": Progress(places={"b": RepositoryState()})})))
-    files = read_files(Output(0, records.text({"now": NOON, "note": FilesProgress(), "checks": {}})), saves=True)
+    mariadb = read_archive(
+        Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(places={"b": RepositoryState()})}))
+    )
+    files = read_files(Output(0, records.to_json({"now": NOON, "note": FilesProgress(), "checks": {}})), saves=True)
     assert ([*mariadb.warnings], mariadb.facts, files.state) == ([Code.NO_BACKUP_YET], {}, State.OK)
 
 
 def test_a_stalled_timer_and_a_missed_backup_are_reported() -> None:
-    known = Progress(NOON - HOUR_S, {"b": RepositoryState(backup=NOON - 2 * DAY_S)})
-    found = read_archive(Output(0, records.text({"now": NOON, "note": known})))
+    known = ArchiveProgress(NOON - HOUR_S, {"b": RepositoryState(backup=NOON - 2 * DAY_S)})
+    found = read_archive(Output(0, records.to_json({"now": NOON, "note": known})))
     assert set(found.warnings) == {Code.BACKUP_TIMER_STALLED, Code.BACKUP_OVERDUE}
 
 
 def test_the_records_of_the_last_version_are_read() -> None:
     sample = Path(archive.__file__).parents[1] / "samples/archive-well.json"
-    found = records.load(Progress, json.loads(json.loads(sample.read_text())["stdout"])["note"])
+    found = records.load(ArchiveProgress, json.loads(json.loads(sample.read_text())["stdout"])["note"])
     assert (found.places["a"].reach, found.proofs["a"].why, found.backup.wrong) == (22, "", {})
     old = '{"at": 7.5, "kept": {"postgres 2": {"why": "", "newest": 0, "again": 6.1}}}'
-    assert records.parse(backups.Upkeep, old).kept == {"postgres 2": backups.Progress(again=6.1)}
+    assert records.parse(backups.LastRun, old).kept == {"postgres 2": backups.BackupState(again=6.1)}
 
 
 def test_a_gap_in_the_binlog_is_reported() -> None:
-    known = Progress(NOON, {"b": RepositoryState(backup=NOON, gap=True)})
-    found = read_archive(Output(0, records.text({"now": NOON, "note": known})))
+    known = ArchiveProgress(NOON, {"b": RepositoryState(backup=NOON, gap=True)})
+    found = read_archive(Output(0, records.to_json({"now": NOON, "note": known})))
     assert "on b has a gap" in found.warnings[Code.ARCHIVING_FAILING]
 
 
@@ -281,16 +283,16 @@ def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(
     errors = ["WAL timeline 2 does not match pg_control timeline 1", "the second attempt"]
 
     def refuse(*_: object) -> None:
-        raise Failed(errors.pop(0))
+        raise HostError(errors.pop(0))
 
     monkeypatch.setattr(backups, "run_within_disk_limit", refuse)
-    with pytest.raises(Failed, match="the second attempt"):
+    with pytest.raises(HostError, match="the second attempt"):
         backups.run_backup(tmp_path, "shop", 1, ("backup",))
 
 
 @pytest.mark.parametrize(("in_charge_s", "is_late"), [(5, False), (HOUR_S, True)])
 def test_a_site_is_not_late_for_the_time_when_it_stood_by(in_charge_s: float, is_late: bool) -> None:
-    note = records.text(backups.Upkeep(NOON - WEEK_S, {"shop 1": backups.Progress(newest=NOON - WEEK_S)}))
+    note = records.to_json(backups.LastRun(NOON - WEEK_S, {"shop 1": backups.BackupState(newest=NOON - WEEK_S)}))
     said = f"site switched={NOON - in_charge_s:.0f}\nupkeep state=inactive\nupkeep note={note}\nclock now={NOON:.0f}"
     reason = read_backup(Output(0, said), {}).reason
     assert ("timer has not run" in reason, "the newest backup" in reason) == (is_late, is_late)
@@ -326,7 +328,7 @@ def test_only_a_check_that_fails_twice_in_a_repository_that_answers_is_damage(
 def test_before_a_restore_the_writer_archives_what_the_archivist_may_lack(
     mariadb: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    backup = Entry("b", "1", "all", "c", 1, 2, 1, 1, True, "one", after=5)
+    backup = CatalogEntry("b", "1", "all", "c", 1, 2, 1, 1, True, "one", after=5)
     monkeypatch.setattr(archive, "read_catalog", lambda _: ((backup,), {}))
     monkeypatch.setattr(archive, "state_of", lambda *_: MemberState("runs", "writer", cluster="one"))
     monkeypatch.setattr(archive, "is_archivist", lambda *_: False)

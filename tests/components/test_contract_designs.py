@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from ruamel.yaml import YAML
 
-from holdfast.design.design import make_design, problems
+from holdfast.design.design import find_engine_problems, make_design
 from holdfast.design.load import load
 from holdfast.model.parts import GENERATION, OWN_NAMES, Archive, Effect, File, Link, Secret, Unit, key_of, values_in
 from tests.support.cluster_files import SOURCE_DIGEST, build_design
@@ -24,7 +24,7 @@ from tests.support.layouts import DATA_ONLY, LARGE, LAYOUTS, OF_THE_SYSTEM, desi
 @pytest.mark.parametrize("layout", list(LAYOUTS))
 def test_every_layout_binds(layout: str) -> None:
     made = design(layout)
-    assert not problems(made.spec)
+    assert not find_engine_problems(made.spec)
     assert {host.name for host in made.spec.hosts} == {member.host for member in made.members}
     assert all(made.parts[member] for member in made.members), "a member without parts is nothing"
 

@@ -114,10 +114,10 @@ def test_notes_that_were_cut_off_are_forgotten(tmp_path: Path, monkeypatch: pyte
     monkeypatch.setattr(progress, "PROGRESS", path)
     progress.update_progress(newest={"a": 1})
     progress.update_progress(wrong={"b": "silent"})
-    assert progress.read_progress() == progress.Progress(newest={"a": 1}, wrong={"b": "silent"})
+    assert progress.read_progress() == progress.BackupProgress(newest={"a": 1}, wrong={"b": "silent"})
     for rest in ("", '{"newest": {"a"'):
         path.write_text(rest)
-        assert progress.read_progress() == progress.Progress()
+        assert progress.read_progress() == progress.BackupProgress()
 
 
 @pytest.mark.parametrize("rest", ["", '{"files": {"/etc/ho'])

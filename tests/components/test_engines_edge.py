@@ -9,9 +9,9 @@ from holdfast.components.app.readings import read_health
 from holdfast.components.app.units import quote_for_systemd
 from holdfast.components.base.readings import read_host
 from holdfast.components.firewall.build import sanitize_comment
-from holdfast.components.keepalived.build import CHECK_COST, HOLDER_BONUS, priority, router_id
+from holdfast.components.keepalived.build import FAILED_CHECK_PENALTY, HOLDER_BONUS, priority, router_id
 from holdfast.components.keepalived.probes import violations as address_violations
-from holdfast.design.design import Design, make_design, problems
+from holdfast.design.design import Design, find_engine_problems, make_design
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, File, Secret, User
 from holdfast.model.probes import Output, Reading, State
@@ -123,7 +123,7 @@ def test_a_comment_cannot_break_out_of_its_quotes(reason: str) -> None:
 
 
 def messages(*layers: str) -> list[str]:
-    return [f"{'.'.join(map(str, each.path))}: {each.message}" for each in problems(spec(*layers))]
+    return [f"{'.'.join(map(str, each.path))}: {each.message}" for each in find_engine_problems(spec(*layers))]
 
 
 @pytest.mark.parametrize(
@@ -253,7 +253,7 @@ def test_a_holder_outweighs_all_and_a_failing_one_nobody(hosts: int) -> None:
     points = [priority(place, hosts) for place in range(hosts)]
     assert len(set(points)) == hosts
     assert min(points) + HOLDER_BONUS > max(points)
-    assert max(points) + HOLDER_BONUS - CHECK_COST <= min(points)
+    assert max(points) + HOLDER_BONUS - FAILED_CHECK_PENALTY <= min(points)
     assert max(points) + HOLDER_BONUS < 255
 
 

@@ -5,14 +5,14 @@ import stat
 from dataclasses import replace
 from pathlib import Path
 
-from holdfast.components.galera.migrations import read_stall
-from holdfast.components.galera.service.catalog import Entry, lacks_binlog
-from holdfast.components.galera.service.convert import LONGEST_NAME, OLD, is_unfinished, prefixed_name
+from holdfast.components.galera.migrations import read_stall_estimate
+from holdfast.components.galera.service.catalog import CatalogEntry, lacks_binlog
+from holdfast.components.galera.service.convert import MAX_NAME_LENGTH, OLD_PREFIX, is_unfinished, prefixed_name
 from holdfast.components.galera.service.state import RecoveryTarget
 from holdfast.components.patcher.service.apt import failed_third_party_sources, old_kernels
-from holdfast.components.pgbackrest.service.wal import limit_archive
+from holdfast.components.pgbackrest.service.wal import set_archive_writable
 from holdfast.components.restic.readings import read_files
-from holdfast.components.restic.service.backups import counts
+from holdfast.components.restic.service.backups import count_backed_up_files
 from holdfast.components.restic.service.retention import find_expired
 from holdfast.model.backup_schedule import DAY_S, HOUR_S
 from holdfast.model.probes import Output
@@ -40,7 +40,7 @@ def test_a_repository_that_was_copied_keeps_its_only_backups() -> None:
 
 def test_a_backup_with_far_fewer_files_is_named() -> None:
     found = [made("long ago", 9 * DAY_S, files=9000), made("whole", DAY_S, files=500), made("empty", 1, files=0)]
-    seen = counts(found, "a", NOW)
+    seen = count_backed_up_files(found, "a", NOW)
     assert seen == {"app": (0, 500)}
     answer = {"now": NOW, "note": {"newest": {"b": NOW}, "counts": seen}, "checks": {}}
     warning = read_files(Output(0, json.dumps(answer), ""), saves=True).warnings[Code.BACKUP_SHRUNK]
@@ -50,25 +50,27 @@ def test_a_backup_with_far_fewer_files_is_named() -> None:
 def test_an_archive_is_closed_and_opened_with_all_its_folders(tmp_path: Path) -> None:
     (segments := tmp_path / "archive/postgres/17-1/0000000100000000").mkdir(parents=True)
     for is_open in (False, True):
-        limit_archive(tmp_path, is_open=is_open)
+        set_archive_writable(tmp_path, is_writable=is_open)
         assert {bool(each.stat().st_mode & stat.S_IWUSR) for each in (segments, segments.parent)} == {is_open}
 
 
 def test_the_latest_state_is_not_one_before_a_gap() -> None:
-    base = Entry("b", "1", "all", "c", 10, 11, 0, 0, full=True, history="h", after=5)
+    base = CatalogEntry("b", "1", "all", "c", 10, 11, 0, 0, full=True, history="h", after=5)
     later = replace(base, id="2", full=False, begun=50, after=20, upto=30)
     assert lacks_binlog([base, later], base, RecoveryTarget("h"), 5)
     assert not lacks_binlog([base], base, RecoveryTarget("h"), 5)
 
 
 def test_tables_with_long_names_keep_apart_when_they_are_converted() -> None:
-    long = {prefixed_name(OLD, "x" * 63 + last) for last in "ab"}
-    assert list(map(len, long)) == [LONGEST_NAME] * 2
+    long = {prefixed_name(OLD_PREFIX, "x" * 63 + last) for last in "ab"}
+    assert list(map(len, long)) == [MAX_NAME_LENGTH] * 2
 
 
 def test_a_release_names_only_tables_that_take_long() -> None:
-    assert read_stall(Output(0, f"big\t{100 * 2**20}\nsmall\t65536\n", "")).reason.endswith("s for big (100 MB)")
-    assert "less than a second" in read_stall(Output(0, "", "")).reason
+    assert read_stall_estimate(Output(0, f"big\t{100 * 2**20}\nsmall\t65536\n", "")).reason.endswith(
+        "s for big (100 MB)"
+    )
+    assert "less than a second" in read_stall_estimate(Output(0, "", "")).reason
 
 
 def test_a_dead_source_of_a_vendor_holds_up_no_update_of_debian() -> None:

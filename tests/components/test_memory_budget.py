@@ -15,7 +15,7 @@ from holdfast.components.valkey.service import sizing as valkey
 from holdfast.components.valkey.service.cache import Cache, CacheSettings
 from holdfast.components.valkey.service.server import read_saved_maxmemory
 from holdfast.host import memory, records
-from holdfast.model.memory_budget import CLAIMS_FILE, Claim, divide
+from holdfast.model.memory_budget import CLAIMS_FILE, Claim, divide_memory
 from holdfast.model.parts import File
 from tests.support.cluster_files import build_design
 
@@ -48,16 +48,16 @@ def read_claims(host: str, database: str = "") -> dict[str, Claim]:
     [(970, [0, 256, 256]), (3900, [896, 256, 896]), (16000, [3968, 960, 3968]), (64000, [16000, 3840, 16000])],
 )
 def test_shares_grow_with_the_host(total_mb: int, shares_mb: list[int]) -> None:
-    assert list(divide(total_mb, CLAIMS).values()) == shares_mb
+    assert list(divide_memory(total_mb, CLAIMS).values()) == shares_mb
 
 
 def test_an_explicit_size_wins_and_the_others_get_the_rest() -> None:
-    shares_mb = divide(16000, CLAIMS | {"database": Claim("database", 0, 9000)})
+    shares_mb = divide_memory(16000, CLAIMS | {"database": Claim("database", 0, 9000)})
     assert shares_mb == {"app": 1152, "cache": 256, "database": 9000}
 
 
 def test_layers_of_one_kind_split_its_share() -> None:
-    shares_mb = divide(16000, CLAIMS | {"blog": CLAIMS["app"]})
+    shares_mb = divide_memory(16000, CLAIMS | {"blog": CLAIMS["app"]})
     assert (shares_mb["app"], shares_mb["blog"], shares_mb["database"]) == (1984, 1984, 3968)
 
 

@@ -8,18 +8,18 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.components import registry
-from holdfast.design.cluster_status import HEALTHY, Status, judge
+from holdfast.design.cluster_status import HEALTHY, Status, derive_status
 from holdfast.design.design import make_design, weaknesses
 from holdfast.design.failures import cost_of, single_failures
 from holdfast.drills.clients import bank, ledger, register
 from holdfast.drills.clients.bank import Bank
 from holdfast.drills.clients.base import LoadPace
-from holdfast.drills.clients.endpoints import Server, Tunnels, sql_endpoints
+from holdfast.drills.clients.endpoints import MemberEndpoint, Tunnels, sql_endpoints
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
 from holdfast.drills.clients.sql import SqlConnector, SqlLoad, create_tables
 from holdfast.drills.faults.catalogue import faults_of, scenarios
-from holdfast.drills.faults.targets import resolve
+from holdfast.drills.faults.targets import resolve_target
 from holdfast.drills.history import Outcome
 from holdfast.model.member import Member
 from holdfast.model.parts import File
@@ -56,7 +56,7 @@ def status() -> Status:
     said = {"a": "primary", "b": "secondary", "c": "secondary"}
     readings = {member: Reading(State.OK) for member in DESIGN.members}
     readings |= {Member("quill", host): read_role(Output(0, role)) for host, role in said.items()}
-    return judge(DESIGN, readings | {Member("keepalived", "c"): Reading(State.OK, role="holder")})
+    return derive_status(DESIGN, readings | {Member("keepalived", "c"): Reading(State.OK, role="holder")})
 
 
 def test_it_is_placed_and_nothing_comes_along_that_only_others_need() -> None:
@@ -91,7 +91,7 @@ def test_drills_break_it_and_know_its_roles() -> None:
     assert {"quill-kill", "quill-smear"} <= {fault.name for fault in faults_of(DESIGN)}
     (crash,) = (each for each in scenarios(DESIGN) if each.name == "leader-crash")
     assert [each.fault for each in crash.faults] == ["quill-smear"]
-    assert resolve("leader+sync_standby", DESIGN, status(), lambda names: names[0]) == ("a", "b")
+    assert resolve_target("leader+sync_standby", DESIGN, status(), lambda names: names[0]) == ("a", "b")
 
 
 def test_its_dumps_are_backed_up() -> None:
@@ -156,7 +156,7 @@ class Door(SqlConnector):
     async def replica(self, host: str) -> SqlSession:
         return Session(self.ca)
 
-    async def member(self, server: Server) -> SqlSession:
+    async def member(self, server: MemberEndpoint) -> SqlSession:
         return Session(self.ca)
 
 
@@ -184,7 +184,7 @@ def test_the_clients_of_drills_speak_its_dialect(tmp_path: Path) -> None:
 
 
 async def played(load: SqlLoad) -> None:
-    await load.fill()
+    await load.prepare()
     await load.start(asyncio.get_running_loop().time())
     await asyncio.sleep(0.5)
     await load.stop()

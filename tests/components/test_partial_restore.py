@@ -6,15 +6,15 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.galera.service import partial_restore as mariadb
-from holdfast.components.galera.service.binlog_files import LOADING
+from holdfast.components.galera.service.binlog_files import LOADING_TABLE
 from holdfast.components.postgres.service import partial_restore as postgres
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 COPY, LIVE = Path("/copy"), mariadb.LIVE_SOCKET
 
 
 def fail(*_: object) -> None:
-    raise Failed("the disk is full")
+    raise HostError("the disk is full")
 
 
 @pytest.fixture
@@ -72,7 +72,7 @@ def test_postgres_refuses_before_it_changes_anything(
 ) -> None:
     postgres_has(monkeypatch, sent, *there)
     restore = partial(postgres.restore_table, table=table) if table else postgres.restore_database
-    with pytest.raises(Failed, match=why):
+    with pytest.raises(HostError, match=why):
         restore(COPY, LIVE, database)
     assert sent == []
 
@@ -85,7 +85,7 @@ def test_a_postgres_database_gets_its_name_last_and_is_dropped_if_it_fails(
     assert sent[-2:] == ["load app", 'ALTER DATABASE :"loading" RENAME TO :"target"']
     sent.clear()
     monkeypatch.setattr(postgres, "load", fail)
-    with pytest.raises(Failed, match="full"):
+    with pytest.raises(HostError, match="full"):
         postgres.restore_database(COPY, LIVE, "app")
     assert sent[-1] == 'DROP DATABASE :"loading"'
     assert not [each for each in sent if "RENAME" in each]
@@ -102,10 +102,10 @@ def test_postgres_names_the_tables_of_extensions_that_stay_behind(monkeypatch: p
 def test_postgres_does_not_guess_the_database_of_a_table(monkeypatch: pytest.MonkeyPatch, sent: list[str]) -> None:
     postgres_has(monkeypatch, sent)
     assert postgres.find_database_with_table(COPY, "orders") == "app"
-    with pytest.raises(Failed, match="in any database"):
+    with pytest.raises(HostError, match="in any database"):
         postgres.find_database_with_table(COPY, "others")
     monkeypatch.setattr(postgres, "list_databases", lambda _: ["app", "shop"])
-    with pytest.raises(Failed, match="app and shop each have"):
+    with pytest.raises(HostError, match="app and shop each have"):
         postgres.find_database_with_table(COPY, "orders")
 
 
@@ -129,10 +129,10 @@ def mariadb_has(monkeypatch: pytest.MonkeyPatch, sent: list[str], *tables: str) 
 def test_a_mariadb_table_gets_a_free_name_when_it_is_complete(
     monkeypatch: pytest.MonkeyPatch, sent: list[str], there: tuple[str, ...], name: str
 ) -> None:
-    mariadb_has(monkeypatch, sent, LOADING, *there)
+    mariadb_has(monkeypatch, sent, LOADING_TABLE, *there)
     mariadb.restore_table(COPY, "app", "orders")
     before, after = sent[sent.index("load") - 1], sent[sent.index("load") + 1]
-    assert [before] == [each for each in sent if "DROP" in each] == [f"DROP TABLE `app`.`{LOADING}`"]
+    assert [before] == [each for each in sent if "DROP" in each] == [f"DROP TABLE `app`.`{LOADING_TABLE}`"]
     assert after.endswith(f" TO `app`.`{name}`")
     assert ("no key" in sent) is bool(there)
 
@@ -150,7 +150,7 @@ def test_mariadb_refuses_before_it_changes_anything(
 ) -> None:
     mariadb_has(monkeypatch, sent, *there)
     restore = partial(mariadb.restore_table, table=table) if table else mariadb.restore_database
-    with pytest.raises(Failed, match=why):
+    with pytest.raises(HostError, match=why):
         restore(COPY, "app")
     assert sent == []
 
@@ -160,13 +160,17 @@ def test_a_mariadb_database_is_marked_until_it_is_complete(monkeypatch: pytest.M
     mariadb.restore_database(COPY, "app")
     assert sent[-2:] == ["load", f"DROP TABLE `app`.`{mariadb.INCOMPLETE_MARKER}`"]
     monkeypatch.setattr(mariadb, "load", fail)
-    with pytest.raises(Failed, match="full"):
+    with pytest.raises(HostError, match="full"):
         mariadb.restore_database(COPY, "app")
     assert sent[-1].startswith(f"CREATE TABLE `app`.`{mariadb.INCOMPLETE_MARKER}`")
 
 
 def test_mariadb_looks_for_a_table_in_the_users_databases_only(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mariadb, "run_sql", lambda *_: "mysql\tuser\napp\tuser\nshop\tuser\nshop\torders")
-    assert mariadb.databases_with(COPY, "", "user") == ["app", "shop"]
-    assert mariadb.databases_with(COPY, "", "orders") == mariadb.databases_with(COPY, "shop", "") == ["shop"]
-    assert mariadb.databases_with(COPY, "app", "orders") == []
+    assert mariadb.find_matching_databases(COPY, "", "user") == ["app", "shop"]
+    assert (
+        mariadb.find_matching_databases(COPY, "", "orders")
+        == mariadb.find_matching_databases(COPY, "shop", "")
+        == ["shop"]
+    )
+    assert mariadb.find_matching_databases(COPY, "app", "orders") == []

@@ -71,12 +71,12 @@ def test_after_an_unclean_stop_only_recent_changes_are_compared(bricks: Mounts) 
 
 
 def test_a_partial_scrub_forgets_no_difference_and_postpones_no_full_one(bricks: Mounts) -> None:
-    scrubbing.finish(scrubbing.ROUTINE, 0, ["app/old"], is_full=True)
+    scrubbing.record_result(scrubbing.ROUTINE, 0, ["app/old"], is_full=True)
     full = scrubbing.last_report()
     records.write(scrubbing.TORN_SINCE, time.time() + 1)
     for cause in (scrubbing.UNCLEAN, scrubbing.RETRY):
         assert list(scrubbing.suspect_paths(bricks, cause) or ()) == [Path("app/old")]
-    scrubbing.finish(scrubbing.RETRY, 1, [], is_full=False)
+    scrubbing.record_result(scrubbing.RETRY, 1, [], is_full=False)
     partial = scrubbing.last_report()
     assert full
     assert partial

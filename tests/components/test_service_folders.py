@@ -14,7 +14,7 @@ from holdfast.components.postgres.service import restored_copy
 from holdfast.components.prometheus.service import members
 from holdfast.components.restic.service import placing
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.templates import render
 from tests.support.archives import let_everybody_in
 
@@ -44,7 +44,7 @@ def test_metrics_are_written_through_no_link(own: Path) -> None:
     members.main(str(probes), str(own / "members.prom"))
     assert not (own / "members.prom").is_symlink()
     (own / "node").symlink_to("../etc")
-    with pytest.raises(files.Refused):
+    with pytest.raises(files.UnsafePathError):
         members.main(str(probes), str(own / "node/members.prom"))
     assert secret(own) == before
 
@@ -84,10 +84,10 @@ def test_the_reserve_of_a_disk_takes_no_place_of_a_file(own: Path, monkeypatch: 
     before, place = secret(own), own / ".holdfast-reserve"
     place.symlink_to("../etc/new")
     monkeypatch.setattr(reserve, "measure_disk", lambda _: (own, 1000, 900))
-    reserve.settle([place])
+    reserve.adjust_reserves([place])
     assert secret(own) == before
     monkeypatch.setattr(reserve, "measure_disk", lambda _: (own, 1000, 1))
-    reserve.settle([place])
+    reserve.adjust_reserves([place])
     assert not os.path.lexists(place)
 
 
@@ -126,7 +126,7 @@ def test_files_come_back_by_the_hand_of_their_owner(own: Path, tmp_path: Path) -
     subprocess.run(["chown", "-hR", f"{NOBODY}:{NOBODY}", own, fresh], check=True)
     let_everybody_in(tmp_path)
     placing.run_as_owner(
-        own.lstat(), fresh, lambda: placing.move_into_folder(own, [str(own / "gone")], missing=False)
+        own.lstat(), fresh, lambda: placing.move_into_folder(own, [str(own / "gone")], only_missing=False)
     )
     assert secret(own) == before
     assert (own / "sub/shadow").read_text() == "of the backup"
@@ -135,9 +135,9 @@ def test_files_come_back_by_the_hand_of_their_owner(own: Path, tmp_path: Path) -
     # Only what is missing: what is there stays, whatever it is.
     (fresh / "sub").mkdir(exist_ok=True)
     (fresh / "sub/shadow").write_text("once more")
-    placing.run_as_owner(own.lstat(), fresh, lambda: placing.move_into_folder(own, [], missing=True))
+    placing.run_as_owner(own.lstat(), fresh, lambda: placing.move_into_folder(own, [], only_missing=True))
     assert (own / "sub/shadow").read_text() == "of the backup"
-    with pytest.raises(Failed, match="PermissionError"):
+    with pytest.raises(HostError, match="PermissionError"):
         placing.run_as_owner(own.lstat(), fresh, lambda: placing.remove_path(tmp_path / "etc"))
 
 

@@ -5,11 +5,11 @@ import re
 import pytest
 
 from holdfast.components import registry
-from holdfast.design.cluster_status import judge
+from holdfast.design.cluster_status import derive_status
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.drills.faults.catalogue import faults_of
-from holdfast.drills.faults.targets import resolve
+from holdfast.drills.faults.targets import resolve_target
 from holdfast.model.component import Declaration, Flow, Offer
 from holdfast.model.contract import Component
 from holdfast.model.member import Member
@@ -64,7 +64,7 @@ def test_alone_it_needs_no_router() -> None:
 def test_its_faults_are_aimed_at_a_host_that_has_it() -> None:
     made = design()
     (kill,) = (fault for fault in faults_of(made) if fault.name == "big-pages-kill")
-    assert resolve(kill.target, made, judge(made, {}), lambda names: names[-1]) == ("c",)
+    assert resolve_target(kill.target, made, derive_status(made, {}), lambda names: names[-1]) == ("c",)
 
 
 @pytest.mark.parametrize(

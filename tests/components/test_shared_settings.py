@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.host.errors import TimedOut
+from holdfast.host.errors import TimedOutError
 from tests.support.databases import facts, script
 
 GOOD, BAD = "", "pg_cron"
@@ -87,10 +87,10 @@ def test_a_restart_that_is_only_late_takes_nothing_back(settings: dict[str, Any]
     api = Patroni(config("pg_stat_statements", former=config(GOOD)), GOOD)
 
     def late(*_: Any) -> None:
-        raise TimedOut("timed out after 60 s")
+        raise TimedOutError("timed out after 60 s")
 
     settings["restart"].func.__globals__["restart_in_order"] = late
-    with pytest.raises(TimedOut):
+    with pytest.raises(TimedOutError):
         settings["restart"](api, paths[1])
     assert "former" in api.config
 

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.pgbackrest.service.backups import Progress, Upkeep, progress_in_term
+from holdfast.components.pgbackrest.service.backups import BackupState, LastRun, progress_in_term
 from holdfast.components.postgres.service.lineage import Heartbeat, check_lineage, lineage_options
 from holdfast.components.postgres.service.recovery_target import find_other_site_timelines, find_timeline_at
 from holdfast.design.design import Design
 from holdfast.design.layout import layout_of
 from holdfast.design.site_transition import remaining_site_layout, removal_phase, site_obstacles
 from holdfast.design.transition import plan_phases
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import OutdatedError, refuse_outdated
 from holdfast.model.backup import Backup, Backups, from_unix_time
 from holdfast.model.parts import File
@@ -134,7 +134,7 @@ def test_the_numbers_of_removed_sites_outlast_the_loss_of_all_servers(tmp_path: 
 )
 def test_a_recovery_along_abandoned_wal_is_refused(restored: list[Heartbeat], is_abandoned: bool) -> None:
     _, lineage = lineage_options([(1, "a", 10.5), (2, "z", 20.0), (3, "a", 30.0)], 15.0)
-    with pytest.raises(Failed, match="host z wrote") if is_abandoned else nullcontext():
+    with pytest.raises(HostError, match="host z wrote") if is_abandoned else nullcontext():
         check_lineage(lineage, lambda _: json.dumps(restored))
 
 
@@ -146,8 +146,8 @@ def test_a_switch_starts_a_unit_that_the_new_site_has(engine: str) -> None:
 
 
 def test_a_failure_of_an_earlier_term_does_not_delay_the_first_backup() -> None:
-    last = Upkeep(10, {"shop 1": Progress("cut off", newest=5, again=70)})
-    assert (progress_in_term(last, 9), progress_in_term(last, 11)) == (last.kept, {"shop 1": Progress(newest=5)})
+    last = LastRun(10, {"shop 1": BackupState("cut off", newest=5, again=70)})
+    assert (progress_in_term(last, 9), progress_in_term(last, 11)) == (last.kept, {"shop 1": BackupState(newest=5)})
 
 
 def test_the_soak_waits_for_a_new_backup_in_every_repository() -> None:

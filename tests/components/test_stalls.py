@@ -13,7 +13,7 @@ from holdfast.components.postgres.readings import read_postgres
 from holdfast.components.valkey.readings import read_server
 from holdfast.host import activity, commands, records
 from holdfast.host.activity import Stall
-from holdfast.host.errors import TimedOut
+from holdfast.host.errors import TimedOutError
 from holdfast.model.probes import Output, State
 from holdfast.model.progress import COPY_STALL_S, GateClock, Progress
 
@@ -45,7 +45,7 @@ def test_a_command_that_hangs_or_polls_is_killed(script: str) -> None:
 
 def test_a_stall_after_work_ends_a_started_command() -> None:
     argv = python("os.write(null, bytes(10**7)); time.sleep(20)")
-    with pytest.raises(TimedOut, match="no progress"), commands.started(argv, STALL) as process:
+    with pytest.raises(TimedOutError, match="no progress"), commands.spawn(argv, STALL) as process:
         process.wait()
 
 
@@ -55,7 +55,7 @@ def test_a_slow_reader_gets_all_of_its_input() -> None:
 
 
 def test_the_work_of_a_unit_counts_for_the_command_that_waits_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    with commands.started(python(WORKERS["writes"]), 20) as worker:
+    with commands.spawn(python(WORKERS["writes"]), 20) as worker:
         monkeypatch.setattr(activity, "unit_processes", lambda _units: [worker.pid])
         assert commands.run(("sleep", "1.3"), Stall(0.6, "cache.service")).ok
 
@@ -69,7 +69,7 @@ def test_processes_are_found_by_their_unit(tmp_path: Path, monkeypatch: pytest.M
 
 
 def test_processor_time_is_counted() -> None:
-    assert activity.activity_of([os.getpid()]).processor_s == pytest.approx(sum(os.times()[:4]), abs=0.1)
+    assert activity.measure_activity([os.getpid()]).processor_s == pytest.approx(sum(os.times()[:4]), abs=0.1)
 
 
 def failure_time_s(samples: Iterable[Progress], is_copying: bool = False) -> float | None:
@@ -77,7 +77,7 @@ def failure_time_s(samples: Iterable[Progress], is_copying: bool = False) -> flo
     gate_clock = GateClock(180, 0)
     for number, progress in enumerate(samples):
         gate_clock.update([("member", progress)], is_copying, 10 * number)
-        if gate_clock.is_over:
+        if gate_clock.has_timed_out:
             return 10 * number
     return None
 
@@ -139,4 +139,4 @@ def test_a_cache_that_loads_is_starting() -> None:
 
 def test_progress_travels_between_patchers() -> None:
     member = MemberHealth("gluster", "a", True, "starting", work=Progress(5, 3, "files"))
-    assert records.parse(MemberHealth, records.text(member)) == member
+    assert records.parse(MemberHealth, records.to_json(member)) == member

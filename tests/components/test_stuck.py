@@ -12,7 +12,7 @@ from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import guard, run, stuck
 from holdfast.components.galera.service.roles import parse_server_status, role_of, should_claim
 from holdfast.components.galera.service.state import MemberState, dump_without_none
-from holdfast.components.galera.service.stuck import Act, Signs, choose_remedy, is_spare, update_pausing
+from holdfast.components.galera.service.stuck import Act, StuckSigns, choose_remedy, is_spare, update_pausing
 from holdfast.components.galera.service.survey import describe_long_change
 from holdfast.components.postgres.service.guard import find_failover_obstacle
 from holdfast.components.postgres.service.start import remove_temporary_files
@@ -29,11 +29,11 @@ def test_a_disk_is_stalled_after_seven_seconds_without_a_quick_write(tmp_path: P
     disk = disks.DiskMonitor(tmp_path)
     for second in range(7):
         disk.tick(second)
-    assert (disk.fault(), "6 s" in disk.fault(disks.DOUBT_S)) == ("", True)
+    assert (disk.describe_fault(), "6 s" in disk.describe_fault(disks.SUSPECT_AFTER_S)) == ("", True)
     disk.tick(7)
-    assert "7 s" in disk.fault()
+    assert "7 s" in disk.describe_fault()
     disk.start()
-    assert holds_within(lambda: not disk.fault(), 10)
+    assert holds_within(lambda: not disk.describe_fault(), 10)
     assert list(tmp_path.iterdir()) == []
 
 
@@ -41,12 +41,12 @@ def test_a_machine_that_was_paused_does_not_blame_its_disk(tmp_path: Path) -> No
     disk = disks.DiskMonitor(tmp_path / "not" / "there")
     disk.tick(0)
     disk.tick(3600)
-    assert disk.fault(disks.DOUBT_S) == ""
+    assert disk.describe_fault(disks.SUSPECT_AFTER_S) == ""
 
 
 def test_a_backup_is_cut_off_as_soon_as_there_is_no_room() -> None:
     full_s = time.monotonic() + 0.2
-    with pytest.raises(disks.NoRoom, match="full"):
+    with pytest.raises(disks.BackupSpaceError, match="full"):
         disks.run_backup(SLEEP, 60, lambda: "full" if time.monotonic() > full_s else "")
     assert time.monotonic() - full_s < 10
     assert disks.run_backup(("false",), 60, lambda: "").exit_code == 1
@@ -55,20 +55,20 @@ def test_a_backup_is_cut_off_as_soon_as_there_is_no_room() -> None:
 @pytest.mark.parametrize(
     ("signs", "act"),
     [
-        (Signs(), Act.NOTHING),
-        (Signs(disk="full"), Act.KILL),
-        (Signs(silent_s=11), Act.NOTHING),
-        (Signs(silent_s=12), Act.KILL),
-        (Signs(pausing_s=2.9), Act.NOTHING),
-        (Signs(pausing_s=3), Act.STAND_ASIDE),
-        (Signs(pausing_s=6, aside_s=29), Act.NOTHING),
-        (Signs(pausing_s=6, aside_s=30), Act.KILL),
-        (Signs(aside_s=0, caught_up_s=1), Act.NOTHING),
-        (Signs(aside_s=0, caught_up_s=5), Act.RETURN),
-        (Signs(caught_up_s=5), Act.NOTHING),
+        (StuckSigns(), Act.NOTHING),
+        (StuckSigns(disk_fault="full"), Act.KILL),
+        (StuckSigns(silent_s=11), Act.NOTHING),
+        (StuckSigns(silent_s=12), Act.KILL),
+        (StuckSigns(pausing_s=2.9), Act.NOTHING),
+        (StuckSigns(pausing_s=3), Act.STAND_ASIDE),
+        (StuckSigns(pausing_s=6, aside_s=29), Act.NOTHING),
+        (StuckSigns(pausing_s=6, aside_s=30), Act.KILL),
+        (StuckSigns(aside_s=0, caught_up_s=1), Act.NOTHING),
+        (StuckSigns(aside_s=0, caught_up_s=5), Act.RETURN),
+        (StuckSigns(caught_up_s=5), Act.NOTHING),
     ],
 )
-def test_the_mildest_remedy_comes_first(signs: Signs, act: Act) -> None:
+def test_the_mildest_remedy_comes_first(signs: StuckSigns, act: Act) -> None:
     assert choose_remedy(signs)[0] is act
 
 

@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from holdfast.design import bind
-from holdfast.design.cluster_status import DEGRADED, DOWN, HEALTHY, UNKNOWN, UNREACHABLE, UNSAFE, judge
+from holdfast.design.cluster_status import DEGRADED, DOWN, HEALTHY, UNKNOWN, UNREACHABLE, UNSAFE, derive_status
 from holdfast.design.design import Design, make_design
 from holdfast.design.render import render_design
 from holdfast.model.component import Declaration, Need
 from holdfast.model.member import Member
-from holdfast.model.parts import File, put_values, value, values_in
+from holdfast.model.parts import File, fill_values, value, values_in
 from holdfast.model.probes import Reading, State
 from holdfast.model.spec import EntryOptions, Layer
 from tests.support.toy_engines import STORE, TOYS, WEB, spec
@@ -52,7 +52,7 @@ def test_members_are_called_like_their_layer_when_it_has_a_name_of_its_own() -> 
     stock = replace(spec().layers["database"], name="stock")
     design = make_design(replace(spec(), layers={"stock": stock, "edge": spec().layers["edge"]}), TOYS)
     assert [member.name for member in design.members] == ["stock@a", "stock@b", "stock@c", "web@a"]
-    assert design.serving("stock") == "stock"
+    assert design.member_name_for("stock") == "stock"
     assert design.contexts[Member("stock", "a")].options == stock.options
 
 
@@ -102,9 +102,9 @@ def test_rendered_files_hold_names_of_secrets_only() -> None:
 def test_values_are_put_in_by_name() -> None:
     text = f"a={value('x/y')} b={value('z.key')}"
     assert values_in(text) == {"x/y", "z.key"}
-    assert put_values(text, {"x/y": "1", "z.key": "2"}) == "a=1 b=2"
+    assert fill_values(text, {"x/y": "1", "z.key": "2"}) == "a=1 b=2"
     with pytest.raises(KeyError):
-        put_values(text, {"x/y": "1"})
+        fill_values(text, {"x/y": "1"})
 
 
 def _readings(**roles: str) -> dict[Member, Reading]:
@@ -124,31 +124,31 @@ def _readings(**roles: str) -> dict[Member, Reading]:
     ],
 )
 def test_health_is_judged_from_all_readings(readings: dict[Member, Reading], health: str) -> None:
-    assert judge(make_design(spec(), TOYS), readings).health == health
+    assert derive_status(make_design(spec(), TOYS), readings).health == health
 
 
 def test_what_no_customer_needs_degrades_a_cluster_and_no_more() -> None:
     design = make_design(spec(), TOYS | {"web": replace(WEB, vital=False)})
     well = _readings(a="leader", b="replica", c="replica")
-    status = judge(design, well | {Member("web", "a"): Reading(State.DOWN, reason="dead")})
+    status = derive_status(design, well | {Member("web", "a"): Reading(State.DOWN, reason="dead")})
     assert (status.health, status.serving) == (DEGRADED, True)
-    assert (status.good_after(1.0), status.good_after(60.0)) == (False, True)
-    needed = judge(make_design(spec(), TOYS), well | {Member("web", "a"): Reading(State.DOWN, reason="dead")})
-    assert (needed.health, needed.serving, needed.good_after(60.0)) == (DOWN, False, False)
+    assert (status.is_good_enough_after(1.0), status.is_good_enough_after(60.0)) == (False, True)
+    needed = derive_status(make_design(spec(), TOYS), well | {Member("web", "a"): Reading(State.DOWN, reason="dead")})
+    assert (needed.health, needed.serving, needed.is_good_enough_after(60.0)) == (DOWN, False, False)
 
 
 def test_when_no_host_answers_nothing_is_known() -> None:
     silent = Reading(State.DOWN, reason="host unreachable: no route", facts=UNREACHABLE)
     design = make_design(spec(), TOYS)
-    assert judge(design, dict.fromkeys(design.members, silent)).health == UNKNOWN
+    assert derive_status(design, dict.fromkeys(design.members, silent)).health == UNKNOWN
     one = dict.fromkeys(design.members, silent) | {Member("store", "a"): Reading(State.OK, "leader")}
-    assert judge(design, one).health == DOWN
+    assert derive_status(design, one).health == DOWN
 
 
 def test_a_floating_address_that_nobody_holds_is_not_healthy() -> None:
     edge = Layer("edge", "edge", "web", ("a",), EntryOptions(vip="10.9.0.100"))
     floating = replace(spec(), layers={**spec().layers, "edge": edge})
     design = make_design(floating, TOYS | {"web": replace(WEB, options=EntryOptions)})
-    assert judge(design, _readings(a="leader", b="replica", c="replica")).health == DEGRADED
+    assert derive_status(design, _readings(a="leader", b="replica", c="replica")).health == DEGRADED
     held = _readings(a="leader", b="replica", c="replica") | {Member("web", "a"): Reading(State.OK, "holder")}
-    assert judge(design, held).health == HEALTHY
+    assert derive_status(design, held).health == HEALTHY

@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.design.design import Design
-from holdfast.design.failures import cost_of, double_failures, remedy, single_failures
+from holdfast.design.failures import cost_of, double_failures, find_smallest_remedy, single_failures
 from tests.support.failures import TEXT, design
 
 NO_LEADER = "the database has no quorum"
@@ -59,8 +59,8 @@ def test_the_smallest_change_that_helps_is_named() -> None:
         "{a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}",
         "{a: {address: 10.5.0.1, zone: x}, b: {address: 10.5.0.2, zone: x}, c: {address: 10.5.0.3, zone: y}}",
     )
-    assert remedy(design().spec) == ""
-    assert remedy(design(crowded).spec) == "move a out of zone x"
+    assert find_smallest_remedy(design().spec) == ""
+    assert find_smallest_remedy(design(crowded).spec) == "move a out of zone x"
 
 
 @pytest.mark.parametrize(("edge", "seconds"), [("{}", "inf"), ("{trusted_proxies: [10.5.0.9]}", "15")])

@@ -10,7 +10,7 @@ from holdfast.design.parse import parse
 from holdfast.design.render import render_design
 from holdfast.model.fields import quote_input
 from holdfast.model.member import Member
-from holdfast.model.parts import File, literal, put_values, value, values_in
+from holdfast.model.parts import File, fill_values, literal, value, values_in
 from holdfast.model.spec import Spec
 
 HOSTS = "hosts: {a: 192.0.2.11, b: 192.0.2.12, c: 192.0.2.13}"
@@ -38,7 +38,7 @@ def refused(written: str) -> str:
 def content(design: Design, member: str, path: str) -> str:
     """A file as it reaches the server when every secret is the word SECRET."""
     (found,) = [part for part in design.parts[Member(member, "a")] if isinstance(part, File) and part.path == path]
-    return put_values(found.content, dict.fromkeys(values_in(found.content), "SECRET"))
+    return fill_values(found.content, dict.fromkeys(values_in(found.content), "SECRET"))
 
 
 @pytest.mark.parametrize(
@@ -231,7 +231,7 @@ def test_a_variable_arrives_as_it_is_written(written: str, arrives: str) -> None
 
 def test_marks_are_never_made_of_a_text() -> None:
     hostile = "@@x@@ @ @@@@ @@=@@"
-    assert put_values(f"{literal(hostile)}@{value('x')}@{literal(hostile)}", {"x": "1"}) == f"{hostile}@1@{hostile}"
+    assert fill_values(f"{literal(hostile)}@{value('x')}@{literal(hostile)}", {"x": "1"}) == f"{hostile}@1@{hostile}"
     assert values_in(literal(hostile)) == frozenset()
 
 

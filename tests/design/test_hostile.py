@@ -13,11 +13,11 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from holdfast.design.design import Design, make_design
-from holdfast.design.errors import Located, SpecError
+from holdfast.design.errors import LocatedError, SpecError
 from holdfast.design.parse import parse
 from holdfast.design.schema import schema
 from holdfast.model.member import Member
-from holdfast.model.parts import File, key_of, put_values, values_in
+from holdfast.model.parts import File, fill_values, key_of, values_in
 from tests.support.effort import sample, tries
 
 BASE: dict[str, Any] = {
@@ -94,7 +94,7 @@ def designed(document: str) -> Design:
     return make_design(parse(document, "f", lambda *_: "0" * 64))
 
 
-def attempt(document: str) -> tuple[Design | None, tuple[Located, ...]]:
+def attempt(document: str) -> tuple[Design | None, tuple[LocatedError, ...]]:
     """The design of a document, or the faults for which it is refused."""
     try:
         return designed(document), ()
@@ -105,7 +105,7 @@ def attempt(document: str) -> tuple[Design | None, tuple[Located, ...]]:
 def files(design: Design) -> dict[str, str]:
     """Path → text as it reaches the server when every secret is the word SECRET."""
     parts = [part for own in design.parts.values() for part in own if isinstance(part, File)]
-    return {each.path: put_values(each.content, dict.fromkeys(values_in(each.content), "SECRET")) for each in parts}
+    return {each.path: fill_values(each.content, dict.fromkeys(values_in(each.content), "SECRET")) for each in parts}
 
 
 def environment(text: str) -> dict[str, str]:

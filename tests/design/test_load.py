@@ -11,8 +11,8 @@ from typing import Any, Literal
 import pytest
 from pydantic import Field
 
-from holdfast.design.document import duration, parse_duration
-from holdfast.design.errors import Located, SourceError, SpecError
+from holdfast.design.document import format_duration_option, parse_duration
+from holdfast.design.errors import LocatedError, SourceError, SpecError
 from holdfast.design.load import load, source_digest
 from holdfast.design.parse import parse
 from holdfast.model.component import Declaration
@@ -110,7 +110,7 @@ def _parse(text: str) -> Spec:
     return parse(text, "cluster.yaml", _digest, {name: each for name, each in TOYS.items() if name != "helper"})
 
 
-def _faults(text: str) -> tuple[Located, ...]:
+def _faults(text: str) -> tuple[LocatedError, ...]:
     with pytest.raises(SpecError) as caught:
         _parse(text)
     return caught.value.problems
@@ -223,7 +223,7 @@ def test_durability_decides_the_loss_that_is_promised(given: str, durability: Du
 @pytest.mark.parametrize(("text", "expected"), [("30s", 30), ("500ms", 0.5), ("2m", 120), ("1.5 h", 5400), (7, 7)])
 def test_durations(text: str | int, expected: float) -> None:
     assert parse_duration(text) == expected
-    assert parse_duration(duration(expected)) == expected
+    assert parse_duration(format_duration_option(expected)) == expected
 
 
 @pytest.mark.parametrize("text", ["", "s", "-1s", "1d", "1e3s", True, None, -1, math.inf, math.nan, "9" * 20 + "s"])

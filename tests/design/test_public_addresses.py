@@ -69,7 +69,7 @@ def test_an_advert_that_is_too_short_ends_no_watch() -> None:
     adverts = Mock(socket.socket)
     adverts.recvfrom.side_effect = [(b"\x45" + bytes(20), ("10.0.0.3", 0)), BlockingIOError]
     lines = Mock(adverts=adverts, pings=None, router=7, names={"10.0.0.3": "b"})
-    PeerSockets.look(lines)
+    PeerSockets.read_pending(lines)
     lines.peers.hear.assert_not_called()
 
 

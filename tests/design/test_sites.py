@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.components.haproxy.build import CONFIG, SESSIONS_PROGRAM, build
 from holdfast.components.postgres.service import standby
-from holdfast.design.cluster_status import judge
+from holdfast.design.cluster_status import derive_status
 from holdfast.design.errors import SpecError
 from holdfast.model.member import Member
 from holdfast.model.parts import File
@@ -129,14 +129,14 @@ def test_the_archive_is_the_second_way_for_as_long_as_the_gap_shrinks() -> None:
     writer = Report(2, True, False, False, [2, 9000], 0, {"forks": {"2": ["1", "0/100"]}, "oldest": 5000})
     own, catch_up = replace(writer, writes=False, position=[2, 1000]), standby.CatchUp()
     nearer, late_s = replace(own, position=[2, 2000]), standby.STALLED_S + 1
-    assert catch_up.goes_on(own, writer, 0.0)
-    assert catch_up.goes_on(nearer, writer, late_s)
+    assert catch_up.can_continue(own, writer, 0.0)
+    assert catch_up.can_continue(nearer, writer, late_s)
     # It moves on, but the writer has dropped more log meanwhile.
     faster = replace(writer, details={**writer.details, "oldest": 8000})
-    assert not catch_up.goes_on(replace(own, position=[2, 3000]), faster, 2 * late_s)
-    assert not catch_up.goes_on(replace(own, position=[2, 8000]), faster, 2 * late_s), "it is copied anew"
-    assert catch_up.goes_on(own, writer, 3 * late_s), "the next cut begins anew"
-    assert not standby.CatchUp().goes_on(replace(own, position=[1, 1000]), writer, 0.0), "it needs a rewind"
+    assert not catch_up.can_continue(replace(own, position=[2, 3000]), faster, 2 * late_s)
+    assert not catch_up.can_continue(replace(own, position=[2, 8000]), faster, 2 * late_s), "it is copied anew"
+    assert catch_up.can_continue(own, writer, 3 * late_s), "the next cut begins anew"
+    assert not standby.CatchUp().can_continue(replace(own, position=[1, 1000]), writer, 0.0), "it needs a rewind"
 
 
 @pytest.mark.slow
@@ -145,11 +145,11 @@ def test_health_is_that_of_the_site_in_charge() -> None:
         Member("keepalived", "a"): Reading(State.OK, "holder")
     }
     burnt = well | dict.fromkeys(design().at("north").members, Reading(State.DOWN))
-    assert judge(design(), well | seen(NORTH, "a")).health == "healthy"
-    assert judge(design(), well | seen(NORTH, "a", lag_s=60)).health == "degraded"
-    assert judge(design(), burnt | seen(NORTH, "", "z")).health == "down"
-    assert judge(design(), burnt | seen(SOUTH, "z", "z")).serving
-    assert judge(design(), well | seen(NORTH, "a", "abc") | seen(SOUTH, "z", "z")).health == "unsafe"
+    assert derive_status(design(), well | seen(NORTH, "a")).health == "healthy"
+    assert derive_status(design(), well | seen(NORTH, "a", lag_s=60)).health == "degraded"
+    assert derive_status(design(), burnt | seen(NORTH, "", "z")).health == "down"
+    assert derive_status(design(), burnt | seen(SOUTH, "z", "z")).serving
+    assert derive_status(design(), well | seen(NORTH, "a", "abc") | seen(SOUTH, "z", "z")).health == "unsafe"
 
 
 def test_histories_are_compared_by_where_timelines_began_and_who_wrote_them() -> None:

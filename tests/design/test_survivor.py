@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.components.firewall.service.lockout import LockoutSettings, check_revoked, has_successor, notify
 from holdfast.components.galera.service import survivor as galera
-from holdfast.components.galera.service.catalog import Entry
+from holdfast.components.galera.service.catalog import CatalogEntry
 from holdfast.components.gluster.service.survivor import find_last_write
 from holdfast.components.postgres.service import survivor as postgres
 from holdfast.design.design import make_design
@@ -130,7 +130,7 @@ def test_wal_is_compared_by_timeline_first(timeline: int, segment: int, verdict:
     [("own", 50, 200, False), ("own", 51, 90, True), ("earlier", 99, 90, False), ("later", 1, 200, True)],
 )
 def test_binlog_numbers_count_only_within_one_history(history: str, upto: int, begun: int, is_ahead: bool) -> None:
-    entry = Entry("c", "id", "binlog", "c", begun, begun, 1, 1, False, history, 0, upto)
+    entry = CatalogEntry("c", "id", "binlog", "c", begun, begun, 1, 1, False, history, 0, upto)
     assert ("AHEAD" in galera.compare_with_archive([entry], "own", 50, synced_at=100)) == is_ahead
 
 

@@ -7,18 +7,18 @@ from typing import cast
 
 import pytest
 
-from holdfast.design.cluster_status import judge
+from holdfast.design.cluster_status import derive_status
 from holdfast.drills import drill
 from holdfast.drills.clients.endpoints import Application
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import Injector
-from holdfast.drills.judgement import record_of
+from holdfast.drills.judgement import build_record
 from holdfast.drills.monitoring import monitor
 from holdfast.drills.record import DrillRecord, Verdict
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Reading, State
-from holdfast.wire.http import HttpDoor
+from holdfast.wire.http import HttpClient
 from tests.support.fake_monitoring import Machines
 from tests.support.fake_site import Site
 
@@ -35,7 +35,7 @@ class Visited(Site):
 def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_s: float = 0.0) -> DrillRecord:
     """Play a drill that takes the wiki out and leaves the shop alone."""
     sites = {"shop": Visited(), "wiki": Visited(shop=False)}
-    visited = tuple(Application(name, cast(HttpDoor, site)) for name, site in sites.items())
+    visited = tuple(Application(name, cast(HttpClient, site)) for name, site in sites.items())
 
     async def inject(_self: Injector, _injection: Injection, _id: str, _undo_after_s: float) -> float:
         sites["wiki"].dead = True
@@ -70,7 +70,7 @@ def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_s: float = 0.0) -
         design, {fault.name: fault}, machines.connect, None, {}, {}, tmp_path, lambda _: None, lambda _: None
     )
     scenario = Scenario("wiki-out", fault.title, (PlannedFault(fault.name, at_s=at_s),))
-    return record_of(asyncio.run(drill.run_drill(environment, scenario, seed=1)), design, "", "")
+    return build_record(asyncio.run(drill.run_drill(environment, scenario, seed=1)), design, "", "")
 
 
 @pytest.mark.slow
@@ -96,7 +96,7 @@ def test_probes_that_time_out_before_a_fault_do_not_end_the_drill(
     def extend_pause(self: monitor.Monitor) -> None:
         paused(self)
         if next(timeouts, None) is not None:
-            self.status = judge(self._design, dict.fromkeys(self._design.members, unknown))
+            self.status = derive_status(self._design, dict.fromkeys(self._design.members, unknown))
 
     monkeypatch.setattr(monitor.Monitor, "extend_pause", extend_pause)
     assert [each.hosts for each in record(tmp_path, monkeypatch, at_s).faults] == [("a",)]

@@ -16,7 +16,7 @@ from holdfast.drills.monitoring.invariants import (
 )
 
 LEADER = Role("leader", "leads the store")
-ADDRESS = Role("address", "holds the address", joined=False)
+ADDRESS = Role("address", "holds the address", self_reported=False)
 PERIOD_S = 0.25
 
 
@@ -62,7 +62,10 @@ def test_the_offset_of_a_clock_decides_whether_there_was_an_overlap() -> None:
     b = build_clock([make_clock_reading(100.0, 100.002, 98.001, 5.0)])
     assert b is not None
     own = asked("b", 5, 9, "b")
-    late = [replace(each, asked_s=b.at(each.asked_s), answered_s=b.at(each.answered_s)) for each in own]
+    late = [
+        replace(each, asked_s=b.from_monotonic(each.asked_s), answered_s=b.from_monotonic(each.answered_s))
+        for each in own
+    ]
     assert broken([*asked("a", 0, 6, "a"), *own]) == [(5.001, 6.0)]
     assert broken([*asked("a", 0, 6, "a"), *late]) == []
 
@@ -148,7 +151,7 @@ def test_nobody_is_said_with_a_reserve_when_somebody_was_silent() -> None:
 
 
 def test_nobody_is_said_with_a_reserve_when_somebody_gave_no_answer_at_all() -> None:
-    (nobody,) = told([*asked("a", 0, 10)], replace(LEADER, asked=frozenset("ab")))
+    (nobody,) = told([*asked("a", 0, 10)], replace(LEADER, observers=frozenset("ab")))
     assert "as far as could be seen (b did not always answer)" in nobody[2]
 
 
@@ -165,18 +168,18 @@ def test_a_clock_is_read_by_the_best_round_trips() -> None:
     good, bad = make_clock_reading(10.0, 10.002, 500.0, 1.0), make_clock_reading(20.0, 20.8, 509.999, 11.0)
     clock = build_clock([good, bad])
     assert clock is not None
-    assert clock.ticks == (good,)
-    assert clock.at(501.0) == pytest.approx(11.001)
-    assert clock.at_wall(3.5) == pytest.approx(12.501)
-    assert clock.wall_at(12.501) == pytest.approx(3.5)
+    assert clock.readings == (good,)
+    assert clock.from_monotonic(501.0) == pytest.approx(11.001)
+    assert clock.from_wall(3.5) == pytest.approx(12.501)
+    assert clock.to_wall(12.501) == pytest.approx(3.5)
     assert clock.error_s == pytest.approx(0.001)
 
 
 def test_a_clock_that_moves_is_followed_and_makes_its_error_larger() -> None:
     clock = build_clock([ClockReading(10.0, 500.0, 0.0, 0.001), ClockReading(20.0, 509.9, 10.0, 0.001)])
     assert clock is not None
-    assert clock.at(500.5) == pytest.approx(10.5)
-    assert clock.at(510.0) == pytest.approx(20.1)
+    assert clock.from_monotonic(500.5) == pytest.approx(10.5)
+    assert clock.from_monotonic(510.0) == pytest.approx(20.1)
     assert clock.error_s == pytest.approx(0.101)
 
 

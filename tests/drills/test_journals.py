@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from holdfast.design.design import make_design
-from holdfast.drills.monitoring.clocks import Clock, ClockReading
+from holdfast.drills.monitoring.clocks import ClockReading, MachineClock
 from holdfast.drills.monitoring.journals import (
     JournalEntry,
     failover_milestones,
@@ -28,7 +28,7 @@ from tests.support.fake_wire import FakeWire
 from tests.support.toy_engines import TOYS, spec
 
 # The machine's wall clock shows 1,000,000 s at second 100 of the drill.
-CLOCK = Clock((ClockReading(100.0, 50.0, 1_000_000.0, 0.001),))
+CLOCK = MachineClock((ClockReading(100.0, 50.0, 1_000_000.0, 0.001),))
 STEPS = (
     Milestone("detect", "store.service", "lost the leader"),
     Milestone("elect", "store.service", r"chose \w+"),

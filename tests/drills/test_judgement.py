@@ -9,7 +9,7 @@ from benchmarks.steal import StealMonitor
 
 from holdfast.drills.environment import Environment, find_obstacle
 from holdfast.drills.faults.catalogue import faults_of, scenarios
-from holdfast.drills.history import Kind, Outcome, Request
+from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.drills.judgement import (
     describe_first_unkept,
     judge_completion,
@@ -22,7 +22,7 @@ from holdfast.drills.judgement import (
     report_vip_overlaps,
 )
 from holdfast.drills.maintenance import MaintenanceResult
-from holdfast.drills.record import Moment, PathNumbers, Promise, Verdict, worst
+from holdfast.drills.record import Moment, PathStatistics, Promise, Verdict, worst
 from holdfast.drills.scenario import PlannedFault, Scenario, derive_drill_seed
 from holdfast.model.errors import Exit
 from holdfast.workflows.clusters import open_design
@@ -33,9 +33,11 @@ from tests.support.histories import write
 EXAMPLES = ("cluster.yaml", "examples/standard/cluster.yaml")
 
 
-def path(name: str, gap_s: float, *, lost: int | None = 0, back: bool = True, acknowledged: int = 100) -> PathNumbers:
+def path(
+    name: str, gap_s: float, *, lost: int | None = 0, back: bool = True, acknowledged: int = 100
+) -> PathStatistics:
     recovered_s = gap_s if back else None
-    return PathNumbers(name, acknowledged, 0, 0, 0, lost, gap_s, 5.0, recovered_s, 0.01, 0.02, 0.03)
+    return PathStatistics(name, acknowledged, 0, 0, 0, lost, gap_s, 5.0, recovered_s, 0.01, 0.02, 0.03)
 
 
 def test_gaps_are_compared_with_the_promised_time() -> None:
@@ -50,13 +52,13 @@ def test_gaps_are_compared_with_the_promised_time() -> None:
 def test_only_a_time_that_nobody_wrote_leaves_room_for_a_busy_computer() -> None:
     slow = [path("write order", 2.3)]
     assert judge_recovery_time(slow, 1.5)[0].verdict is Verdict.BROKEN
-    (roomy,) = judge_recovery_time(slow, 1.5, room=2.0)
+    (roomy,) = judge_recovery_time(slow, 1.5, slack_factor=2.0)
     assert (roomy.verdict, roomy.target) == (Verdict.KEPT, "1.5 s, on a busy computer 3 s")
-    assert judge_recovery_time([path("write order", 3.1)], 1.5, room=2.0)[0].verdict is Verdict.BROKEN
+    assert judge_recovery_time([path("write order", 3.1)], 1.5, slack_factor=2.0)[0].verdict is Verdict.BROKEN
 
 
 def test_what_two_holders_of_the_address_cost_is_told_and_breaks_nothing() -> None:
-    requests = {"read page": (Request(Kind.READ, "/", 0.0, 0.0, 1.0, Outcome.OK, 1),)}
+    requests = {"read page": (Request(RequestKind.READ, "/", 0.0, 0.0, 1.0, Outcome.OK, 1),)}
     assert report_vip_overlaps((), [path("read page", 0.4)], requests) == ()
     (told,) = report_vip_overlaps([Moment(5.0, "role", "a and b", until_s=25.0)], [path("read page", 0.4)], requests)
     assert told.verdict is Verdict.KEPT
@@ -95,17 +97,17 @@ def test_one_lost_write_breaks_the_promise_and_none_read_back_leaves_it_unknown(
 
 
 def test_a_cluster_without_data_is_judged_by_its_readers() -> None:
-    assert judge_read_only(80, confirmed=True, anybody=True)[0] is Verdict.KEPT
-    assert judge_read_only(0, confirmed=True, anybody=True)[0] is Verdict.UNKNOWN
-    assert judge_read_only(80, confirmed=False, anybody=True)[0] is Verdict.UNKNOWN
-    verdict, reason = judge_read_only(0, confirmed=True, anybody=False)
+    assert judge_read_only(80, confirmed=True, has_clients=True)[0] is Verdict.KEPT
+    assert judge_read_only(0, confirmed=True, has_clients=True)[0] is Verdict.UNKNOWN
+    assert judge_read_only(80, confirmed=False, has_clients=True)[0] is Verdict.UNKNOWN
+    verdict, reason = judge_read_only(0, confirmed=True, has_clients=False)
     assert verdict is Verdict.UNKNOWN
     assert "the file has no edge with a vip" in reason
 
 
 def test_an_order_that_a_customer_had_to_repeat_was_felt() -> None:
     def order(outcome: Outcome, tries: int) -> Request:
-        return Request(Kind.WRITE, "/api/orders", 0.0, 0.0, 1.0, outcome, tries)
+        return Request(RequestKind.WRITE, "/api/orders", 0.0, 0.0, 1.0, outcome, tries)
 
     good, repeated, lost = order(Outcome.OK, 1), order(Outcome.OK, 2), order(Outcome.FAIL, 1)
     elsewhere = {"sql write": (lost,)}
@@ -142,7 +144,7 @@ def test_what_goes_on_meanwhile_must_come_to_its_end_only_when_nothing_strikes_i
         disturbed, MaintenanceResult("the release failed after 1.0 s: no answer", failed=True, begun=False)
     )
     assert never.verdict is Verdict.UNKNOWN
-    (left,) = judge_maintenance(disturbed, MaintenanceResult(left="the release is not undone: no answer"))
+    (left,) = judge_maintenance(disturbed, MaintenanceResult(undo_error="the release is not undone: no answer"))
     assert (left.verdict, left.measured) == (Verdict.BROKEN, "the release is not undone: no answer")
     assert judge_maintenance(Scenario("x", "x"), MaintenanceResult()) == ()
 

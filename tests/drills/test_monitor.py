@@ -11,7 +11,7 @@ import pytest
 from holdfast.components import postgres, valkey
 from holdfast.components.postgres.probes import read_leading
 from holdfast.components.valkey.probes import read_accepts_writes
-from holdfast.design.cluster_status import Status, judge, unreachable_readings
+from holdfast.design.cluster_status import Status, derive_status, unreachable_readings
 from holdfast.design.design import make_design
 from holdfast.drills.monitoring import monitor
 from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_status
@@ -22,7 +22,7 @@ from holdfast.drills.monitoring.monitor import Monitor, Observations
 from holdfast.drills.monitoring.samples import SampleContext, extract_samples, max_clock_error_s
 from holdfast.lab.processes import read_cmdline, read_process_table
 from holdfast.model.member import Member
-from holdfast.model.probes import Held, Reading, State, Watch
+from holdfast.model.probes import Reading, State, Watch, WatchSample
 from holdfast.runner.onhost import neighbours
 from tests.support.cluster_files import example_design
 from tests.support.fake_monitoring import Machines, read_role
@@ -131,7 +131,7 @@ async def until_two_led(monitor: Monitor, since_s: float) -> float:
 async def until_it_follows(monitor: Monitor, host: str) -> None:
     """Wait until a host answers that it does not lead."""
     async with asyncio.timeout(LIMIT_S):
-        while [each for each in monitor._samples() if each.by == host][-1].holders:
+        while [each for each in monitor._samples() if each.observer == host][-1].holders:
             await asyncio.sleep(0.05)
 
 
@@ -201,7 +201,7 @@ def running(folder: Path) -> list[int]:
 
 
 def test_a_probe_asks_everybody_and_names_no_sender() -> None:
-    frame = neighbours.probe(b"\x02\0\0\0\0\x01", bytes([10, 9, 0, 100]))
+    frame = neighbours.build_probe_frame(b"\x02\0\0\0\0\x01", bytes([10, 9, 0, 100]))
     assert frame[:6] == b"\xff" * 6
     assert frame[12:14] == b"\x08\x06"
     assert frame[28:32] == bytes(4)
@@ -215,7 +215,7 @@ def test_only_a_reply_to_us_for_the_address_counts() -> None:
     assert neighbours.parse_reply_sender(reply + bytes(18), ours, address) == other
     assert neighbours.parse_reply_sender(reply, other, address) == b""
     assert neighbours.parse_reply_sender(reply, ours, bytes([10, 9, 0, 101])) == b""
-    assert neighbours.parse_reply_sender(neighbours.probe(other, address), ours, address) == b""
+    assert neighbours.parse_reply_sender(neighbours.build_probe_frame(other, address), ours, address) == b""
     assert neighbours.parse_reply_sender(reply[:20], ours, address) == b""
 
 
@@ -230,9 +230,10 @@ def test_a_local_address_is_known_by_the_routing_table() -> None:
 
 def a_log(*events: dict[str, Any]) -> StreamLog:
     log = StreamLog(
-        "a", ticks=[make_clock_reading(10.0, 10.002, 1.001, 0.0), make_clock_reading(20.0, 20.002, 11.001, 10.0)]
+        "a",
+        clock_readings=[make_clock_reading(10.0, 10.002, 1.001, 0.0), make_clock_reading(20.0, 20.002, 11.001, 10.0)],
     )
-    log.seen += events
+    log.watch_events += events
     return log
 
 
@@ -247,9 +248,9 @@ def test_answers_become_samples_on_the_clock_of_the_drill() -> None:
     log = a_log(heard(2.25, ["w", 2.0, 2.1, "leader 4"], ["w", 2.2, 2.3, "mumble"], arp=arp))
     first, second = extract_samples(log, "a", answers)
     assert (first.asked_s, first.answered_s) == pytest.approx((11.0, 11.1))
-    assert (first.role, first.by, first.holders, first.mark) == ("leader", "a", ("a",), "4")
+    assert (first.role, first.observer, first.holders, first.mark) == ("leader", "a", ("a",), "4")
     assert second.holders == ("b", "02:00:00:00:00:99")
-    assert extract_samples(StreamLog("a", seen=log.seen), "a", answers) == ()
+    assert extract_samples(StreamLog("a", watch_events=log.watch_events), "a", answers) == ()
 
 
 # Findings
@@ -260,7 +261,7 @@ def found(at_s: float, **reasons: str) -> StatusSample:
     readings = {each: Reading(State.OK) for each in design.members}
     for host, reason in reasons.items():
         readings[Member("store", host)] = Reading(State.DEGRADED, reason=reason)
-    return sample_status(judge(design, readings), at_s)
+    return sample_status(derive_status(design, readings), at_s)
 
 
 def test_a_finding_has_a_begin_and_an_end_though_its_figures_change() -> None:
@@ -275,7 +276,7 @@ def test_a_host_that_does_not_answer_is_one_finding() -> None:
     readings = {each: Reading(State.OK) for each in design.members} | dict(
         unreachable_readings(design.on("a"), "no answer")
     )
-    assert [each.text for each in sample_status(judge(design, readings), 1).alarms] == ["a does not answer"]
+    assert [each.text for each in sample_status(derive_status(design, readings), 1).alarms] == ["a does not answer"]
 
 
 # What engines answer
@@ -284,32 +285,32 @@ def test_a_host_that_does_not_answer_is_one_finding() -> None:
 @pytest.mark.parametrize(
     ("answer", "held"),
     [
-        ("leader 4", Held(True, "timeline 4")),
-        ("replica", Held(False)),
+        ("leader 4", WatchSample(True, "timeline 4")),
+        ("replica", WatchSample(False)),
         ("leader", None),
         ("leader x", None),
         ("", None),
         ("FATAL: the database system is starting up", None),
     ],
 )
-def test_a_database_says_whether_it_writes(answer: str, held: Held | None) -> None:
+def test_a_database_says_whether_it_writes(answer: str, held: WatchSample | None) -> None:
     assert read_leading(answer) == held
 
 
 @pytest.mark.parametrize(
     ("answer", "held"),
     [
-        ("master 2", Held(True)),
-        ("master -", Held(True)),
-        ("master 0", Held(False)),
-        ("slave 0", Held(False)),
-        ("slave -", Held(False)),
+        ("master 2", WatchSample(True)),
+        ("master -", WatchSample(True)),
+        ("master 0", WatchSample(False)),
+        ("slave 0", WatchSample(False)),
+        ("slave -", WatchSample(False)),
         ("master", None),
         ("silent: TimeoutError", None),
         ("", None),
     ],
 )
-def test_a_cache_says_whether_it_accepts_writes(answer: str, held: Held | None) -> None:
+def test_a_cache_says_whether_it_accepts_writes(answer: str, held: WatchSample | None) -> None:
     assert read_accepts_writes(answer) == held
 
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as some
 
-from holdfast.drills.history import Kind, Outcome, Request
+from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.drills.statistics import is_keeping_up, is_steady, longest_gap, percentile, round_up
 
 MOMENTS = some.lists(some.floats(0, 100), max_size=30)
@@ -16,7 +16,7 @@ KEYS = some.sampled_from("abcdef")
 
 
 def write(key: str, outcome: Outcome, order: int = 0, ended_s: float = 1.0, tries: int = 1) -> Request:
-    return Request(Kind.WRITE, "/api/orders", 0.5, 0.6, ended_s, outcome, tries, key, order)
+    return Request(RequestKind.WRITE, "/api/orders", 0.5, 0.6, ended_s, outcome, tries, key, order)
 
 
 @given(MOMENTS, some.floats(0, 50), some.floats(50, 100))

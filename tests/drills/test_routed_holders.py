@@ -17,9 +17,9 @@ from tests.support.lab.providers import spec_on_page
 
 def said(host: str, from_s: float, to_s: float) -> tuple[Sample, ...]:
     """Return what a host says for 10 s, of which it holds the address for some."""
-    log = StreamLog(host, ticks=[make_clock_reading(0.0, 0.002, 0.001, 0.0)])
+    log = StreamLog(host, clock_readings=[make_clock_reading(0.0, 0.002, 0.001, 0.0)])
     moments = (number / 4 for number in range(41))
-    log.seen += ({"answers": [], "arp": None, "holds": [at, at, from_s <= at <= to_s]} for at in moments)
+    log.watch_events += ({"answers": [], "arp": None, "holds": [at, at, from_s <= at <= to_s]} for at in moments)
     return extract_samples(log, host, SampleContext({}, ADDRESS_ROLE, {}))
 
 
@@ -27,7 +27,7 @@ def said(host: str, from_s: float, to_s: float) -> tuple[Sample, ...]:
 def test_a_host_speaks_for_itself(address: str, here: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     told: dict[str, Any] = {}
     monkeypatch.setattr(watch, "emit_event", told.update)
-    watch.WatchSession({"period_s": 1, "watches": [], "address": address, "routed": True})._tell()
+    watch.WatchSession({"period_s": 1, "watches": [], "address": address, "routed": True})._report_round()
     assert (told["arp"], told["holds"][2]) == (None, here)
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.design.errors import SpecError
-from holdfast.design.failures import remedy
+from holdfast.design.failures import find_smallest_remedy
 from holdfast.design.site_findings import site_findings
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.lost_tail import without_tail
@@ -62,7 +62,7 @@ def test_check_names_what_each_site_lacks() -> None:
     assert "5432/tcp" in said
     assert "2379" not in said
     assert "without backups" not in str(list(site_findings(build_design(FILE + "  backup: {}"))))
-    assert remedy(design().spec) == ""
+    assert find_smallest_remedy(design().spec) == ""
 
 
 @pytest.mark.slow

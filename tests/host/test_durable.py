@@ -83,7 +83,7 @@ def test_drafts_of_a_crash_go_when_nobody_can_be_at_them(home: Path, monkeypatch
     (home / ".holdfast-reserve").touch()
     files.replace(home / "note", "")
     assert len(list(home.iterdir())) == 3
-    later = time.time() + files.ABANDONED_S + 1
+    later = time.time() + files.ABANDONED_AFTER_S + 1
     monkeypatch.setattr(time, "time", lambda: later)
     files.replace(home / "note", "")
     assert sorted(each.name for each in home.iterdir()) == [".holdfast-reserve", "note"]

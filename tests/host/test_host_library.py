@@ -11,7 +11,7 @@ from typing import Any, Literal, NamedTuple
 import pytest
 
 from holdfast.host import commands, locks, records, waiting
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 
 
 def is_gone(pid: int) -> bool:
@@ -27,7 +27,7 @@ def test_a_command_is_fed_and_its_output_is_text() -> None:
 
 
 def test_a_failure_names_the_program_and_its_last_words_but_no_argument() -> None:
-    with pytest.raises(Failed, match=r"^sh: exit code 3: one / two$"):
+    with pytest.raises(HostError, match=r"^sh: exit code 3: one / two$"):
         commands.output(("/bin/sh", "-c", "echo one >&2; echo two >&2; exit 3", "secret"), 30)
     assert commands.run(("/no/such/program",), 30).exit_code == commands.NOT_FOUND
 
@@ -36,28 +36,28 @@ def test_at_its_timeout_a_command_ends_with_all_that_it_has_started(tmp_path: Pa
     result = commands.run(("sh", "-c", "setsid sleep 600 & echo $! >pid; wait"), 1, cwd=tmp_path)
     assert result.timed_out
     assert waiting.holds_within(lambda: is_gone(int((tmp_path / "pid").read_text())), 10)
-    with pytest.raises(TimedOut):
-        result.checked()
+    with pytest.raises(TimedOutError):
+        result.stdout_or_raise()
 
 
 def test_a_command_that_is_read_while_it_runs_has_a_timeout_too() -> None:
     def read() -> None:
-        with commands.started(("sleep", "600"), 0.2) as process:
+        with commands.spawn(("sleep", "600"), 0.2) as process:
             assert process.stdout
             process.stdout.read()
 
-    with pytest.raises(TimedOut, match="sleep timed out"):
+    with pytest.raises(TimedOutError, match="sleep timed out"):
         read()
 
 
 def test_a_command_does_not_outlive_its_block() -> None:
-    with commands.started(("sleep", "600"), waiting.FOREVER) as process:
+    with commands.spawn(("sleep", "600"), waiting.FOREVER) as process:
         pass
     assert is_gone(process.pid)
 
 
 def test_a_pipe_fails_when_either_end_does() -> None:
-    assert commands.pipe(("echo", "rows"), ("cat",), 30).checked() == "rows\n"
+    assert commands.pipe(("echo", "rows"), ("cat",), 30).stdout_or_raise() == "rows\n"
     assert "torn" in commands.pipe(("sh", "-c", "echo half; echo torn >&2; exit 1"), ("cat",), 30).failure
     assert commands.pipe(("yes",), ("sh", "-c", "exit 4"), 30).exit_code == 4
     assert not commands.pipe(("yes",), ("true",), 30).ok
@@ -66,7 +66,7 @@ def test_a_pipe_fails_when_either_end_does() -> None:
 def test_a_wait_returns_what_it_waited_for_or_says_what_that_was() -> None:
     answers = iter((None, "", "a"))
     assert waiting.wait_until("a leader", lambda: next(answers), 30, 0.001) == "a"
-    with pytest.raises(TimedOut, match=r"timed out after 0\.05 s waiting for a leader"):
+    with pytest.raises(TimedOutError, match=r"timed out after 0\.05 s waiting for a leader"):
         waiting.wait_until("a leader", lambda: None, 0.05)
 
 
@@ -76,9 +76,13 @@ def test_a_wait_looks_once_more_at_its_timeout() -> None:
 
 
 def test_a_lock_has_one_holder(tmp_path: Path) -> None:
-    with locks.locked(tmp_path / "lock", 0), pytest.raises(locks.Busy), locks.locked(tmp_path / "lock", 0.1):
+    with (
+        locks.hold_lock(tmp_path / "lock", 0),
+        pytest.raises(locks.LockBusyError),
+        locks.hold_lock(tmp_path / "lock", 0.1),
+    ):
         pass
-    with locks.locked(tmp_path / "lock", 0):
+    with locks.hold_lock(tmp_path / "lock", 0):
         pass
 
 
@@ -116,6 +120,6 @@ def test_a_record_of_another_version_is_read() -> None:
     [{"phase": "secret"}, {"at": "secret"}, {"at": True}, {"kind": "secret"}, {"position": {}}, {"hosts": {"a": 1}}],
 )
 def test_a_malformed_record_is_refused_by_the_name_of_its_field(wrong: dict[str, Any]) -> None:
-    with pytest.raises(records.Malformed, match=f"Journal.{next(iter(wrong))}") as caught:
+    with pytest.raises(records.MalformedError, match=f"Journal.{next(iter(wrong))}") as caught:
         records.load(Journal, {"phase": "prepared"} | wrong)
     assert "secret" not in str(caught.value)

@@ -22,7 +22,7 @@ def disk_of_30_mib(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def repair(folder: Path, size_mib: float) -> Path:
     (folder / "data").mkdir()
     (folder / "data/table").write_bytes(os.urandom(int(size_mib * MIB)))
-    return quarantine.keep(folder / "data", folder / "quarantine")
+    return quarantine.move_in(folder / "data", folder / "quarantine")
 
 
 def test_the_oldest_entries_go_when_the_quarantine_outgrows_its_share(tmp_path: Path) -> None:

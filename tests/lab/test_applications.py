@@ -15,7 +15,7 @@ import pytest
 from holdfast.drills.statistics import is_steady, longest_gap
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import NotSentError, UnansweredError
-from holdfast.wire.http import HttpDoor
+from holdfast.wire.http import HttpClient
 from tests.support.lab.cluster import IGNORED, LabCluster
 from tests.support.lab.customers import CALM_GAP_S
 from tests.support.lab.measurements import Measured
@@ -127,7 +127,7 @@ async def gaps_without(cluster: LabCluster, host: str) -> dict[str, float]:
     over = asyncio.Event()
 
     async def visit(name: str) -> None:
-        door = HttpDoor(f"https://{cluster.vip}", cluster.authority, name=name)
+        door = HttpClient(f"https://{cluster.vip}", cluster.authority, name=name)
         while not over.is_set():
             with suppress(NotSentError, UnansweredError):
                 answer = await door.ask("GET", "/", timeout_s=1.0)

@@ -54,7 +54,7 @@ def slow_statement(cluster: LabCluster, slowly: str) -> Iterator[str]:
 def tired_disk(cluster: LabCluster) -> Iterator[str]:
     """The disk of the database's leader takes few writes, less than drills allow it."""
     host, lab = cluster.leader("postgres"), cluster.lab.plan.name
-    slow_disk.slow(lab, host, WRITES_PER_S)
+    slow_disk.throttle_disk(lab, host, WRITES_PER_S)
     try:
         yield f"the disk of {host}"
     finally:

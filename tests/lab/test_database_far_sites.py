@@ -14,7 +14,7 @@ from holdfast.components.valkey.names import names_of
 from holdfast.lab.router import ROUND_TRIP_VARIABLE
 from holdfast.lab.topology import OUTSIDE_ADDRESS
 from holdfast.model.programs import LIBRARY
-from holdfast.wire.http import HttpDoor
+from holdfast.wire.http import HttpClient
 from scripts.soak.receipts import CREATE_TABLES, describe_order_errors, place_order
 from tests.support.lab.checkout import requests
 from tests.support.lab.cluster import LabCluster
@@ -94,7 +94,7 @@ def assert_everywhere(database: Database, names: set[str]) -> None:
 def no_order_lost(database: Database) -> Iterator[None]:
     """Order at z while the block runs. Then every host has the earlier orders, and all that were acknowledged."""
     cluster, earlier = database.cluster, orders(database, "z")
-    door = HttpDoor(f"https://{cluster.design.spec.host('z').public}", trusted_ca(cluster), name=DOMAIN)
+    door = HttpClient(f"https://{cluster.design.spec.host('z').public}", trusted_ca(cluster), name=DOMAIN)
     with requests({"orders": (door, place_order)}) as record:
         yield
         record.wait_until_served()
@@ -104,7 +104,7 @@ def no_order_lost(database: Database) -> Iterator[None]:
 
 
 def ask_cache(cluster: LabCluster, host: str, *words: str) -> str:
-    facts = names_of(cluster.design.spec.of_kind("cache")[0]).facts
+    facts = names_of(cluster.design.spec.of_kind("cache")[0]).settings_file
     return cluster.inside(host, "env", f"--chdir={LIBRARY}", "python3", "-Bc", ASK_CACHE, facts, *words).strip()
 
 

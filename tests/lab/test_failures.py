@@ -55,10 +55,10 @@ def parts(design: Design, component: str) -> list[Unit]:
 
 def weaknesses_of(design: Design, cost: Cost) -> tuple[bool, bool]:
     """Whether pages and orders are served in the end."""
-    away = {name for name, outage in cost.outages.items() if outage.lasts}
-    door = {design.serving(kind) for kind in ("edge", "app")} | {"keepalived", "haproxy"}
+    away = {name for name, outage in cost.outages.items() if outage.lasts_until_repair}
+    door = {design.member_name_for(kind) for kind in ("edge", "app")} | {"keepalived", "haproxy"}
     pages = away.isdisjoint(door)
-    return pages, pages and design.serving("database") not in away
+    return pages, pages and design.member_name_for("database") not in away
 
 
 def served(cluster: LabCluster, failure: Failure) -> tuple[bool, bool]:
@@ -77,7 +77,10 @@ def answers(cluster: LabCluster, path: str, *options: str) -> bool:
 def test_what_a_failure_costs_is_foreseen(cluster: LabCluster, measured: Measured, failure: Failure) -> None:
     cost = cost_of(cluster.design, failure)
     with broken(cluster, failure):
-        time.sleep(max((each.seconds for each in cost.outages.values() if not each.lasts), default=0) + SETTLED_S)
+        time.sleep(
+            max((each.seconds for each in cost.outages.values() if not each.lasts_until_repair), default=0)
+            + SETTLED_S
+        )
         seen = served(cluster, failure)
     words = " and ".join(name for name, well in zip(("pages", "orders"), seen, strict=True) if well) or "nothing"
     measured("served in the end", words)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.app.php import RUN
+from holdfast.components.app.php import SOCKET_DIR
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.disk_space import disks_filled
@@ -28,7 +28,7 @@ PASSWORDS = b"ann:{SHA}" + base64.b64encode(hashlib.sha1(b"open").digest())
 ANN = "Basic " + base64.b64encode(b"ann:open").decode()
 LOGIN = f"AuthType Basic\nAuthName Staff\nAuthUserFile {ROOT}/.htpasswd\nRequire valid-user\n"
 PUBLIC = b'Header set Cache-Control "public, max-age=600"\n'
-PHP = f"unix:{RUN}/php.sock|fcgi://localhost"
+PHP = f"unix:{SOCKET_DIR}/php.sock|fcgi://localhost"
 PREPEND = f"E=PHP_VALUE:auto_prepend_file={ROOT}/uploads/nothing/s.png"
 TRANSLATED = f"E=PATH_TRANSLATED:{ROOT}/uploads/translated/s.php,E=REDIRECT_URL:/x"
 LEFT_BEHIND = ("error_log", "db.sql.gz", "db.sql.tar.gz", "wp-config.txt", "wp-config.PHP", "wp-config.php.bak")

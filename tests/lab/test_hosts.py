@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.drills.history import Kind, of_kind
+from holdfast.drills.history import RequestKind, requests_of_kind
 from tests.support.lab.cluster import LabCluster, lab_cluster, spec_of
 from tests.support.lab.customers import Customers
 from tests.support.lab.host_changes import (
@@ -29,7 +29,7 @@ def assert_served(customers: Customers, measured: Measured, during: str) -> None
     measured(f"{during}: orders, none lost", customers.assert_nothing_lost())
     measured(f"{during}: longest time without an order (s)", customers.writes_gap_s())
     measured(f"{during}: requests without a good answer at the first try", customers.failures())
-    assert [each for each in of_kind(customers.history, Kind.WRITE) if not each.ok] == []
+    assert [each for each in requests_of_kind(customers.history, RequestKind.WRITE) if not each.ok] == []
 
 
 def assert_members(cluster: LabCluster, asked: str) -> None:

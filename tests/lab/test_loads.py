@@ -15,7 +15,7 @@ from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.clients.endpoints import Application, applications
 from holdfast.drills.clients.loads import Loads
 from holdfast.drills.clients.sql import run_on_leader
-from holdfast.drills.history import Kind
+from holdfast.drills.history import RequestKind
 from holdfast.drills.record import CheckResult, Verdict
 from holdfast.runner import authority
 from holdfast.wire.base import UnansweredError
@@ -56,7 +56,7 @@ async def left_behind(loads: Loads) -> Left:
     assert loads.cache is not None
     schemas = await run_on_leader(loads.ledger._connector, lambda session: number(session, LEFT), 10.0)
     await loads.cache.read_back()
-    return Left(schemas, loads.present["cache write"] or frozenset())
+    return Left(schemas, loads.final_keys["cache write"] or frozenset())
 
 
 async def worked(cluster: LabCluster) -> tuple[Loads, Left]:
@@ -69,7 +69,7 @@ async def worked(cluster: LabCluster) -> tuple[Loads, Left]:
         await loads.stop()
         assert await loads.read_back() == {}
         found = checks(loads)
-        numbers = {each.name: each for each in loads.numbers(None)}
+        numbers = {each.name: each for each in loads.statistics(None)}
         assert {name: each.lost for name, each in numbers.items() if each.lost} == {}
         assert not_kept(found) == []
         await loads.clear()
@@ -120,10 +120,10 @@ def test_what_all_clients_saw_fits_together(cluster: LabCluster, measured: Measu
     with measured.in_time():
         # Of many only the reasons: what fails on a full computer fails in hundreds.
         assert Counter(each.reason for each in failed if each.reason != "the register had another value") == {}
-    writes = [each for history in loads.histories.values() for each in history if each.kind is Kind.WRITE]
+    writes = [each for history in loads.histories.values() for each in history if each.kind is RequestKind.WRITE]
     measured("operations", sum(map(len, loads.histories.values())))
     measured("of these writes", len(writes))
-    measured("refused by the limit of sessions", sum(each.refused for each in loads.all))
+    measured("refused by the limit of sessions", sum(each.skipped for each in loads.all))
 
 
 async def given_up(cluster: LabCluster) -> tuple[float, int]:

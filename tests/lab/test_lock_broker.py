@@ -12,7 +12,7 @@ import pytest
 from holdfast.components.etcd.broker import PORT, UNIT
 from holdfast.design.design import make_design
 from holdfast.design.load import load
-from holdfast.host.dcs import decoded, encoded
+from holdfast.host.dcs import decode_base64, encode_base64
 from holdfast.model.grouping import group_by_key
 from tests.support.lab.cluster import CLI, LabCluster, own_cluster
 from tests.support.lab.installed import run
@@ -39,7 +39,7 @@ layers:
     schedule: {tick: {command: "true", at: "*:*:0/10"}}
 """
 LEADER = "/holdfast/broker/leader"
-READ = ("/v3/kv/range", {"key": encoded(LEADER)})
+READ = ("/v3/kv/range", {"key": encode_base64(LEADER)})
 TAKEN_OVER_S = 30.0
 
 
@@ -103,7 +103,7 @@ def test_root_on_a_host_with_jobs_gets_only_its_own_lock(machines: LabCluster) -
     own, lease, outside = {"lock": "app"}, str(leader["lease"]), f"../../..{LEADER}"
     direct = [
         READ,
-        ("/v3/kv/put", {"key": encoded(LEADER), "value": encoded("w")}),
+        ("/v3/kv/put", {"key": encode_base64(LEADER), "value": encode_base64("w")}),
         ("/v3/lease/revoke", {"ID": lease}),
         ("/v3/cluster/member/remove", {"ID": str(members[0]["ID"])}),
     ]
@@ -117,7 +117,7 @@ def test_root_on_a_host_with_jobs_gets_only_its_own_lock(machines: LabCluster) -
     tries = [
         *((path, own | body, "403") for path, body in direct),
         ("/read", {"lock": "database", "name": "leader"}, "403"),
-        ("/read", own | {"name": outside, "range_end": encoded("\0")}, '{"text": ""}'),
+        ("/read", own | {"name": outside, "range_end": encode_base64("\0")}, '{"text": ""}'),
         ("/write", own | {"name": f"../{outside}", "text": "w", "lease": lease}, "{}"),
         ("/write", own | {"name": "large", "text": "x" * 1024}, "403"),
         ("/take", own | {"lease_s": 10, "lease": lease}, '{"lease": ""}'),
@@ -156,7 +156,7 @@ def test_worker_and_job_come_back_after_etcd_lost_all_data(machines: LabCluster)
     holder = worker(machines)
     time.sleep(12)
     (note,) = etcdctl(machines, "get /holdfast-single/broker/app/jobs/tick")["kvs"]
-    assert json.loads(decoded(note["value"]))["host"] == holder
+    assert json.loads(decode_base64(note["value"]))["host"] == holder
     machines.ready()
 
 

@@ -32,8 +32,8 @@ def monitor_of(cluster: LabCluster) -> Monitor:
             replace(address_of(cluster.file, cluster.design.spec, place), keepalive_timeout_s=TIMEOUT_S)
         )
 
-    hidden = Vault.beside(cluster.file).hidden()
-    return Monitor(cluster.design, open_wire, hidden=hidden, hypervisor=True, period_s=PERIOD_S)
+    hidden = Vault.beside(cluster.file).secret_names()
+    return Monitor(cluster.design, open_wire, secret_names=hidden, hypervisor=True, period_s=PERIOD_S)
 
 
 def interface_of(cluster: LabCluster, host: str) -> str:

@@ -32,11 +32,11 @@ def test_nothing_is_open_that_the_design_does_not_need(cluster: LabCluster, meas
     """Tried from outside and between machines; and nothing listens that only the firewall hides."""
     assert {port for _, port in ports.expected_targets(cluster.design, "")} == EDGE
     found = cluster.data("audit", "--lists", str(cluster.folder), expect=None)
-    looked_at = next(each["looked_at"] for each in found["checks"] if each["name"] == ports.NAME)
-    strange = [each for each in found["findings"] if each["check"] == ports.NAME]
+    looked_at = next(each["looked_at"] for each in found["checks"] if each["name"] == ports.CHECK_NAME)
+    strange = [each for each in found["findings"] if each["check"] == ports.CHECK_NAME]
     measured("unexpected ports", f"{len(strange)} ({looked_at})")
     assert strange == []
-    assert [each for each in found["unknown"] if each["check"] in ("servers", ports.NAME, tls.NAME)] == []
+    assert [each for each in found["unknown"] if each["check"] in ("servers", ports.CHECK_NAME, tls.CHECK_NAME)] == []
 
 
 def test_every_derived_flow_connects(cluster: LabCluster) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.drills.history import Kind, of_kind
+from holdfast.drills.history import RequestKind, requests_of_kind
 from holdfast.lab.processes import find_running_machines
 from tests.support.lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster, spec_of
 from tests.support.lab.customers import Customers
@@ -74,7 +74,7 @@ def unharmed(shop: LabCluster, measured: Measured) -> Iterator[Customers]:
     measured("orders, none lost", customers.assert_nothing_lost())
     measured("tries without a good answer", customers.failures())
     measured("pauses of orders over 1 s", str([round(each, 1) for each in customers.write_pauses_s(1.0)]))
-    assert not [each for each in of_kind(customers.history, Kind.WRITE) if not each.ok]
+    assert not [each for each in requests_of_kind(customers.history, RequestKind.WRITE) if not each.ok]
     with measured.in_time():
         customers.assert_gaps(GAP_S, GAP_S)
 

@@ -42,7 +42,7 @@ def test_a_plan_comes_up_and_survives_the_leaders_host(answers: Path, tmp_path: 
         assert_every_application_answers(cluster)
         main = [host.name for host in cluster.design.spec.by_site[0].hosts]
         if len(main) > 1:
-            (leader,) = set(leaders(status, cluster.design.serving("database"))) & set(main)
+            (leader,) = set(leaders(status, cluster.design.member_name_for("database"))) & set(main)
             cluster.power("off", leader)
             assert_every_application_answers(cluster)
             cluster.power("on", leader)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.components.galera.names import STATUS_UNIT, tool
+from holdfast.components.galera.names import STATUS_UNIT, tool_argv
 from holdfast.components.galera.service.guard import PID_FILE
 from holdfast.drills.faults.machines import ROTATING_WRITES_PER_S
 from holdfast.lab import slow_disk
@@ -100,13 +100,13 @@ def test_old_tables_are_named_and_converted_with_all_their_rows(site: LabCluster
     assert "no primary key in app.visits" in site.holdfast("status", expect=None).stdout
 
     other = next(each for each in site.hosts if each != writer)
-    assert "on the writer" in site.inside(other, "sh", "-c", f"{' '.join(tool('convert'))} 2>&1", check=False)
+    assert "on the writer" in site.inside(other, "sh", "-c", f"{' '.join(tool_argv('convert'))} 2>&1", check=False)
     with disks_filled(site, 81, [writer]):
-        assert "not converted: the disk lacks" in site.inside(writer, *tool("convert"), check=False)
-    site.inside(writer, *tool("convert"))
-    said = site.inside(writer, *tool("convert", "--drop-old"), check=False)
+        assert "not converted: the disk lacks" in site.inside(writer, *tool_argv("convert"), check=False)
+    site.inside(writer, *tool_argv("convert"))
+    said = site.inside(writer, *tool_argv("convert", "--drop-old"), check=False)
     assert ("old_notes: kept" in said, "old_visits: dropped" in said) == (True, True)
-    site.inside(writer, *tool("convert", "--drop-old", "--force"))
+    site.inside(writer, *tool_argv("convert", "--drop-old", "--force"))
     assert sql(site, "UPDATE notes SET body = 'x'; DELETE FROM visits WHERE at > 1000 ORDER BY at DESC") == ""
     counted = "SET wsrep_sync_wait = 1; SELECT count(*) FROM notes; SELECT count(*), sum(twice) FROM visits"
     assert [as_root(site, host, counted).split() for host in site.hosts] == [["100", "1000", "1001000"]] * 3
@@ -118,8 +118,8 @@ def test_a_table_that_only_the_writer_has_is_converted_with_all_its_rows(site: L
     writer = site.leader("galera")
     made = "CREATE TABLE copied (n INT AUTO_INCREMENT KEY) ENGINE=MyISAM SELECT seq AS n FROM seq_1_to_50"
     assert sql(site, f"{made}; DELETE FROM copied WHERE n = 50") == ""
-    site.inside(writer, *tool("convert"))
-    site.inside(writer, *tool("convert", "--drop-old", "--force"))
+    site.inside(writer, *tool_argv("convert"))
+    site.inside(writer, *tool_argv("convert", "--drop-old", "--force"))
     assert sql(site, "INSERT INTO copied VALUES ()") == ""
     counted = "SET wsrep_sync_wait = 1; SELECT count(*), max(n) FROM copied"
     assert [as_root(site, host, counted).split() for host in site.hosts] == [["50", "51"]] * 3
@@ -237,7 +237,7 @@ def test_a_replica_that_cannot_keep_up_stands_aside(site: LabCluster, measured: 
     begun = site.inside(host, "date", "+@%s").strip()
     load = "BEGIN NOT ATOMIC FOR i IN 1 .. 3000 DO INSERT INTO orders VALUES (); END FOR; END"
     with Orders(site) as orders:
-        slow_disk.slow(lab, host, ROTATING_WRITES_PER_S)
+        slow_disk.throttle_disk(lab, host, ROTATING_WRITES_PER_S)
         try:
             begun_s = time.monotonic()
             assert sql(site, f"SET max_statement_time = 60;\nDELIMITER //\n{load}//") == ""

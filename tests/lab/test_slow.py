@@ -49,7 +49,7 @@ def slowed(cluster: LabCluster, times: int) -> Iterator[None]:
         finally:
             stutter.kill()
             stutter.wait()
-            freezer.freezer("thaw", name, SLOW)
+            freezer.run_freezer("thaw", name, SLOW)
 
 
 def assert_nothing_false(status: Status) -> None:

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import pytest
 
-from holdfast.drills.history import Kind
+from holdfast.drills.history import RequestKind
 from tests.support.lab.cluster import LabCluster, describe
 from tests.support.lab.customers import Customers
 from tests.support.lab.measurements import Measured
@@ -170,14 +170,14 @@ def test_any_one_process_may_end(cluster: LabCluster, measured: Measured, how: s
         began_s.append(time.monotonic())
     late = []
     for ending, span_s in zip(endings, pairwise(began_s), strict=True):
-        reads_s, writes_s = (shop.gap_between(kind, *span_s) for kind in (Kind.READ, Kind.WRITE))
+        reads_s, writes_s = (shop.gap_between(kind, *span_s) for kind in (RequestKind.READ, RequestKind.WRITE))
         measured(f"{ending.name}: longest gap between reads, orders (s)", f"{reads_s:.2f} {writes_s:.2f}")
         if reads_s > READS_BACK_S or writes_s > ending.writes_back_s:
             late.append(ending.name)
     measured("failed requests", shop.failures())
     measured("acknowledged orders, none lost", shop.assert_nothing_lost())
     with measured.in_time():
-        assert late == [], f"{shop.troubles(Kind.READ)}\n{shop.troubles(Kind.WRITE)}"
+        assert late == [], f"{shop.troubles(RequestKind.READ)}\n{shop.troubles(RequestKind.WRITE)}"
 
 
 @pytest.mark.long

@@ -10,7 +10,7 @@ import pytest
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.lab.image import lowerdir, required_contents
-from holdfast.model.parts import Certificate, File, Unit, User, put_values
+from holdfast.model.parts import Certificate, File, Unit, User, fill_values
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
 from tests.support.lab.cluster import LabCluster
@@ -68,7 +68,7 @@ def written(design: Design, file: Path, folder: Path) -> None:
         if isinstance(part, File):
             path = folder / part.path.lstrip("/")
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(put_values(part.content, values))
+            path.write_text(fill_values(part.content, values))
             path.chmod(part.mode)
             checks.append(f"chown {part.owner}:{part.group} {part.path}")
             checks += [f"sh -n {part.path}"] if part.content.startswith("#!/bin/sh") else []

@@ -81,7 +81,7 @@ def databases(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
 @pytest.fixture(scope="module", params=TILLS, ids=lambda till: till.engine)
 def site(databases: LabCluster, request: pytest.FixtureRequest) -> Site:
     till = request.param
-    site = Site(databases, till, databases.leader(databases.design.serving(till.database)))
+    site = Site(databases, till, databases.leader(databases.design.member_name_for(till.database)))
     site.create_database("old_site", (ROOT / f"tests/data/dumps/{till.engine}-source.sql").read_text())
     site.load(site.dump(), "--replace")
     return site

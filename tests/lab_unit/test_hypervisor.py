@@ -11,7 +11,7 @@ from holdfast.lab import disk, freezer, partitions, power, slow_disk, slow_link
 from holdfast.lab.computer import module_argv
 from holdfast.lab.frames import MAX_QUEUED_FRAMES, DelayQueue
 from holdfast.lab.hypervisor import LabHypervisor
-from holdfast.lab.plan import LabError, LabPlan, MachinePlan, delayed_link_name, link_name, plan_of, table_name
+from holdfast.lab.plan import LabError, LabPlan, MachinePlan, delayed_link_name, link_name, parse_plan, table_name
 from holdfast.model.fault import HYPERVISOR, Hypervisor, Injection
 from holdfast.model.probes import Output
 
@@ -194,7 +194,7 @@ def test_blows_fall_underneath_and_can_be_undone() -> None:
         *lines,
     )
     assert {injection.place for injection in injections} == {HYPERVISOR}
-    assert not any(injection.once for injection in injections)
+    assert not any(injection.is_one_off for injection in injections)
 
 
 def test_a_frozen_machine_is_silent_too() -> None:
@@ -208,7 +208,7 @@ def test_power_comes_back_without_a_cluster_file() -> None:
     (heal,) = HYPERVISOR_OF_LAB.power_off("a").heal
     assert heal[1:4] == ("-I", "-m", "holdfast.lab.power_on")
     assert heal[5] == "a"
-    plan = plan_of(heal[4])
+    plan = parse_plan(heal[4])
     assert (plan.machines, plan.network, plan.reserved) == (PLAN.machines, PLAN.network, PLAN.reserved)
     assert plan.packages == ()
 
@@ -232,7 +232,7 @@ def test_fault_tables_of_this_lab_are_found_among_others() -> None:
 
 
 def test_a_cut_that_is_only_tried_is_never_listed() -> None:
-    tried = partitions.lose(PLAN, ("a",), 50).tried
+    tried = partitions.lose(PLAN, ("a",), 50).check_argv
     assert tried[:2] == ("nft", "--check")
     assert "delete" not in tried[2]
 
@@ -260,10 +260,10 @@ def cables() -> Iterator[tuple[socket.socket, socket.socket]]:
 def test_frames_wait_for_their_time_and_keep_their_order(cables: tuple[socket.socket, socket.socket]) -> None:
     lag = DelayQueue(delay_s=0.5, jitter_s=0.0, seed="x")
     for number in range(3):
-        lag.hold(b"%d" % number, cables[0], now_s=10.0)
+        lag.push(b"%d" % number, cables[0], now_s=10.0)
     assert lag.wait_s(10.2) == pytest.approx(0.3)
-    assert lag.due(10.4) == []
-    assert [frame for frame, _ in lag.due(10.5)] == [b"0", b"1", b"2"]
+    assert lag.pop_due(10.4) == []
+    assert [frame for frame, _ in lag.pop_due(10.5)] == [b"0", b"1", b"2"]
     assert lag.wait_s(11.0) is None
 
 
@@ -271,9 +271,9 @@ def test_jitter_is_bounded_and_the_same_every_time(cables: tuple[socket.socket, 
     def order() -> list[bytes]:
         lag = DelayQueue(delay_s=0.5, jitter_s=0.2, seed="x")
         for number in range(50):
-            lag.hold(b"%d" % number, cables[0], now_s=10.0)
-        assert lag.due(10.3) == []
-        return [frame for frame, _ in lag.due(10.7)]
+            lag.push(b"%d" % number, cables[0], now_s=10.0)
+        assert lag.pop_due(10.3) == []
+        return [frame for frame, _ in lag.pop_due(10.7)]
 
     assert len(order()) == 50
     assert order() == order() != [b"%d" % number for number in range(50)]
@@ -282,5 +282,5 @@ def test_jitter_is_bounded_and_the_same_every_time(cables: tuple[socket.socket, 
 def test_a_full_cable_loses_what_comes(cables: tuple[socket.socket, socket.socket]) -> None:
     lag = DelayQueue(delay_s=0.0, jitter_s=0.0, seed="x")
     for _ in range(MAX_QUEUED_FRAMES + 5):
-        lag.hold(b"x", cables[0], now_s=10.0)
-    assert len(lag.due(10.0)) == MAX_QUEUED_FRAMES
+        lag.push(b"x", cables[0], now_s=10.0)
+    assert len(lag.pop_due(10.0)) == MAX_QUEUED_FRAMES

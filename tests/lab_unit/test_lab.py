@@ -51,7 +51,7 @@ def test_gateway_is_the_first_address_nobody_uses() -> None:
 def test_a_full_network_has_no_gateway() -> None:
     full = a_plan(network="10.77.0.8/30", reserved=("10.77.0.9",), machines=(MachinePlan("a", "10.77.0.10"),))
     with pytest.raises(LabError, match="larger network"):
-        plan.check(full)
+        plan.check_plan(full)
 
 
 @pytest.mark.parametrize(
@@ -73,11 +73,11 @@ def test_a_full_network_has_no_gateway() -> None:
 )
 def test_a_plan_that_cannot_be_is_refused(changes: dict[str, object], complaint: str) -> None:
     with pytest.raises(LabError, match=complaint):
-        plan.check(a_plan(**changes))
+        plan.check_plan(a_plan(**changes))
 
 
 def test_a_sound_plan_is_accepted() -> None:
-    plan.check(a_plan())
+    plan.check_plan(a_plan())
 
 
 def test_what_is_made_does_not_move() -> None:
@@ -151,7 +151,7 @@ def test_machines_get_no_resolver_that_only_this_computer_can_reach() -> None:
 def test_process_status_is_read() -> None:
     text = "Name:\tsystemd\nState:\tS (sleeping)\nPPid:\t4711\nNSpid:\t4712\t1\n"
     assert processes.parse_status(text) == processes.ProcessStatus(
-        parent=4711, zombie=False, inner_pid=1, program=False
+        parent=4711, zombie=False, inner_pid=1, has_program=False
     )
     ended = processes.parse_status("Name:\tsh\nState:\tZ (zombie)\nPPid:\t1\nNSpid:\t9\n")
     assert ended == processes.ProcessStatus(1, True, 0, False)

@@ -13,7 +13,7 @@ from holdfast.drills.clients.endpoints import applications
 from holdfast.lab import guest, owner, partitions, provider_rules, topology
 from holdfast.lab.api import digitalocean, generic, hetzner
 from holdfast.lab.api.cloud import MOVE_S, REQUEST_QUOTA, Cloud, Move, Request, resource_id
-from holdfast.lab.plan import LabError, LabPlan, Topology, layout, plan_of, refuse_change, serialize_plan
+from holdfast.lab.plan import LabError, LabPlan, Topology, layout, parse_plan, refuse_change, serialize_plan
 from holdfast.model.errors import UsageError
 from holdfast.runner.authority import new_authority
 from holdfast.workflows.lab import lab_of
@@ -25,8 +25,8 @@ from tests.support.lab_plans import VIP, A, B, a_plan
 def test_the_file_of_each_page_fits_its_network(kind: Topology, tmp_path: Path) -> None:
     cluster = furnished(tmp_path, spec_on_page(kind))
     plan = lab_of(cluster.file, cluster.design, topology=kind).plan
-    topology.check(plan)
-    assert plan_of(serialize_plan(plan)).topology is kind
+    topology.check_topology(plan)
+    assert parse_plan(serialize_plan(plan)).topology is kind
     assert "cloud-init" in plan.packages
 
 
@@ -34,7 +34,7 @@ def test_drills_visit_any_three_servers_at_their_public_addresses(tmp_path: Path
     cluster = furnished(tmp_path, spec_on_page(Topology.PUBLIC))
     (tmp_path / "ca.crt").write_text(new_authority("shop", datetime.now(UTC)).certificate)
     (shop,) = applications(cluster.design, tmp_path / "ca.crt")
-    assert len(shop.others) == 2
+    assert len(shop.fallbacks) == 2
 
 
 def test_a_plain_lab_has_nothing_of_a_provider(tmp_path: Path) -> None:
@@ -70,7 +70,7 @@ def test_a_file_that_does_not_fit_is_refused(page: Topology, kind: Topology, com
 )
 def test_a_plan_that_does_not_fit_is_refused(plan: LabPlan, complaint: str) -> None:
     with pytest.raises(LabError, match=complaint):
-        topology.check(plan)
+        topology.check_topology(plan)
 
 
 def test_a_lab_keeps_its_topology() -> None:

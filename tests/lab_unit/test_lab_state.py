@@ -83,7 +83,7 @@ def test_a_lab_does_not_get_secrets_that_were_set_before_it(desk: Desk) -> None:
 def test_real_servers_get_no_secret_of_an_earlier_lab(desk: Desk, removed_by_version_1_0: bool) -> None:
     succeed(desk, "lab up")
     deploy(desk)
-    lab_secrets = set(vault().hidden())
+    lab_secrets = set(vault().secret_names())
     desk.machines = {name: Settled(name) for name in "abc"}
     if removed_by_version_1_0:
         (STATE / LAB_KEY_FILE).unlink()
@@ -93,7 +93,7 @@ def test_real_servers_get_no_secret_of_an_earlier_lab(desk: Desk, removed_by_ver
     assert desk.line() == ()
     deploy(desk)
     assert lab_secrets
-    assert lab_secrets.isdisjoint(vault().hidden())
+    assert lab_secrets.isdisjoint(vault().secret_names())
 
 
 @pytest.mark.slow

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from holdfast.components.prometheus.alerts import DEDICATED_ALERTS, HOST_ALERTS
-from holdfast.design.cluster_status import judge
-from holdfast.model.probes import Reading, State, worst
+from holdfast.design.cluster_status import derive_status
+from holdfast.model.probes import Reading, State, merge_readings
 from holdfast.model.warnings import Code, by_code
 from tests.support import project
 from tests.support.layouts import home
@@ -63,8 +63,8 @@ def test_texts_of_one_code_are_joined_and_empty_ones_dropped() -> None:
 
 def test_status_has_the_warnings_of_all_probes_by_code_and_as_one_text() -> None:
     design = home("base")
-    reading = worst(
+    reading = merge_readings(
         (Reading(State.OK, warnings={Code.JOB_FAILED: "a"}), Reading(State.DOWN, warnings={Code.JOB_DELAYED: "b"}))
     )
-    member = judge(design, dict.fromkeys(design.members, reading)).as_json()["members"][0]
+    member = derive_status(design, dict.fromkeys(design.members, reading)).as_json()["members"][0]
     assert (member["warnings"], member["warning"]) == ({"JOB_FAILED": "a", "JOB_DELAYED": "b"}, "a; b")

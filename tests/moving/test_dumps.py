@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from holdfast.components.galera import dump_loading as mysql
-from holdfast.components.galera.dump_rules import Translation as MysqlTranslation
+from holdfast.components.galera.dump_rules import DumpTranslator as MysqlTranslation
 from holdfast.components.postgres import dump_loading as postgres
-from holdfast.components.postgres.dump_rules import Translation as PostgresTranslation
+from holdfast.components.postgres.dump_rules import DumpTranslator as PostgresTranslation
 from holdfast.model.dump import Answer, DumpContents, DumpError, Query, Refusal, SqlScript
 from holdfast.model.errors import Exit
 from holdfast.moving.source import InputFile
@@ -32,7 +32,7 @@ def pieces(text: bytes, size: int = 7) -> Iterator[bytes]:
 def run_of(translation: MysqlTranslation | PostgresTranslation, text: bytes) -> list[str]:
     """What is run of a dump, each in one line; rows after an arrow."""
     found = []
-    for each in translation.steps(pieces(text)):
+    for each in translation.translate(pieces(text)):
         rows = b"".join(each.rows or ()).decode()
         found.append(" ".join(each.text.decode().split()) + (f" → {rows!r}" if each.rows is not None else ""))
     return found
@@ -381,5 +381,5 @@ def test_an_archive_that_leads_out_of_the_folder_is_refused(tmp_path: Path) -> N
 def test_sentences_of_a_dump_name_each_thing_once() -> None:
     contents = DumpContents()
     for _ in range(2):
-        contents.note("became InnoDB", "a")
+        contents.record_change("became InnoDB", "a")
     assert contents.changed == {"became InnoDB": {"a": None}}

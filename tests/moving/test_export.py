@@ -9,8 +9,8 @@ import pytest
 
 from holdfast.components.galera.dump_export import DUMP_COMMAND
 from holdfast.components.galera.service.facts import LARGE_PACKETS
-from holdfast.host.errors import Failed
-from holdfast.host.packing import despite_deletions
+from holdfast.host.errors import HostError
+from holdfast.host.packing import retry_on_deleted_files
 from holdfast.model.errors import Exit
 from holdfast.moving.uploads import Size, assign_to_folders, open_uploads
 from tests.support.cli import Desk, a_shop
@@ -59,7 +59,7 @@ def test_mariadb_exports_rows_as_large_as_it_restores() -> None:
     ("why", "passes"), [("Stale file handle", 3), ("No such file or directory", 3), ("Input/output error", 1)]
 )
 def test_only_a_file_that_was_deleted_under_tar_repeats_the_packing(why: str, passes: int) -> None:
-    pack = Mock(side_effect=Failed(f"tar: f: Read error at byte 0, while reading 3 bytes: {why}"))
-    with pytest.raises(Failed, match=why):
-        despite_deletions(pack, Failed)
+    pack = Mock(side_effect=HostError(f"tar: f: Read error at byte 0, while reading 3 bytes: {why}"))
+    with pytest.raises(HostError, match=why):
+        retry_on_deleted_files(pack, HostError)
     assert pack.call_count == passes

@@ -9,9 +9,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from holdfast.components.app.spec import directory
+from holdfast.components.app.spec import working_dir
 from holdfast.components.galera.dump_loading import DUMPS
-from holdfast.components.galera.dump_rules import Translation
+from holdfast.components.galera.dump_rules import DumpTranslator
 from holdfast.components.galera.dump_text import replace_strings
 from holdfast.model.errors import Exit
 from holdfast.model.parts import File
@@ -83,7 +83,7 @@ def test_lengths_that_cannot_be_corrected_are_not_made_wrong(text: str) -> None:
 def test_texts_of_a_dump_change_as_the_database_would_read_them() -> None:
     rows = rb"""(1,'s:23:\"it''s\nhttp://old.example\";','it''s',0x27)"""
     dump = b"INSERT INTO `it's` VALUES " + rows + b";\n-- Dump completed\n"
-    (insert,) = Translation(edit=lambda _, text, _fits: relocated(text) or text).steps([dump])
+    (insert,) = DumpTranslator(edit=lambda _, text, _fits: relocated(text) or text).translate([dump])
     assert insert.text.endswith(rb"""(1,'s:28:"it\'s\nhttps://new.example.org";','it''s',0x27)""")
     assert DUMPS.texts
     assert list(DUMPS.texts([dump], "it's")) == [b's:23:"it\'s\nhttp://old.example";', b"it's"]
@@ -100,7 +100,7 @@ def test_texts_of_a_dump_change_as_the_database_would_read_them() -> None:
     ],
 )
 def test_a_counter_gets_the_key_that_innodb_needs(text: bytes, added: list[str]) -> None:
-    steps = Translation().steps([b"CREATE TABLE `a` (" + text + b";\n-- Dump completed\n"])
+    steps = DumpTranslator().translate([b"CREATE TABLE `a` (" + text + b";\n-- Dump completed\n"])
     run = " ".join(each.text.decode() for each in steps)
     assert re.findall(r"KEY \(`n`\), ...", run) == added
 
@@ -153,7 +153,7 @@ def doings(desk: Desk) -> set[str]:
 
 def as_if_imported(desk: Desk) -> None:
     vault = Vault.beside(desk.folder / "cluster.yaml")
-    vault.note_import("app")
+    vault.record_import("app")
     vault.save()
 
 
@@ -179,7 +179,7 @@ def test_a_move_writes_all_files_and_the_site_is_closed_until_its_import(desk: D
     assert design.spec.mail
     assert design.spec.mail.user == "we@b.example"
     assert set(design.spec.domains) == {"www.old-bakery.example", "old-bakery.example"}
-    assert f"'{directory(design.spec.layers['app'])}/wordfence-waf.php'" in (site / ".user.ini").read_text()
+    assert f"'{working_dir(design.spec.layers['app'])}/wordfence-waf.php'" in (site / ".user.ini").read_text()
     assert doings(desk) == set()
     as_if_imported(desk)
     assert doings(desk) == {"visitors", "cron"}
@@ -243,7 +243,7 @@ def test_a_value_that_would_be_cut_off_keeps_the_old_address(desk: Desk, rows: s
     )
     table = "CREATE TABLE `t` (`id` decimal(9,2), `short` varchar(12), `long` text, KEY (`id`,`short` DESC));\n"
     dump = f"{table}INSERT INTO `t` {rows};\n-- Dump completed\n".replace("U'", "http://a.b'")
-    _, insert = Translation(edit=rewriting).steps([dump.encode()])
+    _, insert = DumpTranslator(edit=rewriting).translate([dump.encode()])
     assert ("'äähttp://a.b'" in insert.text.decode(), rewriting.changed, rewriting.left) == (True, {"t": 3}, {"t": 1})
 
 

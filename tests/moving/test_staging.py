@@ -63,8 +63,8 @@ def test_a_copy_has_no_secret_of_production_and_no_way_to_its_data(engine: str) 
     assert {name for text in files.values() for name in values_in(text)}.isdisjoint(
         each.name for each in before.secrets()
     )
-    (reach,) = (each for each in after.contexts[COPY].outgoing.reaches if "staging" in each.untrusted.user.name)
-    assert (reach.uses, 587 in reach.untrusted.barred) == ((("127.0.0.1", 25),), True)
+    (reach,) = (each for each in after.contexts[COPY].outgoing.allowed if "staging" in each.untrusted.user.name)
+    assert (reach.uses, 587 in reach.untrusted.blocked_ports) == ((("127.0.0.1", 25),), True)
     relay = after.parts[Member("exim", "b")]
     assert any("queue=catch.staging_app" in each.content for each in relay if isinstance(each, File))
     environment = files["/etc/holdfast/app-staging_app.env"]
@@ -96,8 +96,8 @@ def test_an_application_may_still_be_called_staging() -> None:
 
 def test_a_copy_leaves_a_fifth_of_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((0, disks.MIB, 1000, 300, 300, 0, 0, 0, 0, 0)))
-    assert not disks.refuses_copy(tmp_path, 99 * disks.MIB)
-    assert "lacks 51 MB" in disks.refuses_copy(tmp_path, 150 * disks.MIB)
+    assert not disks.find_copy_obstacle(tmp_path, 99 * disks.MIB)
+    assert "lacks 51 MB" in disks.find_copy_obstacle(tmp_path, 150 * disks.MIB)
 
 
 # What comes back

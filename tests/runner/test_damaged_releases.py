@@ -119,7 +119,7 @@ def test_apply_mends_a_live_release_host_by_host_and_out_of_use(tmp_path: Path) 
     lab, archive = Lab(tmp_path), Archive("/opt/store/releases/1", "store", "1" * 64, unit="store.service")
     lab.roles(a="replica", b="replica", c="replica")
     lab.toys = TOYS | {"store": replace(TOYS["store"], build=lambda each: (*TOYS["store"].build(each), archive))}
-    Releases.beside(lab.file).keep(archive.digest, tuple)
+    Releases.beside(lab.file).store(archive.digest, tuple)
     lab.apply()
     key, a = f"archive:{archive.path}", lab.machines["a"]
     a.damaged[key] = {"state": "differs", "why": "damaged or missing: 'page'", "live": True}

@@ -43,12 +43,12 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def released(root: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, int]:
     """Bring a source to a server as an apply does; return where it is there, and how many parts had to travel."""
     store, digest = Releases(root.parent / "store"), source_digest(root)
-    store.keep(digest, lambda: source_files(root))
+    store.store(digest, lambda: source_files(root))
     place = {"path": str(root.parent / "releases" / digest[:12]), "beside": ""}
-    parts = sorted(pieces_of(store.packed(digest)))
+    parts = sorted(pieces_of(store.archive_path(digest)))
 
     def send(content: str, **more: str) -> None:
-        data = store.packed(content).read_bytes()
+        data = store.archive_path(content).read_bytes()
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(data)))
         unpack.answer(place | more | {"size_bytes": len(data), "keep": 5})
 
@@ -84,8 +84,8 @@ def test_only_what_changed_travels(site: Path, monkeypatch: pytest.MonkeyPatch) 
     # What no release of the line has any more is gone here, too.
     store = Releases(site.parent / "store")
     store.pin({"app": source_digest(site)})
-    kept = pieces_of(store.packed(source_digest(site)))
-    assert store.there() == {source_digest(site), *kept}
+    kept = pieces_of(store.archive_path(source_digest(site)))
+    assert store.stored_digests() == {source_digest(site), *kept}
 
 
 def test_a_new_release_inherits_no_damage(site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -147,11 +147,11 @@ def test_of_what_was_built_only_what_changed_travels(
 
     def built() -> int:
         own = shutil.copytree(site, tmp_path / "own", symlinks=True)
-        build.send_release(own, (), store.there())
+        build.send_release(own, (), store.stored_digests())
         shutil.rmtree(own)
         events = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
         for part, chunks in groupby(events, itemgetter("part")):
-            with store.receiving(source_digest(site) if part == "release" else part) as file:
+            with store.open_new_archive(source_digest(site) if part == "release" else part) as file:
                 file.writelines(base64.b64decode(each["data"]) for each in chunks)
         assert contents(released(site, monkeypatch)[0]) == contents(site)
         return len({each["part"] for each in events} - {"release"})

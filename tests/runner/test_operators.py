@@ -38,9 +38,9 @@ def test_other_keys_are_taken_out_of_both_files_and_put_aside(tmp_path: Path) ->
     wanted = [f"{ANN} ann"]
     (tmp_path / "authorized_keys").write_text(f"{ANN} ann\n")
     (tmp_path / "authorized_keys2").write_text(f"no-pty {BOB} bob\n")
-    assert not operators.is_settled(tmp_path, wanted)
-    operators.settle(tmp_path, wanted)
-    assert operators.is_settled(tmp_path, wanted)
+    assert not operators.has_only_allowed_keys(tmp_path, wanted)
+    operators.authorize_only(tmp_path, wanted)
+    assert operators.has_only_allowed_keys(tmp_path, wanted)
     assert [path.name for path in tmp_path.iterdir() if BOB in path.read_text()] == ["removed_keys"]
 
 
@@ -58,9 +58,9 @@ async def log_in(folder: Path, key: Path | None) -> None:
     allowed = asyncssh.import_authorized_keys(ANN)
     async with asyncssh.listen("127.0.0.1", 0, server_host_keys=[PRIVATE], authorized_client_keys=allowed) as server:
         where = ("a", "127.0.0.1", server.get_port(), "root", key, folder / "known.json")
-        await (await ssh.connect(Address(*where, listed=(BOB, ANN)))).close()
+        await (await ssh.connect(Address(*where, allowed_keys=(BOB, ANN)))).close()
         with pytest.raises(WireError, match="lock yourself out"):
-            await ssh.connect(Address(*where, listed=(BOB,)))
+            await ssh.connect(Address(*where, allowed_keys=(BOB,)))
 
 
 @pytest.mark.slow

@@ -14,11 +14,22 @@ import pytest
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.model.finding import Finding
-from holdfast.model.preflight import Card, Echo, Facts, Identity, Listener, Packages, Place, Reach, Route, Target
+from holdfast.model.preflight import (
+    Echo,
+    Identity,
+    InterfaceInfo,
+    Listener,
+    Packages,
+    PathStatus,
+    PreflightFacts,
+    Reach,
+    Route,
+    Target,
+)
 from holdfast.model.probes import Output
 from holdfast.model.spec import Spec
 from holdfast.runner import agent
-from holdfast.runner.fleet import Fleet, look
+from holdfast.runner.fleet import Fleet, inspect_hosts
 from holdfast.runner.onhost import facts as gathering
 from holdfast.runner.onhost import sources
 from holdfast.runner.onhost.reach import NO_ANSWER, Prober
@@ -38,13 +49,13 @@ DEBIAN = (
 )
 UBUNTU = DEBIAN.replace("debian", "ubuntu").replace("Debian GNU/Linux 13 (trixie)", "Ubuntu 22.04.5 LTS")
 PACKAGES = Packages(missing=("curl",), asked=True, releases=("trixie", "trixie-security", "trixie-updates"))
-FIT = Facts(
+FIT = PreflightFacts(
     container=False,
     lacking=(),
     mapped=False,
     memory_bytes=1990 * MB,
     available_bytes=1700 * MB,
-    places=tuple(Place(path, "/", "ext4", 20 * GB, 18 * GB, 10**6) for path in machine.REQUIRED_FREE),
+    places=tuple(PathStatus(path, "/", "ext4", 20 * GB, 18 * GB, 10**6) for path in machine.REQUIRED_FREE),
     flush_s=0.001,
     packages=PACKAGES,
     synchronised=False,
@@ -68,7 +79,7 @@ def shop() -> Design:
 
 
 def identity(host: str, *addresses: str, mtu: int = 1500, **other: Any) -> Identity:
-    card = Card("eth0", mtu, addresses or (f"{ADDRESSES[host]}/24",))
+    card = InterfaceInfo("eth0", mtu, addresses or (f"{ADDRESSES[host]}/24",))
     return replace(Identity(host, host, host, host, "amd64", (card,)), **other)
 
 
@@ -88,7 +99,7 @@ def judged(b: Identity | None = None, first: bool = True, **facts: Any) -> tuple
 
 
 def verdicts(found: Iterable[Finding]) -> list[tuple[str, bool]]:
-    return [(each.check, each.refuses) for each in merge_obstacles(found)]
+    return [(each.check, each.fails_preflight) for each in merge_obstacles(found)]
 
 
 def test_fit_servers_pass_in_silence() -> None:
@@ -150,7 +161,7 @@ def test_fit_servers_pass_in_silence() -> None:
 )
 def test_a_mistake_on_a_server_is_named_once(facts: dict[str, Any], check: Check, refuses: bool, words: str) -> None:
     (found,) = judged(**facts)
-    assert (found.check, found.refuses, found.hosts) == (check, refuses, ("b",))
+    assert (found.check, found.fails_preflight, found.hosts) == (check, refuses, ("b",))
     assert words in found.what
 
 
@@ -205,7 +216,7 @@ def test_the_floating_address_of_a_running_cluster_is_not_in_the_way() -> None:
 def test_a_system_that_cannot_be_used_is_refused(output: Output, words: str) -> None:
     found = system.check_usable("a", system.SystemInfo(output, 0, 0))
     assert found is not None
-    assert found.refuses
+    assert found.fails_preflight
     assert words in found.what
 
 
@@ -213,7 +224,7 @@ def test_a_look_that_fails_on_another_system_says_so() -> None:
     def old_python(argv: tuple[str, ...], _stdin: bytes) -> Output:
         return Output(1, stderr="ImportError: Unpack") if argv == agent.ARGV else Output(0, UBUNTU)
 
-    _, failures = asyncio.run(look(shop(), Fleet({"a": FakeWire("a", old_python)}, {}), {}, frozenset()))
+    _, failures = asyncio.run(inspect_hosts(shop(), Fleet({"a": FakeWire("a", old_python)}, {}), {}, frozenset()))
     assert failures["a"].startswith("a: it runs Ubuntu")
 
 
@@ -224,7 +235,7 @@ def test_a_look_that_fails_on_another_system_says_so() -> None:
 def test_a_slow_answer_is_no_wrong_clock(asked_s: float, answered_s: float, expected: list[bool]) -> None:
     greeting = system.SystemInfo(Output(0, DEBIAN), asked_s, answered_s)
     assert system.check_usable("a", greeting) is None
-    assert [each.refuses for each in system.check_clock("a", greeting)] == expected
+    assert [each.fails_preflight for each in system.check_clock("a", greeting)] == expected
 
 
 def test_only_new_hosts_are_targets_and_vrrp_is_tried_one_way() -> None:
@@ -333,7 +344,7 @@ def test_a_host_echoes_to_the_preflight_alone_until_it_is_told_to_stop(protocol:
         found, (stranger, _) = await prober.reach([target]), await Prober(b"other", 0.2).exchange(target)
         over.set()
         assert [event["event"] async for event in events] == ["answer"]
-        return found, stranger, await prober.insist(target)
+        return found, stranger, await prober.exchange_with_retries(target)
 
     found, stranger, afterwards = asyncio.run(tried())
     assert found.echoes == ((target, Echo("a", "127.0.0.1")),)
@@ -358,5 +369,5 @@ def test_what_apt_says_is_read_without_passwords() -> None:
 def test_only_tables_that_drop_are_filters() -> None:
     chain = {"family": "inet", "name": "input", "hook": "input"}
     entries = [{"chain": chain | {"table": name, "policy": name}} for name in ("accept", "drop")]
-    assert gathering.filters(json.dumps({"nftables": [{"metainfo": {}}, *entries]})) == ("inet drop",)
-    assert gathering.filters("") == ()
+    assert gathering.find_filtering_tables(json.dumps({"nftables": [{"metainfo": {}}, *entries]})) == ("inet drop",)
+    assert gathering.find_filtering_tables("") == ()

@@ -19,7 +19,7 @@ from holdfast.runner.onhost import build as onhost_build
 from holdfast.runner.onhost.build import SECRETS_FILE
 from holdfast.runner.onhost.pieces import PIECES
 from holdfast.runner.releases import Releases, pack_to_bytes
-from holdfast.workflows.changes import store
+from holdfast.workflows.changes import store_release
 from tests.support.fake_wire import FakeWire
 
 CLUSTER = """\
@@ -217,7 +217,7 @@ def test_a_server_that_builds_gets_nothing_past_the_operator(tmp_path: Path) -> 
         (film, archive(tmp_path, film, "film")),
         ("dependencies", archive(tmp_path, "x", "")),
     )
-    assert sent(tmp_path / "good", *whole).there() == {"a" * 64, "b" * 64, film}
+    assert sent(tmp_path / "good", *whole).stored_digests() == {"a" * 64, "b" * 64, film}
     for strange in (
         ("../../.ssh/authorized_keys", b"key"),
         ("c" * 64, archive(tmp_path, "c" * 64, "another")),
@@ -234,10 +234,10 @@ def test_a_server_that_builds_neither_gets_nor_changes_another_application(tmp_p
     releases, film, inputs = Releases(tmp_path / "store"), sha256(b"film").hexdigest(), sha256(b"inputs").hexdigest()
     with_film = archive(tmp_path, PIECES, json.dumps({"film": film}))
     for digest, data in ((inputs, with_film), (film, archive(tmp_path, film, "film"))):
-        with releases.receiving(digest) as file:
+        with releases.open_new_archive(digest) as file:
             file.write(data)
     releases.pin({"wiki": inputs})
-    releases.settle()
+    releases.mark_live()
     (tmp_path / "next").write_text("next inputs")
     coming = sha256(b"next inputs").hexdigest()
     for strange in (
@@ -248,11 +248,13 @@ def test_a_server_that_builds_neither_gets_nor_changes_another_application(tmp_p
     ):
         with pytest.raises(RunError, match="the build was discarded"):
             sent(releases.folder, strange)
-        assert releases.there() == {inputs, film}
-        assert releases.packed(inputs).read_bytes() == with_film
+        assert releases.stored_digests() == {inputs, film}
+        assert releases.archive_path(inputs).read_bytes() == with_film
     releases.pin({"app": inputs})
-    releases.settle()
-    assert "a" * 64 in sent(releases.folder, ("release", with_film)).there(), "its own pieces need not come again"
+    releases.mark_live()
+    assert "a" * 64 in sent(releases.folder, ("release", with_film)).stored_digests(), (
+        "its own pieces need not come again"
+    )
 
 
 def test_first_releases_of_two_applications_are_chosen_together(tmp_path: Path) -> None:
@@ -260,16 +262,16 @@ def test_first_releases_of_two_applications_are_chosen_together(tmp_path: Path) 
     releases = sent(
         tmp_path, ("release", archive(tmp_path, "page", "")), ("dependencies", archive(tmp_path, "x", ""))
     )
-    releases.keep("c" * 64, lambda: [("page", tmp_path / "file", 0o644)])
+    releases.store("c" * 64, lambda: [("page", tmp_path / "file", 0o644)])
     # An apply has none to choose, as a rule. What a rollback left stays then.
     releases.pin({})
     releases.pin({"app": "c" * 64, "news": release_name("a" * 64, "b" * 64)})
-    assert releases.there() == {"a" * 64, "b" * 64, "c" * 64}
+    assert releases.stored_digests() == {"a" * 64, "b" * 64, "c" * 64}
 
 
 def test_what_a_release_is_built_from_is_never_taken_for_it(tmp_path: Path) -> None:
     file = write(tmp_path, {"index.html": ""}, ", build: [make]")
     spec = load(file)
     with pytest.raises(RunError, match="is not in"):
-        store(file, spec, spec.sources["app"])
-    assert not Releases.beside(file).there()
+        store_release(file, spec, spec.sources["app"])
+    assert not Releases.beside(file).stored_digests()

@@ -185,14 +185,14 @@ def interrupted_rollback(desk: Desk) -> Releases:
 
 def test_a_resumed_rollback_that_cannot_begin_does_not_bring_the_bad_release_back(desk: Desk) -> None:
     releases = interrupted_rollback(desk)
-    line = releases.line("app")
+    line = releases.history("app")
     desk.monkeypatch.setattr(Cluster, "carry_out", AsyncMock(side_effect=RunError("a does not answer")))
     assert desk.holdfast("release", "rollback", "-y")[0] == Exit.ERROR
-    assert releases.line("app") == line
+    assert releases.history("app") == line
 
 
 def test_an_apply_finishes_a_rollback(desk: Desk) -> None:
     releases = interrupted_rollback(desk)
-    assert releases.before_rollback("app") != releases.line("app")
+    assert releases.history_before_rollback("app") != releases.history("app")
     assert desk.holdfast("apply", "-y")[0] == Exit.OK
-    assert releases.before_rollback("app") == releases.line("app")
+    assert releases.history_before_rollback("app") == releases.history("app")

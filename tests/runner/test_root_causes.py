@@ -201,7 +201,7 @@ SHOP = make_design(load(project.ROOT / "cluster.yaml"))
 def test_a_closed_port_explains_who_listens_there_and_who_lives_by_it() -> None:
     well = dict.fromkeys(SHOP.members, Reading(State.OK))
     dcs = next(each for each in SHOP.of("etcd") if each.host == "b")
-    (port, *_) = sorted(SHOP.declarations[dcs].listens)
+    (port, *_) = sorted(SHOP.declarations[dcs].listening_ports)
     closed = frozenset(BlockedConnection(source, "b", port) for source in "ac")
     (found,) = blocked_connections(SHOP, dcs, closed, well)
     assert found.what == f"b cannot be reached at {port} by a and c"
@@ -217,7 +217,7 @@ def test_a_closed_port_explains_who_listens_there_and_who_lives_by_it() -> None:
 def test_a_port_that_refuses_is_closed_only_while_its_service_runs() -> None:
     well = dict.fromkeys(SHOP.members, Reading(State.OK))
     cache = next(each for each in SHOP.of("valkey") if each.host == "b")
-    (port, *_) = sorted(SHOP.declarations[cache].listens)
+    (port, *_) = sorted(SHOP.declarations[cache].listening_ports)
     closed = [BlockedConnection("a", "b", port, refused=True)]
     assert blocked_connections(SHOP, cache, closed, well)
     assert blocked_connections(SHOP, cache, closed, well | {cache: Reading(State.DOWN)}) == ()

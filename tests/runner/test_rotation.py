@@ -15,7 +15,7 @@ from holdfast.model.rotation import Phase
 from holdfast.runner import rotation
 from holdfast.runner.authority import now
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.manifest import content
+from holdfast.runner.manifest import render_content
 from holdfast.runner.vault import Vault
 from holdfast.workflows.clusters import open_design
 from tests.support.cli import Desk, a_shop, released
@@ -36,7 +36,7 @@ def phases(tmp_path_factory: pytest.TempPathFactory) -> list[Values]:
         design = open_design(file)
         values = vault.values_for(design, now())
         files = (part for each in design.on("a") for part in design.parts[each] if isinstance(part, File))
-        found.append(values | {each.path: content(each, values) for each in files})
+        found.append(values | {each.path: render_content(each, values) for each in files})
         vault.advance(design, now())
         vault.save()
     return found

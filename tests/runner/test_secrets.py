@@ -12,7 +12,7 @@ from holdfast.design.load import load, recipe_of
 from holdfast.model.errors import Exit
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from holdfast.runner.manifest import content
+from holdfast.runner.manifest import render_content
 from holdfast.runner.vault import Vault, VaultError
 from tests.support.cli import Desk
 
@@ -24,7 +24,7 @@ def environment(folder: Path) -> str:
     file = folder / "cluster.yaml"
     design = make_design(load(file))
     parts = {part.path: part for part in design.parts[Member("app", "a")] if isinstance(part, File)}
-    return content(parts["/etc/holdfast/app.env"], Vault.beside(file).values_for(design, datetime.now(UTC)))
+    return render_content(parts["/etc/holdfast/app.env"], Vault.beside(file).values_for(design, datetime.now(UTC)))
 
 
 def give(desk: Desk, text: str, *words: str) -> tuple[int, str, str]:
@@ -72,6 +72,6 @@ def test_what_installs_an_application_gets_what_the_file_names_and_no_more(desk:
     assert found
     assert found.secrets == ("NPM_TOKEN", "OTHER")
     vault = Vault.beside(file)
-    assert vault.given_to("app", found.secrets[:1]) == {"NPM_TOKEN": "secret"}
+    assert vault.operator_secrets_of("app", found.secrets[:1]) == {"NPM_TOKEN": "secret"}
     with pytest.raises(VaultError, match="OTHER: is missing, see: holdfast secret set OTHER --app app"):
-        vault.given_to("app", found.secrets)
+        vault.operator_secrets_of("app", found.secrets)

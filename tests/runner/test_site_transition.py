@@ -9,7 +9,7 @@ from typing import NoReturn
 
 import pytest
 
-from holdfast.components.galera.sites import domain_of
+from holdfast.components.galera.sites import site_gtid_domain
 from holdfast.design.design import Design
 from holdfast.design.layout import layout_from_json, layout_of
 from holdfast.design.site_transition import (
@@ -104,7 +104,7 @@ def test_the_second_site_keeps_its_tunnel_addresses_and_its_gtid_domain_alone() 
     rest = "name: x\nwireguard: true\nlayers: {database: {engine: galera}}\n"
     both = build_spec(f"{rest}{SITES}\nhosts: {{a: 198.51.100.1, z: {{public: 203.0.113.1, site: south}}}}")
     for south in (both.at("south"), build_spec(f"{rest}{SECOND}\nhosts: {{z: 203.0.113.1}}")):
-        assert (str(south.network), domain_of(south)) == ("10.214.0.0/16", 101)
+        assert (str(south.network), site_gtid_domain(south)) == ("10.214.0.0/16", 101)
 
 
 def test_history_moves_within_each_site() -> None:

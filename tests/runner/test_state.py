@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.design.design import make_design
 from holdfast.design.load import load
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup import STATE
 from holdfast.model.errors import Exit
 from holdfast.model.parts import Directory
@@ -170,7 +170,7 @@ def test_a_server_gets_files_out_of_a_storage_and_keeps_nothing(
     request = {"package": "cat", "files": {f"{folder}/secret": "word"}, "target": f"{folder}/target"}
     found = storage.answer(request | {"argv": ["cp", f"{folder}/secret", f"{folder}/target/current"]})
     assert (found, installed) == ({"current": base64.b64encode(b"word").decode()}, ["cat"])
-    with pytest.raises(Failed, match="exit code 1"):
+    with pytest.raises(HostError, match="exit code 1"):
         storage.answer(request | {"argv": ["false"]})
     assert not folder.exists()
 

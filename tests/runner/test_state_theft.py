@@ -223,7 +223,7 @@ def test_the_former_key_is_refused_though_it_opens_the_copy_of_a_server_that_mis
 
 
 def test_a_release_that_changed_in_the_folder_reaches_no_server(desk: Desk) -> None:
-    path = Releases.beside(desk.folder / "cluster.yaml").packed(desk.line()[-1])
+    path = Releases.beside(desk.folder / "cluster.yaml").archive_path(desk.line()[-1])
     whole = path.read_bytes()
     path.write_bytes(pack_to_bytes([("vault.json", desk.folder / ".holdfast/vault.json", 0o600)]))
     desk.machines["a"].kept = {}

@@ -17,15 +17,15 @@ import pytest
 from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth, find_excused, objections_to_leave
 from holdfast.host import commands, probing
 from holdfast.host.commands import Result
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.member import Member
-from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, State, reading_of, worst
+from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, State, merge_readings, reading_of
 from holdfast.model.task import until_role_left
 from holdfast.model.updates import Turn
 from holdfast.runner import agent
 from holdfast.runner.errors import UnreachableError
 from holdfast.runner.onhost import act, connect, look, processes, survey
-from holdfast.runner.onhost.processes import Unanswered
+from holdfast.runner.onhost.processes import NoAnswerError
 from holdfast.runner.onhost.protocol import Data
 from tests.support.fake_cluster import Lab
 from tests.support.fake_machine import Machine
@@ -67,7 +67,7 @@ def test_a_slow_server_stretches_a_limit(monkeypatch: pytest.MonkeyPatch) -> Non
 def test_a_program_that_can_wait_stretches_the_limits_of_its_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     slowed(monkeypatch, 20)
     slow = [Probe("p", ("sleep", "0.7"), lambda _: SILENT, timeout_s=0.1)]
-    assert (probing.answers(slow), probing.answers(slow, stretch=True)) == ([Output(124)], [Output(0)])
+    assert (probing.execute_probes(slow), probing.execute_probes(slow, stretch=True)) == ([Output(124)], [Output(0)])
 
 
 @pytest.mark.parametrize(("times", "aside", "limit_s"), [(1, False, 0.2), (3, False, 0.6), (20, True, 0.2)])
@@ -98,13 +98,17 @@ def test_what_a_probe_has_started_ends_with_it(monkeypatch: pytest.MonkeyPatch, 
     argv = ("sh", "-c", 'sleep 60 & echo $! > "$0"; wait', str(child))
     assert processes.run(list(argv), 1.0).exit_code == 124
     assert ends(child.read_text().strip())
-    assert probing.answer(Probe("p", argv, lambda _: SILENT, timeout_s=1.0)).timed_out
+    assert probing.execute_probe(Probe("p", argv, lambda _: SILENT, timeout_s=1.0)).timed_out
     assert ends(child.read_text().strip())
 
 
 def test_a_reader_gets_lines_that_end_as_on_unix() -> None:
     argv = ("printf", r"role:master\r\n")
-    assert processes.run_checked(argv) == probing.answer(Probe("p", argv, lambda _: SILENT)).stdout == "role:master\n"
+    assert (
+        processes.run_checked(argv)
+        == probing.execute_probe(Probe("p", argv, lambda _: SILENT)).stdout
+        == "role:master\n"
+    )
 
 
 def test_a_question_that_timed_out_is_asked_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -115,15 +119,15 @@ def test_a_question_that_timed_out_is_asked_again(monkeypatch: pytest.MonkeyPatc
 def test_metrics_and_the_patcher_ask_again_too(tmp_path: Path) -> None:
     argvs = (late_once(tmp_path / "asked", "echo here"), ["sleep", "60"], ["false"])
     probes = [Probe("p", tuple(argv), lambda _: SILENT, timeout_s=0.5) for argv in argvs]
-    assert probing.answers(probes) == [Output(0, "here\n"), Output(124), Output(1)]
+    assert probing.execute_probes(probes) == [Output(0, "here\n"), Output(124), Output(1)]
 
 
 @pytest.mark.parametrize("exit_code", processes.TIMED_OUT)
 def test_a_step_whose_check_timed_out_is_neither_planned_nor_run(tmp_path: Path, exit_code: int) -> None:
     ran = tmp_path / "ran"
     step = {"name": "s", "unless": ["sh", "-c", f"exit {exit_code}"], "argv": ["touch", str(ran)], "timeout_s": 5}
-    for work in (look.look_step, act.run_step):
-        with pytest.raises(Unanswered, match="timed out twice"):
+    for work in (look.inspect_step, act.run_step):
+        with pytest.raises(NoAnswerError, match="timed out twice"):
             work(step)
     assert not ran.exists()
 
@@ -131,15 +135,15 @@ def test_a_step_whose_check_timed_out_is_neither_planned_nor_run(tmp_path: Path,
 @pytest.mark.parametrize("said", [Result("systemctl", 124), Result("systemctl", 1, "", "Connection timed out")])
 def test_a_unit_of_which_systemd_says_nothing_is_not_stopped(monkeypatch: pytest.MonkeyPatch, said: Result) -> None:
     monkeypatch.setattr(commands, "run", lambda *_, **__: said)
-    with pytest.raises(Unanswered, match="systemctl show"):
-        look.look_at_systemd({"unit": [{"name": "x.service", "running": True}]})
+    with pytest.raises(NoAnswerError, match="systemctl show"):
+        look.inspect_systemd({"unit": [{"name": "x.service", "running": True}]})
     found = survey.answer({"probes": [], "archives": {}, "packages": {"x.service": ["x"]}})
     assert found["unanswered"]
     assert not found["idle"]
 
 
 def test_a_check_of_new_files_that_timed_out_has_not_refused_them() -> None:
-    with pytest.raises(Failed, match="timed out checking its new configuration"):
+    with pytest.raises(HostError, match="timed out checking its new configuration"):
         act.verify([{"name": "x.service", "verify": ["sh", "-c", "exit 124"]}])
 
 
@@ -160,7 +164,7 @@ def test_the_operator_hears_in_words_that_a_question_got_no_answer() -> None:
 
 def test_a_timeout_is_remembered_beside_a_worse_reading() -> None:
     late = reading_of(Probe("p", (), lambda _: Reading(State.OK)), Output(124))
-    assert worst((Reading(State.DOWN), late)).timed_out
+    assert merge_readings((Reading(State.DOWN), late)).timed_out
 
 
 def test_a_member_that_timed_out_may_lead_unless_another_one_does() -> None:

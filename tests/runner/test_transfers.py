@@ -14,13 +14,13 @@ import pytest
 from holdfast.design.layout import layout_from_json, layout_of
 from holdfast.design.transfers import layout_during_transfers
 from holdfast.design.transition import describe_transition, plan_phases, transition_obstacles
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.history import History, Transfer
 from holdfast.model.probes import Output
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.onhost.transfer import abandon_seeding, begin, receive_files
+from holdfast.runner.onhost.transfer import abandon_seeding, begin_seeding, receive_files
 from holdfast.runner.transfers import Store, add_missing, is_lost, mirror, seed, warn_of_dead_targets
 from holdfast.runner.transition import Transition
 from holdfast.wire.base import Wire
@@ -109,12 +109,12 @@ def test_a_copy_is_seeded_and_catches_up(tmp_path: Path) -> None:
 
 
 def test_only_an_unfinished_copy_is_abandoned(tmp_path: Path) -> None:
-    begin(tmp_path, ["repo"])
+    begin_seeding(tmp_path, ["repo"])
     store(tmp_path, key="partial")
     assert contents_of(Path(abandon_seeding(tmp_path, ["repo"]))) == {"key": "partial"}
     store(tmp_path, wal1="own")
     assert abandon_seeding(tmp_path, ["repo"]) == ""
-    assert contents_of(Path(begin(tmp_path, ["repo"]))) == {"wal1": "own"}
+    assert contents_of(Path(begin_seeding(tmp_path, ["repo"]))) == {"wal1": "own"}
 
 
 @pytest.mark.slow
@@ -135,7 +135,7 @@ def test_a_reinstalled_host_is_seeded_again(
 
 @pytest.mark.parametrize(("name", "why"), [("cut", "only a part"), ("../out", "not within"), ("/out", "not within")])
 def test_nothing_partial_or_outside_is_written(tmp_path: Path, name: str, why: str) -> None:
-    with pytest.raises(Failed, match=why):
+    with pytest.raises(HostError, match=why):
         receive_files(tmp_path, iter(({"event": "file", "name": name}, {"event": "chunk", "data": "eA=="})))
     assert not any(tmp_path.iterdir())
 
@@ -187,4 +187,4 @@ def test_no_repository_is_given_up_while_the_others_cannot_be_listed(engine: str
     phases = plan_phases(layout_of(before), after, frozenset())
     transition = Transition(tmp_path, phases, frozenset(), lambda _: asyncio.sleep(0, wire))
     with pytest.raises(RunError, match="no remaining repository has a backup of database"):
-        asyncio.run(transition.checked(Fleet({"a": wire}, {}), {}))
+        asyncio.run(transition.check_and_describe(Fleet({"a": wire}, {}), {}))

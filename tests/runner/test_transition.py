@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.watcher.service.protocol import decide
-from holdfast.components.watcher.service.values import HostIdentity, Observed, Snapshot, WatcherKey
+from holdfast.components.watcher.service.values import HostIdentity, Observations, Snapshot, WatcherKey
 from holdfast.design.layout import layout_of
 from holdfast.design.transition import describe_transition, plan_phases, transition_obstacles
 from holdfast.model.contract import Membership
@@ -53,7 +53,7 @@ def test_one_server_becomes_three_in_one_step(engine: str) -> None:
     layers = f"database: {{engine: {engine}}}, cache: {{}}, backup: {{to: [{{hosts: [c]}}]}}, {FILES}"
     (phase,) = way("c", "abc", layers=layers)
     assert transition_obstacles((phase,), frozenset()) == ()
-    assert {engine, "uploads", "valkey"} <= set(phase.regrouped)
+    assert {engine, "uploads", "valkey"} <= set(phase.regrouped_components)
     assert not phase.leaving
 
 
@@ -195,9 +195,9 @@ def test_the_last_watchers_lift_their_fences_against_the_host_that_has_left() ->
 
 
 def test_a_promise_to_fence_a_host_that_has_left_is_taken_back() -> None:
-    view = Snapshot(promises={"b": WatcherKey(about="a", under=7, revision=8)})
-    assert decide(HostIdentity("b", ("a", "b", "c"), True), view, None, Observed()).act == "fence"
-    assert decide(HostIdentity("b", ("b", "c", "d"), True), view, None, Observed()).act == "retract"
+    view = Snapshot(promises={"b": WatcherKey(about="a", leader_revision=7, revision=8)})
+    assert decide(HostIdentity("b", ("a", "b", "c"), True), view, None, Observations()).action == "fence"
+    assert decide(HostIdentity("b", ("b", "c", "d"), True), view, None, Observations()).action == "retract"
 
 
 def test_a_resumed_removal_does_not_set_the_host_up_again() -> None:

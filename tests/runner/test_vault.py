@@ -59,7 +59,7 @@ def test_what_must_be_hidden_is_known(tmp_path: Path) -> None:
     vault = Vault.beside(tmp_path / "cluster.yaml")
     values = vault.values_for(DESIGN, now())
     vault.save()
-    hidden = vault.hidden()
+    hidden = vault.secret_names()
     assert hidden[values["store/admin"]] == "store/admin"
     assert values["pki/a/issuer.key"] in hidden
     assert values["pki/a/issuer.crt"] not in hidden

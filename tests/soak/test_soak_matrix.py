@@ -16,7 +16,7 @@ from holdfast.design.planning.first_file import spec_of
 from holdfast.lab import topology
 from holdfast.lab.plan import LabError
 from holdfast.model.errors import Exit
-from holdfast.workflows.clusters import open_design, refuse_exits
+from holdfast.workflows.clusters import open_design, refuse_outside_services
 from holdfast.workflows.lab import lab_of
 from scripts.soak.cluster_file import TILL_SOURCE, till_databases, with_host, with_tills, without_added_hosts
 from scripts.soak.features import Runtime, feature_pairs, features_of, runtime_of
@@ -69,7 +69,7 @@ def test_the_pairs_that_are_left_out_are_still_impossible(tmp_path: Path) -> Non
         spec_of(SoakFile(PLAIN, 3, CONTAINER, "galera files").text())
     text = SoakFile(ROUTED, 1, PROGRAM, "galera sites").text().replace("standby:", "vip: 203.0.113.100, standby:")
     with pytest.raises(LabError, match="has one site"):
-        topology.check(lab_of(tmp_path / "cluster.yaml", make_design(spec_of(text)), topology=ROUTED).plan)
+        topology.check_topology(lab_of(tmp_path / "cluster.yaml", make_design(spec_of(text)), topology=ROUTED).plan)
 
 
 @pytest.mark.slow
@@ -86,13 +86,13 @@ def test_a_file_fits_a_lab_with_tills_and_one_more_host(seed: int, tmp_path: Pat
     before = operator.spec
     assert {runtime_of(before.layers[each]) for each in till_databases(before)} == {file.runtime}
     assert exit_code("check", path) == Exit.OK
-    refuse_exits(path, before)
+    refuse_outside_services(path, before)
     if not unsupported_reason(Kind.ADD_HOST, before):
         operator.edit(lambda document: with_host(document, before, 2))
         assert exit_code("check", path) == Exit.OK
         assert "soak-2" in operator.spec.by_site[0].hosts_of("database")
-    if (lab := operator.lab().plan).plays_provider:
-        topology.check(lab)
+    if (lab := operator.lab().plan).simulates_provider:
+        topology.check_topology(lab)
     operator.edit(without_added_hosts)
     assert operator.spec == before
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from holdfast.design.design import Design
 from holdfast.model.member import Member
-from holdfast.model.parts import File, readable
+from holdfast.model.parts import File, unescape_content
 from tests.support.cluster_files import build_design
 
 TEXT = """\
@@ -27,4 +27,4 @@ def design(text: str = TEXT) -> Design:
 def settings(made: Design, host: str, name: str) -> Any:
     parts = made.parts[Member("prometheus", host)]
     found = next(part for part in parts if isinstance(part, File) and part.path == f"/etc/prometheus/{name}")
-    return json.loads(readable(found.content).partition("\n")[2])
+    return json.loads(unescape_content(found.content).partition("\n")[2])

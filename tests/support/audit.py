@@ -4,7 +4,7 @@ import zlib
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.audit.facts import Facts, read_facts
+from holdfast.audit.facts import AuditFacts, read_facts
 
 NOW = datetime(2026, 12, 24, 21, tzinfo=UTC)
 KEY = {"kind": "ssh-ed25519", "bits": 0, "fingerprint": "SHA256:abc", "comment": "anna@laptop"}
@@ -49,5 +49,5 @@ def packed(text: str) -> bytes:
     return zlib.compress(text.encode())
 
 
-def facts(**changes: Any) -> Facts:
+def facts(**changes: Any) -> AuditFacts:
     return read_facts(ANSWER | changes)

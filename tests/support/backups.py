@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from holdfast.components.galera.service.catalog import Entry
+from holdfast.components.galera.service.catalog import CatalogEntry
 from holdfast.components.restic.service.repository import Snapshot
 from holdfast.components.restic.service.retention import find_expired
 from holdfast.model.backup_schedule import DAY_S
@@ -19,10 +19,10 @@ def gone(true: list[Snapshot], forged: list[Snapshot], *, is_store: bool = False
     return find_expired([*true, *forged], arrived, NOW, KEEP_S, is_store=is_store)
 
 
-def full(ended: float, after: int, history: str = "one", place: str = "b") -> Entry:
-    return Entry(place, f"f{ended:.0f}", "all", "c", ended - 10, ended, 1, 1, True, history, after)
+def full(ended: float, after: int, history: str = "one", place: str = "b") -> CatalogEntry:
+    return CatalogEntry(place, f"f{ended:.0f}", "all", "c", ended - 10, ended, 1, 1, True, history, after)
 
 
-def log(after: int, upto: int, begun: float, host: str = "c", history: str = "one") -> Entry:
+def log(after: int, upto: int, begun: float, host: str = "c", history: str = "one") -> CatalogEntry:
     name = f"binlog.{after}"
-    return Entry("b", f"{host}{upto}", name, host, begun, begun, 1, 1, False, history, after, upto, begun - 5)
+    return CatalogEntry("b", f"{host}{upto}", name, host, begun, begun, 1, 1, False, history, after, upto, begun - 5)

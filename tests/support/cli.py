@@ -116,7 +116,7 @@ class Desk:
 
     def line(self) -> tuple[str, ...]:
         """Return the releases that were live, the present one last."""
-        return Releases.beside(self.folder / "cluster.yaml").line("app")
+        return Releases.beside(self.folder / "cluster.yaml").history("app")
 
     def files(self) -> dict[str, bytes]:
         """Return every file of the folder with its content."""

@@ -9,7 +9,7 @@ from typing import Any
 
 from holdfast.components import registry
 from holdfast.components.postgres.service.dcs import Dcs
-from holdfast.components.postgres.service.facts import Facts
+from holdfast.components.postgres.service.facts import MemberFacts
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.design import bind
 from holdfast.host.dcs import DcsError
@@ -65,7 +65,7 @@ def spec(
 
 def uses(component: Component, given: Spec) -> tuple[Instance, ...]:
     """The component as the core uses it: not at all, or once for each layer that it serves."""
-    return tuple(bind.place(given, {component.name: component}).values())
+    return tuple(bind.place_components(given, {component.name: component}).values())
 
 
 def placed(component: Component, given: Spec) -> tuple[str, ...]:
@@ -96,10 +96,10 @@ def script(component: str, name: str) -> dict[str, Any]:
     return vars(module)
 
 
-def facts(**known: Any) -> Facts:
+def facts(**known: Any) -> MemberFacts:
     """What the database's programs know of their member; a test gives what it needs."""
-    nothing = {field.name: "/nonexistent" for field in fields(Facts)}
-    return Facts(**{**nothing, **known})
+    nothing = {field.name: "/nonexistent" for field in fields(MemberFacts)}
+    return MemberFacts(**{**nothing, **known})
 
 
 class Keys(Dcs):
@@ -116,7 +116,7 @@ class Keys(Dcs):
     def leader(self) -> str:
         return self.all().get("leader", "")
 
-    def texts(self, *names: str) -> dict[str, str]:
+    def read_keys(self, *names: str) -> dict[str, str]:
         return {name: text for name, text in self.all().items() if name in names}
 
     def change(self, put: Mapping[str, str], delete: Iterable[str] = ()) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from ipaddress import IPv4Network
 
-from holdfast.design.cluster_status import Status, judge
+from holdfast.design.cluster_status import Status, derive_status
 from holdfast.design.design import Design, make_design
 from holdfast.model.component import Declaration, Need, Offer, Peer
 from holdfast.model.contract import Component, Leading
@@ -82,7 +82,7 @@ def well(design: Design) -> dict[Member, Reading]:
 
 
 def status_of(design: Design, ill: Mapping[Member, Reading] | None = None) -> Status:
-    return replace(judge(design, well(design) | dict(ill or {})), digest="0123456789abcdef")
+    return replace(derive_status(design, well(design) | dict(ill or {})), digest="0123456789abcdef")
 
 
 def host_down(design: Design, host: str) -> dict[Member, Reading]:

@@ -10,7 +10,7 @@ from holdfast.drills.record import (
     InjectedFault,
     LatencyPoint,
     Moment,
-    PathNumbers,
+    PathStatistics,
     Promise,
     Proof,
     Unsupported,
@@ -39,17 +39,19 @@ def points(seed: int, length_s: float, gap: tuple[float, float], count: int = 20
     return tuple(found)
 
 
-def paths(gap: tuple[float, float], lost: int = 0, unread: bool = False) -> tuple[PathNumbers, ...]:
+def paths(gap: tuple[float, float], lost: int = 0, unread: bool = False) -> tuple[PathStatistics, ...]:
     length_s = gap[1] - gap[0]
     return (
-        PathNumbers("read page", 11_834, 212, 0, None, None, length_s - 1, gap[0], length_s - 1, 0.012, 0.031, 0.2),
-        PathNumbers(
+        PathStatistics(
+            "read page", 11_834, 212, 0, None, None, length_s - 1, gap[0], length_s - 1, 0.012, 0.031, 0.2
+        ),
+        PathStatistics(
             "write order", 5_921, 96, 14, 5, None if unread else lost, length_s, gap[0], length_s, 0.03, 0.08, 9.1
         ),
-        PathNumbers(
+        PathStatistics(
             "sql write", 8_204, 60, 9, None if unread else 3, 0, length_s - 0.4, gap[0], length_s, 0.018, 0.06, 4
         ),
-        PathNumbers("cache write", 19_480, 0, 0, 0, 0, 0.21, 3.0, None, 0.003, 0.009, 0.02),
+        PathStatistics("cache write", 19_480, 0, 0, 0, 0, 0.21, 3.0, None, 0.003, 0.009, 0.02),
     )
 
 

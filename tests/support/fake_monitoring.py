@@ -6,7 +6,7 @@ from pathlib import Path
 
 from holdfast.design.design import Design, make_design
 from holdfast.model.contract import Drills
-from holdfast.model.probes import Held, Output, Probe, Watch
+from holdfast.model.probes import Output, Probe, Watch, WatchSample
 from holdfast.wire.base import Wire, WireError
 from holdfast.wire.local import LocalWire
 from tests.support.toy_engines import STORE, TOYS, read_store, spec
@@ -15,9 +15,9 @@ from tests.support.toy_engines import STORE, TOYS, read_store, spec
 ANSWERS = "import sys\nfor line in sys.stdin: print(open(sys.argv[1]).read().strip(), flush=True)\n"
 
 
-def read_role(answer: str) -> Held | None:
+def read_role(answer: str) -> WatchSample | None:
     role, _, mark = answer.partition(" ")
-    return Held(role == "leader", mark) if role in ("leader", "replica") else None
+    return WatchSample(role == "leader", mark) if role in ("leader", "replica") else None
 
 
 class Machines:

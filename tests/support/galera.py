@@ -10,12 +10,12 @@ from holdfast.components.galera.service import facts
 from holdfast.components.galera.service.decision import (
     READY,
     RUNS,
-    Answer,
+    BootstrapState,
     decide,
 )
 from holdfast.components.galera.service.session import Session
 from holdfast.components.galera.service.state import MemberState
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 ORDER = ("a", "b", "c")
 WRITER = MemberState(RUNS, "writer", state=4, members=("a", "b", "c"))
@@ -23,20 +23,20 @@ REPLICA = replace(WRITER, role="replica")
 CLUSTER = "11111111-2222-3333-4444-555555555555"
 
 
-def ready(position: int, without: tuple[str, ...] = ()) -> Answer:
-    return Answer(READY, CLUSTER, position, without=frozenset(without))
+def ready(position: int, without: tuple[str, ...] = ()) -> BootstrapState:
+    return BootstrapState(READY, CLUSTER, position, without=frozenset(without))
 
 
-def starters(answers: Mapping[str, Answer]) -> list[str]:
+def starters(answers: Mapping[str, BootstrapState]) -> list[str]:
     """Those that start a cluster, if each member that is ready hears these answers."""
     own = (name for name in answers if answers[name].phase == READY)
-    return [name for name in own if decide(name, ORDER, answers).act == "start"]
+    return [name for name in own if decide(name, ORDER, answers).action == "start"]
 
 
 class Scripted(Session):
     """Answers a statement by the first key of ``script`` that it contains, and any other with no rows."""
 
-    def __init__(self, script: dict[str, Sequence[str] | Failed]) -> None:
+    def __init__(self, script: dict[str, Sequence[str] | HostError]) -> None:
         super().__init__()
         self.script = script
         self.statements: list[str] = []
@@ -44,7 +44,7 @@ class Scripted(Session):
     def query(self, statement: str, timeout_s: float = 2.5) -> list[str]:
         self.statements.append(statement)
         answer = next((each for key, each in self.script.items() if key in statement), ())
-        if isinstance(answer, Failed):
+        if isinstance(answer, HostError):
             raise answer
         return list(answer)
 
@@ -52,10 +52,10 @@ class Scripted(Session):
         return [each for each in self.statements if each.startswith(beginnings)]
 
 
-def member_a(folder: Path) -> facts.Facts:
-    known: dict[str, Any] = dict.fromkeys(facts.Facts.__dataclass_fields__, "")
+def member_a(folder: Path) -> facts.GaleraFacts:
+    known: dict[str, Any] = dict.fromkeys(facts.GaleraFacts.__dataclass_fields__, "")
     known |= {name: folder / name for name in ("starting", "leaving", "seen", "ended")}
-    return facts.Facts(**known | {"own": "a", "members": dict.fromkeys("abc", ""), "domain": 1})
+    return facts.GaleraFacts(**known | {"own": "a", "members": dict.fromkeys("abc", ""), "domain": 1})
 
 
 def server(component: str = "Primary", writer: str = "a") -> Scripted:

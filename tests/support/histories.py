@@ -14,7 +14,7 @@ from holdfast.drills.check.values import (
     RegisterWrite,
     SetRead,
 )
-from holdfast.drills.history import Kind, Outcome, Request
+from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.drills.record import CheckResult, Verdict
 
 OK, FAIL, DOUBT = Outcome.OK, Outcome.FAIL, Outcome.INDETERMINATE
@@ -39,7 +39,7 @@ def write(
     node: str = "",
 ) -> Request:
     return Request(
-        Kind.WRITE, "write", started_s, started_s, ended_s, outcome, 1, key, 0, node, "", session, timeline
+        RequestKind.WRITE, "write", started_s, started_s, ended_s, outcome, 1, key, 0, node, "", session, timeline
     )
 
 

@@ -32,9 +32,9 @@ def certified(folder: Path) -> Path:
 
 
 @contextmanager
-def one_call(server: peers.Server) -> Iterator[peers.Address]:
+def one_call(server: peers.TlsServer) -> Iterator[peers.Address]:
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        thread = Thread(target=lambda: server.answer(listener.accept()[0]))
+        thread = Thread(target=lambda: server.serve_connection(listener.accept()[0]))
         thread.start()
         try:
             yield listener.getsockname()

@@ -28,7 +28,7 @@ from holdfast.components.watcher.service.values import (
     HostIdentity,
     LeaderKey,
     MemberKey,
-    Observed,
+    Observations,
     Snapshot,
     SyncKey,
     Txn,
@@ -40,7 +40,7 @@ LEADER = "a"
 ACTS = ("fence", "promise", "depose", "retract", "unfence")
 # A linked list of names of steps, the last one outermost.
 Path = tuple[Any, ...]
-Decide = Callable[[HostIdentity, Snapshot, Fence | None, Observed], Decision]
+Decide = Callable[[HostIdentity, Snapshot, Fence | None, Observations], Decision]
 
 
 class Bounds(NamedTuple):
@@ -284,40 +284,40 @@ def _watcher_steps(world: World, index: int, voter: Voter, bounds: Bounds) -> It
         yield "ends its receiver", _with(world, index, voter._replace(ended=True))
     if voter.late and voter.late.txn:
         came = _with(world, index, voter._replace(late=None))
-        yield f"'s late {voter.late.act} comes in", _run(came, voter.late.txn, bounds)
+        yield f"'s late {voter.late.action} comes in", _run(came, voter.late.txn, bounds)
     ruled = next((place for place, each in enumerate(world.voters) if each.leads), -1)
     late = voter.leads or (ruled >= 0 and not voter.streams)
     secured = voter.fence is not None and (voter.ended or not bounds.waits_for_receiver)
     for silent in (True, False):
         view = (world.lead, world.sync, world.promises, ruled, late)
         decision = _decided(bounds, bounds.voters[index], view, voter.fence, secured, silent)
-        if decision.act in ACTS:
+        if decision.action in ACTS:
             yield from _acting(world, index, _asking(voter, decision), decision, bounds)
 
 
 def _asking(voter: Voter, decision: Decision) -> Voter:
     """Write down, before a promise is asked for, at which revision of its key."""
-    if decision.act != "promise" or decision.txn is None or voter.fence is None:
+    if decision.action != "promise" or decision.txn is None or voter.fence is None:
         return voter
     asked = next(each.revision for each in decision.txn.guards if each.key.startswith("our:promise/"))
-    fence = Fence(voter.fence.target, voter.fence.under, max(voter.fence.asked, asked))
+    fence = Fence(voter.fence.target, voter.fence.leader_revision, max(voter.fence.asked, asked))
     return voter._replace(fence=fence)
 
 
 def _acting(
     world: World, index: int, voter: Voter, decision: Decision, bounds: Bounds
 ) -> Iterator[tuple[str, World]]:
-    if decision.act == "fence":
+    if decision.action == "fence":
         if voter.fence is None and voter.fences < bounds.fences:
-            fence = Fence(decision.target, decision.under)
+            fence = Fence(decision.target, decision.leader_revision)
             fenced = voter._replace(fence=fence, fences=voter.fences + 1, ended=False)
             yield "fences", _with(world, index, fenced)
-    elif decision.act == "unfence":
+    elif decision.action == "unfence":
         yield "lifts its fence", _with(world, index, voter._replace(fence=None, ended=False))
     elif decision.txn:
-        yield f"does {decision.act}", _run(_with(world, index, voter), decision.txn, bounds)
+        yield f"does {decision.action}", _run(_with(world, index, voter), decision.txn, bounds)
         if voter.late is None and sum(each.late is not None for each in world.voters) < bounds.late:
-            yield f"asks late to {decision.act}", _with(world, index, voter._replace(late=decision))
+            yield f"asks late to {decision.action}", _with(world, index, voter._replace(late=decision))
 
 
 def _run(world: World, txn: Txn, bounds: Bounds) -> World:
@@ -359,7 +359,7 @@ Seen = tuple[LeaderKey | None, SyncKey, tuple[WatcherKey, ...], int, bool]
 def _decided(bounds: Bounds, name: str, seen: Seen, fence: Fence | None, secured: bool, silent: bool) -> Decision:
     me = HostIdentity(name, (LEADER, *bounds.voters))
     gone = frozenset({LEADER}) if silent else frozenset()
-    observed = Observed(gone, gone, waited=True, expired=not silent, secured=secured)
+    observed = Observations(gone, gone, waited=True, expired=not silent, secured=secured)
     return bounds.decider(me, _view(bounds, name, seen), fence, observed)
 
 

@@ -44,7 +44,9 @@ class Keyed(Machine):
 
     def peers(self) -> dict[str, list[str]]:
         """Return the keys that it knows of the others."""
-        return {each.name: each.keys.split() for each in records.parse(tunnel.Settings, self.files[SETTINGS]).peers}
+        return {
+            each.name: each.keys.split() for each in records.parse(tunnel.TunnelSettings, self.files[SETTINGS]).peers
+        }
 
 
 class Mesh(Lab):

@@ -29,7 +29,7 @@ def claimed_s(words: str) -> float:
 
 def modelled(name: str, pattern: str) -> dict[str, float]:
     """By failure, how long visitors notice it according to the JSON of `check --failures`."""
-    made = subject(name).main
+    made = subject(name).main_design
     failures = (each for kind in (single_failures, double_failures) for each in kind(made))
     costs = (cost_of(made, each).as_json() for each in failures if re.fullmatch(pattern, each.name))
     return {
@@ -172,7 +172,7 @@ def plan_of_move(name: str, answers: str = "") -> str:
     """The text of `import --plan`, on one line."""
     described = subject(name, answers)
     given = described.proposal.answers if described.proposal else None
-    return " ".join(move_plan(described.main, "app", described.moves["app"], given))
+    return " ".join(move_plan(described.main_design, "app", described.moves["app"], given))
 
 
 def test_the_document_has_the_outage_of_the_move() -> None:

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from holdfast.audit.tls import Endpoint, Handshake
-from holdfast.design.cluster_status import Status, judge
+from holdfast.design.cluster_status import Status, derive_status
 from holdfast.model.backup import Backup, Backups
 from holdfast.model.canary import Canary, Verdict
 from holdfast.model.errors import Exit
@@ -22,8 +22,8 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import expected_backups
 from holdfast.runner.plan import Plan
 from holdfast.runner.runs import RunSummary
-from holdfast.views.description.subject import Record, Subject
-from holdfast.views.go_live import ITEMS, MAX_AGE, Facts, evaluate_checklist
+from holdfast.views.description.subject import RunRecord, Subject
+from holdfast.views.go_live import ITEMS, MAX_AGE, ChecklistFacts, evaluate_checklist
 from tests.support.alerts import design
 from tests.support.cli import Desk, a_shop
 
@@ -51,9 +51,9 @@ CLEAN: dict[str, Any] = {"findings": [{"severity": "low", "what": "little"}], "u
 designed = cache(design)
 
 
-def record(command: str, results: Any = None, **changed: Any) -> Record:
+def record(command: str, results: Any = None, **changed: Any) -> RunRecord:
     run = RunSummary("", NOW.isoformat(), command, designed(TEXT).digest, "done", command=command)
-    return Record(replace(run, **changed), results or {})
+    return RunRecord(replace(run, **changed), results or {})
 
 
 def drill(verdict: str) -> dict[str, Any]:
@@ -61,12 +61,12 @@ def drill(verdict: str) -> dict[str, Any]:
 
 
 def status(reading: Reading) -> Status:
-    return judge(designed(TEXT), dict.fromkeys(designed(TEXT).members, reading))
+    return derive_status(designed(TEXT), dict.fromkeys(designed(TEXT).members, reading))
 
 
-def ready() -> Facts:
+def ready() -> ChecklistFacts:
     past = (record("alert test"), record("mail test"), record("audit", CLEAN), record("prove", drill("kept")))
-    return Facts(
+    return ChecklistFacts(
         Subject(designed(TEXT), (Finding("a remark", "", "", Severity.LOW),), records=past),
         NOW,
         status=lambda: status(Reading(State.OK)),
@@ -78,11 +78,11 @@ def ready() -> Facts:
     )
 
 
-def with_subject(**changed: Any) -> Facts:
+def with_subject(**changed: Any) -> ChecklistFacts:
     return replace(ready(), subject=replace(ready().subject, **changed))
 
 
-def left(facts: Facts) -> str:
+def left(facts: ChecklistFacts) -> str:
     """Return what is not ok, of the items that a program checks."""
     return ", ".join(
         f"{item.name} {each.result}" for item, each in evaluate_checklist(facts) if item.judge and each.result != "ok"
@@ -109,7 +109,7 @@ def test_a_cluster_can_be_ready() -> None:
         ("canaries", [], "ransomware unknown"),
         ("canaries", [Canary(PLACE, "a", Verdict.UNKNOWN, "silent")], "ransomware unknown"),
         ("canaries", [Canary(PLACE, "a", Verdict.DELETABLE, "gone")], "ransomware open"),
-        ("handshakes", [Handshake(EDGE, refused="self-signed", own=True)], "certificate open"),
+        ("handshakes", [Handshake(EDGE, trust_error="self-signed", signed_by_cluster=True)], "certificate open"),
         ("handshakes", [Handshake(EDGE), Handshake(EDGE, error="timed out")], "certificate unknown"),
     ],
 )

@@ -28,7 +28,7 @@ from holdfast.views.report.outcomes import (
     summarize_proof,
     worst_promises,
 )
-from holdfast.views.report.terminal import matrix, summary
+from holdfast.views.report.terminal import drill_summary_lines, proof_table_lines
 from tests.support.drill_results import EMPTY, PROOFS, failed_vip, kept, nasty, power_off, proof, split, vacuous
 from tests.support.effort import tries
 
@@ -40,7 +40,7 @@ def printed(what: RenderableType, width: int = 100) -> str:
 
 
 def every_form(whole: Proof) -> dict[str, str]:
-    terminal = [printed(summary(each)) for each in whole.drills] + [printed(matrix(whole))]
+    terminal = [printed(drill_summary_lines(each)) for each in whole.drills] + [printed(proof_table_lines(whole))]
     return {
         "html": html(whole),
         "markdown": markdown(whole),
@@ -217,7 +217,7 @@ def test_junit_is_well_formed(name: str) -> None:
 
 @pytest.mark.parametrize("drill", [power_off(), split(), vacuous(), failed_vip()], ids=lambda each: each.name)
 def test_a_summary_is_short(drill: DrillRecord) -> None:
-    lines = printed(summary(drill)).splitlines()
+    lines = printed(drill_summary_lines(drill)).splitlines()
     assert len(lines) <= 14
     assert drill.verdict.value.upper() in lines[0]
     assert drill.repeat in lines[-1]
@@ -226,11 +226,11 @@ def test_a_summary_is_short(drill: DrillRecord) -> None:
 def test_a_summary_of_a_drill_with_much_to_tell_is_short_too() -> None:
     drill = split()
     rich = replace(drill, faults=drill.faults * 5, paths=drill.paths * 3, checks=drill.checks * 4)
-    assert len(printed(summary(rich)).splitlines()) <= 14
+    assert len(printed(drill_summary_lines(rich)).splitlines()) <= 14
 
 
 def test_a_summary_tells_what_was_lost_and_what_broke() -> None:
-    text = printed(summary(split()))
+    text = printed(drill_summary_lines(split()))
     assert "acknowledged writes lost: 3 (write order)" in text
     assert "lost: 3 of 14,125 acknowledged writes are gone (and 1 more rule broken)" in text
     assert "healed by hand: holdfast reinit b" in text
@@ -241,12 +241,12 @@ def test_a_summary_says_how_large_an_allowed_loss_was() -> None:
     text = "5 of 485 acknowledged keys are gone, the latest 1.645 s after one had begun (allowed: 3.5 s)."
     found = (CheckResult("cache: cache lost", Verdict.KEPT, text),)
     drill = replace(split(), checks=found)
-    assert f"allowed: {text}" in printed(summary(drill), 140)
-    assert text not in printed(summary(replace(power_off(), checks=found)), 140)
+    assert f"allowed: {text}" in printed(drill_summary_lines(drill), 140)
+    assert text not in printed(drill_summary_lines(replace(power_off(), checks=found)), 140)
 
 
 def test_the_matrix_has_a_line_for_every_drill() -> None:
-    lines = printed(matrix(proof()), 140).splitlines()
+    lines = printed(proof_table_lines(proof()), 140).splitlines()
     assert lines[0].split("  ")[0] == "drill"
     assert [each.split()[-1] for each in (lines[1], lines[4])] == ["0", "0"]
     assert "✖ broken" in lines[2]
@@ -254,5 +254,5 @@ def test_the_matrix_has_a_line_for_every_drill() -> None:
 
 
 def test_hostile_words_do_not_steer_a_terminal() -> None:
-    for what in (*map(summary, nasty().drills), matrix(nasty())):
+    for what in (*map(drill_summary_lines, nasty().drills), proof_table_lines(nasty())):
         assert "\x1b" not in printed(what)

@@ -13,7 +13,7 @@ from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, nice_step
 from holdfast.views.report.html import html
 from holdfast.views.report.latency import downsample, scale_for, time_slices
 from holdfast.views.report.style import css
-from holdfast.views.report.timeline import find_visible_gaps, place_notes
+from holdfast.views.report.timeline import find_visible_gaps, place_moments
 from tests.support.drill_results import PROOFS, failed_vip, many, nasty, points, power_off, proof, split, vacuous
 
 # Elements that have no closing tag.
@@ -165,11 +165,11 @@ def test_a_lane_shows_the_longest_gap_and_those_that_points_show() -> None:
 def test_words_of_moments_do_not_cover_each_other() -> None:
     time = TimeScale(100.0)
     crowd = tuple(Moment(10 + index / 10, "role", "somebody takes the lead") for index in range(9))
-    placed = place_notes(crowd, time)
+    placed = place_moments(crowd, time)
     assert [each.row for each in placed[:6]] == [0, 1, 2, 3, 4, 5]
-    assert [each.words == "" for each in placed] == [False] * 6 + [True] * 3
-    (late,) = place_notes((Moment(99, "role", "somebody takes the lead"),), time)
-    assert late.before
+    assert [each.label == "" for each in placed] == [False] * 6 + [True] * 3
+    (late,) = place_moments((Moment(99, "role", "somebody takes the lead"),), time)
+    assert late.label_on_left
 
 
 POINTS = st.builds(

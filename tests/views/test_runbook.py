@@ -11,7 +11,7 @@ from holdfast.cli import app
 from holdfast.cli.dispatch import load_command
 from holdfast.cli.verbs import VERBS
 from holdfast.components.prometheus.alerts import DEDICATED_ALERTS
-from holdfast.design.cluster_status import judge
+from holdfast.design.cluster_status import derive_status
 from holdfast.model.parts import RUNBOOK
 from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
@@ -57,7 +57,7 @@ def test_every_warning_has_a_section_with_its_meaning_and_a_remedy() -> None:
 
 
 def test_a_console_gets_the_web_page(tmp_path: Path) -> None:
-    assert cluster_of(tmp_path / "cluster.yaml", design()).drawn()[RUNBOOK] == runbook_page()
+    assert cluster_of(tmp_path / "cluster.yaml", design()).render_local_values()[RUNBOOK] == runbook_page()
 
 
 def test_every_link_of_the_web_page_stays_on_it() -> None:
@@ -111,5 +111,5 @@ def test_the_terminal_has_the_runbook_too(topic: str, exit_code: int, said: str)
 )
 def test_status_points_to_the_runbook_unless_the_cluster_is_healthy(reading: Reading, points: bool) -> None:
     made = design()
-    lines = problem_report(judge(made, dict.fromkeys(made.members, reading)))
+    lines = problem_report(derive_status(made, dict.fromkeys(made.members, reading)))
     assert any("holdfast runbook" in each.text.plain for each in lines) == points

@@ -9,7 +9,7 @@ import pytest
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.clients.customers import EDGE, READ, WRITE
 from holdfast.drills.drill import DrillError, DrillRun
-from holdfast.drills.history import Kind, Outcome, Request
+from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.drills.record import InjectedFault
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.views.report.story import DemoResult, describe_demo, describe_verdict, measure_demo
@@ -18,7 +18,7 @@ CUT_S, OFF_S, END_S = 10.0, 20.0, 45.0
 
 
 def operation(path: str, number: int, at_s: float) -> Request:
-    kind = Kind.READ if path == READ else Kind.WRITE
+    kind = RequestKind.READ if path == READ else RequestKind.WRITE
     return Request(kind, path, at_s, at_s, at_s + 0.01, Outcome.OK, key=f"{path}-{number}", order=number)
 
 
@@ -55,8 +55,8 @@ def told(**what: Any) -> DemoResult:
 
 def test_the_story_of_a_good_failover() -> None:
     result = told()
-    assert 3.0 <= result.gap_s(Kind.WRITE) <= 3.1
-    assert result.gap_s(Kind.READ) < 0.2
+    assert 3.0 <= result.gap_s(RequestKind.WRITE) <= 3.1
+    assert result.gap_s(RequestKind.READ) < 0.2
     assert result.healthy_after_s == pytest.approx(9.0), "from power on, the start of the machine included"
     assert result.broken == ()
     assert result.kept is True
@@ -87,7 +87,7 @@ def test_a_machine_that_does_not_come_back_breaks_the_promise() -> None:
 
 def test_orders_that_come_back_with_the_machine_only_are_no_failover() -> None:
     result = told(back_s=OFF_S + 2.0)
-    assert result.gap_s(Kind.WRITE) < result.promised_rto_s
+    assert result.gap_s(RequestKind.WRITE) < result.promised_rto_s
     assert not result.writes_came_back
     assert result.kept is False
 

@@ -13,7 +13,7 @@ import pytest
 from holdfast.model.parts import Certificate
 from holdfast.runner.authority import CertifiedKey, issue, new_authority
 from holdfast.wire.base import NotSentError, UnansweredError
-from holdfast.wire.http import HttpDoor, HttpResponse
+from holdfast.wire.http import HttpClient, HttpResponse
 
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
@@ -37,7 +37,7 @@ async def one_answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter)
 
 
 async def ask(url: str, timeout_s: float = 2.0, ca: Path | None = None) -> HttpResponse:
-    door = HttpDoor(url, ca)
+    door = HttpClient(url, ca)
     try:
         return await door.ask("GET", "/", timeout_s=timeout_s)
     finally:
@@ -96,7 +96,7 @@ def test_connections_are_kept_until_one_fails_and_then_all_are_new() -> None:
 
     async def four_requests() -> None:
         async with server(third_hangs_up) as url:
-            door = HttpDoor(url)
+            door = HttpClient(url)
             for number in range(4):
                 if number == 2:
                     with pytest.raises(UnansweredError):
@@ -118,7 +118,7 @@ def test_a_site_can_be_asked_for_by_name_where_only_an_address_is_known() -> Non
 
     async def visit() -> None:
         async with server(listen) as url:
-            door = HttpDoor(url, name="shop.example.org")
+            door = HttpClient(url, name="shop.example.org")
             assert (await door.ask("GET", "/", timeout_s=2)).status == 200
             await door.close()
 
@@ -129,7 +129,7 @@ def test_a_site_can_be_asked_for_by_name_where_only_an_address_is_known() -> Non
 
 def test_a_ca_that_cannot_be_read_is_told_at_once(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
-        HttpDoor("https://127.0.0.1", tmp_path / "none.crt")
+        HttpClient("https://127.0.0.1", tmp_path / "none.crt")
 
 
 def tls_server(folder: Path, authority: CertifiedKey) -> ssl.SSLContext:

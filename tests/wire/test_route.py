@@ -16,7 +16,7 @@ from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
 from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.route import Route, find_route
-from holdfast.workflows.clusters import address_of, addresses_outside_lab, stay_in_lab
+from holdfast.workflows.clusters import address_of, addresses_outside_lab, refuse_real_addresses
 
 KEY = asyncssh.generate_private_key("ssh-ed25519")
 RSA = asyncssh.generate_private_key("ssh-rsa")
@@ -165,7 +165,7 @@ def test_a_lab_sends_no_visitors_to_real_servers(tmp_path: Path) -> None:
     assert addresses_outside_lab(file, load(file)) == ()
     address(tmp_path, "public: 203.0.113.2", heading=HEADING)
     with pytest.raises(UsageError, match=r"203\.0\.113\.2 would lead to real servers"):
-        stay_in_lab(file, load(file))
+        refuse_real_addresses(file, load(file))
 
 
 @pytest.mark.slow

@@ -2,14 +2,14 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from holdfast.audit.facts import Account, AuthorizedKey, Facts
-from holdfast.audit.result import Check, Login, Unknown, make_finding
+from holdfast.audit.facts import Account, AuditFacts, AuthorizedKey
+from holdfast.audit.result import Check, IncompleteCheck, Login, make_finding
 from holdfast.design.design import Design
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.parts import File, values_in
 from holdfast.model.ssh import Ssh
 from holdfast.model.ssh_keys import fingerprint
-from holdfast.model.warnings import KEYS_ONLY, PASSWORD_LOGIN
+from holdfast.model.warnings import KEYS_ONLY_REMEDY, PASSWORD_LOGIN
 
 SECRETS, ACCOUNTS, SSH = "files with secrets", "accounts and keys", "SSH"
 MIN_RSA_BITS = 2048
@@ -27,14 +27,14 @@ def secret_files(design: Design, host: str) -> dict[str, File]:
     }
 
 
-def judge_access(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[Finding]:
+def judge_access(host: str, facts: AuditFacts, designed_files: Mapping[str, File]) -> Iterator[Finding]:
     """Yield the access findings of one host. ``designed_files`` is the result of `secret_files`."""
     yield from _judge_files(host, facts, designed_files)
     yield from _judge_accounts(host, facts.accounts)
     yield from _judge_sshd(host, facts.ssh)
 
 
-def _judge_files(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[Finding]:
+def _judge_files(host: str, facts: AuditFacts, designed_files: Mapping[str, File]) -> Iterator[Finding]:
     for path, actual in facts.secrets.items():
         part, mode = designed_files[path], actual.mode
         if actual.open:
@@ -77,7 +77,7 @@ def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[Finding]
                 )
 
 
-def find_unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[Finding]:
+def find_unlisted_keys(host: str, facts: AuditFacts, ssh: Ssh) -> Iterator[Finding]:
     """Yield a finding for each authorized key that is not in ``ssh.operators``, unless that list is empty."""
     operator_keys = set(map(fingerprint, ssh.operators.values()))
     if not operator_keys:
@@ -109,7 +109,7 @@ def _judge_sshd(host: str, settings: Mapping[str, str]) -> Iterator[Finding]:
     if methods:
         severity = Severity.HIGH if permits_empty else Severity.MEDIUM
         evidence = f"sshd -T says {' and '.join(methods)} yes"
-        yield make_finding(SSH, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY, (host,))
+        yield make_finding(SSH, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY_REMEDY, (host,))
 
 
 def _describe_key(key: AuthorizedKey) -> str:
@@ -117,7 +117,7 @@ def _describe_key(key: AuthorizedKey) -> str:
     return " ".join(f"{key.kind}{bits} {key.fingerprint} {key.comment}".split())
 
 
-def list_logins(facts: Mapping[str, Facts]) -> tuple[Login, ...]:
+def list_logins(facts: Mapping[str, AuditFacts]) -> tuple[Login, ...]:
     """Return each combination of user and key or password, with the hosts that accept it."""
     hosts_by_login: dict[tuple[str, str], list[str]] = {}
     for host, host_facts in sorted(facts.items()):
@@ -130,8 +130,8 @@ def list_logins(facts: Mapping[str, Facts]) -> tuple[Login, ...]:
     return tuple(Login(user, method, tuple(hosts)) for (user, method), hosts in sorted(hosts_by_login.items()))
 
 
-def summarize_checks(facts: Mapping[str, Facts]) -> Iterator[Check | Unknown]:
-    """Yield the scope of each check, and an `Unknown` for each host whose search for private keys timed out."""
+def summarize_checks(facts: Mapping[str, AuditFacts]) -> Iterator[Check | IncompleteCheck]:
+    """Yield the scope of each check, and an `IncompleteCheck` for each host whose search for private keys timed out."""
     file_count = sum(len(host_facts.secrets) for host_facts in facts.values())
     accounts = {account.user for host_facts in facts.values() for account in host_facts.accounts}
     keys = {
@@ -142,4 +142,4 @@ def summarize_checks(facts: Mapping[str, Facts]) -> Iterator[Check | Unknown]:
     yield Check(SSH, f"the effective settings on {len(facts)} servers")
     for host, host_facts in facts.items():
         if not host_facts.searched:
-            yield Unknown(SECRETS, "the search for private keys timed out", (host,))
+            yield IncompleteCheck(SECRETS, "the search for private keys timed out", (host,))

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from holdfast import __version__
 from holdfast.audit import access, packages, ports, tls
-from holdfast.audit.facts import Facts, read_facts
+from holdfast.audit.facts import AuditFacts, read_facts
 from holdfast.audit.lists import VulnerabilityLists
-from holdfast.audit.result import SERVERS, Audit, Check, Unknown, merge_unknown, rank_findings
+from holdfast.audit.result import SERVERS, Audit, Check, IncompleteCheck, merge_unknown, rank_findings
 from holdfast.design.design import Design
 from holdfast.model.finding import Finding
 from holdfast.runner import agent
@@ -20,7 +20,7 @@ from holdfast.wire.base import Wire
 # Query on the server → the check that is incomplete if the query fails.
 CHECK_BY_QUERY = {
     "ssh": access.SSH,
-    "sockets": ports.NAME,
+    "sockets": ports.CHECK_NAME,
     "packages": packages.VULNERABILITIES,
     "updates": packages.UPDATES,
     "debians": packages.THIRD_PARTY,
@@ -42,15 +42,16 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, aut
     port_findings = ports.judge_ports(
         design, {host: host_facts.listening for host, host_facts in facts.items()}, scan
     )
-    coverage: list[Check | Unknown] = [
+    coverage: list[Check | IncompleteCheck] = [
         *_summarize_host_checks(facts, lists, now),
         *ports.summarize_checks(scan, scan_errors),
         *tls.summarize_checks(handshake_results),
     ]
-    unknown = [entry for entry in coverage if isinstance(entry, Unknown)]
+    unknown = [entry for entry in coverage if isinstance(entry, IncompleteCheck)]
     skipped = {host.name: "left out on purpose" for host in design.spec.hosts if host.name not in facts}
     unknown += [
-        Unknown(SERVERS, reason, (host,)) for host, reason in {**skipped, **fleet.unreachable, **host_errors}.items()
+        IncompleteCheck(SERVERS, reason, (host,))
+        for host, reason in {**skipped, **fleet.unreachable, **host_errors}.items()
     ]
     return Audit(
         cluster=design.spec.name,
@@ -66,7 +67,7 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, aut
     )
 
 
-async def _fetch_facts(design: Design, host: str, wire: Wire) -> Facts:
+async def _fetch_facts(design: Design, host: str, wire: Wire) -> AuditFacts:
     answer = await agent.ask(wire, "audit", {"secrets": sorted(access.secret_files(design, host))})
     try:
         return read_facts(answer)
@@ -75,17 +76,18 @@ async def _fetch_facts(design: Design, host: str, wire: Wire) -> Facts:
 
 
 def _summarize_host_checks(
-    facts: Mapping[str, Facts], lists: VulnerabilityLists, now: datetime
-) -> Iterable[Check | Unknown]:
+    facts: Mapping[str, AuditFacts], lists: VulnerabilityLists, now: datetime
+) -> Iterable[Check | IncompleteCheck]:
     yield from packages.summarize_checks(facts, lists, now)
     yield from access.summarize_checks(facts)
     for host, host_facts in facts.items():
         yield from (
-            Unknown(CHECK_BY_QUERY.get(name, SERVERS), reason, (host,)) for name, reason in host_facts.failed.items()
+            IncompleteCheck(CHECK_BY_QUERY.get(name, SERVERS), reason, (host,))
+            for name, reason in host_facts.failed.items()
         )
 
 
-def _judge_hosts(design: Design, facts: Mapping[str, Facts], lists: VulnerabilityLists) -> Iterable[Finding]:
+def _judge_hosts(design: Design, facts: Mapping[str, AuditFacts], lists: VulnerabilityLists) -> Iterable[Finding]:
     for host, host_facts in facts.items():
         yield from packages.judge_packages(host, host_facts, lists)
         yield from access.judge_access(host, host_facts, access.secret_files(design, host))

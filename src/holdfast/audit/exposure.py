@@ -29,7 +29,7 @@ def build_exposure_report(installed: InstalledSoftware, lists: VulnerabilityList
                 vulnerability.name for vulnerability in vulnerabilities if vulnerability.name in lists.exploited
             ),
             "remote": sorted(vulnerability.name for vulnerability in vulnerabilities if vulnerability.remote),
-            "as_of": f"{min(lists.of.values()):%Y-%m-%d}",
+            "as_of": f"{min(lists.dates.values()):%Y-%m-%d}",
         }
         for source, version, vulnerabilities in urgent_vulnerabilities(installed.packages, installed.kernel, lists)
     }
@@ -40,7 +40,7 @@ async def send_exposure(wire: Wire, lists: VulnerabilityLists) -> dict[str, Any]
 
     Raises AskError, WireError, and ValidationError for an unreadable answer.
     """
-    if TRACKER_FILE not in lists.of:
+    if TRACKER_FILE not in lists.dates:
         return {}
     report = build_exposure_report(
         TypeAdapter(InstalledSoftware).validate_json(await call_patch_tool(wire, "installed", {})), lists

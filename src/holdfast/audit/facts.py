@@ -56,7 +56,7 @@ class InstalledPackage:
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class AuditFacts:
     """The report of one server; see `runner.onhost.audit`.
 
     ``failed``: errors by query. ``open_keys``: world-readable private keys. ``searched``: the search for them
@@ -77,11 +77,11 @@ class Facts:
     debians: frozenset[str]
 
 
-_ADAPTER = TypeAdapter(Facts)
+_ADAPTER = TypeAdapter(AuditFacts)
 
 
-def read_facts(answer: Any) -> Facts:
-    """Validate a server's response and return it as `Facts`. Raises ValueError if it is malformed."""
+def read_facts(answer: Any) -> AuditFacts:
+    """Validate a server's response and return it as `AuditFacts`. Raises ValueError if it is malformed."""
     try:
         return _ADAPTER.validate_python(answer)
     except ValidationError as error:

@@ -11,7 +11,7 @@ from holdfast.audit.tracker import Vulnerability, read_exploited, read_vulnerabi
 from holdfast.host import files
 from holdfast.runner.vault import FOLDER, make_private_folder
 from holdfast.wire.base import NotSentError, UnansweredError
-from holdfast.wire.http import HttpDoor
+from holdfast.wire.http import HttpClient
 
 TRACKER_FILE, EXPLOITED_FILE = "trixie", "known_exploited_vulnerabilities.json"
 # File name → site, URL path and parser. Servers never download these lists.
@@ -27,13 +27,13 @@ T = TypeVar("T")
 class VulnerabilityLists:
     """Vulnerabilities by source package, and the names of those that are known to be exploited.
 
-    ``of`` has the modification time of each file that could be read. ``why`` has the error of each file that failed.
+    ``dates`` has the modification time of each file that could be read. ``errors`` has the error of each file that failed.
     """
 
     vulnerabilities: Mapping[str, tuple[Vulnerability, ...]] = field(default_factory=dict)
     exploited: frozenset[str] = frozenset()
-    of: Mapping[str, datetime] = field(default_factory=dict)
-    why: Mapping[str, str] = field(default_factory=dict)
+    dates: Mapping[str, datetime] = field(default_factory=dict)
+    errors: Mapping[str, str] = field(default_factory=dict)
 
 
 def read_lists(folder: Path, fetch_errors: Mapping[str, str]) -> VulnerabilityLists:
@@ -66,7 +66,7 @@ async def download_lists(folder: Path) -> dict[str, str]:
     """Download all lists into a folder and return the errors by file name. A failed download keeps the old file."""
     errors = {}
     for name, (site, path, parse) in SOURCES.items():
-        client = HttpDoor(site, connect_timeout_s=CONNECT_TIMEOUT_S)
+        client = HttpClient(site, connect_timeout_s=CONNECT_TIMEOUT_S)
         try:
             response = await client.ask("GET", path, timeout_s=FETCH_TIMEOUT_S)
             if response.status != HTTPStatus.OK:

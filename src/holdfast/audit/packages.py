@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 
-from holdfast.audit.facts import Facts, InstalledPackage
+from holdfast.audit.facts import AuditFacts, InstalledPackage
 from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE, VulnerabilityLists
-from holdfast.audit.result import Check, Unknown, join_limited, make_finding
+from holdfast.audit.result import Check, IncompleteCheck, join_limited, make_finding
 from holdfast.audit.tracker import Vulnerability, source_versions
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.updates import read_updates
@@ -17,7 +17,7 @@ MAX_LIST_AGE, MAX_APT_AGE = timedelta(days=2), timedelta(days=7)
 REMEDY = "holdfast host patch installs security updates, host by host; with --all, the other updates too"
 
 
-def judge_packages(host: str, facts: Facts, lists: VulnerabilityLists) -> Iterator[Finding]:
+def judge_packages(host: str, facts: AuditFacts, lists: VulnerabilityLists) -> Iterator[Finding]:
     """Yield the package findings of one host."""
     updates = [update for update in read_updates(facts.updates) if update.old]
     source_of = {package.name: package.source for package in facts.packages}
@@ -67,7 +67,7 @@ def _vulnerability_finding(
     return make_finding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, (host,))
 
 
-def _find_third_party(host: str, facts: Facts, updated: set[str]) -> Iterator[Finding]:
+def _find_third_party(host: str, facts: AuditFacts, updated: set[str]) -> Iterator[Finding]:
     """Yield a finding for each package that Debian has neither in the installed version nor in a newer one."""
     if not facts.debians:
         return
@@ -86,9 +86,9 @@ def _find_third_party(host: str, facts: Facts, updated: set[str]) -> Iterator[Fi
 
 
 def summarize_checks(
-    facts: Mapping[str, Facts], lists: VulnerabilityLists, now: datetime
-) -> Iterator[Check | Unknown]:
-    """Yield the scope of each check, and an `Unknown` for each list that is missing or outdated."""
+    facts: Mapping[str, AuditFacts], lists: VulnerabilityLists, now: datetime
+) -> Iterator[Check | IncompleteCheck]:
+    """Yield the scope of each check, and an `IncompleteCheck` for each list that is missing or outdated."""
     count = sum(len(host_facts.packages) for host_facts in facts.values())
     unfixed = {
         vulnerability.name
@@ -109,18 +109,18 @@ def summarize_checks(
         (TRACKER_FILE, "the list of vulnerabilities"),
         (EXPLOITED_FILE, "the list of exploited vulnerabilities"),
     ):
-        if now - lists.of.get(name, _NEVER) > MAX_LIST_AGE:
-            yield Unknown(
+        if now - lists.dates.get(name, _NEVER) > MAX_LIST_AGE:
+            yield IncompleteCheck(
                 VULNERABILITIES,
-                f"{label}: {_format_unknown_since(lists.of.get(name))}{_format_reason(lists.why.get(name, ''))}",
+                f"{label}: {_format_unknown_since(lists.dates.get(name))}{_format_reason(lists.errors.get(name, ''))}",
             )
     for host, host_facts in facts.items():
         lists_date = datetime.fromtimestamp(host_facts.lists_s, UTC) if host_facts.lists_s else None
         if now - (lists_date or _NEVER) > MAX_APT_AGE:
             remedy = " (apt-get update on the server fetches its lists)"
-            yield Unknown(UPDATES, f"available updates: {_format_unknown_since(lists_date)}{remedy}", (host,))
+            yield IncompleteCheck(UPDATES, f"available updates: {_format_unknown_since(lists_date)}{remedy}", (host,))
             if not host_facts.debians:
-                yield Unknown(
+                yield IncompleteCheck(
                     THIRD_PARTY, f"origins of packages: {_format_unknown_since(lists_date)}{remedy}", (host,)
                 )
 

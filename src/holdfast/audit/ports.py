@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
 from holdfast.audit.facts import Listener
-from holdfast.audit.result import Check, Unknown, make_finding
+from holdfast.audit.result import Check, IncompleteCheck, make_finding
 from holdfast.design.design import Design
 from holdfast.model.component import Flow
 from holdfast.model.finding import Finding, Severity
@@ -17,7 +17,7 @@ from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.onhost.connect import OPEN, tried
 from holdfast.wire.base import Wire
 
-NAME = "open ports"
+CHECK_NAME = "open ports"
 # These ports are scanned from outside regardless of what the servers report. A timeout means that they are filtered.
 WELL_KNOWN_PORTS, CONNECT_TIMEOUT_S = range(1, 1025), 1.0
 # Ephemeral UDP ports belong to a program's recent queries, and two more to DHCP clients. Neither are services.
@@ -27,14 +27,14 @@ Target = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class PortScan:
-    """The connections that were attempted, and those accepted (``taken``), by source host ("" for outside).
+    """The connections that were attempted, and those accepted (``accepted``), by source host ("" for outside).
 
-    ``here`` has the source addresses that this computer used.
+    ``local_addresses`` has the source addresses that this computer used.
     """
 
     attempts: Mapping[str, tuple[Target, ...]]
-    taken: Mapping[str, frozenset[Target]]
-    here: frozenset[str] = frozenset()
+    accepted: Mapping[str, frozenset[Target]]
+    local_addresses: frozenset[str] = frozenset()
 
 
 def _public_addresses(design: Design) -> dict[str, str]:
@@ -152,8 +152,8 @@ def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], sca
         address: host.name for host in design.spec.hosts for address in (host.address, host.public) if address
     }
     reached: dict[tuple[str, str, int], list[str]] = {}
-    for source, accepted in sorted(scan.taken.items()):
-        for address, port in sorted(accepted - expected_targets(design, source, scan.here)):
+    for source, accepted in sorted(scan.accepted.items()):
+        for address, port in sorted(accepted - expected_targets(design, source, scan.local_addresses)):
             reached.setdefault((host_by_address.get(address, address), "tcp", port), []).append(source)
     programs = {
         (host, listener.protocol, listener.port): listener.program
@@ -197,13 +197,15 @@ def _port_finding(
     close = ("holdfast apply removes firewall rules that were added by hand",) if sources else ()
     remedy = "; ".join((*stop, *close))
     return make_finding(
-        NAME, f"{number}/{protocol}", severity, f"port {number}/{protocol} {summary}", evidence, remedy, (host,)
+        CHECK_NAME, f"{number}/{protocol}", severity, f"port {number}/{protocol} {summary}", evidence, remedy, (host,)
     )
 
 
-def summarize_checks(scan: PortScan, failures: Mapping[str, str]) -> Iterable[Check | Unknown]:
-    """Yield the scope of the scan, and an `Unknown` for each host where it failed."""
-    internal_count = sum(len(targets) for source, targets in scan.attempts.items() if source in scan.taken and source)
+def summarize_checks(scan: PortScan, failures: Mapping[str, str]) -> Iterable[Check | IncompleteCheck]:
+    """Yield the scope of the scan, and an `IncompleteCheck` for each host where it failed."""
+    internal_count = sum(
+        len(targets) for source, targets in scan.attempts.items() if source in scan.accepted and source
+    )
     scope = f"{len(scan.attempts[''])} ports tried from outside, {internal_count} between servers, and every listener"
-    yield Check(NAME, scope)
-    yield from (Unknown(NAME, reason, (host,)) for host, reason in failures.items())
+    yield Check(CHECK_NAME, scope)
+    yield from (IncompleteCheck(CHECK_NAME, reason, (host,)) for host, reason in failures.items())

@@ -12,7 +12,7 @@ SERVERS = "servers"
 
 
 @dataclass(frozen=True, slots=True)
-class Unknown:
+class IncompleteCheck:
     """A check that could not be completed, and the reason. Empty ``hosts`` means all servers."""
 
     check: str
@@ -50,7 +50,7 @@ class Audit:
     at: str
     checks: tuple[Check, ...]
     findings: tuple[Finding, ...]
-    unknown: tuple[Unknown, ...]
+    unknown: tuple[IncompleteCheck, ...]
     logins: tuple[Login, ...]
     former: str = ""
     new: tuple[Finding, ...] = ()
@@ -65,10 +65,10 @@ class Audit:
 
 
 def make_finding(
-    check: str, subject: str, severity: Severity, what: str, evidence: str, remedy: str, hosts: tuple[str, ...]
+    check: str, subject: str, severity: Severity, summary: str, evidence: str, remedy: str, hosts: tuple[str, ...]
 ) -> Finding:
     """Return a finding with every field that an audit needs. ``subject`` must stay the same between audits."""
-    return Finding(what, "", remedy, severity, hosts, evidence, check, subject)
+    return Finding(summary, "", remedy, severity, hosts, evidence, check, subject)
 
 
 def join_limited(names: Iterable[str], limit: int = 12) -> str:
@@ -86,9 +86,9 @@ def rank_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     )
 
 
-def merge_unknown(unknown: Iterable[Unknown]) -> tuple[Unknown, ...]:
+def merge_unknown(unknown: Iterable[IncompleteCheck]) -> tuple[IncompleteCheck, ...]:
     """Merge entries that differ only in their hosts."""
-    hosts: dict[Unknown, list[str]] = {}
+    hosts: dict[IncompleteCheck, list[str]] = {}
     for entry in unknown:
         hosts.setdefault(replace(entry, hosts=()), []).extend(entry.hosts)
     return tuple(replace(entry, hosts=tuple(host_names)) for entry, host_names in hosts.items())
@@ -133,7 +133,7 @@ def _exclude_known(findings: Iterable[Finding], known_keys: set[tuple[str, str, 
 
 def _finding_json(finding: Finding) -> dict[str, Any]:
     keys = ("check", "subject", "severity", "what", "evidence", "remedy", "hosts")
-    return {key: getattr(finding, key) for key in keys} | {"severity": finding.severity.word}
+    return {key: getattr(finding, key) for key in keys} | {"severity": finding.severity.label}
 
 
 def _parse_finding(data: Mapping[str, Any]) -> Finding:

@@ -11,13 +11,13 @@ from pathlib import Path
 
 from cryptography import x509
 
-from holdfast.audit.result import Check, Unknown, make_finding
+from holdfast.audit.result import Check, IncompleteCheck, make_finding
 from holdfast.design.design import Design
-from holdfast.model.domains import visited
+from holdfast.model.domains import requestable_names
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.terms import EntryTerms
 
-NAME = "TLS"
+CHECK_NAME = "TLS"
 TIMEOUT_S = 5.0
 MAX_PARALLEL = 8
 # Let's Encrypt certificates are renewed 30 days before expiry, so one with this little time left was not renewed.
@@ -39,21 +39,21 @@ class Endpoint:
 class Handshake:
     """The result of probing an endpoint. ``error`` is set if no handshake succeeded.
 
-    ``refused``: the reason why browsers reject the certificate, or "". ``own``: the cluster's CA signed it.
-    ``old``: the deprecated TLS versions that the endpoint accepts.
+    ``trust_error``: the reason why browsers reject the certificate, or "". ``signed_by_cluster``: the cluster's CA signed it.
+    ``deprecated_versions``: the deprecated TLS versions that the endpoint accepts.
     """
 
     endpoint: Endpoint
     error: str = ""
     expires: datetime | None = None
-    refused: str = ""
-    own: bool = False
-    old: tuple[str, ...] = ()
+    trust_error: str = ""
+    signed_by_cluster: bool = False
+    deprecated_versions: tuple[str, ...] = ()
 
 
 def public_endpoints(design: Design) -> tuple[Endpoint, ...]:
     """Return an endpoint for each combination of public TLS port and application name."""
-    names = visited(design.spec.domains) or ((design.spec.entry.vip,) if design.spec.entry.vip else ())
+    names = requestable_names(design.spec.domains) or ((design.spec.entry.vip,) if design.spec.entry.vip else ())
     public_ports = {
         (member.host, offer.port)
         for member, declared in design.declarations.items()
@@ -140,7 +140,7 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
     if handshake.expires and handshake.expires < now + EXPIRY_MARGIN:
         expired = handshake.expires < now
         yield make_finding(
-            NAME,
+            CHECK_NAME,
             f"end of the certificate of {endpoint}",
             Severity.HIGH if expired else Severity.MEDIUM,
             f"the certificate of {endpoint} {'has expired' if expired else 'expires soon and was not renewed'}",
@@ -148,33 +148,33 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
             "holdfast status names the reason; for your own certificate, replace its file and run holdfast apply",
             hosts,
         )
-    elif handshake.refused:
+    elif handshake.trust_error:
         yield make_finding(
-            NAME,
+            CHECK_NAME,
             f"chain of {endpoint}",
-            Severity.LOW if handshake.own else Severity.MEDIUM,
+            Severity.LOW if handshake.signed_by_cluster else Severity.MEDIUM,
             f"browsers do not trust the certificate of {endpoint}",
-            f"{handshake.refused}{'; it is signed by the internal CA' if handshake.own else ''}",
+            f"{handshake.trust_error}{'; it is signed by the internal CA' if handshake.signed_by_cluster else ''}",
             "set domains and acme in the cluster file, or bring your own certificate",
             hosts,
         )
-    if handshake.old:
+    if handshake.deprecated_versions:
         yield make_finding(
-            NAME,
+            CHECK_NAME,
             f"versions of {endpoint}",
             Severity.MEDIUM,
             f"{endpoint} accepts deprecated versions of TLS",
-            f"a handshake with {' and '.join(handshake.old)} succeeded",
+            f"a handshake with {' and '.join(handshake.deprecated_versions)} succeeded",
             "holdfast check drift shows who changed the edge's settings; holdfast apply restores them",
             hosts,
         )
 
 
-def summarize_checks(handshakes: Iterable[Handshake]) -> Iterable[Check | Unknown]:
-    """Yield the number of endpoints checked, and an `Unknown` for each one that did not respond."""
+def summarize_checks(handshakes: Iterable[Handshake]) -> Iterable[Check | IncompleteCheck]:
+    """Yield the number of endpoints checked, and an `IncompleteCheck` for each one that did not respond."""
     results = tuple(handshakes)
-    yield Check(NAME, f"{len(results)} public names and ports: versions, chain, expiry")
+    yield Check(CHECK_NAME, f"{len(results)} public names and ports: versions, chain, expiry")
     for handshake in results:
         if handshake.error:
             reason = f"{handshake.endpoint.name}:{handshake.endpoint.port} does not answer: {handshake.error}"
-            yield Unknown(NAME, reason, (handshake.endpoint.host,))
+            yield IncompleteCheck(CHECK_NAME, reason, (handshake.endpoint.host,))

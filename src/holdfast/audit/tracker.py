@@ -16,29 +16,30 @@ _RELEASE = re.compile(r"deb\d+")
 
 @dataclass(frozen=True, slots=True)
 class Vulnerability:
-    """A vulnerability of a source package, fixed since version ``fixed`` ("" if unfixed) and in versions ``others``.
+    """A vulnerability of a source package, fixed since version ``fixed_version`` ("" if unfixed) and in versions ``other_fixed_versions``.
 
     ``remote``: it can be exploited over the network. ``has_update``: Debian has an update for this release.
     """
 
     name: str
-    fixed: str
-    others: tuple[str, ...]
+    fixed_version: str
+    other_fixed_versions: tuple[str, ...]
     remote: bool
     has_update: bool
 
     def affects(self, version: str) -> bool:
         """Return whether ``version`` of the source package is vulnerable."""
         order = version_sort_key(version)
-        if self.fixed and order >= version_sort_key(self.fixed):
+        if self.fixed_version and order >= version_sort_key(self.fixed_version):
             return False
         return not any(
-            order == version_sort_key(other) or _is_later_in_same_release(version, other) for other in self.others
+            order == version_sort_key(other) or _is_later_in_same_release(version, other)
+            for other in self.other_fixed_versions
         )
 
 
 def _is_later_in_same_release(version: str, fixed: str) -> bool:
-    """Return whether ``version`` is ``fixed`` or later in the same Debian release. The list may predate it."""
+    """Return whether ``version`` is ``fixed_version`` or later in the same Debian release. The list may predate it."""
     release = _RELEASE.findall(version)
     return (
         bool(release) and release == _RELEASE.findall(fixed) and version_sort_key(version) >= version_sort_key(fixed)

@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from holdfast.capacity.ramp import Step
-from holdfast.capacity.usage import Usage, sum_activities
+from holdfast.capacity.ramp import RateStep
+from holdfast.capacity.usage import HostUsage, sum_activities
 from holdfast.model.activity import Activity
 
 # Shares of the time at which a resource counts as saturated.
@@ -25,7 +25,7 @@ class Bottleneck:
     remedy: str = ""
 
 
-def find_bottleneck(step: Step, usages: Sequence[Usage]) -> Bottleneck:
+def find_bottleneck(step: RateStep, usages: Sequence[HostUsage]) -> Bottleneck:
     """Return the first cause that explains why an overloaded step failed."""
     return next(_find_causes(step, usages), _UNKNOWN)
 
@@ -38,7 +38,7 @@ _UNKNOWN = Bottleneck(
 )
 
 
-def _find_causes(step: Step, usages: Sequence[Usage]) -> Iterator[Bottleneck]:
+def _find_causes(step: RateStep, usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     if step.asking >= GENERATOR_LIMIT:
         yield Bottleneck(
             "this computer, which generates the load: the cluster can do more",
@@ -52,7 +52,7 @@ def _find_causes(step: Step, usages: Sequence[Usage]) -> Iterator[Bottleneck]:
     yield from _single_process_bottlenecks(usages)
 
 
-def _disk_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
+def _disk_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     slowest = max(usages, key=lambda usage: usage.disk, default=None)
     if slowest and slowest.disk >= DISK_WAIT_LIMIT:
         evidence = (f"on {usage.host} processes wait for the disk {usage.disk:.0%} of the time" for usage in usages)
@@ -60,7 +60,7 @@ def _disk_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
         yield Bottleneck(f"the disk of {slowest.host}", tuple(evidence), remedy)
 
 
-def _wait_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
+def _wait_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     """Yield a bottleneck if most sessions wait in one statement: for a lock, a sleep or another server."""
     activity = _main_activity(usages)
     if activity and activity.waits_for:
@@ -72,16 +72,16 @@ _SLOW_STATEMENT = "a slow statement in the database"
 _SLOW_STATEMENT_REMEDY = "EXPLAIN (ANALYZE, BUFFERS) shows its plan; an index often helps"
 
 
-def _main_activity(usages: Sequence[Usage]) -> Activity | None:
+def _main_activity(usages: Sequence[HostUsage]) -> Activity | None:
     """Return the activity that dominates the sessions of all databases, if there is one."""
     activities = sum_activities(activity for usage in usages for activity in usage.activities)
     min_sessions = max(MIN_SESSIONS, MIN_SESSION_SHARE * sum(activity.sessions for activity in activities))
     return activities[0] if activities and activities[0].sessions >= min_sessions else None
 
 
-def _cpu_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
+def _cpu_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     saturated = [
-        usage for usage in usages if usage.busy + usage.taken >= CPU_BUSY_LIMIT or usage.waiting >= CPU_WAIT_LIMIT
+        usage for usage in usages if usage.busy + usage.stolen >= CPU_BUSY_LIMIT or usage.waiting >= CPU_WAIT_LIMIT
     ]
     if not saturated:
         return
@@ -96,7 +96,7 @@ def _cpu_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
         ),
         f"processors used by {top_units}",
     ]
-    if stolen := [f"{usage.host} {usage.taken:.0%}" for usage in saturated if usage.taken >= 0.1]:
+    if stolen := [f"{usage.host} {usage.stolen:.0%}" for usage in saturated if usage.stolen >= 0.1]:
         evidence.append(f"the hypervisor steals processor time: {', '.join(stolen)}")
     activity = _main_activity(saturated)
     if activity and not activity.waits_for:
@@ -106,7 +106,7 @@ def _cpu_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
     yield Bottleneck(f"the processors of {hosts}", tuple(evidence), "more or faster processors")
 
 
-def _single_process_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
+def _single_process_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     for usage in usages:
         name, unit, used = usage.process
         if used >= SINGLE_PROCESS_LIMIT:

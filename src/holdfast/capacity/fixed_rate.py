@@ -12,7 +12,7 @@ class Visit:
     """One request: its scheduled time, and its latency from then on. A failed one has None and a ``reason``."""
 
     due_s: float
-    took_s: float | None
+    latency_s: float | None
     reason: str = ""
 
 
@@ -30,8 +30,8 @@ class Tally:
 
 def tally_visits(visits: Sequence[Visit], limit_s: float) -> Tally:
     """Summarize visits. A response that took longer than ``limit_s`` is late."""
-    latencies_s = [visit.took_s for visit in visits if visit.took_s is not None]
-    reasons = Counter(visit.reason for visit in visits if visit.took_s is None)
+    latencies_s = [visit.latency_s for visit in visits if visit.latency_s is not None]
+    reasons = Counter(visit.reason for visit in visits if visit.latency_s is None)
     late, median_s = sum(latency_s > limit_s for latency_s in latencies_s), percentile(latencies_s, 50) or 0.0
     return Tally(
         len(visits), reasons.total(), dict(reasons.most_common()), late, median_s, max(latencies_s, default=0.0)

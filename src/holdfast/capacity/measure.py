@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from holdfast.capacity.bottleneck import Bottleneck, find_bottleneck
-from holdfast.capacity.ramp import Step, highest_served_rate, next_rate
-from holdfast.capacity.usage import Usage, average_activities, usage_between
+from holdfast.capacity.ramp import RateStep, highest_served_rate, next_rate
+from holdfast.capacity.usage import HostUsage, average_activities, usage_between
 from holdfast.capacity.visitors import Visitors
 from holdfast.design.cluster_status import Status, summarize_problems
 from holdfast.design.design import Design
@@ -41,7 +41,7 @@ class Capacity:
 
     without: str
     per_s: float
-    steps: tuple[Step, ...]
+    steps: tuple[RateStep, ...]
     limit: Bottleneck
     request_ms: float
 
@@ -50,12 +50,12 @@ class CapacityTest:
     """A running capacity test, as an asynchronous context manager. ``status`` fetches the cluster's status."""
 
     def __init__(self, environment: Environment, visitors: Visitors, status: StatusReader) -> None:
-        self._environment, self._visitors, self._status = environment, visitors, status
+        self._environment, self._visitors, self._read_status = environment, visitors, status
         self._wires: dict[str, Wire] = {}
 
     async def __aenter__(self) -> "CapacityTest":
         """Wait until the cluster is healthy, and connect to every host. Raises LoadError, WireError."""
-        await self._until_healthy()
+        await self._wait_until_healthy()
         for host in self._environment.design.spec.hosts:
             self._wires[host.name] = await self._environment.connect(host.name)
         return self
@@ -70,40 +70,40 @@ class CapacityTest:
 
     async def find_without(self, host: str, first_per_s: float) -> Capacity:
         """Find the capacity with the services of ``host`` stopped. Then restart them and wait for health."""
-        async with self._out_of_use(host):
+        async with self._out_of_service(host):
             return await self._find(host, first_per_s)
 
     async def _find(self, without: str, first_per_s: float) -> Capacity:
-        steps: list[Step] = []
-        overload: tuple[Step, tuple[Usage, ...]] | None = None
+        steps: list[RateStep] = []
+        overload: tuple[RateStep, tuple[HostUsage, ...]] | None = None
         request_ms = 0.0
         while (rate := next_rate(steps, first_per_s)) is not None:
-            step, usages = await self._hold(rate, without)
+            step, usages = await self._run_step(rate, without)
             steps.append(step)
             self._environment.say(_format_step(step))
             if step.kept and rate == highest_served_rate(steps):
-                request_ms = sum(usage.used for usage in usages) / rate * 1000
+                request_ms = sum(usage.used_processors for usage in usages) / rate * 1000
             if not step.kept and (overload is None or rate <= overload[0].rate_per_s):
                 overload = step, usages
         if overload is None:
             raise LoadError("internal error: the search ended without overloading the cluster")
         return Capacity(without, highest_served_rate(steps), tuple(steps), find_bottleneck(*overload), request_ms)
 
-    async def _hold(self, rate_per_s: float, without: str) -> tuple[Step, tuple[Usage, ...]]:
+    async def _run_step(self, rate_per_s: float, without: str) -> tuple[RateStep, tuple[HostUsage, ...]]:
         finished, hosts = asyncio.Event(), [host for host in self._wires if host != without]
-        watchers = asyncio.gather(*(self._watch(host, finished) for host in hosts))
-        step, usages = await asyncio.gather(self._visitors.hold(rate_per_s, finished), watchers)
+        watchers = asyncio.gather(*(self._measure_usage(host, finished) for host in hosts))
+        step, usages = await asyncio.gather(self._visitors.run_step(rate_per_s, finished), watchers)
         return step, tuple(usages)
 
-    async def _watch(self, host: str, finished: asyncio.Event) -> Usage:
+    async def _measure_usage(self, host: str, finished: asyncio.Event) -> HostUsage:
         """Measure a host's usage until ``finished`` is set."""
         wire, samples = self._wires[host], list[tuple[Activity, ...]]()
         before = await agent.ask(wire, "usage", {})
         while not finished.is_set():
-            samples.append(await self._activities(host, wire))
+            samples.append(await self._sample_activities(host, wire))
         return usage_between(host, before, await agent.ask(wire, "usage", {}), average_activities(samples))
 
-    async def _activities(self, host: str, wire: Wire) -> tuple[Activity, ...]:
+    async def _sample_activities(self, host: str, wire: Wire) -> tuple[Activity, ...]:
         design = self._environment.design
         samplers = (
             (design.contexts[member], design.components[member.component].diagnostics.activity)
@@ -118,22 +118,22 @@ class CapacityTest:
         )
 
     @asynccontextmanager
-    async def _out_of_use(self, host: str) -> AsyncIterator[None]:
+    async def _out_of_service(self, host: str) -> AsyncIterator[None]:
         injector, stop = Injector(self._environment.connect), stop_services_injection(self._environment.design, host)
         self._environment.say(f"taking {host} out of service")
         try:
             # The name is unique, because a killed test may have left its own (harmless) undo timer on the host.
             await injector.inject(stop, f"load-without-{host}-{time.time_ns()}", AUTO_UNDO_S)
-            await self._visitors.settle()
+            await self._visitors.wait_until_served()
             yield
         finally:
             await asyncio.shield(injector.heal_all())
             await injector.close()
-            await self._until_healthy()
+            await self._wait_until_healthy()
 
-    async def _until_healthy(self) -> None:
+    async def _wait_until_healthy(self) -> None:
         started_s = time.monotonic()
-        while not (status := await self._status()).good_after(time.monotonic() - started_s):
+        while not (status := await self._read_status()).is_good_enough_after(time.monotonic() - started_s):
             if time.monotonic() - started_s > RECOVERY_TIMEOUT_S:
                 raise LoadError(
                     f"the cluster is not healthy, so nothing can be measured: {summarize_problems(status)}"
@@ -153,7 +153,7 @@ def stop_services_injection(design: Design, host: str) -> Injection:
     return Injection(host, (("systemctl", "stop", *units),), (("systemctl", "start", *units),), ())
 
 
-def _format_step(step: Step) -> str:
+def _format_step(step: RateStep) -> str:
     latency = f"95 of 100 within {step.slow_s * 1000:.0f} ms" if step.slow_s else "no answer"
     failed = f", {step.failed} failed" if step.failed else ""
     return f"{step.rate_per_s:7.0f} a second: {latency}{failed}{'' if step.kept else '  too much'}"

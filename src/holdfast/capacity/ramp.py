@@ -13,7 +13,7 @@ LOWEST_PER_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class RateStep:
     """A request rate that was held for some seconds. ``kept`` is true if it was served in time.
 
     ``slow_s`` is the 95th percentile of the latency. ``asking`` is the load generator's share of one processor.
@@ -26,12 +26,12 @@ class Step:
     asking: float = 0.0
 
 
-def highest_served_rate(steps: Sequence[Step]) -> float:
+def highest_served_rate(steps: Sequence[RateStep]) -> float:
     """Return the highest rate that was served in time; 0 when none was."""
     return max((step.rate_per_s for step in steps if step.kept), default=0.0)
 
 
-def next_rate(steps: Sequence[Step], first_per_s: float) -> float | None:
+def next_rate(steps: Sequence[RateStep], first_per_s: float) -> float | None:
     """Return the next rate to try (per second), or None when the search is finished."""
     if not steps:
         return first_per_s

@@ -9,11 +9,11 @@ from holdfast.model.activity import Activity
 
 
 @dataclass(frozen=True, slots=True)
-class Usage:
+class HostUsage:
     """The resource usage of a host. Shares range from 0 to 1.
 
-    ``processors``: their number. ``busy``: the share of their time spent on any work. ``taken``: the share stolen by
-    the hypervisor. ``used``: the number of processors used by the host's own processes. ``waiting`` and ``disk``: the
+    ``processors``: their number. ``busy``: the share of their time spent on any work. ``stolen``: the share stolen by
+    the hypervisor. ``used_processors``: the number of processors used by the host's own processes. ``waiting`` and ``disk``: the
     share of the time in which some process waited for a processor, or for the disk.
     ``units``: the processors used, by unit. ``process``: the name, unit and processors used of the busiest process.
     ``activities``: the work of its engines' sessions.
@@ -22,10 +22,10 @@ class Usage:
     host: str
     processors: int
     busy: float
-    taken: float
+    stolen: float
     waiting: float
     disk: float
-    used: float = 0.0
+    used_processors: float = 0.0
     units: Mapping[str, float] = field(default_factory=dict)
     process: tuple[str, str, float] = ("", "", 0.0)
     activities: tuple[Activity, ...] = ()
@@ -33,7 +33,7 @@ class Usage:
 
 def usage_between(
     host: str, before: Mapping[str, Any], after: Mapping[str, Any], activities: tuple[Activity, ...]
-) -> Usage:
+) -> HostUsage:
     """Return the usage of a host between two answers of `runner.onhost.usage`."""
     interval_s = max(after["at_s"] - before["at_s"], 1e-3)
     available_cpu_s = interval_s * after["processors"]
@@ -47,16 +47,16 @@ def usage_between(
     busiest, busiest_used = max(
         process_usage.values(), key=lambda entry: entry[1], default=({"name": "", "unit": ""}, 0.0)
     )
-    return Usage(
+    return HostUsage(
         host=host,
         processors=after["processors"],
         busy=(after["busy_s"] - before["busy_s"]) / available_cpu_s,
-        taken=(after["taken_s"] - before["taken_s"]) / available_cpu_s,
+        stolen=(after["taken_s"] - before["taken_s"]) / available_cpu_s,
         waiting=(after["waited_s"] - before["waited_s"]) / interval_s,
         disk=(after["disk_waited_s"] - before["disk_waited_s"]) / interval_s,
         units=dict(units.most_common(5)),
         process=(busiest["name"], busiest["unit"], busiest_used),
-        used=units.total(),
+        used_processors=units.total(),
         activities=activities,
     )
 

@@ -6,7 +6,7 @@ from functools import partial
 from uuid import uuid4
 
 from holdfast.capacity.fixed_rate import Tally, Visit, tally_visits
-from holdfast.capacity.ramp import Step
+from holdfast.capacity.ramp import RateStep
 from holdfast.drills.clients import shop
 from holdfast.drills.clients.base import LoadError, RequestScheduler
 from holdfast.drills.clients.customers import PAGES
@@ -29,44 +29,44 @@ TIMEOUT_S = 10.0
 class Visitors:
     """Visitors who read pages; in the sample shop, one in ten orders. ``limit_s`` is the acceptable latency."""
 
-    def __init__(self, door: HttpRequester, pages: tuple[str, ...], limit_s: float) -> None:
-        self._door, self._pages, self._limit_s = door, pages, limit_s
-        self._orders = False
+    def __init__(self, client: HttpRequester, pages: tuple[str, ...], limit_s: float) -> None:
+        self._client, self._pages, self._limit_s = client, pages, limit_s
+        self._places_orders = False
         self._visits: list[Visit] = []
-        self._served_s = 0.0
+        self._last_served_s = 0.0
 
-    async def arrive(self) -> str:
+    async def detect_workload(self) -> str:
         """Detect the sample shop, try each page, and describe the workload. Raises LoadError if a page fails."""
         if self._pages == ("/",):
-            orders, _ = await shop.orders_page(self._door, 0, limit=1)
-            self._orders = orders is not None
-        if self._orders:
+            orders, _ = await shop.orders_page(self._client, 0, limit=1)
+            self._places_orders = orders is not None
+        if self._places_orders:
             self._pages = PAGES
         for page in self._pages:
-            result = await shop.visit(self._door, page, TIMEOUT_S)
+            result = await shop.visit(self._client, page, TIMEOUT_S)
             if result.outcome is not Outcome.OK:
                 raise LoadError(
                     f"GET {page} returns no page, so nothing can be measured: {result.reason} "
                     "(--page names another one)"
                 )
-        return "pages, and one order in ten requests" if self._orders else f"GET {', '.join(self._pages)}"
+        return "pages, and one order in ten requests" if self._places_orders else f"GET {', '.join(self._pages)}"
 
-    async def settle(self) -> None:
+    async def wait_until_served(self) -> None:
         """Wait until `SETTLED_STREAK` consecutive requests are served in time. Raises LoadError on timeout."""
         started_s, in_a_row = time.monotonic(), 0
         while in_a_row < SETTLED_STREAK:
             if time.monotonic() - started_s > SETTLE_TIMEOUT_S:
                 raise LoadError(f"visitors are not served in time after {SETTLE_TIMEOUT_S:g} s")
             await self._visit(in_a_row, due_s := time.monotonic())
-            in_a_row = in_a_row + 1 if self._served_s >= due_s else 0
+            in_a_row = in_a_row + 1 if self._last_served_s >= due_s else 0
             await asyncio.sleep(max(0.0, due_s + POLL_S - time.monotonic()))
 
-    async def hold(self, rate_per_s: float, finished: asyncio.Event) -> Step:
+    async def run_step(self, rate_per_s: float, finished: asyncio.Event) -> RateStep:
         """Send requests at a rate for some seconds and judge the step. ``finished`` is set when that time is up."""
         issuer, cpu_start_s, started_s = RequestScheduler(), time.process_time(), time.monotonic()
-        self._visits, self._served_s = [], started_s + WARMUP_S
+        self._visits, self._last_served_s = [], started_s + WARMUP_S
         issuer.begin(rate_per_s, self._visit, started_s)
-        while (now_s := time.monotonic()) < started_s + STEP_DURATION_S and now_s < self._served_s + GIVE_UP_S:
+        while (now_s := time.monotonic()) < started_s + STEP_DURATION_S and now_s < self._last_served_s + GIVE_UP_S:
             await asyncio.sleep(POLL_S)
         generator_cpu = (time.process_time() - cpu_start_s) / (time.monotonic() - started_s)
         finished.set()
@@ -74,40 +74,42 @@ class Visitors:
         await issuer.stop(2 * self._limit_s, lambda: None)
         return judge_step(rate_per_s, self._visits, started_s, self._limit_s, generator_cpu)
 
-    async def stay(self, rate_per_s: float, duration_s: float) -> Tally:
+    async def run_fixed_rate(self, rate_per_s: float, duration_s: float) -> Tally:
         """Send requests at a rate for ``duration_s``, however well they are served, and return their tally."""
         issuer, timeout_s = RequestScheduler(), max(TIMEOUT_S, 4 * self._limit_s)
         self._visits = []
         issuer.begin(rate_per_s, partial(self._visit, timeout_s=timeout_s), time.monotonic())
         await asyncio.sleep(duration_s)
         await issuer.stop(timeout_s + GIVE_UP_S, lambda: None)
-        return self.seen()
+        return self.current_tally()
 
-    def seen(self) -> Tally:
+    def current_tally(self) -> Tally:
         """Return the tally of the visits that have ended since the current rate began."""
         return tally_visits(self._visits, self._limit_s)
 
     async def _visit(self, number: int, due_s: float, timeout_s: float = 0.0) -> None:
         timeout_s = timeout_s or 4 * self._limit_s
-        if self._orders and number % ORDER_EVERY == 0:
+        if self._places_orders and number % ORDER_EVERY == 0:
             # Vary the product, or the orders would only wait for each other.
             product = 1 + number // ORDER_EVERY % PRODUCTS
-            result = await shop.order(self._door, f"load-{uuid4().hex}", timeout_s, product)
+            result = await shop.order(self._client, f"load-{uuid4().hex}", timeout_s, product)
         else:
             page = self._pages[number % len(self._pages)]
-            read = shop.read if self._orders else shop.visit
-            result = await read(self._door, page, timeout_s)
+            read = shop.read if self._places_orders else shop.visit
+            result = await read(self._client, page, timeout_s)
         took_s = time.monotonic() - due_s if result.outcome is Outcome.OK else None
         self._visits.append(Visit(due_s, took_s, result.reason))
         if took_s is not None and took_s <= self._limit_s:
-            self._served_s = max(self._served_s, due_s + took_s)
+            self._last_served_s = max(self._last_served_s, due_s + took_s)
 
 
-def judge_step(rate_per_s: float, visits: list[Visit], begun_s: float, limit_s: float, asking: float) -> Step:
+def judge_step(
+    rate_per_s: float, visits: list[Visit], begun_s: float, limit_s: float, generator_cpu: float
+) -> RateStep:
     """Judge a rate by the visits after the warm-up: 95 % must succeed within ``limit_s``."""
     counted = [visit for visit in visits if visit.due_s >= begun_s + WARMUP_S] or visits
-    latencies_s = [visit.took_s for visit in counted if visit.took_s is not None]
+    latencies_s = [visit.latency_s for visit in counted if visit.latency_s is not None]
     in_time = sum(latency_s <= limit_s for latency_s in latencies_s)
     passed = bool(counted) and in_time >= REQUIRED_SHARE * len(counted)
     percentile_s = percentile(latencies_s, 100 * REQUIRED_SHARE) or 0.0
-    return Step(rate_per_s, passed, percentile_s, len(counted) - len(latencies_s), asking)
+    return RateStep(rate_per_s, passed, percentile_s, len(counted) - len(latencies_s), generator_cpu)

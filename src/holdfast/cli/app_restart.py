@@ -25,7 +25,7 @@ def app_restart(
 ) -> None:
     """Restart an application or another layer, one member at a time, each when the previous one is healthy."""
     design = open_design(file)
-    component = design.serving(layer)
+    component = design.member_name_for(layer)
     if not component:
         raise UsageError(f"{file} has no layer {layer}; it has {', '.join(design.spec.layers)}")
     cluster = cluster_of(file, design, timeout_s, without)

@@ -22,5 +22,5 @@ def app_run(
     design = open_design(file)
     cluster = cluster_of(file, design)
     layer = resolve_application(file, design.spec, app)
-    exit_code = asyncio.run(run_as_application(cluster, design.serving(layer), tuple(command)))
+    exit_code = asyncio.run(run_as_application(cluster, design.member_name_for(layer), tuple(command)))
     raise typer.Exit(exit_code)

@@ -29,4 +29,6 @@ def app_tunnel(
         raise UsageError(f"{what!r} is neither database nor cache: holdfast app tunnel database -- {what}")
     design = open_design(file)
     layer, cluster = resolve_application(file, design.spec, app), cluster_of(file, design)
-    raise typer.Exit(asyncio.run(open_tunnel(cluster, design.serving(layer), URL_VARIABLES[what], command or [])))
+    raise typer.Exit(
+        asyncio.run(open_tunnel(cluster, design.member_name_for(layer), URL_VARIABLES[what], command or []))
+    )

@@ -45,7 +45,11 @@ def backup_check(
     missing = find_unlisted_backups(cluster.design, cluster.without, backups)
     checked = {"unlisted": missing, "canaries": [asdict(canary) for canary in canaries]}
     emit(output, _as_json(cluster, backups) | checked, backups_lines(backups, canaries))
-    faults = [f"{entry.database} on {entry.place}: {entry.shortfall}" for entry in backups if entry.shortfall]
+    faults = [
+        f"{entry.database} on {entry.place}: {entry.unrestorable_reason}"
+        for entry in backups
+        if entry.unrestorable_reason
+    ]
     faults += [f"{entry.database} on {entry.place}: {entry.fault}" for entry in backups if entry.fault]
     if missing:
         faults.append(f"no repository lists a backup of: {', '.join(missing)}. Next: holdfast backup run")

@@ -7,7 +7,7 @@ import typer
 from holdfast.cli.common import FileOption
 from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.design.explain import as_json
-from holdfast.design.failures import cost_of, double_failures, remedy, single_failures
+from holdfast.design.failures import cost_of, double_failures, find_smallest_remedy, single_failures
 from holdfast.design.load import explain
 from holdfast.model.finding import Finding, Severity
 from holdfast.views.failures import failure_lines
@@ -51,7 +51,7 @@ def check(
     if output is Format.TEXT and show_all:
         show(explain_lines(rows))
     if output is Format.TEXT and failures:
-        show(failure_lines(singles, doubles, remedy(spec)))
+        show(failure_lines(singles, doubles, find_smallest_remedy(spec)))
     emit(output, data, findings_lines(all_findings))
     summarize_file(file, design)
 

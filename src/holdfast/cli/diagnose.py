@@ -42,7 +42,7 @@ def diagnose(
     data = {"schema_version": 1} | ({"now": status.as_json()} if status else {})
     pages = [current_problem_lines(status)] if status else []
     try:
-        lines = asyncio.run(cluster.logs(LogQuery(since=since, until=until, most=MAX_LOG_LINES)))
+        lines = asyncio.run(cluster.logs(LogQuery(since=since, until=until, limit=MAX_LOG_LINES)))
     except RunError as error:
         if moment:
             raise

@@ -37,15 +37,15 @@ class _Verb(TyperCommand):
 class VerbGroup(TyperGroup):
     """The verbs with the prefix ``words``, listed from `VERBS` and loaded on demand."""
 
-    def __init__(self, words: str = "", **settings: Any) -> None:
+    def __init__(self, prefix: str = "", **settings: Any) -> None:
         super().__init__(**settings)
-        self.words = words
-        self.commands = {stub.name: stub for stub in _stub_commands(words) if stub.name}
+        self.prefix = prefix
+        self.commands = {stub.name: stub for stub in _stub_commands(prefix) if stub.name}
 
     def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
         """Load the called verb, at any depth; ``commands`` holds only stubs for the help listing."""
-        name, stub, rest = super().resolve_command(ctx, args if self.words else expand_alias(args))
-        return _find_verb(f"{self.words} {name}".strip(), rest) if stub else (name, stub, rest)
+        name, stub, rest = super().resolve_command(ctx, args if self.prefix else expand_alias(args))
+        return _find_verb(f"{self.prefix} {name}".strip(), rest) if stub else (name, stub, rest)
 
     def invoke(self, ctx: Any) -> Any:
         """Run a verb. Expected errors end with a message and an exit code instead of a traceback."""

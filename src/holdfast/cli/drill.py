@@ -6,10 +6,10 @@ import typer
 
 from holdfast.cli.common import FileOption, SeedOption
 from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
-from holdfast.design.design import plain
-from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
+from holdfast.design.design import to_json_data
+from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported_faults
 from holdfast.drills.record_json import as_json
-from holdfast.views.report.terminal import summary
+from holdfast.views.report.terminal import drill_summary_lines
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 from holdfast.workflows.drill_environment import environment_of
@@ -19,14 +19,14 @@ from holdfast.workflows.drill_suite import choose_seed, confirm_by_name, exit_co
 def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
     """List the drills this cluster allows, the known incidents they reproduce, and what cannot be injected here."""
     design = open_design(file)
-    known, missing = scenarios(design), unsupported(design)
+    known, missing = scenarios(design), unsupported_faults(design)
     lines = [f"{scenario.name:<30} {' '.join(scenario.codes):<8} {scenario.title}" for scenario in known]
     unsupported_lines = [f"{drill.name:<30} {'':<8} {drill.title}: not possible, {drill.reason}" for drill in missing]
     data = {
         "schema_version": 1,
-        "drills": [plain(scenario) for scenario in known],
+        "drills": [to_json_data(scenario) for scenario in known],
         "faults": [fault.name for fault in faults_of(design)],
-        "unsupported": [plain(drill) for drill in missing],
+        "unsupported": [to_json_data(drill) for drill in missing],
     }
     emit(output, data, "\n".join([*lines, *unsupported_lines]))
 
@@ -44,6 +44,6 @@ def drill_run(
     environment = environment_of(file, design)
     confirm_by_name(environment, yes)
     record, folder = run_single_drill(file, environment, scenario, choose_seed(seed))
-    emit(output, as_json(record), summary(record))
+    emit(output, as_json(record), drill_summary_lines(record))
     say(f"full results: {folder}")
     raise typer.Exit(exit_code(record.verdict))

@@ -9,7 +9,7 @@ from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.drills.record import worst
 from holdfast.drills.record_json import as_json
-from holdfast.views.report.terminal import matrix
+from holdfast.views.report.terminal import proof_table_lines
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 from holdfast.workflows.drill_environment import environment_of
@@ -33,6 +33,6 @@ def drill_prove(
     confirm_by_name(environment, yes)
     name = "full" if full else "fast"
     proof, folder = run_suite(file, environment, name, selected, choose_seed(seed), output is Format.TEXT)
-    emit(output, as_json(proof), matrix(proof))
+    emit(output, as_json(proof), proof_table_lines(proof))
     say(f"the report: {folder}/report.html (also report.md, junit.xml, proof.json)")
     raise typer.Exit(exit_code(worst(record.verdict for record in proof.drills)))

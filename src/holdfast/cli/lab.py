@@ -9,7 +9,7 @@ import typer
 
 from holdfast.cli.common import FileOption
 from holdfast.cli.terminal import Format, OutputOption, emit
-from holdfast.design.design import plain
+from holdfast.design.design import to_json_data
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.load import cluster_text
 from holdfast.lab.disk import DEFAULT_SIZE_GB
@@ -44,7 +44,7 @@ def lab_up(
         check_topology(file, design.spec, topology)
         lab = new_lab(file, design, bare, topology)
         lab.up(disk_gb)
-    say(f"Next: {'holdfast lab outside, and there ' if lab.plan.plays_provider else ''}holdfast apply")
+    say(f"Next: {'holdfast lab outside, and there ' if lab.plan.simulates_provider else ''}holdfast apply")
 
 
 def lab_copy(
@@ -86,7 +86,7 @@ def lab_status(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TE
     """Show which machines are on."""
     states = lab_of(file, open_design(file)).status()
     lines = "\n".join(f"{machine.name:<12} {machine.address:<16} {machine.power}" for machine in states)
-    emit(output, {"schema_version": 1, "machines": [plain(machine) for machine in states]}, lines)
+    emit(output, {"schema_version": 1, "machines": [to_json_data(machine) for machine in states]}, lines)
 
 
 def lab_shell(

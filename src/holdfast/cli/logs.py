@@ -58,7 +58,7 @@ def logs(
         level=LEVELS.index(level),
         since=_parse_time_or_age("--since", since, now),
         until=_parse_time_or_age("--until", until, now),
-        most=lines,
+        limit=lines,
     )
     cluster = cluster_of(file, design, without=without)
     if follow:
@@ -82,7 +82,7 @@ def units_of(design: Design, name: str) -> tuple[str, ...]:
     """Return the sorted units of a layer or component; none for "". Raises UsageError for an unknown name."""
     if not name:
         return ()
-    component = design.serving(name) if name in design.spec.layers else name
+    component = design.member_name_for(name) if name in design.spec.layers else name
     parts = (part for member, parts in design.parts.items() if member.component == component for part in parts)
     units = tuple(sorted({part.name for part in parts if isinstance(part, Unit) and part.running}))
     if not units:

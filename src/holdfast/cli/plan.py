@@ -14,7 +14,7 @@ from holdfast.views.changes import plan_lines
 from holdfast.views.terminal import print_error, say
 from holdfast.workflows.changes import warn_of_unreleased_source
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
-from holdfast.workflows.preflight import require_fit
+from holdfast.workflows.preflight import require_preflight_pass
 
 
 def plan(
@@ -36,7 +36,7 @@ def plan(
     cluster = cluster_of(file, design, without=without)
     cluster_plan = asyncio.run(cluster.plan())
     if not cluster_plan.unreachable:
-        require_fit(cluster, cluster_plan)
+        require_preflight_pass(cluster, cluster_plan)
     emit(output, cluster_plan.as_json(), plan_lines(cluster_plan, diffs, verbose))
     warn_of_unreleased_source(file, design.spec)
     if cluster_plan.unreachable:

@@ -58,6 +58,6 @@ def _store_secret(file: Path, app: str, name: str, value: str) -> str:
             f"{name!r} is not a valid variable name: use capital letters, digits and _, as in STRIPE_KEY"
         )
     vault = cluster_of(file, design).vault
-    vault.give(given(layer, name).name, value)
+    vault.set_operator_secret(given(layer, name).name, value)
     vault.save()
     return layer

@@ -19,7 +19,7 @@ NO_PAGE = "this cluster has no console: add metrics: {} under layers, and apply"
 def show_console(file: FileOption = CLUSTER_FILE) -> None:
     """Open the web console over SSH. It stays open until Ctrl-C."""
     design = open_design(file)
-    pages = design.by_host(lambda engine: engine.monitoring.web_console)
+    pages = design.hook_results_by_host(lambda engine: engine.monitoring.web_console)
     if not pages:
         raise RunError(NO_PAGE)
     values = cluster_of(file, design).vault.values_for(design, now())

@@ -8,7 +8,7 @@ import typer
 
 from holdfast.cli.common import FileOption
 from holdfast.cli.terminal import Format, OutputOption, emit
-from holdfast.design.design import plain
+from holdfast.design.design import to_json_data
 from holdfast.model.errors import UsageError
 from holdfast.runner import state
 from holdfast.runner.cluster import Cluster
@@ -34,7 +34,7 @@ def show_history(
         asyncio.run(_pull_runs(cluster))
     past = past_runs(file)
     if not run:
-        emit(output, {"schema_version": 1, "runs": [plain(summary) for summary in past]}, history_lines(past))
+        emit(output, {"schema_version": 1, "runs": [to_json_data(summary) for summary in past]}, history_lines(past))
     elif selected := next((summary for summary in past if summary.id == run), None):
         _show_run(selected, output)
     else:
@@ -51,6 +51,6 @@ async def _pull_runs(cluster: Cluster) -> None:
 
 def _show_run(run: RunSummary, output: Format) -> None:
     plan = read_json(Path(run.folder) / "plan.json")
-    emit(output, {"schema_version": 1, "run": plain(run), "plan": plan or None}, history_lines((run,)))
+    emit(output, {"schema_version": 1, "run": to_json_data(run), "plan": plan or None}, history_lines((run,)))
     if plan and output is Format.TEXT:
         show(plan_lines(parse_saved_plan(plan), True))

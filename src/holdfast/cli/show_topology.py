@@ -8,7 +8,7 @@ import typer
 
 from holdfast.cli.common import FileOption
 from holdfast.cli.terminal import Format, OutputOption, emit
-from holdfast.design.design import plain
+from holdfast.design.design import to_json_data
 from holdfast.model.errors import UsageError
 from holdfast.views.svg import topology_svg
 from holdfast.views.terminal import say
@@ -41,9 +41,9 @@ def show_topology(
         "schema_version": 1,
         "cluster": design.spec.name,
         "digest": design.digest,
-        "hosts": [plain(host) for host in design.spec.hosts],
+        "hosts": [to_json_data(host) for host in design.spec.hosts],
         "members": [member.name for member in design.members],
-        "flows": [plain(flow) for flow in design.flows],
+        "flows": [to_json_data(flow) for flow in design.flows],
         "stages": [list(stage) for stage in design.stages],
     }
     emit(output, data, topology_text(design))

@@ -9,7 +9,7 @@ import typer
 from holdfast.cli.common import AppOption, FileOption, TimeoutOption
 from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.components.staging import tasks
-from holdfast.components.staging.names import Names
+from holdfast.components.staging.names import StagingNames
 from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
 from holdfast.model.staging import VISITOR_USER
@@ -45,14 +45,14 @@ def staging_create(
 def staging_login(app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
     """Print the address of the copy, and the user and password that its visitors need."""
     cluster, site, staging = open_staging(file, app)
-    password = cluster.vault.values_for(cluster.design, datetime.now(UTC))[Names(site).password]
+    password = cluster.vault.values_for(cluster.design, datetime.now(UTC))[StagingNames(site).password]
     show(f"https://{staging.domain}/  user {VISITOR_USER}, password {password}")
 
 
 def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
     """Show how old the copy's data are, and which files of its code have changed."""
     cluster, site, staging = open_staging(file, app)
-    member = Member(Names(site).member, staging.host)
+    member = Member(StagingNames(site).member, staging.host)
     listing = asyncio.run(fetch_listing(cluster, site, staging))
     created_s = float(asyncio.run(cluster.observe((member,)))[member].facts.get("made", 0))
     created, changes = datetime.fromtimestamp(created_s, UTC), promotion.list_changes(listing)
@@ -79,7 +79,7 @@ def staging_update(
     cluster, site, _ = open_staging(file, app)
     if not (argv := tasks.update_command(site, tuple(plugins or ()))):
         raise UsageError(f"{site.name} is not a PHP site: run its own updater with holdfast staging run")
-    if exit_code := asyncio.run(run_as_application(cluster, Names(site).member, argv)):
+    if exit_code := asyncio.run(run_as_application(cluster, StagingNames(site).member, argv)):
         raise typer.Exit(exit_code)
     say(f"Try the copy. Next: holdfast {format_command(cluster.design.spec, site, 'promote')}")
 
@@ -91,7 +91,7 @@ def staging_run(
 ) -> None:
     """Run a command with the copy's files, environment and user. Its output and exit code are the command's."""
     cluster, site, _ = open_staging(file, app)
-    raise typer.Exit(asyncio.run(run_as_application(cluster, Names(site).member, tuple(command))))
+    raise typer.Exit(asyncio.run(run_as_application(cluster, StagingNames(site).member, tuple(command))))
 
 
 def staging_promote(

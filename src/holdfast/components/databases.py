@@ -44,7 +44,7 @@ def _check_rto(spec: Spec, provided: Guarantees) -> Iterator[Problem]:
     failover_s, promised_s = provided.failover_s, spec.promises.rto_s
     if len(provided.copies) > 1 and promised_s < failover_s:
         message = f"rto is {promised_s:g} s, but writes stop for up to {failover_s:g} s when the leader's host dies"
-        yield Problem(("promises", "rto"), message, f"promise {failover_s:g}s or more{provided.sooner}")
+        yield Problem(("promises", "rto"), message, f"promise {failover_s:g}s or more{provided.failover_advice}")
 
 
 def _check_migration_guard(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:

@@ -11,7 +11,7 @@ from holdfast.model.fault import Argv, Evidence, Hypervisor, Injection, Targets
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell_argv
 
-Injections = Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]
+InjectionFactory = Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]
 # systemd logs an exit a moment after it happens; older entries belong to another drill.
 _RECENT = "--since=-20s"
 _PRINT_PROCESS_STATES = """
@@ -150,10 +150,10 @@ def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple
         _format_chain(hook, rules) for hook, rules in (("input", incoming), ("output", outgoing)) if rules
     )
     inject = ("nft", f"{_delete_table_script(table)}; table inet {table} {{ {chains} }};")
-    return Injection(host, (inject,), (("nft", _delete_table_script(table)),), (packets_dropped(table),))
+    return Injection(host, (inject,), (("nft", _delete_table_script(table)),), (dropped_packets_evidence(table),))
 
 
-def packets_dropped(table: str, family: str = "inet") -> Evidence:
+def dropped_packets_evidence(table: str, family: str = "inet") -> Evidence:
     """Return the evidence that an nft table has dropped packets."""
     return Evidence(("nft", "--json", "list", "table", family, table), read_dropped)
 
@@ -212,11 +212,11 @@ def _expect_expired(address: str) -> Callable[[Output], str]:
     return read
 
 
-def on_each_host(hosts: Container[str], make_injection: Callable[[str], Injection]) -> Injections:
+def on_each_host(hosts: Container[str], make_injection: Callable[[str], Injection]) -> InjectionFactory:
     """Return a function that builds an injection for every target host in ``hosts``."""
     return lambda targets, _hypervisor: tuple(make_injection(host) for host in targets.hosts if host in hosts)
 
 
-def on_each_member(contexts: dict[str, Context], make_injection: Callable[[Context], Injection]) -> Injections:
+def on_each_member(contexts: dict[str, Context], make_injection: Callable[[Context], Injection]) -> InjectionFactory:
     """Return a function that builds an injection for every target host that has a member in ``contexts``."""
     return on_each_host(contexts, lambda host: make_injection(contexts[host]))

@@ -23,7 +23,7 @@ class BindError(KnownError):
     """An unmet need, a dependency cycle, or two members that claim the same resource."""
 
 
-def place(spec: Spec, components: Mapping[str, Component]) -> Instances:
+def place_components(spec: Spec, components: Mapping[str, Component]) -> Instances:
     """Return the component instances that have at least one host, keyed and sorted by name."""
     instances = (
         Instance(_instance_name(component, layer), component, layer, tuple(sorted(component.place(spec, layer))))
@@ -66,13 +66,13 @@ def member_name_of(layer: Layer) -> str:
     return layer.engine if layer.name == layer.kind else layer.name
 
 
-def identities(declarations: Declarations, host: str) -> tuple[str, ...]:
+def host_identities(declarations: Declarations, host: str) -> tuple[str, ...]:
     """Return the purposes for which the members of a host need an identity, sorted."""
     declared = (declaration.identities for member, declaration in declarations.items() if member.host == host)
     return tuple(sorted({purpose for purposes in declared for purpose in purposes}))
 
 
-def declare(spec: Spec, instances: Instances) -> Declarations:
+def declare_members(spec: Spec, instances: Instances) -> Declarations:
     """Return what every member offers and needs, sorted."""
     return {
         Member(name, host): instance.component.declare(spec, instance.layer, spec.host(host))
@@ -81,7 +81,7 @@ def declare(spec: Spec, instances: Instances) -> Declarations:
     }
 
 
-def bindings(spec: Spec, instances: Instances, declarations: Declarations) -> tuple[Binding[Terms], ...]:
+def bind_needs(spec: Spec, instances: Instances, declarations: Declarations) -> tuple[Binding[Terms], ...]:
     """Bind every need to all offers that meet it. Raises BindError for a need without offer."""
     offers = tuple((server, offer) for server, declaration in declarations.items() for offer in declaration.offers)
     return tuple(
@@ -121,7 +121,7 @@ def refuse_double_claims(declarations: Declarations, parts: Mapping[Member, tupl
         claims: list[tuple[str, Part | None]] = [
             (key_of(part), part) for part in member_parts if isinstance(part, _EXCLUSIVE_PARTS)
         ]
-        claims += [(f"port:{port}", None) for port in sorted(declarations[member].listens)]
+        claims += [(f"port:{port}", None) for port in sorted(declarations[member].listening_ports)]
         for claim, part in claims:
             owner, owner_part = owners.setdefault((member.host, claim), (member, part))
             if owner != member and not (isinstance(part, User | File) and part == owner_part):
@@ -129,7 +129,7 @@ def refuse_double_claims(declarations: Declarations, parts: Mapping[Member, tupl
                 raise BindError(f"{kind} {name} belongs to {owner.name} and {member.name}: they cannot share a host")
 
 
-def flows(spec: Spec, declarations: Declarations, bindings: Iterable[Binding[Terms]]) -> tuple[Flow, ...]:
+def derive_flows(spec: Spec, declarations: Declarations, bindings: Iterable[Binding[Terms]]) -> tuple[Flow, ...]:
     """Return every connection that may be made in the cluster, sorted, each with its reason."""
     all_flows = {*_public_flows(spec, declarations), *_bound_flows(bindings), *_peer_flows(spec, declarations)}
     return tuple(
@@ -168,7 +168,7 @@ def _peer_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
                     yield Flow(other.host, member.host, peer.protocol, peer.port, reason, *peer_options)
 
 
-def stages(instances: Instances, bindings: Iterable[Binding[Terms]]) -> tuple[tuple[str, ...], ...]:
+def start_stages(instances: Instances, bindings: Iterable[Binding[Terms]]) -> tuple[tuple[str, ...], ...]:
     """Return the instance names in groups, in start order. Instances in one group are independent of each other.
 
     System components come first. Raises BindError for a dependency cycle.

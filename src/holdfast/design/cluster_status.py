@@ -8,7 +8,7 @@ from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 from holdfast.model.site_state import BEHIND, NOT_READY, SITE, TERM, WRITING, Term
-from holdfast.model.warnings import GRAVE, Code, by_code
+from holdfast.model.warnings import DATA_AT_RISK_CODES, Code, by_code
 
 HEALTHY = "healthy"
 DEGRADED = "degraded"
@@ -16,7 +16,7 @@ DOWN = "down"
 UNSAFE = "unsafe"
 UNKNOWN = "unknown"
 # How long a caller waits for members that no customer depends on.
-NOT_VITAL_S = 15.0
+NON_VITAL_WAIT_S = 15.0
 # The facts of a reading whose host does not answer.
 UNREACHABLE = {"host": "unreachable"}
 # The reading of a member whose host was deliberately skipped.
@@ -42,9 +42,9 @@ class Status:
     term: Term | None = None
     behind_s: Mapping[str, float] = field(default_factory=dict)
 
-    def good_after(self, waited_s: float) -> bool:
-        """Return whether a caller may stop waiting. Non-vital members get only `NOT_VITAL_S`."""
-        return self.health == HEALTHY or (self.serving and waited_s > NOT_VITAL_S)
+    def is_good_enough_after(self, waited_s: float) -> bool:
+        """Return whether a caller may stop waiting. Non-vital members get only `NON_VITAL_WAIT_S`."""
+        return self.health == HEALTHY or (self.serving and waited_s > NON_VITAL_WAIT_S)
 
     def as_json(self) -> dict[str, Any]:
         """Return the status as stable JSON data (``schema_version`` 1)."""
@@ -64,7 +64,7 @@ class Status:
                     "host": member.host,
                     "component": member.component,
                     "role": reading.role,
-                    "state": reading.word,
+                    "state": reading.state_label,
                     "reason": reading.reason,
                     "warning": reading.warning,
                     "warnings": {code.name: text for code, text in reading.warnings.items()},
@@ -75,20 +75,21 @@ class Status:
         }
 
 
-def judge(design: Design, readings: Mapping[Member, Reading]) -> Status:
+def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
     """Return the status of a cluster from the reading of every member; a missing one counts as unknown."""
     all_readings = {member: readings.get(member, NOT_ASKED) for member in design.members}
     if design.spec.sites and not design.spec.site:
-        return _judge_sites(design, all_readings)
+        return _derive_two_site_status(design, all_readings)
     violations = tuple(
         violation
         for name, component in design.components.items()
         for violation in component.leading.violations({member: all_readings[member] for member in design.of(name)})
     )
     vital = {member: reading for member, reading in all_readings.items() if design.components[member.component].vital}
-    health = UNSAFE if violations else _judge_health(design, vital)
+    health = UNSAFE if violations else _derive_health(design, vital)
     all_ok = all(
-        reading.state is State.OK and GRAVE.isdisjoint(reading.warnings) for reading in all_readings.values()
+        reading.state is State.OK and DATA_AT_RISK_CODES.isdisjoint(reading.warnings)
+        for reading in all_readings.values()
     )
     return Status(
         cluster=design.spec.name,
@@ -108,11 +109,11 @@ def newest_term(readings: Mapping[Member, Reading]) -> Term:
     return max((Term(int(facts[TERM]), facts[SITE]) for facts in term_facts), default=Term(0, ""))
 
 
-def _judge_sites(design: Design, readings: Mapping[Member, Reading]) -> Status:
+def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
     """Return the status of the site in charge. Problems at the standby make it degraded, violations unsafe."""
     term = newest_term(readings)
     names = sorted((site.name for site in design.spec.sites), key=lambda name: name != term.site)
-    active, standby = (judge(design.at(name), readings) for name in names)
+    active, standby = (derive_status(design.at(name), readings) for name in names)
     active_writes, standby_writes = (
         {layer for _, reading in status.members for layer in reading.facts.get(WRITING, "").split(", ") if layer}
         for status in (active, standby)
@@ -144,7 +145,7 @@ def replacement_obstacles(design: Design, host: str, readings: Mapping[Member, R
     return tuple(reasons)
 
 
-def _judge_health(design: Design, readings: Mapping[Member, Reading]) -> str:
+def _derive_health(design: Design, readings: Mapping[Member, Reading]) -> str:
     """Return the health that follows from the members that customers depend on."""
     if all(reading.state is State.UNKNOWN or reading.facts == UNREACHABLE for reading in readings.values()):
         # No host answers, which may also be a fault in the operator's network.
@@ -174,7 +175,7 @@ def summarize_problems(status: Status | None) -> str:
         if reading.state is not State.OK
     ]
     warnings = ((member, warning) for member, reading in status.members for warning in reading.warnings.items())
-    problems += [f"{member.name}: {text}" for member, (code, text) in warnings if code in GRAVE]
+    problems += [f"{member.name}: {text}" for member, (code, text) in warnings if code in DATA_AT_RISK_CODES]
     suffix = f" and {len(problems) - 2} more" if len(problems) > 2 else ""
     return "; ".join([*status.violations, *problems[:2]]) + suffix or status.health
 

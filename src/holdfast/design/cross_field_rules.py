@@ -87,6 +87,6 @@ def unknown_hosts(layer: str, hosts: tuple[str, ...], known_hosts: frozenset[str
         path = ("layers", layer, "hosts", index)
         if name not in known_hosts:
             message = f"host {name!r} of layer {layer} is not in hosts"
-            yield FieldError(path, message, did_you_mean(name, known_hosts), about=name)
+            yield FieldError(path, message, did_you_mean(name, known_hosts), undefined_name=name)
         elif name in hosts[:index]:
             yield FieldError(path, f"host {name} is listed twice in layer {layer}", "remove one")

@@ -81,10 +81,10 @@ class Design:
         return {
             "cluster": self.spec.name,
             "hosts": [{key: value for key, value in asdict(host).items() if value} for host in self.spec.hosts],
-            "promises": plain(self.spec.promises),
+            "promises": to_json_data(self.spec.promises),
             "stages": [list(stage) for stage in self.stages],
             "flows": [asdict(flow) for flow in self.flows],
-            "members": {member.name: [plain(part) for part in parts] for member, parts in self.parts.items()},
+            "members": {member.name: [to_json_data(part) for part in parts] for member, parts in self.parts.items()},
         }
 
     def at(self, site: str) -> "Design":
@@ -118,12 +118,14 @@ class Design:
         """Return the members of a component, sorted by host."""
         return tuple(member for member in self.members if member.component == component)
 
-    def serving(self, layer: str) -> str:
+    def member_name_for(self, layer: str) -> str:
         """Return the name of the members that serve a layer, or the first layer of a kind; "" if there is none."""
         match = self.spec.layers.get(layer) or next(iter(self.spec.of_kind(layer)), None)
         return bind.member_name_of(match) if match else ""
 
-    def by_host(self, get_hook: Callable[[Component], Callable[[Context], T | None] | None]) -> dict[str, T]:
+    def hook_results_by_host(
+        self, get_hook: Callable[[Component], Callable[[Context], T | None] | None]
+    ) -> dict[str, T]:
         """Call an optional component hook for each member that has it; return the results by host, except None."""
         hooks = ((context, get_hook(self.components[member.component])) for member, context in self.contexts.items())
         results = {context.host.name: hook(context) for context, hook in hooks if hook}
@@ -143,7 +145,7 @@ class Design:
         packages = (part for parts in self.parts.values() for part in parts if isinstance(part, Package))
         return tuple(sorted({package.name for package in packages if not package.physical_only}))
 
-    def commands_ahead(self) -> tuple[tuple[str, ...], ...]:
+    def package_only_commands(self) -> tuple[tuple[str, ...], ...]:
         """Return the commands of steps that need nothing but Debian's packages, each once, sorted."""
         steps = {part for parts in self.parts.values() for part in parts if isinstance(part, Step) and part.ahead}
         return tuple(sorted(step.argv for step in steps))
@@ -166,7 +168,7 @@ class Design:
 _JSON_SCALARS = {str, int, float, bool, type(None)}
 
 
-def plain(value: Any) -> Any:
+def to_json_data(value: Any) -> Any:
     """Convert a value to JSON data. A dataclass gets its class name under ``kind``."""
     if type(value) in _JSON_SCALARS:
         # Fast path: nearly all values in a design are scalars.
@@ -174,22 +176,22 @@ def plain(value: Any) -> Any:
     if isinstance(value, Enum):
         return value.name.lower()
     if is_dataclass(value) and not isinstance(value, type):
-        data = {field.name: plain(getattr(value, field.name)) for field in fields(value)}
+        data = {field.name: to_json_data(getattr(value, field.name)) for field in fields(value)}
         return {"kind": type(value).__name__.lower()} | data
     if isinstance(value, Mapping):
-        return {str(key): plain(item) for key, item in sorted(value.items())}
-    return [plain(item) for item in value] if isinstance(value, (tuple, list)) else value
+        return {str(key): to_json_data(item) for key, item in sorted(value.items())}
+    return [to_json_data(item) for item in value] if isinstance(value, (tuple, list)) else value
 
 
 def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -> Design:
     """Design a cluster. Raises BindError if needs and offers do not match, ValueError for a broken component."""
     available = registry() if components is None else components
-    sites = [(site_spec, bind.place(site_spec, available)) for site_spec in spec.by_site]
+    sites = [(site_spec, bind.place_components(site_spec, available)) for site_spec in spec.by_site]
     instances = bind.merge_instances(placed for _, placed in sites)
-    declarations = dict(sorted(item for site in sites for item in bind.declare(*site).items()))
+    declarations = dict(sorted(item for site in sites for item in bind.declare_members(*site).items()))
     site_by_host = {host.name: site for site in sites for host in site[0].hosts}
-    bindings = bind.bindings(spec, instances, declarations)
-    flows = bind.flows(spec, declarations, bindings)
+    bindings = bind.bind_needs(spec, instances, declarations)
+    flows = bind.derive_flows(spec, declarations, bindings)
     rules = {host.name: egress_rules(spec, host.name, declarations, bindings) for host in spec.hosts}
     by_client = group_by_key((binding.client, binding) for binding in bindings)
     accounts = group_by_key((binding.server, binding.need.account) for binding in bindings if binding.need.account)
@@ -204,12 +206,12 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             accounts=tuple(sorted(set(accounts.get(member, ())))),
             flows=tuple(flow for flow in flows if flow.target == member.host),
             outgoing=rules[member.host],
-            identities=bind.identities(declarations, member.host),
+            identities=bind.host_identities(declarations, member.host),
         )
         for member in declarations
         for site_spec, placed in (site_by_host[member.host],)
     }
-    stages = bind.stages(instances, bindings)
+    stages = bind.start_stages(instances, bindings)
     parts = _build_parts(instances, contexts, stages)
     bind.refuse_double_claims(declarations, parts)
     _refuse_unknown_values(parts)
@@ -238,7 +240,7 @@ def _build_parts(
                 _make_neighbour(instance.component, contexts[member], parts[member])
             )
     for member, context in contexts.items():
-        if monitor := instances[member.component].component.monitoring.look_after:
+        if monitor := instances[member.component].component.monitoring.monitor_neighbours:
             parts[member] += monitor(context, tuple(neighbours[member.host]))
     return parts
 
@@ -274,10 +276,12 @@ def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
                 raise ValueError(f"{part.path} of {member.name} refers to undeclared values: {sorted(missing)}")
 
 
-def problems(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Problem, ...]:
+def find_engine_problems(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Problem, ...]:
     """Return the faults that the engines' own rules find in a spec."""
     available = registry() if components is None else components
-    placed = ((site, instance) for site in spec.by_site for instance in bind.place(site, available).values())
+    placed = (
+        (site, instance) for site in spec.by_site for instance in bind.place_components(site, available).values()
+    )
     return tuple(fault for site, instance in placed for fault in instance.component.rules.check(site, instance.layer))
 
 
@@ -285,7 +289,7 @@ def weaknesses(spec: Spec, components: Mapping[str, Component] | None = None) ->
     """Return the general and engine-specific weaknesses of a valid spec. Engines check only the first site."""
     available = registry() if components is None else components
     general, spec = general_weaknesses(spec, available), spec.by_site[0]
-    instances = bind.place(spec, available)
+    instances = bind.place_components(spec, available)
     engine_findings = (
         finding
         for instance in instances.values()

@@ -36,7 +36,7 @@ def parse_duration(value: Any) -> float:
     return value_s
 
 
-def duration(value_s: float) -> str:
+def format_duration_option(value_s: float) -> str:
     """Format seconds as short text that `parse_duration` can parse: ``30s``, ``500ms``, ``4h``."""
     if math.isinf(value_s):
         return "unbounded"

@@ -28,7 +28,7 @@ from holdfast.model.fields import quote_input
 from holdfast.model.spec import Durability, Host, Layer, Promises, Spec
 from holdfast.model.ssh import Ssh
 
-_STAND_INS: Mapping[str, Any] = {"name": "unnamed", "hosts": {}, "layers": {}}
+_PLACEHOLDERS: Mapping[str, Any] = {"name": "unnamed", "hosts": {}, "layers": {}}
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Draft:
 
     spec: Spec
     faults: tuple[FieldError, ...]
-    broken: frozenset[str]
+    unparsed_layers: frozenset[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,19 +49,19 @@ class Catalog:
 
     components: Mapping[str, Component]
     engines: Mapping[str, tuple[str, ...]]
-    known: KeysAtPath
+    known_keys: KeysAtPath
 
-    def known_in(self, layer: str, engine: Component) -> KeysAtPath:
+    def known_keys_for_layer(self, layer: str, engine: Component) -> KeysAtPath:
         """Return a lookup of each mapping's valid keys, in which ``layer`` has the options of ``engine``."""
 
         def known(path: Path) -> frozenset[str]:
             if path == ("layers", layer):
                 return frozenset({*LayerEntry.model_fields, *engine.options.model_fields})
-            return self.known(("layers", engine.kind, *path[2:]) if path[:2] == ("layers", layer) else path)
+            return self.known_keys(("layers", engine.kind, *path[2:]) if path[:2] == ("layers", layer) else path)
 
         return known
 
-    def called(self, word: str) -> Component | None:
+    def find_engine(self, word: str) -> Component | None:
         """Return the engine that a word refers to, ignoring case and any version suffix."""
         name = re.split("[^a-z]", word.lower())[0]
         return next(
@@ -74,10 +74,10 @@ class Catalog:
         )
 
 
-def draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft:
+def make_draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft:
     """Return the draft of a document, given as plain data."""
     catalog = _make_catalog(components)
-    document, field_faults = validate(Document, data, (), catalog.known, _STAND_INS)
+    document, field_faults = validate(Document, data, (), catalog.known_keys, _PLACEHOLDERS)
     assert document is not None, "stand-ins make a document of anything"
     document = with_tunnel_addresses(document)
     host_names, raw_layers = frozenset(_get_mapping(data, "hosts")), _get_mapping(data, "layers")
@@ -135,7 +135,7 @@ def _parse_layer(
     raw_options = {key: value for key, value in raw.items() if key not in LayerEntry.model_fields}
     component = catalog.components[engine]
     options, faults = validate(
-        component.options, raw_options, ("layers", name), catalog.known_in(name, component), {}
+        component.options, raw_options, ("layers", name), catalog.known_keys_for_layer(name, component), {}
     )
     faults = [_hint_other_engine(fault, component, catalog) for fault in faults]
     if entry is None or options is None or not host_names.issuperset(entry.hosts):
@@ -149,7 +149,7 @@ def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> It
     kinds = catalog.engines
     # "staging" is not reserved: it is a common application name, and `find_obstacle` detects a clash with a copy.
     reserved = [component.name for component in catalog.components.values() if component.beside != "app"]
-    engine = catalog.called(kind)
+    engine = catalog.find_engine(kind)
     choice = f"engine: {engine.name}" if engine and not engine.default else ""
     if kind not in kinds and is_explicit:
         hint = f"write kind: {engine.kind}{choice and f', {choice}'}" if engine else did_you_mean(kind, kinds)
@@ -175,7 +175,7 @@ def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalo
     if not isinstance(engine, str):
         return
     hint = did_you_mean(engine, catalog.engines[kind])
-    if intended := catalog.called(engine):
+    if intended := catalog.find_engine(engine):
         elsewhere = f"that belongs in a layer of kind {intended.kind}; known here: {', '.join(catalog.engines[kind])}"
         hint = (
             f"the engine for that is {intended.name}: write {intended.name}" if intended.kind == kind else elsewhere

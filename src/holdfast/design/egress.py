@@ -16,7 +16,7 @@ def egress_rules(
     spec: Spec, host: str, declarations: Declarations, bindings: Sequence[Binding[Terms]]
 ) -> EgressRules:
     """Return the rules for outgoing connections on one host."""
-    ports = {port for declaration in declarations.values() for port in declaration.listens}
+    ports = {port for declaration in declarations.values() for port in declaration.listening_ports}
     public_ports = {
         offer.port for declaration in declarations.values() for offer in declaration.offers if offer.public
     }
@@ -26,19 +26,19 @@ def egress_rules(
     host_declarations = {member: declaration for member, declaration in declarations.items() if member.host == host}
     host_bindings = [binding for binding in bindings if binding.client.host == host]
     allowed_by_user = {
-        untrusted.user.name: _allowed_reach(member, untrusted, host_declarations[member], host_bindings)
+        untrusted.user.name: _allowed_ports(member, untrusted, host_declarations[member], host_bindings)
         for member in host_declarations
         for untrusted in host_declarations[member].untrusted
     }
     return EgressRules(
         tuple(allowed_by_user[name] for name in sorted(allowed_by_user)),
-        _trusting_ports(spec, declarations, host_bindings),
+        _unauthenticated_ports(spec, declarations, host_bindings),
         tuple(sorted(ports)),
         tuple(sorted((ports | udp_ports) - public_ports)),
     )
 
 
-def _allowed_reach(
+def _allowed_ports(
     member: Member, untrusted: UntrustedUser, declaration: Declaration, bindings: Sequence[Binding[Terms]]
 ) -> AllowedPorts:
     used = [binding for binding in bindings if binding.client == member and binding.offer.kind in untrusted.uses]
@@ -48,11 +48,11 @@ def _allowed_reach(
         for port in binding.offer.ports
     }
     return AllowedPorts(
-        untrusted, tuple(sorted(declaration.listens)) if untrusted.uses else (), tuple(sorted(endpoints))
+        untrusted, tuple(sorted(declaration.listening_ports)) if untrusted.uses else (), tuple(sorted(endpoints))
     )
 
 
-def _trusting_ports(
+def _unauthenticated_ports(
     spec: Spec, declarations: Declarations, bindings: Sequence[Binding[Terms]]
 ) -> tuple[UnauthenticatedPort, ...]:
     """Return the cluster's ports without authentication, each with the users on this host that connect to it."""
@@ -60,10 +60,10 @@ def _trusting_ports(
         (member, offer.port): set()
         for member, declaration in declarations.items()
         for offer in declaration.offers
-        if offer.trusting
+        if offer.unauthenticated
     }
     for binding in bindings:
-        if binding.offer.trusting and binding.need.flow:
+        if binding.offer.unauthenticated and binding.need.flow:
             users[binding.server, binding.offer.port].add(declarations[binding.client].user)
     ports = (
         UnauthenticatedPort(spec.host(member.host).address, port, tuple(sorted(port_users - {""})))

@@ -9,7 +9,7 @@ from holdfast.model.errors import KnownError
 
 
 @dataclass(frozen=True, slots=True)
-class Located:
+class LocatedError:
     """A fault with its position in a file; ``line`` and ``column`` count from 1."""
 
     file: str
@@ -25,7 +25,7 @@ class Located:
 class SpecError(KnownError):
     """A cluster file that cannot be used; ``problems`` are all its faults, from top to bottom."""
 
-    def __init__(self, problems: Iterable[Located]) -> None:
+    def __init__(self, problems: Iterable[LocatedError]) -> None:
         self.problems = tuple(
             sorted(set(problems), key=lambda problem: (problem.line, problem.column, problem.message))
         )

@@ -16,7 +16,7 @@ from holdfast.design.document import (
     SiteEntry,
     SitePromisesEntry,
     SshEntry,
-    duration,
+    format_duration_option,
 )
 from holdfast.design.yamltext import Path
 from holdfast.model.spec import Promises, SitePromises, Spec
@@ -37,13 +37,13 @@ class Setting:
         return ".".join(self.path)
 
 
-def settings(spec: Spec, given: frozenset[Path]) -> tuple[Setting, ...]:
-    """Return every setting of a spec. ``given`` has the paths that are set in the cluster file."""
+def list_settings(spec: Spec, explicit_paths: frozenset[Path]) -> tuple[Setting, ...]:
+    """Return every setting of a spec. ``explicit_paths`` has the paths that are set in the cluster file."""
     return tuple(
         Setting(
             (*section_path, key),
             value,
-            _origin_of((*section_path, key), given),
+            _origin_of((*section_path, key), explicit_paths),
             model.model_fields[key].description or "",
         )
         for section_path, model, values in _list_sections(spec)
@@ -83,7 +83,7 @@ def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel
         values = {"standby": site.standby, "network": str(site.network), "vip": site.vip or None}
         yield ("sites", site.name), SiteEntry, values
     # List layers as written in the file: the spec may have split a layer for each application.
-    for name, layer in {layer.written: layer for layer in spec.layers.values()}.items():
+    for name, layer in {layer.name_in_file: layer for layer in spec.layers.values()}.items():
         yield ("layers", name), LayerEntry, {"kind": layer.kind, "engine": layer.engine, "hosts": list(layer.hosts)}
         yield ("layers", name), type(layer.options), layer.options.model_dump(mode="json")
     if spec.mail:
@@ -93,10 +93,10 @@ def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel
         yield ("promises", "site"), SitePromisesEntry, _objectives(spec.site_promises)
     jump = {"jump": spec.ssh.jump} if spec.ssh.jump else {}
     yield ("ssh",), SshEntry, {"user": spec.ssh.user, "port": spec.ssh.port, "key": spec.ssh.key, **jump}
-    drills = {"allowed": spec.drills_allowed, "stop_after": duration(spec.drills_stop_s)}
+    drills = {"allowed": spec.drills_allowed, "stop_after": format_duration_option(spec.drills_stop_s)}
     yield ("drills",), DrillsEntry, drills | {"pages_per_second": spec.drills_pages_per_s}
     yield ("patch",), PatchEntry, {"every": spec.patch_every}
 
 
 def _objectives(promises: Promises | SitePromises) -> dict[str, str]:
-    return {"rto": duration(promises.rto_s), "rpo": duration(promises.rpo_s)}
+    return {"rto": format_duration_option(promises.rto_s), "rpo": format_duration_option(promises.rpo_s)}

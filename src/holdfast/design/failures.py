@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 from typing import Any
 
-from holdfast.design.design import Design, make_design, problems
+from holdfast.design.design import Design, find_engine_problems, make_design
 from holdfast.model.contract import Component
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.grouping import group_by_key
@@ -39,12 +39,12 @@ class Cost:
     outages: Mapping[str, Outage]
 
     @property
-    def lasts(self) -> bool:
+    def lasts_until_repair(self) -> bool:
         """Whether any outage lasts until the failure is repaired."""
-        return any(outage.lasts for outage in self.outages.values())
+        return any(outage.lasts_until_repair for outage in self.outages.values())
 
     @property
-    def noticed(self) -> Mapping[Impact, float]:
+    def impact_durations_s(self) -> Mapping[Impact, float]:
         """Seconds of each impact on visitors, worst first. Omits an impact if a worse one lasts at least as long."""
         durations: dict[Impact, float] = {}
         for outage in sorted(self.outages.values(), key=lambda outage: (-outage.impact, -outage.seconds)):
@@ -53,15 +53,15 @@ class Cost:
         return durations
 
     @property
-    def noticed_s(self) -> float:
+    def longest_impact_s(self) -> float:
         """How long visitors notice any impact; infinite if that is until the failure is repaired."""
-        return max(self.noticed.values(), default=0.0)
+        return max(self.impact_durations_s.values(), default=0.0)
 
     def as_json(self) -> dict[str, Any]:
         """Return the cost as stable JSON data; ``seconds`` is null for an outage that lasts until the repair."""
         outages = {
             name: {
-                "seconds": None if outage.lasts else outage.seconds,
+                "seconds": None if outage.lasts_until_repair else outage.seconds,
                 "what": outage.what,
                 "lost": outage.lost,
                 "impact": outage.impact.name.lower(),
@@ -104,7 +104,7 @@ def cost_of(design: Design, failure: Failure) -> Cost:
         if surviving == hosts and not lacking:
             continue
         outage = component.rules.outage(design.contexts[members[0]], Loss(surviving, lacking))
-        if outage.lasts:
+        if outage.lasts_until_repair:
             missing |= {offer.kind for member in members for offer in design.declarations[member].offers}
         if component.vital and not component.system and outage != NO_OUTAGE:
             outages[name] = outage
@@ -118,7 +118,7 @@ def failure_findings(design: Design) -> Iterator[Finding]:
     """
     costs = [cost_of(design, failure) for failure in single_failures(design) if failure.hosts]
     noticed = [(cost.failure, outage) for cost in costs for outage in cost.outages.values() if outage.impact]
-    lasting = group_by_key((failure.name, outage) for failure, outage in noticed if outage.lasts)
+    lasting = group_by_key((failure.name, outage) for failure, outage in noticed if outage.lasts_until_repair)
     worst = group_by_key((max(outages, key=lambda outage: outage.impact), name) for name, outages in lasting.items())
     for outage, names in worst.items():
         # Unshared folders may be intentional; where they are not, another warning covers them.
@@ -126,7 +126,9 @@ def failure_findings(design: Design) -> Iterator[Finding]:
         message = f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.what}"
         yield Finding(message, ", ".join(names), "holdfast check --failures has the details", severity)
     slowest = max(
-        (outage for _, outage in noticed if not outage.lasts), key=lambda outage: outage.seconds, default=NO_OUTAGE
+        (outage for _, outage in noticed if not outage.lasts_until_repair),
+        key=lambda outage: outage.seconds,
+        default=NO_OUTAGE,
     )
     if slowest.seconds > (promised_s := design.spec.promises.rto_s):
         message = f"rto is {promised_s:g} s, but when a host dies, {slowest.what} for up to {slowest.seconds:g} s"
@@ -142,7 +144,7 @@ def _required_kinds(design: Design, component: str) -> frozenset[str]:
     )
 
 
-def remedy(spec: Spec, components: Mapping[str, Component] | None = None) -> str:
+def find_smallest_remedy(spec: Spec, components: Mapping[str, Component] | None = None) -> str:
     """Return the smallest change that lets the cluster recover from losing any host or zone; "" for none."""
     # With two sites, the first must survive alone: the other one takes over only on command.
     first = spec.by_site[0]
@@ -152,14 +154,18 @@ def remedy(spec: Spec, components: Mapping[str, Component] | None = None) -> str
     if not _has_lasting_outage(make_design(spec, components)):
         return ""
     for change, candidate in _candidate_changes(spec):
-        if not problems(candidate, components) and not _has_lasting_outage(make_design(candidate, components)):
+        if not find_engine_problems(candidate, components) and not _has_lasting_outage(
+            make_design(candidate, components)
+        ):
             return change
     return ""
 
 
 def _has_lasting_outage(design: Design) -> bool:
     """Return whether losing one host or zone causes a lasting outage. Losing a whole component always does."""
-    return any(cost_of(design, failure).lasts for failure in single_failures(design) if not failure.components)
+    return any(
+        cost_of(design, failure).lasts_until_repair for failure in single_failures(design) if not failure.components
+    )
 
 
 def _candidate_changes(spec: Spec) -> Iterator[tuple[str, Spec]]:

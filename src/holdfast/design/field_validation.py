@@ -18,11 +18,15 @@ _MAX_ROUNDS = 8
 
 
 def validate(
-    model: type[Model], data: Mapping[str, Any], at: Path, known: KeysAtPath, stand_ins: Mapping[str, Any]
+    model: type[Model],
+    data: Mapping[str, Any],
+    path_prefix: Path,
+    known_keys: KeysAtPath,
+    placeholders: Mapping[str, Any],
 ) -> tuple[Model | None, list[FieldError]]:
     """Validate data against a model; return the model, built without any faulty parts, and the faults.
 
-    ``at`` is the data's path in the document. ``stand_ins`` has placeholder values for required keys.
+    ``path_prefix`` is the data's path in the document. ``placeholders`` has placeholder values for required keys.
     The model is None if too little valid data is left.
     """
     remaining = deepcopy(dict(data))
@@ -35,8 +39,8 @@ def validate(
             errors = error.errors(include_url=False)
         if _convert_numbers_to_text(remaining, errors):
             continue
-        field_errors = field_errors or translate_errors(errors, remaining, at, known)
-        if not _remove_faulty(remaining, errors, stand_ins):
+        field_errors = field_errors or translate_errors(errors, remaining, path_prefix, known_keys)
+        if not _remove_faulty(remaining, errors, placeholders):
             break
     return None, field_errors
 
@@ -55,23 +59,23 @@ def _convert_numbers_to_text(data: dict[str, Any], errors: Iterable[Any]) -> boo
     return converted
 
 
-def _remove_faulty(data: dict[str, Any], errors: Iterable[Any], stand_ins: Mapping[str, Any]) -> bool:
+def _remove_faulty(data: dict[str, Any], errors: Iterable[Any], placeholders: Mapping[str, Any]) -> bool:
     """Remove the faulty parts of the data. Return False if the data is faulty as a whole."""
     paths = [(existing_path(data, error["loc"]) or error["loc"][:1]) for error in errors]
     # Record the keys before any removal: a section may be faulty both as a whole and in one of its keys.
-    present = {*data, *stand_ins}
+    present = {*data, *placeholders}
     # A list is removed as a whole, however many of its items are faulty.
     for keys in dict.fromkeys(tuple(map(str, takewhile(lambda step: isinstance(step, str), path))) for path in paths):
         if not keys or keys[0] not in present:
             return False
-        _remove_key(data, keys, stand_ins)
+        _remove_key(data, keys, placeholders)
     return True
 
 
-def _remove_key(data: dict[str, Any], keys: tuple[str, ...], stand_ins: Mapping[str, Any]) -> None:
+def _remove_key(data: dict[str, Any], keys: tuple[str, ...], placeholders: Mapping[str, Any]) -> None:
     inner = data
     for key in keys[:-1]:
         inner = inner.get(key, {})
     inner.pop(keys[-1], None)
-    if len(keys) == 1 and keys[0] in stand_ins:
-        data[keys[0]] = deepcopy(stand_ins[keys[0]])
+    if len(keys) == 1 and keys[0] in placeholders:
+        data[keys[0]] = deepcopy(placeholders[keys[0]])

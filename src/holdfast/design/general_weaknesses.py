@@ -77,21 +77,21 @@ def general_weaknesses(spec: Spec, components: Mapping[str, Component]) -> Itera
     for layer in spec.layers.values():
         yield from _check_engine_files(layer, components)
         for path, text in _walk_strings(layer.options.model_dump(exclude_defaults=True)):
-            location = ".".join(("layers", layer.written, *path))
+            location = ".".join(("layers", layer.name_in_file, *path))
             yield from _check_secret(layer, path, text, location)
             if path[-1] in ("package", "packages", "build_packages"):
                 yield from _check_package(text, location, components)
 
 
-def unknown_time_zones(spec: Spec, known: Collection[str]) -> Iterator[Finding]:
-    """Yield a finding for each unknown time zone in the options (Europe/Munich); none if ``known`` is empty."""
-    if not known:
+def unknown_time_zones(spec: Spec, known_zones: Collection[str]) -> Iterator[Finding]:
+    """Yield a finding for each unknown time zone in the options (Europe/Munich); none if ``known_zones`` is empty."""
+    if not known_zones:
         return
     for layer in spec.layers.values():
         for path, text in _walk_strings(layer.options.model_dump(exclude_defaults=True)):
             zone = re.search(r"(?i)(?<!\S)[a-z]+/\S+$", text)
-            if zone and re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1]) and zone[0] not in known:
-                location = ".".join(("layers", layer.written, *path))
+            if zone and re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1]) and zone[0] not in known_zones:
+                location = ".".join(("layers", layer.name_in_file, *path))
                 yield Finding(f"unknown time zone {zone[0]}", location, "timedatectl list-timezones lists them")
 
 
@@ -242,7 +242,9 @@ def _check_limits(spec: Spec) -> Iterator[Finding]:
     for layer in spec.layers.values():
         if (size_gb := max(map(layer.options.memory_bytes, layer.hosts), default=0) // 2**30) > _LARGE_GB:
             message = f"this takes {size_gb} GB of memory on each of its hosts"
-            yield Finding(message, f"layers.{layer.written}", "check the unit, unless the servers have that much")
+            yield Finding(
+                message, f"layers.{layer.name_in_file}", "check the unit, unless the servers have that much"
+            )
     if spec.drills_allowed and spec.drills_stop_s < min(spec.promises.rto_s, 30):
         message = "a drill may be stopped during a failover that keeps the promised rto"
         yield Finding(message, "drills.stop_after", "remove it")

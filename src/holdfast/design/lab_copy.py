@@ -61,7 +61,7 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
         layer = spec.layers[name]
         if mail_mode_of(spec, layer):
             options["mail"] = "catch"
-        dropped = registry()[layer.engine].rules.not_in_lab
+        dropped = registry()[layer.engine].rules.dropped_in_lab
         left_out += [f"layers.{name}.{key}" for key in dropped if options.pop(key, None)]
         for key, path in _layer_paths(spec, layer):
             if key in options:

@@ -16,15 +16,17 @@ from holdfast.model.spec import Layer, Problem, Spec
 def layer_conflicts(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
     """Yield a fault for each duplicate layer, each needed service that no layer offers, and each port clash."""
     yield from _duplicate_layers(spec, components)
-    instances = bind.place(spec, components)
-    declarations = bind.declare(spec, instances)
+    instances = bind.place_components(spec, components)
+    declarations = bind.declare_members(spec, instances)
     yield from _missing_services(spec, instances, declarations, components)
     yield from _port_conflicts(spec, instances, declarations)
 
 
 def unreachable_layers(spec: Spec, instances: Instances) -> tuple[Finding, ...]:
     """Return a finding if the firewall will admit no outside connections except SSH."""
-    if any(offer.public for declaration in bind.declare(spec, instances).values() for offer in declaration.offers):
+    if any(
+        offer.public for declaration in bind.declare_members(spec, instances).values() for offer in declaration.offers
+    ):
         return ()
     layer_names = ", ".join(sorted(spec.layers))
     message = "the firewall admits only hosts of the cluster: clients elsewhere reach nothing but SSH"
@@ -42,7 +44,7 @@ def _duplicate_layers(spec: Spec, components: Mapping[str, Component]) -> Iterat
     first_by_engine: dict[str, Layer] = {}
     for layer in spec.layers.values():
         other = first_by_engine.setdefault(layer.engine, layer)
-        if layer != other and not components[layer.engine].several:
+        if layer != other and not components[layer.engine].allows_several_layers:
             message = (
                 f"layer {layer.name} is a second {layer.kind} with engine {layer.engine}, beside {other.name}; "
                 "only one is allowed"
@@ -87,7 +89,7 @@ def _port_conflicts(spec: Spec, instances: Instances, declarations: Declarations
     owners: dict[tuple[str, int], Member] = {}
     reported: set[Path] = set()
     for member, declaration in declarations.items():
-        for port in sorted(declaration.listens):
+        for port in sorted(declaration.listening_ports):
             other = owners.setdefault((member.host, port), member)
             for path, taken_by in _conflicting_options(spec, instances, port, member, other):
                 if path not in reported:

@@ -77,7 +77,7 @@ class Layout:
         )
 
     @property
-    def names(self) -> set[str]:
+    def host_names(self) -> set[str]:
         """The names of its hosts, and of those that an unfinished apply has just removed."""
         return {host.name for host in self.hosts} | {member.host for member in self.unsettled}
 
@@ -85,7 +85,7 @@ class Layout:
         """Return the hosts that are known to have all data of a component."""
         return tuple(host for host in self.copies.get(component, ()) if Member(component, host) not in self.unsettled)
 
-    def beyond(self, other: "Layout") -> frozenset[Member]:
+    def members_missing_from(self, other: "Layout") -> frozenset[Member]:
         """Return the members that the other layout lacks, or has without a copy of the data."""
         return frozenset(
             Member(component, host)

@@ -18,8 +18,8 @@ from zoneinfo import available_timezones
 
 from holdfast.components import registry
 from holdfast.design.design import weaknesses as spec_weaknesses
-from holdfast.design.errors import Located, SourceError, SpecError, closest_match, did_you_mean
-from holdfast.design.explain import Setting, settings
+from holdfast.design.errors import LocatedError, SourceError, SpecError, closest_match, did_you_mean
+from holdfast.design.explain import Setting, list_settings
 from holdfast.design.general_weaknesses import unknown_time_zones
 from holdfast.design.parse import explicit_key_paths, locate_problems, parse
 from holdfast.design.user_files import check_user_files, login_key_findings, source_folder_findings
@@ -43,7 +43,7 @@ MAX_FILE_BYTES = 1024 * 1024
 MAX_SOURCE_FILES = 200_000
 MAX_SOURCE_BYTES = 4 * 1024**3
 # Files of development tools; linting an application must not change its release digest.
-IGNORED = frozenset(
+IGNORED_NAMES = frozenset(
     {"__pycache__", ".git", ".venv", ".holdfast", "node_modules"}
     | {".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
 )
@@ -51,11 +51,11 @@ LINK_MODE = stat.S_IFLNK | 0o777
 # Files are identified by device and inode, so that another name or a link cannot bypass the check.
 FileIds = frozenset[tuple[int, int]]
 # A key in a layer's release file: the release was selected, but has never been live on all hosts.
-TRIED = "tried"
+TRIED_KEY = "tried"
 
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
 # A placeholder digest: which files belong to a release is only known once the whole cluster file is parsed.
-_UNREAD = "0" * 64
+_PLACEHOLDER_DIGEST = "0" * 64
 _URL_MARKER = "://"
 # Backup copies that editors and people leave beside a file: x~, #x#, .x.swp, x.bak, x.2.
 _BACKUP_COPY_PATTERN = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+))"
@@ -102,7 +102,7 @@ def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[F
 def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
     """Return every setting of a cluster file, defaults included. Raises SpecError with every fault."""
     text = cluster_text(path)
-    return settings(parse(text, str(path), _make_release_reader(path), components), explicit_key_paths(text))
+    return list_settings(parse(text, str(path), _make_release_reader(path), components), explicit_key_paths(text))
 
 
 def private_files(file: Path, spec: Spec, components: Components = None) -> FileIds:
@@ -179,7 +179,7 @@ def _resolve_releases(path: Path, text: str, spec: Spec, components: Components)
     """Yield each layer's name and source, with the digest of its live release or else of its current contents."""
     private = private_files(path, spec, components)
     for name, source in spec.sources.items():
-        if source.digest != _UNREAD:
+        if source.digest != _PLACEHOLDER_DIGEST:
             yield name, source
             continue
         try:
@@ -248,11 +248,11 @@ def _decode(path: Path, content: bytes) -> str:
         before = content[: error.start]
         line, column = before.count(b"\n") + 1, error.start - before.rfind(b"\n")
         kind = "a binary file" if b"\0" in content[:1024] else "not UTF-8 text"
-        raise SpecError([Located(str(path), line, column, f"this is {kind}", "save it as UTF-8")]) from None
+        raise SpecError([LocatedError(str(path), line, column, f"this is {kind}", "save it as UTF-8")]) from None
 
 
 def _file_error(path: Path, message: str, hint: str = "") -> SpecError:
-    return SpecError([Located(str(path), 1, 1, message, hint)])
+    return SpecError([LocatedError(str(path), 1, 1, message, hint)])
 
 
 def _describe_error(error: Exception) -> str:
@@ -305,7 +305,7 @@ def _make_release_reader(path: Path) -> Callable[[str, str], str]:
     def read(name: str, layer: str) -> str:
         if _URL_MARKER not in name:
             _require_directory(path.parent / name)
-        return _read_pinned_release(release_file(path.parent / ".holdfast", layer)) or _UNREAD
+        return _read_pinned_release(release_file(path.parent / ".holdfast", layer)) or _PLACEHOLDER_DIGEST
 
     return read
 
@@ -329,7 +329,7 @@ def _read_pinned_release(release: Path) -> str:
     try:
         record = json.loads(release.read_text(encoding="utf-8"))
         digest = str(record["digest"])
-        if record.get(TRIED):
+        if record.get(TRIED_KEY):
             return ""
     except FileNotFoundError:
         return ""
@@ -376,7 +376,7 @@ def _missing_path_hint(path: Path) -> str:
 
 def _walk(root: Path, folder: Path, prefix: str, private: FileIds) -> Iterator[tuple[str, Path, int]]:
     for path in folder.iterdir():
-        if path.name in IGNORED or path.suffix == ".pyc":
+        if path.name in IGNORED_NAMES or path.suffix == ".pyc":
             continue
         name, file_stat = prefix + path.name, path.lstat()
         if stat.S_ISDIR(file_stat.st_mode):

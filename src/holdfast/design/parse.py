@@ -7,8 +7,8 @@ from typing import Any
 
 from holdfast.components import registry
 from holdfast.design import bind, yamltext
-from holdfast.design.draft import Draft, draft
-from holdfast.design.errors import Located, SourceError, SpecError, closest_match
+from holdfast.design.draft import Draft, make_draft
+from holdfast.design.errors import LocatedError, SourceError, SpecError, closest_match
 from holdfast.design.layer_conflicts import layer_conflicts
 from holdfast.design.validation_messages import describe_path
 from holdfast.design.yamltext import Node, Path
@@ -36,8 +36,8 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     data = yamltext.to_plain_data(root)
     if not any(closest_match(key, ("name", "hosts", "layers")) for key in data):
         hint = "it needs name, hosts and layers at the top"
-        raise SpecError([Located(file, 1, 1, "this is not a cluster file", hint)])
-    spec_draft = draft(data, available)
+        raise SpecError([LocatedError(file, 1, 1, "this is not a cluster file", hint)])
+    spec_draft = make_draft(data, available)
     sources, source_faults = _read_sources(spec_draft.spec, available, data, read_source)
     sites = spec_draft.spec.by_site
     placement_faults = dict.fromkeys(
@@ -59,7 +59,7 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     return replace(spec_draft.spec, sources=MappingProxyType(sources))
 
 
-def locate_problems(text: str, file: str, problems: Iterable[Problem]) -> Iterator[Located]:
+def locate_problems(text: str, file: str, problems: Iterable[Problem]) -> Iterator[LocatedError]:
     """Yield the problems with their line and column in ``text``, which must be well-formed YAML."""
     root, _ = yamltext.read(text, file)
     assert root is not None
@@ -72,26 +72,28 @@ def explicit_key_paths(text: str) -> frozenset[Path]:
     return frozenset(yamltext.paths(root)) if root else frozenset()
 
 
-def _not_a_mapping_error(root: Node | None, text: str, file: str) -> Located:
+def _not_a_mapping_error(root: Node | None, text: str, file: str) -> LocatedError:
     hint = "a cluster needs name, hosts and layers"
     if root is None or root.value is None:
         only_comments = root is None and text.strip()
-        return Located(file, 1, 1, "the file holds only comments" if only_comments else "the file is empty", hint)
+        return LocatedError(
+            file, 1, 1, "the file holds only comments" if only_comments else "the file is empty", hint
+        )
     kind = "a list" if isinstance(root.value, tuple) else "a single value"
-    return Located(file, root.at.line, root.at.column, f"the file must be a mapping of keys, not {kind}", hint)
+    return LocatedError(file, root.at.line, root.at.column, f"the file must be a mapping of keys, not {kind}", hint)
 
 
-def _locate_faults(root: Node, file: str, faults: Iterable[Problem]) -> Iterator[Located]:
+def _locate_faults(root: Node, file: str, faults: Iterable[Problem]) -> Iterator[LocatedError]:
     for fault in faults:
         mark = yamltext.locate(root, fault.path, fault.on_key)
-        yield Located(file, mark.line, mark.column, fault.message, fault.hint)
+        yield LocatedError(file, mark.line, mark.column, fault.message, fault.hint)
 
 
 def _placement_faults(spec_draft: Draft, components: Mapping[str, Component]) -> Iterator[Problem]:
     """Yield the faults that appear once the components of one site are placed on hosts."""
     instances = [
         instance
-        for instance in bind.place(spec_draft.spec, components).values()
+        for instance in bind.place_components(spec_draft.spec, components).values()
         if _can_be_checked(instance, spec_draft)
     ]
     yield from _engine_faults(spec_draft, instances)
@@ -102,7 +104,7 @@ def _can_be_checked(instance: Instance, spec_draft: Draft) -> bool:
     """Return whether to run an engine's own checks; they are skipped if a layer they examine is unparsable."""
     if instance.layer.name in spec_draft.spec.layers:
         return True
-    return not spec_draft.broken or (not instance.component.kind and bool(spec_draft.spec.layers))
+    return not spec_draft.unparsed_layers or (not instance.component.kind and bool(spec_draft.spec.layers))
 
 
 def _engine_faults(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
@@ -128,7 +130,7 @@ def _without_damaged_layers(spec: Spec, damaged_paths: Set[Path], layer: Layer) 
 
 
 def _idle_host_faults(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
-    if spec_draft.broken or not spec_draft.spec.layers:
+    if spec_draft.unparsed_layers or not spec_draft.spec.layers:
         return
     used = {name for layer in spec_draft.spec.layers.values() for name in layer.hosts}
     used |= {name for instance in instances if not instance.component.system for name in instance.hosts}

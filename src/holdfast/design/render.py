@@ -14,7 +14,7 @@ from holdfast.model.parts import (
     Step,
     Unit,
     User,
-    readable,
+    unescape_content,
 )
 
 
@@ -28,7 +28,9 @@ def render_design(design: Design) -> dict[str, str]:
         lines: list[str] = []
         for member in design.on(host.name):
             parts = design.parts[member]
-            files |= {f"{host.name}{part.path}": readable(part.content) for part in parts if isinstance(part, File)}
+            files |= {
+                f"{host.name}{part.path}": unescape_content(part.content) for part in parts if isinstance(part, File)
+            }
             lines += [f"# {member.name}", *filter(None, map(describe_part, parts)), ""]
         files[f"{host.name}/PARTS.txt"] = "\n".join(lines)
     return files
@@ -63,4 +65,4 @@ def describe_part(part: Part) -> str:
 
 
 def _on_change_suffix(part: File | Link) -> str:
-    return f", on change: {part.effect.word} {part.unit}" if part.unit else ""
+    return f", on change: {part.effect.label} {part.unit}" if part.unit else ""

@@ -6,7 +6,7 @@ from dataclasses import replace
 from holdfast.design.cross_field_rules import network_of
 from holdfast.design.design import Design, make_design
 from holdfast.design.layout import Layout, layout_of
-from holdfast.design.transition import Phase, same_places
+from holdfast.design.transition import Phase, has_same_placement
 from holdfast.model.spec import Site
 from holdfast.model.storage import folder_of
 
@@ -32,7 +32,7 @@ def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> 
         first, second = (target.at(site.name) for site in target.spec.sites)
         if current.transfers or not current.unsettled.issubset(second.members):
             yield _UNFINISHED
-        elif not same_places(current, layout_of(first)):
+        elif not has_same_placement(current, layout_of(first)):
             yield "adding a site needs its own apply: make it the standby, and change other hosts separately"
         elif target.spec.standby_number <= current.last_folder:
             yield (
@@ -101,12 +101,12 @@ def _removal_obstacles(current: Layout, target: Design, without: frozenset[str])
         yield _keep_number_message(remaining_layout)
     elif not may_move or desired.layers.keys() - remaining_layout.layers.keys():
         yield from _other_change_obstacles(remaining_layout, desired)
-    for host in sorted(without & desired.names):
+    for host in sorted(without & desired.host_names):
         yield f"{host} is left out, and would keep waiting for the other site. Bring it back, or remove it first"
 
 
 def _other_change_obstacles(remaining_layout: Layout, desired: Layout) -> Iterator[str]:
-    if remaining_layout.layers.keys() != desired.layers.keys() or not same_places(
+    if remaining_layout.layers.keys() != desired.layers.keys() or not has_same_placement(
         replace(remaining_layout, archives={}), desired
     ):
         yield "removing a site needs its own apply: change other hosts and layers separately"

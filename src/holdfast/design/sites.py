@@ -83,5 +83,7 @@ def site_compatibility_faults(
         yield FieldError(("sites", second.name), message, "for racks in one network, use zone instead", on_key=True)
     for layer in spec.layers.values():
         if not components[layer.engine].two_sites:
-            message = f"layer {layer.written} ({layer.engine}) cannot be replicated to a second site yet"
-            yield FieldError(("layers", layer.written), message, "remove the layer, or the second site", on_key=True)
+            message = f"layer {layer.name_in_file} ({layer.engine}) cannot be replicated to a second site yet"
+            yield FieldError(
+                ("layers", layer.name_in_file), message, "remove the layer, or the second site", on_key=True
+            )

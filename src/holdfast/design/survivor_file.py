@@ -33,7 +33,7 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
         if not options:
             continue
         layer = spec.layers[name]
-        for key in ("hosts", *registry()[layer.engine].rules.not_alone):
+        for key in ("hosts", *registry()[layer.engine].rules.dropped_on_survivor):
             options.pop(key, None)
         if layer.kind == "backup" and options.get("to"):
             _move_repositories(options["to"], survivor)

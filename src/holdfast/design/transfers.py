@@ -69,7 +69,7 @@ def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfe
     archives = dict(end.archives)
     for component in {transfer.component for transfer in transfers}:
         hosts, targets = history_hosts(start, component), _targets(transfers, component)
-        old_places = (place for place in start.archives[component] if place in end.names or place not in hosts)
+        old_places = (place for place in start.archives[component] if place in end.host_names or place not in hosts)
         archives[component] = tuple(
             place for place in dict.fromkeys((*old_places, *archives[component])) if place not in targets
         )

@@ -46,7 +46,7 @@ class Phase:
         transfers = tuple(transfer for transfer in self.transfers if after.on(transfer.target))
         return Phase(self.start.at(site), before, after, leaving, released, joining, transfers) if site else self
 
-    def staying(self, component: str) -> tuple[Member, ...]:
+    def staying_members(self, component: str) -> tuple[Member, ...]:
         """Return the members of a component that have all of its data throughout this phase."""
         settled = (Member(component, host) for host in self.start.settled_copies(component))
         return tuple(member for member in settled if member not in self.leaving)
@@ -54,15 +54,17 @@ class Phase:
     def successors(self, target: Design) -> dict[str, tuple[str, ...]]:
         """Return the hosts that may become leader, by component: settled members, first those that stay for good."""
         candidates = {}
-        for name in self.regrouped:
+        for name in self.regrouped_components:
             final_leaders = {member.host for member in target.of(name) if target.declarations[member].offers}
             # A member that offers nothing only votes.
-            eligible = (member.host for member in self.staying(name) if self.after.declarations[member].offers)
+            eligible = (
+                member.host for member in self.staying_members(name) if self.after.declarations[member].offers
+            )
             candidates[name] = tuple(sorted(eligible, key=final_leaders.__contains__, reverse=True))
         return candidates
 
     @property
-    def regrouped(self) -> tuple[str, ...]:
+    def regrouped_components(self) -> tuple[str, ...]:
         """The replicated components that gain or lose a member in this phase."""
         moved = {member.component for member in self.leaving | self.joining}
         return tuple(sorted(moved & self.start.copies.keys()))
@@ -74,7 +76,7 @@ def plan_phases(current: Layout, target: Design, without: frozenset[str]) -> tup
     ``without``: hosts that are deliberately left out. Those that ``target`` also lacks are considered dead.
     """
     final = layout_of(target)
-    if not current.unsettled and not current.transfers and same_places(current, final):
+    if not current.unsettled and not current.transfers and has_same_placement(current, final):
         return ()
     leaving_early = {host.name for host in (*displaced_hosts(current, target), *dead_hosts(current, target, without))}
     transfers = tuple(
@@ -109,7 +111,7 @@ def by_site(phases: tuple[Phase, ...]) -> dict[str, tuple[Phase, ...]]:
     return {site: tuple(phase.at(site) for phase in phases) for site in sorted(phases[0].start.sites) or [""]}
 
 
-def same_places(first: Layout, second: Layout) -> bool:
+def has_same_placement(first: Layout, second: Layout) -> bool:
     """Return whether two layouts have the same hosts and placement, ignoring layers that only one of them has."""
     pairs = (
         (first.members, second.members),
@@ -205,8 +207,8 @@ def _make_phase(start: Layout, before: Design, after: Design) -> Phase:
     # With a new address a member leaves and joins under one name.
     departing = {member for host in released for member in before.on(host.name)}
     returning = {member for host in released for member in after.on(host.name)}
-    leaving = (start.beyond(end) | departing).intersection(before.members)
-    joining = end.beyond(start) | returning | (start.unsettled - leaving).intersection(after.members)
+    leaving = (start.members_missing_from(end) | departing).intersection(before.members)
+    joining = end.members_missing_from(start) | returning | (start.unsettled - leaving).intersection(after.members)
     return Phase(start, before, after, leaving, released, joining)
 
 
@@ -245,9 +247,9 @@ def _simultaneous_absence_obstacles(changed: Mapping[Host, Host], lost: set[str]
 
 
 def _last_copy_obstacles(first: Phase, lost: set[str]) -> Iterator[str]:
-    for component in first.regrouped:
+    for component in first.regrouped_components:
         hosts = first.start.settled_copies(component)
-        if hosts and not first.staying(component):
+        if hosts and not first.staying_members(component):
             remedy = "Give its layer more hosts and apply, then make this change"
             if lost.issuperset(hosts):
                 remedy = "Bring one of them back, or restore a backup (docs/how-to/restore.md)"
@@ -256,7 +258,7 @@ def _last_copy_obstacles(first: Phase, lost: set[str]) -> Iterator[str]:
             yield f"the data of {component} is on {_join_names(hosts)} only: new members would start empty. {remedy}"
 
 
-def lasting_archives(phases: tuple[Phase, ...], component: str) -> set[str]:
+def surviving_archives(phases: tuple[Phase, ...], component: str) -> set[str]:
     """Return the places whose history of a component survives all phases, in place or as a copy."""
     first, target = phases[0], phases[-1].after
     final, renamed = layout_of(target).archives.get(component, ()), _renamed_hosts(first.start, target)
@@ -273,7 +275,7 @@ def _last_archive_obstacles(phases: tuple[Phase, ...], lost: set[str]) -> Iterat
     if current.transfers and displaced_hosts(current, target):
         yield "history is being moved to new hosts. Finish that apply before a host gets another name or address"
     for component, places in current.archives.items():
-        if component not in target.components or lasting_archives(phases, component):
+        if component not in target.components or surviving_archives(phases, component):
             continue
         if set(places) - lost:
             yield (
@@ -290,7 +292,7 @@ def _last_archive_obstacles(phases: tuple[Phase, ...], lost: set[str]) -> Iterat
 
 def _left_out_obstacles(phases: tuple[Phase, ...], absent: frozenset[str]) -> Iterator[str]:
     for phase in phases:
-        voters = (member for component in phase.regrouped for member in phase.after.of(component))
+        voters = (member for component in phase.regrouped_components for member in phase.after.of(component))
         needed = {member.host for member in (*voters, *phase.leaving, *phase.joining)}
         for transfer in phase.transfers:
             needed |= {transfer.source, transfer.target}
@@ -335,7 +337,7 @@ def _retained_data_folders(design: Design, member: Member) -> set[str]:
 
 def _describe_arrivals(phase: Phase) -> Iterator[str]:
     for host, members in _group_by_host(phase.after, phase.joining).items():
-        copied = _join_names(member.component for member in members if member.component in phase.regrouped)
+        copied = _join_names(member.component for member in members if member.component in phase.regrouped_components)
         names = _join_names(member.component for member in members)
         yield f"{host} joins {names}" + (f". It gets the data of {copied} from the others" if copied else "")
     for component, places in layout_of(phase.after).archives.items():

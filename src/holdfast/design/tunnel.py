@@ -76,7 +76,7 @@ def tunnel_faults(document: Document, data: Mapping[str, Any]) -> Iterator[Field
         if isinstance(data["hosts"][name], dict) and required_key not in data["hosts"][name]:
             hint = "the other hosts connect to that address" if document.wireguard else ""
             yield FieldError(
-                ("hosts", name), f"missing key {required_key!r} in host {name}", hint, lacks=required_key
+                ("hosts", name), f"missing key {required_key!r} in host {name}", hint, missing_key=required_key
             )
     if not document.wireguard:
         return

@@ -36,7 +36,7 @@ def check_user_files(
                 message, hint = _unreadable_file_message(key, path, error)
                 yield Problem(option_path, f"{steps[-1]} of layer {layer.name}: {message}", hint)
         if len(texts) == len(file_paths):
-            yield from component.rules.examine(spec, layer, texts, now)
+            yield from component.rules.check_files(spec, layer, texts, now)
 
 
 def _unreadable_file_message(option: str, path: str, error: SourceError) -> tuple[str, str]:

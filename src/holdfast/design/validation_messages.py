@@ -57,13 +57,13 @@ KeysAtPath = Callable[[Path], frozenset[str]]
 class FieldError(Problem):
     """A Problem with the details that `drop_consequences` needs to distinguish causes from consequences.
 
-    ``empty``: a required section is empty, so its keys may be misindented next to it.
-    ``about``: a name that is undefined elsewhere; only the first error about it is reported.
+    ``is_empty_section``: a required section is empty, so its keys may be misindented next to it.
+    ``undefined_name``: a name that is undefined elsewhere; only the first error about it is reported.
     """
 
-    lacks: str = ""
-    empty: bool = False
-    about: str = ""
+    missing_key: str = ""
+    is_empty_section: bool = False
+    undefined_name: str = ""
 
 
 def translate_errors(errors: Iterable[Any], data: Any, prefix: Path, known_keys: KeysAtPath) -> list[FieldError]:
@@ -84,21 +84,23 @@ def drop_consequences(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
     """Drop the errors that merely result from another one, so that each cause is reported once."""
     all_errors = tuple(errors)
     bad_keys = {error.path for error in all_errors if error.on_key}
-    empty_parents = {error.path[:-1] for error in all_errors if error.empty and error.path not in bad_keys}
+    empty_parents = {error.path[:-1] for error in all_errors if error.is_empty_section and error.path not in bad_keys}
 
     def is_consequence(error: FieldError) -> bool:
         inside = any(error.path[:length] in bad_keys for length in range(1, len(error.path) + (not error.on_key)))
-        misspelt = any(path[:-1] == error.path and closest_match(str(path[-1]), {error.lacks}) for path in bad_keys)
+        misspelt = any(
+            path[:-1] == error.path and closest_match(str(path[-1]), {error.missing_key}) for path in bad_keys
+        )
         # A section name among the hosts, or unknown keys next to an empty section, indicate wrong indentation.
-        misplaced = any(path[-1] == error.lacks for path in bad_keys)
+        misplaced = any(path[-1] == error.missing_key for path in bad_keys)
         beside = error.path in bad_keys and error.path[:-1] in empty_parents
-        return inside or beside or bool(error.lacks and (misspelt or misplaced))
+        return inside or beside or bool(error.missing_key and (misspelt or misplaced))
 
-    first_by_subject = {error.about: error for error in reversed(all_errors) if error.about}
+    first_by_subject = {error.undefined_name: error for error in reversed(all_errors) if error.undefined_name}
     return tuple(
         error
         for error in all_errors
-        if not is_consequence(error) and first_by_subject.get(error.about, error) is error
+        if not is_consequence(error) and first_by_subject.get(error.undefined_name, error) is error
     )
 
 
@@ -159,7 +161,7 @@ def _bad_key_error(path: Path, error: Any) -> FieldError:
 
 def _missing_key_error(prefix: Path, path: Path, error: Any) -> FieldError:
     place, key = (*prefix, *path), str(error["loc"][-1])
-    return FieldError(place, f"missing key {key!r} in {describe_path(place)}", lacks=key)
+    return FieldError(place, f"missing key {key!r} in {describe_path(place)}", missing_key=key)
 
 
 def _value_errors(prefix: Path, located: list[tuple[Path, Any]]) -> list[FieldError]:
@@ -175,7 +177,7 @@ def _no_value_error(path: Path, expected: str) -> FieldError:
     omit_hint = "" if example or path[-1] in _REQUIRED or isinstance(path[-1], int) else ", or leave it out"
     if expected == "a mapping of keys":
         hint = f"indent its keys below it{omit_hint}" + (f", for example {example}" if example else "")
-        return FieldError(path, f"{describe_path(path)} has no value", hint, empty=True)
+        return FieldError(path, f"{describe_path(path)} has no value", hint, is_empty_section=True)
     return FieldError(path, f"{describe_path(path)} has no value", f"give it {expected or 'one'}{omit_hint}")
 
 

@@ -22,7 +22,7 @@ from ruamel.yaml.events import (
 )
 from ruamel.yaml.reader import ReaderError
 
-from holdfast.design.errors import Located
+from holdfast.design.errors import LocatedError
 from holdfast.model.fields import quote_input
 
 MAX_DEPTH = 32
@@ -119,7 +119,7 @@ class _FatalSyntaxError(Exception):
         super().__init__(message)
 
 
-def read(text: str, file: str) -> tuple[Node | None, tuple[Located, ...]]:
+def read(text: str, file: str) -> tuple[Node | None, tuple[LocatedError, ...]]:
     """Return the root node (None if there is none or parsing fails) and all syntax errors."""
     try:
         _reject_unsafe_characters(text)
@@ -130,9 +130,9 @@ def read(text: str, file: str) -> tuple[Node | None, tuple[Located, ...]]:
         if any(tab.line == stop.at.line for tab in tabs):
             return None, tabs
         if cause := _find_root_cause(text, stop):
-            return None, (_located(file, *cause),)
-        return None, (_located(file, stop.at, stop.message, stop.hint),)
-    return root, tuple(_located(file, at, message, hint) for at, message, hint in builder.faults)
+            return None, (_error_at(file, *cause),)
+        return None, (_error_at(file, stop.at, stop.message, stop.hint),)
+    return root, tuple(_error_at(file, at, message, hint) for at, message, hint in builder.faults)
 
 
 def to_plain_data(node: Node) -> Any:
@@ -179,8 +179,8 @@ def _entry_mark(entry: Entry) -> Mark:
     return entry.at if isinstance(entry.node.value, dict | tuple | None) else entry.node.at
 
 
-def _located(file: str, at: Mark, message: str, hint: str = "") -> Located:
-    return Located(file, at.line, at.column, message, hint)
+def _error_at(file: str, at: Mark, message: str, hint: str = "") -> LocatedError:
+    return LocatedError(file, at.line, at.column, message, hint)
 
 
 def _from_parser_mark(parser_mark: Any) -> Mark:
@@ -203,11 +203,11 @@ def _reject_unsafe_characters(text: str) -> None:
         raise _FatalSyntaxError(_mark_at_offset(text, match.start()), message, "remove it")
 
 
-def _tab_errors(text: str, file: str) -> tuple[Located, ...]:
+def _tab_errors(text: str, file: str) -> tuple[LocatedError, ...]:
     matches = ((number, _TAB.match(line)) for number, line in enumerate(text.splitlines(), start=1))
     marks = [Mark(number, tab.end()) for number, tab in matches if tab]
     return tuple(
-        _located(file, at, f"line {at.line} is indented by a tab", "YAML allows spaces only: use two spaces")
+        _error_at(file, at, f"line {at.line} is indented by a tab", "YAML allows spaces only: use two spaces")
         for at in marks
     )
 
@@ -317,17 +317,17 @@ class _Builder:
 
     def _node(self, event: Any, depth: int) -> Node:
         at = _from_parser_mark(event.start_mark)
-        self._count(at, 1)
+        self._count_nodes(at, 1)
         if depth > MAX_DEPTH:
             raise _FatalSyntaxError(at, f"nested deeper than {MAX_DEPTH} levels")
         if isinstance(event, AliasEvent):
             return self._alias(event, at)
-        node = self._fresh(event, at, depth)
+        node = self._build_value(event, at, depth)
         if event.anchor:
             self._anchors[event.anchor] = node
         return node
 
-    def _fresh(self, event: Any, at: Mark, depth: int) -> Node:
+    def _build_value(self, event: Any, at: Mark, depth: int) -> Node:
         if event.tag:
             self.faults.append((at, f"the YAML tag {quote_input(str(event.tag))} is not supported", "remove it"))
         if isinstance(event, MappingStartEvent):
@@ -345,12 +345,12 @@ class _Builder:
         return Node(at, parse_scalar(text) if event.style is None else text)
 
     def _sequence(self, at: Mark, depth: int) -> Node:
-        items = tuple(self._node(event, depth + 1) for event in self._until(SequenceEndEvent))
+        items = tuple(self._node(event, depth + 1) for event in self._events_until(SequenceEndEvent))
         return Node(at, items, 1 + sum(item.size for item in items))
 
     def _mapping(self, at: Mark, depth: int) -> Node:
         entries: dict[str, Entry] = {}
-        for event in self._until(MappingEndEvent):
+        for event in self._events_until(MappingEndEvent):
             self._entry(event, depth, entries)
         return Node(at, entries, 1 + sum(1 + entry.node.size for entry in entries.values()))
 
@@ -374,7 +374,7 @@ class _Builder:
             )
         entries.setdefault(name, Entry(at, node))
 
-    def _until(self, end: type) -> Iterator[Any]:
+    def _events_until(self, end: type) -> Iterator[Any]:
         return takewhile(lambda event: not isinstance(event, end), self._events)
 
     def _alias(self, event: AliasEvent, at: Mark) -> Node:
@@ -383,10 +383,10 @@ class _Builder:
             written = quote_input(f"*{event.anchor}")
             hint = f"a wildcard needs quotes: write {written}" if event.anchor.startswith(".") else ""
             raise _FatalSyntaxError(at, f"the alias {written} refers to no complete, earlier anchor", hint)
-        self._count(at, anchored.size)
+        self._count_nodes(at, anchored.size)
         return replace(anchored, at=at)
 
-    def _count(self, at: Mark, node_count: int) -> None:
+    def _count_nodes(self, at: Mark, node_count: int) -> None:
         self._nodes += node_count
         if self._nodes > MAX_NODES:
             raise _FatalSyntaxError(at, f"more than {MAX_NODES} values: this is not a cluster file")

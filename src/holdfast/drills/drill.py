@@ -7,14 +7,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
-from holdfast.design.cluster_status import HEALTHY, Status, judge, summarize_problems
+from holdfast.design.cluster_status import HEALTHY, Status, derive_status, summarize_problems
 from holdfast.drills.clients.base import LoadError
 from holdfast.drills.clients.endpoints import applications
 from holdfast.drills.clients.loads import Loads
 from holdfast.drills.environment import Environment, find_obstacle
 from holdfast.drills.faults.injector import InjectionError, Injector
-from holdfast.drills.faults.targets import TargetError, resolve
-from holdfast.drills.history import History, Kind, without_application
+from holdfast.drills.faults.targets import TargetError, resolve_target
+from holdfast.drills.history import History, RequestKind, without_application
 from holdfast.drills.maintenance import MaintenanceResult, MaintenanceRun
 from holdfast.drills.monitoring.monitor import Monitor, Observations
 from holdfast.drills.record import InjectedFault
@@ -27,11 +27,11 @@ WRITE_PATHS, CACHE_PATHS, READ_PATHS = ("write order", "sql write"), ("cache wri
 # The longest pause between successes that counts as normal; during the warm-up, also the longest latency.
 PAUSE_MAX_S = 1.0
 # How long the clients run before the first fault, and after the cluster has recovered.
-CALM_S, AFTER_S = 6.0, 4.0
+WARMUP_S, COOLDOWN_S = 6.0, 4.0
 # How long a cluster may take to become ready for a drill.
 READY_TIMEOUT_S = 120.0
 # The delay between injecting a fault and collecting its evidence.
-QUIET_S = 2.0
+EVIDENCE_DELAY_S = 2.0
 # The dead man's switch undoes a fault this long after its planned healing.
 UNDO_TIMER_MARGIN_S = 60.0
 # How long interrupted maintenance may take to end before it is undone.
@@ -47,7 +47,7 @@ class DrillError(Exception):
 class DrillRun:
     """The raw data of a drill, from which its verdict is derived. Times are on the drill's clock.
 
-    ``whole_after_s``: the time from healing to recovery. ``gone_s``: when the operator abandoned a site, if at all.
+    ``recovery_s``: the time from healing to recovery. ``site_lost_s``: when the operator abandoned a site, if at all.
     """
 
     scenario: Scenario
@@ -57,13 +57,13 @@ class DrillRun:
     healed_s: float
     faults: tuple[InjectedFault, ...]
     diagnoses: tuple[str, ...]
-    whole_after_s: float | None
-    stopped: str
+    recovery_s: float | None
+    stop_reason: str
     maintenance: MaintenanceResult
-    unread: Mapping[str, str]
+    read_errors: Mapping[str, str]
     loads: Loads
-    seen: Observations
-    gone_s: float | None
+    observations: Observations
+    site_lost_s: float | None
 
 
 async def run_drill(environment: Environment, scenario: Scenario, seed: int, *, shop_only: bool = False) -> DrillRun:
@@ -94,7 +94,11 @@ class _Drill:
         self.say, design, connect = environment.say, environment.design, environment.connect
         self.shop_only, self.site = shop_only, ""
         self.monitor = Monitor(
-            design, connect, hidden=environment.hidden, hypervisor=bool(environment.hypervisor), clock=self.clock
+            design,
+            connect,
+            secret_names=environment.secret_names,
+            hypervisor=bool(environment.hypervisor),
+            clock=self.clock,
         )
         self.injector = Injector(connect, clock=self.clock)
         operation = environment.maintenance.get(scenario.during)
@@ -103,10 +107,10 @@ class _Drill:
         self.faults: list[InjectedFault] = []
         self.diagnoses: list[str] = []
         self.fault_s = self.healed_s = 0.0
-        self.lasting = False
-        self.gone_s: float | None = None
-        self.whole_after_s: float | None = None
-        self.stop, self.stopped = asyncio.Event(), ""
+        self.had_held_fault = False
+        self.site_lost_s: float | None = None
+        self.recovery_s: float | None = None
+        self.stop, self.stop_reason = asyncio.Event(), ""
 
     def clock(self) -> float:
         """Return the seconds since the start of the drill."""
@@ -119,7 +123,7 @@ class _Drill:
         design = environment.design if scenario.both_sites else environment.design.at(self.site)
         return Loads(
             design,
-            environment.values,
+            environment.secrets,
             environment.connect,
             applications(design, environment.ca, self.site),
             environment.ca,
@@ -132,50 +136,54 @@ class _Drill:
 
     def _is_good(self, status: Status, since_s: float) -> bool:
         """Return whether the cluster is healthy enough. Only a drill of both sites depends on the standby site."""
-        return status.health == HEALTHY if self.scenario.both_sites else status.good_after(self.clock() - since_s)
+        return (
+            status.health == HEALTHY
+            if self.scenario.both_sites
+            else status.is_good_enough_after(self.clock() - since_s)
+        )
 
     async def prepare(self) -> None:
         """Wait for a healthy cluster, and for clients that are served in time. Raises DrillError."""
         await self.injector.open([HYPERVISOR] if self.environment.hypervisor else [])
-        await self._until_healthy()
+        await self._wait_healthy()
         try:
             await self.loads.start()
         except LoadError as error:
             raise DrillError(f"the clients could not start: {error}") from error
-        await self._watch(CALM_S, "warming up")
-        await self._until_served()
+        await self._show_progress(WARMUP_S, "warming up")
+        await self._wait_served()
         await self.monitor.pause()
         # Targets are resolved from the latest status, whose probes may have timed out under the clients' load.
-        await self._until_healthy()
+        await self._wait_healthy()
         self.monitor.extend_pause()
 
-    async def _until_healthy(self) -> None:
+    async def _wait_healthy(self) -> None:
         begun_s = self.clock()
         while (status := self.monitor.status) is None or not self._is_good(status, begun_s):
             if self.clock() - begun_s > READY_TIMEOUT_S:
                 problems = summarize_problems(status)
                 raise DrillError(f"the cluster is not healthy, so the drill cannot start: {problems}")
-            self.environment.live(f"waiting for a healthy cluster ({summarize_problems(status)})")
+            self.environment.show_status(f"waiting for a healthy cluster ({summarize_problems(status)})")
             await asyncio.sleep(POLL_S)
         self.site = status.term.site if status.term else ""
 
-    async def _until_served(self) -> None:
+    async def _wait_served(self) -> None:
         """Wait until clients are served in time, so that gaps caused by overload are not blamed on the fault."""
-        begun_s, window_s = self.clock(), CALM_S / 2
+        begun_s, window_s = self.clock(), WARMUP_S / 2
         while slow_paths := [
             path
-            for path, history in self._seen(*WRITE_PATHS, *READ_PATHS).items()
+            for path, history in self._histories(*WRITE_PATHS, *READ_PATHS).items()
             if not is_keeping_up(history, self.clock(), window_s, PAUSE_MAX_S)
         ]:
             if self.clock() - begun_s > READY_TIMEOUT_S:
                 reason = f"clients are not served in time although nothing is broken ({', '.join(slow_paths)})"
                 raise DrillError(f"{reason}: too slow for this load. For heavy pages, lower drills.pages_per_second")
-            await self._watch(POLL_S, "waiting until clients are served in time")
+            await self._show_progress(POLL_S, "waiting until clients are served in time")
 
     async def inject(self) -> None:
         """Start the maintenance and inject each fault at its time; return when all are undone. Raises DrillError."""
         self.fault_s = self.clock()
-        guard = asyncio.create_task(self._guard())
+        guard = asyncio.create_task(self._stop_on_outage())
         tasks = [
             *(() if self.scenario.loses_site else (self.maintenance.start(),)),
             *(
@@ -200,16 +208,16 @@ class _Drill:
         if self.scenario.during and not self.scenario.loses_site:
             await self.maintenance.under_way.wait()
             begun_s = self.clock()
-        await self._until(begun_s + planned.at_s)
+        await self._sleep_until(begun_s + planned.at_s)
         if not self.stop.is_set():
             target_status = self.monitor.status if planned.at_s > 0 and not self.scenario.same_hosts else status
-            self.faults.append(await self._injected(number, planned, target_status))
+            self.faults.append(await self._run_fault(number, planned, target_status))
 
-    async def _injected(self, number: int, planned: PlannedFault, status: Status | None) -> InjectedFault:
+    async def _run_fault(self, number: int, planned: PlannedFault, status: Status | None) -> InjectedFault:
         """Resolve targets, inject, collect evidence, and undo. Raises DrillError, TargetError, InjectionError."""
         design, fault = self.environment.design, self.environment.faults[planned.fault]
         target = planned.target or fault.target
-        hosts = await self._aim(target, status)
+        hosts = await self._resolve_target(target, status)
         host_list, all_hosts = ", ".join(hosts), tuple(host.name for host in design.spec.hosts)
         injections = fault.injections(Targets(hosts, all_hosts), self.environment.hypervisor)
         if not injections:
@@ -217,30 +225,34 @@ class _Drill:
         self.diagnoses.append(fault.diagnosis.format(hosts=host_list))
         # An instantaneous fault, such as a kill, has no hold time.
         hold_s = fault.hold_s if planned.hold_s is None else planned.hold_s
-        hold_s = 0.0 if all(injection.once for injection in injections) else hold_s
+        hold_s = 0.0 if all(injection.is_one_off for injection in injections) else hold_s
         title, requested_s = fault.title.format(hosts=host_list), self.clock()
         self.say(f"{requested_s:6.1f} s  {title}")
         by_id = {f"{self.seed}-{number}-{i}-{fault.name}"[:100]: injection for i, injection in enumerate(injections)}
-        undo_after_s = hold_s + UNDO_TIMER_MARGIN_S + (self.environment.stop_s if self.scenario.loses_site else 0.0)
+        undo_after_s = (
+            hold_s + UNDO_TIMER_MARGIN_S + (self.environment.max_outage_s if self.scenario.loses_site else 0.0)
+        )
         took_s = await asyncio.gather(*(self.injector.inject(item, id, undo_after_s) for id, item in by_id.items()))
         to_s = self.clock()
         # On a busy computer, arming the undo timer takes seconds, and the fault only starts after that.
         from_s = max(requested_s, to_s - max(took_s))
-        held_from_s = await self._give_site_up() if self.scenario.loses_site else from_s
-        evidence = await self._evidence(injections, held_from_s, hold_s)
+        held_from_s = await self._fail_over_site() if self.scenario.loses_site else from_s
+        evidence = await self._collect_evidence(injections, held_from_s, hold_s)
         by_switch = await asyncio.gather(*(self.injector.heal(injection, id) for id, injection in by_id.items()))
         if hold_s:
-            self.lasting, to_s = True, self.clock()
+            self.had_held_fault, to_s = True, self.clock()
             self.say(f"{to_s:6.1f} s  healed: {title}")
         return InjectedFault(fault.name, title, target, hosts, from_s, to_s, evidence, any(by_switch))
 
-    async def _aim(self, target: str, status: Status | None) -> tuple[str, ...]:
+    async def _resolve_target(self, target: str, status: Status | None) -> tuple[str, ...]:
         """Resolve a target to hosts, retrying while a probe's timeout may hide a role. Raises TargetError."""
         site_design, begun_s = self.environment.design.at(self.site), self.clock()
         while True:
             assert status is not None
             try:
-                return resolve(target, site_design, judge(site_design, dict(status.members)), self.draw)
+                return resolve_target(
+                    target, site_design, derive_status(site_design, dict(status.members)), self.draw
+                )
             except TargetError:
                 if (
                     not any(reading.timed_out for _, reading in status.members)
@@ -250,53 +262,55 @@ class _Drill:
             await asyncio.sleep(POLL_S)
             status = self.monitor.status
 
-    async def _give_site_up(self) -> float:
+    async def _fail_over_site(self) -> float:
         """Fail over to the other site, and return the time at which the operator's command ended."""
-        self.gone_s = self.clock()
+        self.site_lost_s = self.clock()
         await self.maintenance.start()
         self.say(f"{self.clock():6.1f} s  {self.maintenance.result.text}")
         return self.clock()
 
-    async def _evidence(self, injections: tuple[Injection, ...], from_s: float, hold_s: float) -> tuple[str, ...]:
+    async def _collect_evidence(
+        self, injections: tuple[Injection, ...], from_s: float, hold_s: float
+    ) -> tuple[str, ...]:
         """Wait until the fault's hold time is over, and return the evidence that it had an effect."""
         # Leave the processors to the election for now; the journal still has the evidence later.
-        await self._until(from_s + (min(QUIET_S, hold_s / 2) if hold_s else QUIET_S))
-        until_s = from_s + max(hold_s, QUIET_S + 3.0)
+        await self._sleep_until(from_s + (min(EVIDENCE_DELAY_S, hold_s / 2) if hold_s else EVIDENCE_DELAY_S))
+        until_s = from_s + max(hold_s, EVIDENCE_DELAY_S + 3.0)
         evidence = await self.injector.wait_for_evidence(injections, until_s, self.stop)
         if hold_s:
-            await self._until(from_s + hold_s)
+            await self._sleep_until(from_s + hold_s)
             # Collect again at the end, when the counters are highest.
             evidence = await self.injector.wait_for_evidence(injections, 0.0, self.stop) or evidence
         return evidence
 
-    async def _until(self, moment_s: float) -> None:
+    async def _sleep_until(self, moment_s: float) -> None:
         """Wait until ``moment_s``, or until the drill is stopped."""
         while (remaining_s := moment_s - self.clock()) > 0 and not self.stop.is_set():
             await asyncio.sleep(min(POLL_S, remaining_s))
 
-    async def _guard(self) -> None:
+    async def _stop_on_outage(self) -> None:
         """Stop the drill after ``stop_s`` without an acknowledged write, or without a read if no client writes."""
-        begun_s, timeout_s = self.clock(), self.environment.stop_s
+        begun_s, timeout_s = self.clock(), self.environment.max_outage_s
         while True:
-            await self._watch(POLL_S, "fault active")
+            await self._show_progress(POLL_S, "fault active")
             # A working cache does not make up for a shop that takes no orders.
-            writes = self._seen(*WRITE_PATHS) or self._seen(*CACHE_PATHS)
-            watched = writes or self._seen(*READ_PATHS)
+            writes = self._histories(*WRITE_PATHS) or self._histories(*CACHE_PATHS)
+            watched = writes or self._histories(*READ_PATHS)
             if watched and self.clock() - max([begun_s, *map(_last_success_s, watched.values())]) > timeout_s:
                 event = "write was acknowledged" if writes else "page could be read"
-                self.stopped = f"stopped: no {event} for {timeout_s:g} s"
-                self.say(self.stopped)
+                self.stop_reason = f"stopped: no {event} for {timeout_s:g} s"
+                self.say(self.stop_reason)
                 self.stop.set()
                 return
 
     async def recover(self) -> None:
         """Wait until the cluster and the clients have recovered, stop the clients, and undo the maintenance."""
-        self.whole_after_s = await self._until_whole()
-        await self._watch(AFTER_S, "after recovery")
+        self.recovery_s = await self._wait_recovered()
+        await self._show_progress(COOLDOWN_S, "after recovery")
         await self.loads.stop()
         await self._undo_maintenance()
 
-    async def _until_whole(self) -> float | None:
+    async def _wait_recovered(self) -> float | None:
         """Return the seconds from healing until the cluster is healthy and clients are served; None on timeout."""
         timeout_s = self.scenario.settle_s + READY_TIMEOUT_S
         previous, status_updates = self.monitor.status, 0
@@ -304,38 +318,43 @@ class _Drill:
             if (status := self.monitor.status) is not previous:
                 previous, status_updates = status, status_updates + 1
             # The probes of the first status after healing may have run before it.
-            if status_updates >= 2 and status is not None and self._is_good(status, self.healed_s) and self._steady():
+            if (
+                status_updates >= 2
+                and status is not None
+                and self._is_good(status, self.healed_s)
+                and self._is_steady()
+            ):
                 return self.clock() - self.healed_s
-            await self._watch(POLL_S, f"recovering: {summarize_problems(status)}")
+            await self._show_progress(POLL_S, f"recovering: {summarize_problems(status)}")
         self.say(f"not recovered after {timeout_s:.0f} s: {summarize_problems(self.monitor.status)}")
         return None
 
-    def _steady(self) -> bool:
+    def _is_steady(self) -> bool:
         """Return whether reads and writes have come without a pause for 2 s."""
-        reads, writes = self._seen(*READ_PATHS), self._seen("sql write") or self._seen("write order")
+        reads, writes = self._histories(*READ_PATHS), self._histories("sql write") or self._histories("write order")
         return all(
             is_steady(success_times(history, kind), self.clock(), 2.0, PAUSE_MAX_S)
-            for kind, histories in ((Kind.READ, reads), (Kind.WRITE, writes))
+            for kind, histories in ((RequestKind.READ, reads), (RequestKind.WRITE, writes))
             for history in histories.values()
         )
 
     async def _undo_maintenance(self) -> None:
         if self.scenario.during:
-            self.environment.live(f"undoing the {self.scenario.during}")
+            self.environment.show_status(f"undoing the {self.scenario.during}")
         await self.maintenance.undo(MAINTENANCE_TIMEOUT_S)
-        if self.maintenance.result.left:
-            self.say(self.maintenance.result.left)
+        if self.maintenance.result.undo_error:
+            self.say(self.maintenance.result.undo_error)
 
     async def read_back(self) -> DrillRun:
         """Read the final data, remove the clients' data, and return everything that the drill recorded."""
-        self.environment.live("reading everything back")
+        self.environment.show_status("reading everything back")
         unread = await self.loads.read_back()
         try:
             await self.loads.clear()
         except LoadError as error:
             # The next drill removes it.
             self.say(f"could not remove the clients' test data: {error}")
-        observations = await self.monitor.gather(self.fault_s, self.healed_s if self.lasting else None)
+        observations = await self.monitor.gather(self.fault_s, self.healed_s if self.had_held_fault else None)
         return DrillRun(
             scenario=self.scenario,
             seed=self.seed,
@@ -344,18 +363,18 @@ class _Drill:
             healed_s=self.healed_s,
             faults=tuple(self.faults),
             diagnoses=tuple(self.diagnoses),
-            whole_after_s=self.whole_after_s,
-            stopped=self.stopped,
+            recovery_s=self.recovery_s,
+            stop_reason=self.stop_reason,
             maintenance=self.maintenance.result,
-            unread=unread,
+            read_errors=unread,
             loads=self.loads,
-            seen=observations,
-            gone_s=self.gone_s,
+            observations=observations,
+            site_lost_s=self.site_lost_s,
         )
 
     async def clean_up(self) -> None:
         """Undo all active faults and the maintenance, and close the clients."""
-        if self.injector.in_force:
+        if self.injector.active:
             self.say("healing")
         try:
             await self.injector.heal_all()
@@ -364,21 +383,21 @@ class _Drill:
             await self.injector.close()
             await self.loads.close()
 
-    def _seen(self, *paths: str) -> dict[str, History]:
+    def _histories(self, *paths: str) -> dict[str, History]:
         """Return the histories of the given paths, for every application; paths without one are omitted."""
         return {name: history for name, history in self.loads.histories.items() if without_application(name) in paths}
 
-    async def _watch(self, duration_s: float, activity: str) -> None:
+    async def _show_progress(self, duration_s: float, activity: str) -> None:
         """Wait for ``duration_s`` while showing ``activity`` and the clients' progress in the status line."""
         begun_s = self.clock()
         while (remaining_s := begun_s + duration_s - self.clock()) > 0:
             histories, now_s = self.loads.histories, self.clock()
             since_s = self.loads.begun_s
-            served = self._seen(*WRITE_PATHS, *READ_PATHS)
+            served = self._histories(*WRITE_PATHS, *READ_PATHS)
             quiet_s = {path: now_s - max(_last_success_s(history), since_s) for path, history in served.items()}
             gaps = [f"; no {path} for {gap_s:.0f} s" for path, gap_s in quiet_s.items() if gap_s > PAUSE_MAX_S]
             request_count = sum(map(len, histories.values()))
-            self.environment.live(f"{now_s:6.1f} s  {activity} ({request_count} requests{''.join(gaps)})")
+            self.environment.show_status(f"{now_s:6.1f} s  {activity} ({request_count} requests{''.join(gaps)})")
             await asyncio.sleep(min(POLL_S, remaining_s))
 
 

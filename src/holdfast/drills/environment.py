@@ -15,9 +15,9 @@ from holdfast.runner.fleet import Connect
 class Environment:
     """A cluster and the means to inject faults. ``hypervisor`` is None unless Holdfast controls the machines.
 
-    ``connect`` opens a connection to a host. ``values``: the vault's secrets; ``hidden`` maps each secret to the
+    ``connect`` opens a connection to a host. ``secrets``: the vault's secrets; ``secret_names`` maps each secret to the
     name that replaces it in journals. ``maintenance``: operations that can run during a drill, by name. ``say``
-    prints a permanent line, ``live`` a status line that the next one replaces. ``stop_s``: all faults are healed at
+    prints a permanent line, ``show_status`` a status line that the next one replaces. ``max_outage_s``: all faults are healed at
     once if no order and no SQL write has been acknowledged for this long.
     """
 
@@ -25,13 +25,13 @@ class Environment:
     faults: Mapping[str, Fault]
     connect: Connect
     hypervisor: Hypervisor | None
-    values: Mapping[str, str]
-    hidden: Mapping[str, str]
+    secrets: Mapping[str, str]
+    secret_names: Mapping[str, str]
     ca: Path
     say: Callable[[str], None]
-    live: Callable[[str], None]
+    show_status: Callable[[str], None]
     maintenance: Mapping[str, Maintenance] = field(default_factory=dict)
-    stop_s: float = 120.0
+    max_outage_s: float = 120.0
 
 
 def find_obstacle(scenario: Scenario, environment: Environment) -> str:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 
-class Kind(StrEnum):
+class RequestKind(StrEnum):
     """Whether a request reads or writes."""
 
     READ = "read"
@@ -33,7 +33,7 @@ class Request:
     ``session``: the client session. ``timeline``: the timeline of the acknowledging leader, if reported.
     """
 
-    kind: Kind
+    kind: RequestKind
     path: str
     intended_s: float
     started_s: float
@@ -61,7 +61,7 @@ class Request:
 History = tuple[Request, ...]
 
 
-def of_application(path: str, application: str) -> str:
+def qualify_path(path: str, application: str) -> str:
     """Qualify a path with its application, as in ``read page of news``. Pass "" if there is only one application."""
     return f"{path} of {application}" if application else path
 
@@ -71,6 +71,6 @@ def without_application(path: str) -> str:
     return path.partition(" of ")[0]
 
 
-def of_kind(history: Iterable[Request], kind: Kind) -> History:
+def requests_of_kind(history: Iterable[Request], kind: RequestKind) -> History:
     """Return the requests of one kind."""
     return tuple(request for request in history if request.kind is kind)

@@ -14,14 +14,14 @@ from holdfast.drills.check.register import check_register
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.check.verdict import overall_verdict
 from holdfast.drills.drill import READ_PATHS, WRITE_PATHS, DrillRun
-from holdfast.drills.history import History, Kind, Outcome, of_application, without_application
+from holdfast.drills.history import History, Outcome, RequestKind, qualify_path, without_application
 from holdfast.drills.maintenance import MaintenanceResult
 from holdfast.drills.record import (
     CheckResult,
     DrillRecord,
     LatencyPoint,
     Moment,
-    PathNumbers,
+    PathStatistics,
     Promise,
     Verdict,
     worst,
@@ -38,9 +38,9 @@ BUSY_COMPUTER_FACTOR = 2.0
 H = TypeVar("H")
 
 
-def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> DrillRecord:
+def build_record(drill: DrillRun, design: Design, begun: str, repeat: str) -> DrillRecord:
     """Return the record of a drill. ``begun``: wall time in ISO 8601; ``repeat``: the command that repeats it."""
-    paths = drill.loads.numbers(drill.fault_s if drill.faults or drill.scenario.during else None)
+    paths = drill.loads.statistics(drill.fault_s if drill.faults or drill.scenario.during else None)
     checks = all_checks(drill)
     safety, reason = judge_safety(drill, checks)
     promised = (
@@ -55,14 +55,14 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
         *judge_writes_stop(drill, paths),
         *(
             judge_no_loss(paths, safety)
-            if drill.gone_s is None
-            else judge_recovery_point(_ledgers(drill).values(), drill.gone_s, promised.rpo_s, safety)
+            if drill.site_lost_s is None
+            else judge_recovery_point(_ledgers(drill).values(), drill.site_lost_s, promised.rpo_s, safety)
         ),
         *judge_single_leader(drill),
-        *report_vip_overlaps(drill.seen.overlaps, paths, drill.loads.histories),
+        *report_vip_overlaps(drill.observations.overlaps, paths, drill.loads.histories),
         *(judge_no_failover(_sql_writes(drill), drill.fault_s) if drill.scenario.stays else ()),
         *judge_maintenance(drill.scenario, drill.maintenance),
-        *judge_completion(drill.stopped),
+        *judge_completion(drill.stop_reason),
     )
     recovery = judge_self_healing(drill)
     verdict = worst([safety, *(promise.verdict for promise in promises), recovery.verdict])
@@ -78,14 +78,14 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
         promises=(*promises, recovery),
         checks=checks,
         paths=paths,
-        moments=moments_of(drill),
-        points=points_of(drill),
+        moments=collect_moments(drill),
+        points=latency_points(drill),
         # A planned switch of sites has no election; the journals would show the way back.
-        phases_s={} if drill.scenario.both_sites and not drill.gone_s else dict(drill.seen.phases_s),
+        phases_s={} if drill.scenario.both_sites and not drill.site_lost_s else dict(drill.observations.phases_s),
         old_side_acked_s=old_side_acked_s(drill),
-        whole_after_s=drill.whole_after_s,
-        by_hand=drill.maintenance.left
-        or ("" if drill.whole_after_s is not None else "it did not recover in time without help"),
+        whole_after_s=drill.recovery_s,
+        by_hand=drill.maintenance.undo_error
+        or ("" if drill.recovery_s is not None else "it did not recover in time without help"),
         diagnosis="; ".join(drill.diagnoses),
         repeat=repeat,
     )
@@ -95,8 +95,8 @@ def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
     """Return the results of all checkers, and an unknown result for each source that could not be read back."""
     loads, failures_s = drill.loads, tuple((fault.from_s, fault.to_s) for fault in drill.faults)
     ledgers = _ledgers(drill)
-    if drill.gone_s is not None:
-        ledgers = {name: without_tail(ledger, drill.gone_s) for name, ledger in ledgers.items()}
+    if drill.site_lost_s is not None:
+        ledgers = {name: without_tail(ledger, drill.site_lost_s) for name, ledger in ledgers.items()}
     checked = (
         *(result for name, ledger in ledgers.items() for result in _run_checker(name, ledger, check_ledger)),
         *_run_checker("registers", loads.registers.history if loads.registers else None, check_register),
@@ -106,13 +106,13 @@ def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
     )
     unread = tuple(
         CheckResult(f"read back {member}", Verdict.UNKNOWN, f"{member} could not be read back: {reason}")
-        for member, reason in drill.unread.items()
+        for member, reason in drill.read_errors.items()
     )
     return (*checked, *unread)
 
 
 def _ledgers(drill: DrillRun) -> dict[str, LedgerHistory]:
-    histories = {of_application("orders", name): load.history for name, load in drill.loads.customers.items()}
+    histories = {qualify_path("orders", name): load.history for name, load in drill.loads.customers.items()}
     histories["sql"] = drill.loads.ledger.history if drill.loads.ledger else None
     return {name: history for name, history in histories.items() if history}
 
@@ -133,12 +133,12 @@ def _run_checker(
 def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verdict, str]:
     """Judge whether any acknowledged write was lost or contradicted, and whether the drill really tested that."""
     histories = drill.loads.histories.values()
-    writes = [request for history in histories for request in history if request.kind is Kind.WRITE]
-    reads = sum(request.ok for history in histories for request in history if request.kind is Kind.READ)
+    writes = [request for history in histories for request in history if request.kind is RequestKind.WRITE]
+    reads = sum(request.ok for history in histories for request in history if request.kind is RequestKind.READ)
     writes_during_fault = sum(drill.fault_s <= request.started_s <= drill.healed_s + 1.0 for request in writes)
-    confirmed, present = all(fault.confirmed for fault in drill.faults), drill.loads.present
+    confirmed, present = all(fault.confirmed for fault in drill.faults), drill.loads.final_keys
     if not present:
-        return judge_read_only(reads, confirmed, anybody=bool(drill.loads.all))
+        return judge_read_only(reads, confirmed, has_clients=bool(drill.loads.all))
     # A cache may lose writes, so its final read counts only if there is no other write path.
     durable_keys = [keys for path, keys in present.items() if without_application(path) in WRITE_PATHS]
     final_keys = durable_keys or list(present.values())
@@ -152,13 +152,13 @@ def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verd
     )
 
 
-def judge_read_only(reads: int, confirmed: bool, *, anybody: bool) -> tuple[Verdict, str]:
+def judge_read_only(reads: int, confirmed: bool, *, has_clients: bool) -> tuple[Verdict, str]:
     """Judge the safety of a cluster in which no client can write, so that only successful reads matter.
 
-    ``anybody`` is whether any client can reach the cluster at all.
+    ``has_clients`` is whether any client can reach the cluster at all.
     """
     data = "no database and no cache with a primary"
-    if not anybody:
+    if not has_clients:
         return Verdict.UNKNOWN, f"No client can reach the cluster: the file has no edge with a vip, {data}."
     if not confirmed:
         return Verdict.UNKNOWN, "Not enough evidence: nothing shows that the fault had an effect."
@@ -168,34 +168,35 @@ def judge_read_only(reads: int, confirmed: bool, *, anybody: bool) -> tuple[Verd
 
 
 def judge_recovery_time(
-    paths: Sequence[PathNumbers], rto_s: float, writes_from_s: float | None = None, room: float = 1.0
+    paths: Sequence[PathStatistics], rto_s: float, writes_from_s: float | None = None, slack_factor: float = 1.0
 ) -> tuple[Promise, ...]:
     """Compare the longest gaps in the clients' service with the promised recovery time.
 
     ``writes_from_s`` is when the recovery time of writes starts, for a drill in which they must stop until then.
-    ``room`` is the factor by which the limit is extended on a busy computer.
+    ``slack_factor`` is the factor by which the limit is extended on a busy computer.
     """
     reads = [(path, "reads", path.longest_gap_s) for path in _served_paths(paths, READ_PATHS)]
     writes = [(path, "writes", path.longest_gap_s) for path in _served_paths(paths, WRITE_PATHS)]
     if writes_from_s is not None:
         writes = [(path, "after the healing writes", _gap_end_s(path) - writes_from_s) for path, *_ in writes]
     return tuple(
-        _judge_outage(path, label, max(0.0, outage_s), rto_s, room) for path, label, outage_s in (*writes, *reads)
+        _judge_outage(path, label, max(0.0, outage_s), rto_s, slack_factor)
+        for path, label, outage_s in (*writes, *reads)
     )
 
 
-def _served_paths(paths: Sequence[PathNumbers], names: Sequence[str]) -> tuple[PathNumbers, ...]:
+def _served_paths(paths: Sequence[PathStatistics], names: Sequence[str]) -> tuple[PathStatistics, ...]:
     """Return, for each application, the path with the first of ``names`` that has acknowledged requests."""
     served = [(without_application(path.name), path) for path in paths if path.acknowledged]
     first_name = next((name for name in names if name in dict(served)), "")
     return tuple(path for name, path in served if name == first_name)
 
 
-def _gap_end_s(path: PathNumbers) -> float:
+def _gap_end_s(path: PathStatistics) -> float:
     return path.gap_from_s + path.longest_gap_s
 
 
-def _judge_outage(path: PathNumbers, label: str, outage_s: float, rto_s: float, slack_factor: float) -> Promise:
+def _judge_outage(path: PathStatistics, label: str, outage_s: float, rto_s: float, slack_factor: float) -> Promise:
     recovered = path.recovered_s is not None
     measured = f"{outage_s:.2f} s" + ("" if recovered else ", and never recovered")
     verdict = Verdict.KEPT if outage_s <= rto_s * slack_factor and recovered else Verdict.BROKEN
@@ -204,7 +205,7 @@ def _judge_outage(path: PathNumbers, label: str, outage_s: float, rto_s: float, 
     return Promise(f"{label}{suffix} are back within the promised time", target, measured, verdict)
 
 
-def judge_writes_stop(drill: DrillRun, paths: Sequence[PathNumbers]) -> tuple[Promise, ...]:
+def judge_writes_stop(drill: DrillRun, paths: Sequence[PathStatistics]) -> tuple[Promise, ...]:
     """Return whether writing had stopped by the time the first fault was undone, in a drill that demands it."""
     if not drill.scenario.gives_up or not (write_paths := _served_paths(paths, WRITE_PATHS)):
         return ()
@@ -233,7 +234,7 @@ def _edge_tries(requests: Mapping[str, History]) -> tuple[int, int]:
     return failed, sum(request.tries for history in histories for request in history)
 
 
-def judge_no_loss(paths: Sequence[PathNumbers], safety: Verdict) -> tuple[Promise, ...]:
+def judge_no_loss(paths: Sequence[PathStatistics], safety: Verdict) -> tuple[Promise, ...]:
     """Judge that no acknowledged write is missing on the paths that must lose nothing, if there are any."""
     write_paths = [path for path in paths if without_application(path.name) in WRITE_PATHS]
     counted = [path for path in write_paths if path.lost is not None]
@@ -247,14 +248,14 @@ def judge_no_loss(paths: Sequence[PathNumbers], safety: Verdict) -> tuple[Promis
 
 
 def judge_recovery_point(
-    ledgers: Collection[LedgerHistory], gone_s: float, rpo_s: float, safety: Verdict
+    ledgers: Collection[LedgerHistory], site_lost_s: float, rpo_s: float, safety: Verdict
 ) -> tuple[Promise, ...]:
     """Compare the writes lost with a site to the promised recovery point. Any other loss breaks ``safety``."""
     if not ledgers:
         return ()
-    lost = sum(write.ok for ledger in ledgers for write in lost_tail(ledger, gone_s))
+    lost = sum(write.ok for ledger in ledgers for write in lost_tail(ledger, site_lost_s))
     acknowledged = sum(write.ok for ledger in ledgers for write in ledger.writes)
-    loss_window_s = max(recovery_point_s(ledger, gone_s) for ledger in ledgers)
+    loss_window_s = max(recovery_point_s(ledger, site_lost_s) for ledger in ledgers)
     measured = f"{loss_window_s:.2f} s, {lost} lost of {acknowledged}"
     verdict = Verdict.BROKEN if loss_window_s > rpo_s else safety
     return (Promise("only the site's last writes are lost", f"{rpo_s:g} s", measured, verdict),)
@@ -262,7 +263,7 @@ def judge_recovery_point(
 
 def judge_single_leader(drill: DrillRun) -> tuple[Promise, ...]:
     """Judge that no two hosts held the same leading role at the same time."""
-    violations = drill.seen.violations
+    violations = drill.observations.violations
     longest_s = max(((violation.until_s or drill.length_s) - violation.at_s for violation in violations), default=0.0)
     measured = f"{longest_s:.2f} s at most, {len(violations)} times: {violations[0].text}" if violations else "0 s"
     verdict = Verdict.BROKEN if violations else Verdict.KEPT
@@ -270,7 +271,7 @@ def judge_single_leader(drill: DrillRun) -> tuple[Promise, ...]:
 
 
 def report_vip_overlaps(
-    overlaps: Sequence[Moment], paths: Sequence[PathNumbers], requests: Mapping[str, History]
+    overlaps: Sequence[Moment], paths: Sequence[PathStatistics], requests: Mapping[str, History]
 ) -> tuple[Promise, ...]:
     """Report the effect on customers while two hosts, cut off from each other, both held the floating address."""
     if not overlaps:
@@ -296,14 +297,16 @@ def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tup
         promises.append(
             Promise(f"the {name} is under way when the fault strikes", "begun", maintenance.text, Verdict.UNKNOWN)
         )
-    if maintenance.left:
-        promises.append(Promise(f"nothing of the {name} is left", "nothing", maintenance.left, Verdict.BROKEN))
+    if maintenance.undo_error:
+        promises.append(Promise(f"nothing of the {name} is left", "nothing", maintenance.undo_error, Verdict.BROKEN))
     return tuple(promises)
 
 
-def judge_completion(stopped: str) -> tuple[Promise, ...]:
-    """Return an unknown verdict with the reason ``stopped`` if the drill was stopped early."""
-    return (Promise("the drill runs to completion", "completed", stopped, Verdict.UNKNOWN),) if stopped else ()
+def judge_completion(stop_reason: str) -> tuple[Promise, ...]:
+    """Return an unknown verdict with the reason ``stop_reason`` if the drill was stopped early."""
+    return (
+        (Promise("the drill runs to completion", "completed", stop_reason, Verdict.UNKNOWN),) if stop_reason else ()
+    )
 
 
 def _sql_writes(drill: DrillRun) -> History:
@@ -330,10 +333,10 @@ def judge_no_failover(writes: History, fault_s: float) -> tuple[Promise, ...]:
 def judge_self_healing(drill: DrillRun) -> Promise:
     """Return whether the cluster healed itself after the faults were undone."""
     limit = f"healthy within {drill.scenario.settle_s:g} s of healing"
-    if drill.whole_after_s is None:
-        return Promise("the cluster recovers by itself", limit, drill.stopped or "not recovered", Verdict.BROKEN)
-    verdict = Verdict.KEPT if drill.whole_after_s <= drill.scenario.settle_s else Verdict.BROKEN
-    return Promise("the cluster recovers by itself", limit, f"{drill.whole_after_s:.1f} s", verdict)
+    if drill.recovery_s is None:
+        return Promise("the cluster recovers by itself", limit, drill.stop_reason or "not recovered", Verdict.BROKEN)
+    verdict = Verdict.KEPT if drill.recovery_s <= drill.scenario.settle_s else Verdict.BROKEN
+    return Promise("the cluster recovers by itself", limit, f"{drill.recovery_s:.1f} s", verdict)
 
 
 def describe_first_unkept(promises: Iterable[Promise]) -> str:
@@ -344,13 +347,18 @@ def describe_first_unkept(promises: Iterable[Promise]) -> str:
     return next((f"{promise.sentence}: {promise.measured} (target {promise.target})." for promise in unkept), "")
 
 
-def moments_of(drill: DrillRun) -> tuple[Moment, ...]:
+def collect_moments(drill: DrillRun) -> tuple[Moment, ...]:
     """Return all observed events, sorted by time."""
     maintenance = (Moment(drill.fault_s, "maintenance", drill.maintenance.text),) if drill.maintenance.text else ()
-    return tuple(sorted((*drill.seen.moments, *drill.seen.violations, *maintenance), key=lambda moment: moment.at_s))
+    return tuple(
+        sorted(
+            (*drill.observations.moments, *drill.observations.violations, *maintenance),
+            key=lambda moment: moment.at_s,
+        )
+    )
 
 
-def points_of(drill: DrillRun) -> tuple[LatencyPoint, ...]:
+def latency_points(drill: DrillRun) -> tuple[LatencyPoint, ...]:
     """Return every request as a point of the latency plot."""
     return tuple(
         LatencyPoint(

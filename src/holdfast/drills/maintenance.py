@@ -12,13 +12,13 @@ ChangeCallback = Callable[[], None]
 class Maintenance:
     """An operation that an operator performs on a running cluster.
 
-    ``do`` performs the operation and raises if it cannot finish. It calls its argument as soon as it changes
+    ``perform`` performs the operation and raises if it cannot finish. It calls its argument as soon as it changes
     anything; repeated calls are harmless. If it returns a string, that describes the outcome.
-    ``undo`` restores the cluster's previous state, whether ``do`` finished, failed or was cancelled. It is None if
+    ``undo`` restores the cluster's previous state, whether ``perform`` finished, failed or was cancelled. It is None if
     there is nothing to undo.
     """
 
-    do: Callable[[ChangeCallback], Awaitable[object]]
+    perform: Callable[[ChangeCallback], Awaitable[object]]
     undo: Callable[[], Awaitable[object]] | None = None
 
 
@@ -26,14 +26,14 @@ class Maintenance:
 class MaintenanceResult:
     """The outcome of a maintenance operation, described in ``text``.
 
-    ``failed``: the operation did not finish. ``begun``: it had started to make changes. ``left``: why the undo
+    ``failed``: the operation did not finish. ``begun``: it had started to make changes. ``undo_error``: why the undo
     failed, or "" if it did not.
     """
 
     text: str = ""
     failed: bool = False
     begun: bool = True
-    left: str = ""
+    undo_error: str = ""
 
 
 class MaintenanceRun:
@@ -52,15 +52,15 @@ class MaintenanceRun:
 
     def start(self) -> "asyncio.Task[None]":
         """Start the operation and return the task that runs it."""
-        self._task = asyncio.create_task(self._do())
+        self._task = asyncio.create_task(self._perform())
         return self._task
 
-    async def _do(self) -> None:
+    async def _perform(self) -> None:
         if self._maintenance is None:
             return
         begun_s = time.monotonic()
         try:
-            outcome = await self._maintenance.do(self._changes)
+            outcome = await self._maintenance.perform(self._report_change)
         except Exception as error:
             # Failure is expected under a fault, so it is recorded as an outcome.
             text = f"the {self._name} failed after {time.monotonic() - begun_s:.1f} s: {error}"
@@ -71,7 +71,7 @@ class MaintenanceRun:
         finally:
             self.under_way.set()
 
-    def _changes(self) -> None:
+    def _report_change(self) -> None:
         if not self.under_way.is_set():
             self._on_change()
         self.under_way.set()
@@ -88,4 +88,4 @@ class MaintenanceRun:
         try:
             await maintenance.undo()
         except Exception as error:
-            self.result = replace(self.result, left=f"the {self._name} is not undone: {error}")
+            self.result = replace(self.result, undo_error=f"the {self._name} is not undone: {error}")

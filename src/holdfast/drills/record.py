@@ -61,7 +61,7 @@ class Moment:
 
 
 @dataclass(frozen=True, slots=True)
-class PathNumbers:
+class PathStatistics:
     """The statistics of one request path (``read page``, ``write order``, ``sql write``, ``cache write``, …).
 
     ``took_effect``: indeterminate writes that were present in the end. ``gap_from_s``: when the longest gap
@@ -134,7 +134,7 @@ class DrillRecord:
     faults: tuple[InjectedFault, ...]
     promises: tuple[Promise, ...]
     checks: tuple[CheckResult, ...]
-    paths: tuple[PathNumbers, ...]
+    paths: tuple[PathStatistics, ...]
     moments: tuple[Moment, ...]
     points: tuple[LatencyPoint, ...] = ()
     phases_s: Mapping[str, float] = field(default_factory=dict)

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from holdfast.drills.history import History, Kind, Outcome, Request, of_kind
-from holdfast.drills.record import PathNumbers
+from holdfast.drills.history import History, Outcome, Request, RequestKind, requests_of_kind
+from holdfast.drills.record import PathStatistics
 
 DIGITS = 3
 # Gaps up to this length do not count as interruptions.
@@ -27,9 +27,9 @@ class Gap:
         return self.to_s - self.from_s
 
 
-def success_times(history: Iterable[Request], kind: Kind) -> tuple[float, ...]:
+def success_times(history: Iterable[Request], kind: RequestKind) -> tuple[float, ...]:
     """Return the sorted times at which requests of a kind were acknowledged."""
-    return tuple(sorted(request.ended_s for request in of_kind(history, kind) if request.ok))
+    return tuple(sorted(request.ended_s for request in requests_of_kind(history, kind) if request.ok))
 
 
 def longest_gap(moments_s: Iterable[float], begin_s: float, end_s: float) -> Gap:
@@ -84,29 +84,29 @@ def format_seconds(value_s: float | None) -> str:
     return f"{round_up(value_s * 1000, 0):.0f} ms" if value_s < 1 else f"{round_up(value_s):.1f} s"
 
 
-def path_numbers(
+def path_statistics(
     name: str,
     operations: History,
     begin_s: float,
     end_s: float,
     first_fault_s: float | None = None,
-    present: Collection[str] | None = None,
-) -> PathNumbers:
+    final_keys: Collection[str] | None = None,
+) -> PathStatistics:
     """Return the statistics of one path's requests between ``begin_s`` and ``end_s``.
 
-    ``present``: the keys read back in the end, or None if nothing could be read or the path does not write.
+    ``final_keys``: the keys read back in the end, or None if nothing could be read or the path does not write.
     """
     outcomes = Counter(request.outcome for request in operations)
     latencies_s = [request.ended_s - request.intended_s for request in operations if request.ok]
     moments_s = tuple(sorted(request.ended_s for request in operations if request.ok))
     gap = longest_gap(moments_s, begin_s, end_s)
-    return PathNumbers(
+    return PathStatistics(
         name=name,
         acknowledged=outcomes[Outcome.OK],
         failed=outcomes[Outcome.FAIL],
         indeterminate=outcomes[Outcome.INDETERMINATE],
-        took_effect=_count_writes(operations, Outcome.INDETERMINATE, present, there=True),
-        lost=_count_writes(operations, Outcome.OK, present, there=False),
+        took_effect=_count_writes(operations, Outcome.INDETERMINATE, final_keys, is_present=True),
+        lost=_count_writes(operations, Outcome.OK, final_keys, is_present=False),
         longest_gap_s=round_up(gap.length_s, DIGITS),
         gap_from_s=gap.from_s,
         recovered_s=recovery_time_s(moments_s, begin_s, first_fault_s, end_s),
@@ -117,12 +117,12 @@ def path_numbers(
 
 
 def _count_writes(
-    operations: History, outcome: Outcome, present: Collection[str] | None, *, there: bool
+    operations: History, outcome: Outcome, final_keys: Collection[str] | None, *, is_present: bool
 ) -> int | None:
-    if present is None:
+    if final_keys is None:
         return None
-    writes = of_kind(operations, Kind.WRITE)
-    return sum((request.key in present) is there for request in writes if request.outcome is outcome)
+    writes = requests_of_kind(operations, RequestKind.WRITE)
+    return sum((request.key in final_keys) is is_present for request in writes if request.outcome is outcome)
 
 
 def _round_up_optional(value: float | None) -> float | None:

@@ -47,23 +47,23 @@ class StallWatch:
 
     def __init__(self, pid: int, stall: Stall) -> None:
         self._pid, self._stall = pid, stall
-        self._mark, self._marked_s = self._measure(), time.monotonic()
+        self._baseline, self._baseline_s = self._measure(), time.monotonic()
         self.interval_s = min(stall.seconds / 2, 30.0)
 
     def has_stalled(self) -> bool:
         """Return whether every counter has stayed below its `MIN_RATES` for the whole limit."""
         activity, now_s = self._measure(), time.monotonic()
-        idle_s = now_s - self._marked_s
-        if any(new - old > rate * idle_s for new, old, rate in zip(activity, self._mark, MIN_RATES, strict=True)):
-            self._mark, self._marked_s = activity, now_s
+        idle_s = now_s - self._baseline_s
+        if any(new - old > rate * idle_s for new, old, rate in zip(activity, self._baseline, MIN_RATES, strict=True)):
+            self._baseline, self._baseline_s = activity, now_s
             return False
         # The totals can drop when a process exits.
-        self._mark = Activity(*map(min, self._mark, activity))
+        self._baseline = Activity(*map(min, self._baseline, activity))
         return idle_s >= self._stall.seconds
 
     def _measure(self) -> Activity:
         in_unit = unit_processes([self._stall.unit]) if self._stall.unit else []
-        return activity_of({*process_tree(self._pid), *in_unit})
+        return measure_activity({*process_tree(self._pid), *in_unit})
 
 
 def process_tree(pid: int) -> list[int]:
@@ -89,12 +89,12 @@ def unit_processes(units: Iterable[str]) -> list[int]:
     return pids
 
 
-def disk_bytes_of(units: Iterable[str]) -> int:
+def measure_disk_bytes(units: Iterable[str]) -> int:
     """Return the bytes that the units' running processes have read from and written to disks."""
-    return int(activity_of(unit_processes(units)).disk_bytes)
+    return int(measure_activity(unit_processes(units)).disk_bytes)
 
 
-def activity_of(pids: Iterable[int]) -> Activity:
+def measure_activity(pids: Iterable[int]) -> Activity:
     """Return the summed counters of the processes. Missing or unreadable counters count as 0."""
     written_bytes = disk_bytes = ticks = wakeups = 0
     for folder in (PROC / str(pid) for pid in pids):

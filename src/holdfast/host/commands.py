@@ -1,6 +1,6 @@
 """The only way to run a command: with a timeout, at which the command and its descendants are killed.
 
-`run` returns the result, `output` requires success, `pipe` connects two commands, and `started` is for reading from
+`run` returns the result, `output` requires success, `pipe` connects two commands, and `spawn` is for reading from
 or writing to a running command. By default a command does not inherit the caller's stdin.
 A command whose run time grows with the data takes a `Stall` instead of a timeout.
 """
@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import IO, Any, NamedTuple, TypedDict, Unpack
 
 from holdfast.host.activity import Stall, StallWatch, process_tree
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 
 # The exit codes of timeout(1) and of the shell.
 TIMED_OUT, NOT_FOUND = 124, 127
@@ -79,10 +79,10 @@ class Result(NamedTuple):
         stdout, stderr = (text.replace("\r\n", "\n").replace("\r", "\n") for text in (self.stdout, self.stderr))
         return self._replace(stdout=stdout, stderr=stderr)
 
-    def checked(self) -> str:
+    def stdout_or_raise(self) -> str:
         """Return the standard output. Raises TimedOut, or Failed for any other failure."""
         if not self.ok:
-            raise (TimedOut if self.timed_out else Failed)(self.failure)
+            raise (TimedOutError if self.timed_out else HostError)(self.failure)
         return self.stdout
 
 
@@ -117,7 +117,7 @@ def run(
 
 def output(argv: Argv, timeout_s: Limit, *, feed: str | bytes | None = None, **options: Unpack[Options]) -> str:
     """Run a command that must succeed, and return its standard output. Raises TimedOut, Failed."""
-    return run(argv, timeout_s, feed=feed, **options).checked()
+    return run(argv, timeout_s, feed=feed, **options).stdout_or_raise()
 
 
 def systemctl(*arguments: str, timeout_s: float = 60.0) -> Result:
@@ -126,7 +126,7 @@ def systemctl(*arguments: str, timeout_s: float = 60.0) -> Result:
 
 
 @contextmanager
-def started(argv: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Iterator["subprocess.Popen[bytes]"]:
+def spawn(argv: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Iterator["subprocess.Popen[bytes]"]:
     """Yield a running command. It is killed at the timeout and when the block ends, so ``wait()`` for it inside.
 
     Raises OSError if it cannot start, and TimedOut after the block if the timeout has killed it.
@@ -137,7 +137,7 @@ def started(argv: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Iterato
             yield process
         finally:
             if expired.is_set():
-                raise TimedOut(f"{Path(argv[0]).name} {_describe_expiry(timeout_s)}")
+                raise TimedOutError(f"{Path(argv[0]).name} {_describe_expiry(timeout_s)}")
 
 
 def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Result:
@@ -147,9 +147,7 @@ def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options])
     """
     # An in-memory file works on a full disk, and saves every probe from importing tempfile.
     with os.fdopen(os.memfd_create("stderr"), "w+b") as stderr_file:
-        with started(
-            source, timeout_s, stderr=stderr_file, env=options.get("env"), cwd=options.get("cwd")
-        ) as producer:
+        with spawn(source, timeout_s, stderr=stderr_file, env=options.get("env"), cwd=options.get("cwd")) as producer:
             assert producer.stdout
             options["stdin"] = producer.stdout
             sink_result = run(sink, timeout_s, **options)
@@ -164,7 +162,7 @@ def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options])
     return sink_result._replace(stderr=source_result.stderr + sink_result.stderr) if exit_code > 0 else sink_result
 
 
-def become(user: str) -> None:
+def become_user(user: str) -> None:
     """Permanently drop root privileges, switching to a user and its groups. Does nothing unless running as root."""
     if os.geteuid() == 0:
         account = pwd.getpwnam(user)

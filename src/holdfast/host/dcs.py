@@ -10,22 +10,22 @@ from collections.abc import Callable, Iterable
 from contextlib import closing
 from typing import Any
 
-from holdfast.host.peers import TROUBLE, ask, connect
+from holdfast.host.peers import PEER_ERRORS, connect, request_json
 
-Data = dict[str, Any]
+JsonObject = dict[str, Any]
 
 
 class DcsError(Exception):
     """No member of the dcs answered; the message gives the reasons."""
 
 
-def ask_once(endpoint: str, path: str, body: Data, context: ssl.SSLContext, timeout_s: float) -> Any:
-    """Send one request to one member over a new connection. Raises one of `TROUBLE`."""
+def ask_once(endpoint: str, path: str, body: JsonObject, context: ssl.SSLContext, timeout_s: float) -> Any:
+    """Send one request to one member over a new connection. Raises one of `PEER_ERRORS`."""
     with closing(connect(endpoint, context, timeout_s)) as connection:
-        return ask(connection, "POST", path, body)
+        return request_json(connection, "POST", path, body)
 
 
-class Gateway:
+class DcsGateway:
     """A client that tries the dcs members in turn, moving one that fails to the end of the list. Not thread-safe.
 
     ``endpoints`` are host:port, nearest first. ``path`` is the gateway's URL prefix. ``context`` is called for each
@@ -39,50 +39,50 @@ class Gateway:
         context: Callable[[], ssl.SSLContext],
         *,
         timeout_s: float,
-        stays: bool = False,
+        keep_alive: bool = False,
     ) -> None:
         self.endpoints, self.path, self.context = list(endpoints), path, context
-        self.timeout_s, self.stays = timeout_s, stays
+        self.timeout_s, self.keep_alive = timeout_s, keep_alive
         self._connection: http.client.HTTPSConnection | None = None
 
-    def post(self, path: str, body: Data, tries: int = 0) -> Data:
-        """Return the first response from up to ``tries`` attempts (0: one for each member). Raises DcsError."""
+    def post(self, path: str, body: JsonObject, attempts: int = 0) -> JsonObject:
+        """Return the first response from up to ``attempts`` attempts (0: one for each member). Raises DcsError."""
         errors: dict[str, str] = {}
-        for _ in range(tries or len(self.endpoints)):
+        for _ in range(attempts or len(self.endpoints)):
             try:
                 return self._post(path, body)
-            except TROUBLE as error:
+            except PEER_ERRORS as error:
                 errors[self.endpoints[0]] = str(error) or repr(error)
-                self.leave()
+                self.switch_member()
         reasons = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in sorted(errors.items()))
         raise DcsError(f"the dcs does not answer: {reasons}")
 
-    def leave(self) -> None:
+    def switch_member(self) -> None:
         """Close the connection and move the current member to the end of the list."""
-        self._hang_up()
+        self._close_connection()
         self.endpoints.append(self.endpoints.pop(0))
 
-    def _post(self, path: str, body: Data) -> Data:
+    def _post(self, path: str, body: JsonObject) -> JsonObject:
         if self._connection is None:
             self._connection = connect(self.endpoints[0], self.context(), self.timeout_s)
-        response = ask(self._connection, "POST", self.path + path, body)
-        if not self.stays:
-            self._hang_up()
+        response = request_json(self._connection, "POST", self.path + path, body)
+        if not self.keep_alive:
+            self._close_connection()
         if not isinstance(response, dict):
             raise ValueError("the response is not a JSON object")
         return response
 
-    def _hang_up(self) -> None:
+    def _close_connection(self) -> None:
         if self._connection:
             self._connection.close()
         self._connection = None
 
 
-def encoded(text: str) -> str:
+def encode_base64(text: str) -> str:
     """Encode a key or value as base64 for the gateway."""
     return b64encode(text.encode()).decode()
 
 
-def decoded(text: str) -> str:
+def decode_base64(text: str) -> str:
     """Decode a base64 key or value from the gateway."""
     return b64decode(text).decode()

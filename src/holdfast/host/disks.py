@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Unpack
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
-from holdfast.host.peers import background
+from holdfast.host.errors import HostError
+from holdfast.host.peers import run_in_background
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
 
@@ -24,18 +24,20 @@ MIB = 2**20
 FULL_MIB, ROOM_MIB = 16, 128
 FULL_INODES = 100
 # A small write is flushed every WRITE_EVERY_S, and counts as quick if it takes less than QUICK_S.
-WRITE_EVERY_S, QUICK_S = 2.0, 1.0
+WRITE_EVERY_S, QUICK_WRITE_S = 2.0, 1.0
 # Without a quick write, a disk is suspect after DOUBT_S and stalled after STALLED_S. (A rotating disk under a drill's
 # load has pauses of 3 s.)
-DOUBT_S, STALLED_S = 4.0, 7.0
+SUSPECT_AFTER_S, STALLED_AFTER_S = 4.0, 7.0
 # The most that one tick adds, so that a paused machine is not mistaken for a slow disk.
-SLICE_S = 1.0
+MAX_TICK_S = 1.0
 # How often a repository's disk is checked while a backup runs.
-WATCH_S = 0.5
-NO_BACKUPS = f"its disk is over {BACKUPS_REFUSED_PERCENT} % full, and the rest is kept for databases: free some space"
+BACKUP_WATCH_INTERVAL_S = 0.5
+BACKUPS_REFUSED_MESSAGE = (
+    f"its disk is over {BACKUPS_REFUSED_PERCENT} % full, and the rest is kept for databases: free some space"
+)
 
 
-class NoRoom(Failed):
+class BackupSpaceError(HostError):
     """A backup was refused or interrupted to keep it from filling a disk."""
 
 
@@ -46,21 +48,21 @@ def used_percent(folder: Path) -> float:
     return 100 * used_blocks / max(1, used_blocks + stats.f_bavail)
 
 
-def lacks_room(folder: Path, least_mib: int = ROOM_MIB) -> str:
+def describe_full_disk(folder: Path, min_free_mib: int = ROOM_MIB) -> str:
     """Return a message if a folder's disk is too full for non-root users to write, else "". Raises OSError."""
     stats = os.statvfs(_find_existing_ancestor(folder))
-    if (free_mib := stats.f_bavail * stats.f_frsize // MIB) < least_mib:
+    if (free_mib := stats.f_bavail * stats.f_frsize // MIB) < min_free_mib:
         return f"its disk is full: {free_mib} MB are left"
     # Some file systems count no inodes.
     return "its disk is full: no inodes are left" if stats.f_files and stats.f_favail < FULL_INODES else ""
 
 
-def refuses_backups(folder: Path, from_percent: float = BACKUPS_REFUSED_PERCENT) -> str:
+def find_backup_obstacle(folder: Path, from_percent: float = BACKUPS_REFUSED_PERCENT) -> str:
     """Return the reason why a folder accepts no backups, or "" if it does. Raises OSError."""
-    return NO_BACKUPS if used_percent(folder) >= from_percent else ""
+    return BACKUPS_REFUSED_MESSAGE if used_percent(folder) >= from_percent else ""
 
 
-def refuses_copy(folder: Path, size_bytes: int = 0) -> str:
+def find_copy_obstacle(folder: Path, size_bytes: int = 0) -> str:
     """Return the reason why a copy of this size does not fit in a folder, or "" if it does. Raises OSError."""
     stats = os.statvfs(_find_existing_ancestor(folder))
     used_blocks = stats.f_blocks - stats.f_bfree
@@ -79,7 +81,7 @@ def run_backup(
 
     def watch(pid: int) -> None:
         nonlocal reason
-        while not ended.wait(WATCH_S):
+        while not ended.wait(BACKUP_WATCH_INTERVAL_S):
             if (new_reason := refusal()) and not ended.is_set():
                 reason = new_reason
                 with suppress(ProcessLookupError):
@@ -87,11 +89,11 @@ def run_backup(
                 return
 
     if not reason:
-        result = commands.run(argv, timeout_s, on_start=lambda pid: background(watch, pid), **options)
+        result = commands.run(argv, timeout_s, on_start=lambda pid: run_in_background(watch, pid), **options)
         ended.set()
         if result.ok or not reason:
             return result
-    raise NoRoom(reason)
+    raise BackupSpaceError(reason)
 
 
 def _find_existing_ancestor(folder: Path) -> Path:
@@ -111,19 +113,19 @@ class DiskMonitor:
 
     def start(self) -> None:
         """Start the writer thread."""
-        background(self._write)
+        run_in_background(self._write)
 
     def tick(self, now_s: float) -> None:
         """Count the time since the last quick write; ``now_s`` is monotonic."""
-        self.slow_for_s += min(max(0.0, now_s - self._ticked_s), SLICE_S)
+        self.slow_for_s += min(max(0.0, now_s - self._ticked_s), MAX_TICK_S)
         self._ticked_s = now_s
 
-    def fault(self, after_s: float = STALLED_S) -> str:
+    def describe_fault(self, after_s: float = STALLED_AFTER_S) -> str:
         """Return a message if the disk is full, failing, or has been slow for ``after_s``; else ""."""
         if self.slow_for_s >= after_s:
             return f"its disk has not flushed a small write in time for {self.slow_for_s:.0f} s"
         try:
-            return lacks_room(self._folder, FULL_MIB)
+            return describe_full_disk(self._folder, FULL_MIB)
         except OSError as error:
             return f"its disk fails: {error.strerror}"
 
@@ -144,5 +146,5 @@ class DiskMonitor:
             started_s = time.monotonic()
             os.pwrite(descriptor, os.urandom(4096), 0)
             os.fdatasync(descriptor)
-            if time.monotonic() - started_s < QUICK_S:
+            if time.monotonic() - started_s < QUICK_WRITE_S:
                 self.slow_for_s = 0.0

@@ -1,9 +1,9 @@
 """The exceptions raised by code that runs on servers."""
 
 
-class Failed(Exception):
+class HostError(Exception):
     """An operation failed; the message gives the reason."""
 
 
-class TimedOut(Failed):
+class TimedOutError(HostError):
     """A command, a wait or a lock timed out. This is not an answer: the outcome is still unknown."""

@@ -26,13 +26,13 @@ from io import BufferedReader
 from pathlib import Path
 from typing import IO, TextIO
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
-LINKS_MAX = 40
+MAX_LINKS = 40
 # A draft (a file not yet renamed into place) is hidden and has no suffix, so `*.conf` or `*.json` never matches it.
 DRAFT = re.compile(r"\.holdfast-[0-9a-f]{12}")
 # A draft of this age was left by a crash; a younger one may belong to another writer.
-ABANDONED_S = 24 * 3600
+ABANDONED_AFTER_S = 24 * 3600
 # Where packages, users and units are written; each may be a file system of its own.
 SYSTEM = tuple(map(Path, ("/boot", "/etc", "/usr", "/usr/local", "/var/cache", "/var/lib")))
 # The operator's computer may have no O_PATH.
@@ -40,7 +40,7 @@ _PATH_FLAGS = getattr(os, "O_PATH", os.O_RDONLY | os.O_NONBLOCK)
 _CREATE_FLAGS = os.O_RDWR | os.O_CREAT | os.O_EXCL
 
 
-class Refused(Failed, OSError):
+class UnsafePathError(HostError, OSError):
     """A path leads through an untrusted link, or to the wrong type of file."""
 
 
@@ -51,7 +51,7 @@ def opened(path: Path, make: bool = False) -> Iterator[int]:
     With ``make``, missing folders are created. Raises FileNotFoundError, or UnsafePathError for an untrusted link.
     """
     if not path.is_absolute() or ".." in path.parts:
-        raise Refused(f"{path} is not an absolute path without '..': nothing was changed")
+        raise UnsafePathError(f"{path} is not an absolute path without '..': nothing was changed")
     current, remaining, link_count, trusted = os.open("/", _PATH_FLAGS), [*reversed(path.parts[1:])], 0, True
     try:
         while remaining:
@@ -66,8 +66,10 @@ def opened(path: Path, make: bool = False) -> Iterator[int]:
             target = os.readlink("", dir_fd=child)
             os.close(child)
             link_count += 1
-            if not trusted or metadata.st_uid not in (0, os.geteuid()) or link_count > LINKS_MAX:
-                raise Refused(_format_link_refusal(f"{_describe_path(current)}/{name}", target, metadata.st_uid))
+            if not trusted or metadata.st_uid not in (0, os.geteuid()) or link_count > MAX_LINKS:
+                raise UnsafePathError(
+                    _format_link_refusal(f"{_describe_path(current)}/{name}", target, metadata.st_uid)
+                )
             if target.startswith("/"):
                 os.close(current)
                 current = os.open("/", _PATH_FLAGS)
@@ -139,7 +141,7 @@ def reading(path: Path) -> BufferedReader:
     """Open a regular file for reading. Raises FileNotFoundError, or UnsafePathError for a pipe or other type."""
     with opened(path) as descriptor:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
-            raise Refused(f"{path} is not a regular file")
+            raise UnsafePathError(f"{path} is not a regular file")
         with suppress(FileNotFoundError):
             return Path(f"/proc/self/fd/{descriptor}").open("rb")
         # The operator's computer may have no /proc.
@@ -157,7 +159,7 @@ def digest_of(path: Path) -> str:
             return link_mark(os.readlink(path.name, dir_fd=folder))
         with reading(path) as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
-    except (FileNotFoundError, IsADirectoryError, NotADirectoryError, Refused):
+    except (FileNotFoundError, IsADirectoryError, NotADirectoryError, UnsafePathError):
         return ""
 
 
@@ -173,7 +175,7 @@ def make_folder(path: Path, mode: int = 0o755, owner: int = -1, group: int = -1)
         _fsync_folder(parent)
     with opened(path) as descriptor:
         if not stat.S_ISDIR(os.fstat(descriptor).st_mode):
-            raise Refused(f"{path} is not a directory: move it away, and run this again")
+            raise UnsafePathError(f"{path} is not a directory: move it away, and run this again")
         with _open_readable(descriptor) as folder:
             os.fchown(folder, owner, group)
             os.fchmod(folder, mode)
@@ -225,7 +227,7 @@ def hard_link(path: Path, source: Path) -> None:
         _reserve_draft(folder) as draft,
     ):
         if not stat.S_ISREG(os.stat(source.name, dir_fd=other_folder, follow_symlinks=False).st_mode):
-            raise Refused(f"{source} is not a regular file")
+            raise UnsafePathError(f"{source} is not a regular file")
         os.link(source.name, draft, src_dir_fd=other_folder, dst_dir_fd=folder, follow_symlinks=False)
         _rename(folder, draft, folder, path.name)
 
@@ -301,7 +303,7 @@ def _reserve_draft(folder: int) -> Iterator[str]:
         drafts = [entry.name for entry in entries if DRAFT.fullmatch(entry.name)]
     for name in drafts:
         with suppress(OSError):
-            if time.time() - os.stat(name, dir_fd=folder, follow_symlinks=False).st_ctime > ABANDONED_S:
+            if time.time() - os.stat(name, dir_fd=folder, follow_symlinks=False).st_ctime > ABANDONED_AFTER_S:
                 _remove(folder, name)
     name = f".holdfast-{os.urandom(6).hex()}"
     try:

@@ -3,7 +3,7 @@
 import re
 
 
-def last_words(output: str, key: str) -> str:
+def masked_last_line(output: str, key: str) -> str:
     """Return the last line of a command's output, with every long token from the key file masked."""
     for token in re.findall(r"[\w+/.-]{12,}", key):
         output = output.replace(token, "***")

@@ -14,16 +14,16 @@ from pathlib import Path
 from holdfast.host.waiting import holds_within
 
 # A running process stops at once. One that is blocked on its disk is not waited for.
-STOP_S, END_S = 0.3, 5.0
+SUSPEND_TIMEOUT_S, KILL_TIMEOUT_S = 0.3, 5.0
 
 
-def held(pid: int) -> str:
+def describe_debugger(pid: int) -> str:
     """Return a message if a debugger is attached to the process, else ""."""
     tracer = _read_status_field(pid, "TracerPid:")
     return f"a debugger (process {tracer}) holds it" if tracer not in ("", "0") else ""
 
 
-def end(pid: int, pid_file: Path, wait_s: float = END_S) -> str:
+def kill_with_children(pid: int, pid_file: Path, wait_s: float = KILL_TIMEOUT_S) -> str:
     """Kill a process and its children if it runs in the folder of its pid file. Returns a report of the outcome."""
     try:
         main_pidfd = os.pidfd_open(pid)
@@ -31,7 +31,7 @@ def end(pid: int, pid_file: Path, wait_s: float = END_S) -> str:
         return f"process {pid} had already exited ({error})"
     pidfds = {pid: main_pidfd}
     try:
-        if not works_in(pid, pid_file.parent):
+        if not has_working_directory(pid, pid_file.parent):
             return f"process {pid} no longer belongs to the database: nothing was killed"
         _suspend(pid, main_pidfd)
         pidfds |= _open_children(pid)
@@ -45,7 +45,7 @@ def end(pid: int, pid_file: Path, wait_s: float = END_S) -> str:
     return f"{summary}; still running: {', '.join(map(str, survivors))}" if survivors else summary
 
 
-def works_in(pid: int, folder: Path) -> bool:
+def has_working_directory(pid: int, folder: Path) -> bool:
     """Return whether a process has ``folder`` as its working directory, as a database has its data directory."""
     try:
         return Path(f"/proc/{pid}/cwd").samefile(folder)
@@ -56,26 +56,28 @@ def works_in(pid: int, folder: Path) -> bool:
 def _suspend(pid: int, pidfd: int) -> None:
     """Suspend a process, so that it cannot fork while its children are listed."""
     _send_signal(pidfd, signal.SIGSTOP)
-    holds_within(lambda: _read_status_field(pid, "State:")[:1] in ("T", "t", "Z", ""), STOP_S, interval_s=0.002)
+    holds_within(
+        lambda: _read_status_field(pid, "State:")[:1] in ("T", "t", "Z", ""), SUSPEND_TIMEOUT_S, interval_s=0.002
+    )
 
 
 def _open_children(pid: int) -> dict[int, int]:
     """Return pid → pidfd for the children of a process. Unlike a pid, a pidfd cannot pass to another process."""
     children = {}
     for folder in Path("/proc").iterdir():
-        if folder.name.isdigit() and parent(int(folder.name)) == pid:
+        if folder.name.isdigit() and read_parent_pid(int(folder.name)) == pid:
             try:
                 pidfd = os.pidfd_open(int(folder.name))
             except OSError:
                 continue
-            if parent(int(folder.name)) == pid:
+            if read_parent_pid(int(folder.name)) == pid:
                 children[int(folder.name)] = pidfd
             else:
                 os.close(pidfd)
     return children
 
 
-def parent(pid: int) -> int:
+def read_parent_pid(pid: int) -> int:
     """Return the parent's pid, or 0 if the process is gone."""
     return int(_read_status_field(pid, "PPid:") or 0)
 

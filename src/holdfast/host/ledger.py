@@ -11,10 +11,10 @@ LEDGER = Path("/var/lib/holdfast/ledger.json")
 # Held by any process that changes this server. An operator writes their identity into it.
 APPLY_LOCK = Path("/run/holdfast-apply.lock")
 # Files beside the ledger: its previous version, and Holdfast's unit names for `/usr/sbin/policy-rc.d`, one per line.
-BEFORE, UNITS = "ledger-before.json", "units"
+PREVIOUS_LEDGER_NAME, UNITS_FILE_NAME = "ledger-before.json", "units"
 
 
-class Entry(TypedDict):
+class LedgerEntry(TypedDict):
     """A file or link as Holdfast wrote it. ``part`` is stored for a file with a certificate, to rewrite it."""
 
     member: str
@@ -25,7 +25,7 @@ class Entry(TypedDict):
 class Ledger(TypedDict):
     """Plain JSON rather than a record, because every ``look`` request passes it to the operator unchanged."""
 
-    files: dict[str, Entry]
+    files: dict[str, LedgerEntry]
     units: dict[str, dict[str, str]]
     # By unit: "reload" or "restart".
     owed: dict[str, str]
@@ -51,7 +51,7 @@ def read_ledger() -> Ledger:
     except FileNotFoundError:
         stored = {}
     except ValueError:
-        previous = LEDGER.with_name(BEFORE).read_bytes()
+        previous = LEDGER.with_name(PREVIOUS_LEDGER_NAME).read_bytes()
         stored = json.loads(previous)
         replace(LEDGER, previous, 0o600)
     empty = Ledger(
@@ -63,11 +63,11 @@ def read_ledger() -> Ledger:
 def write_ledger(ledger: Ledger) -> None:
     """Write the ledger atomically."""
     if LEDGER.exists():
-        hard_link(LEDGER.with_name(BEFORE), LEDGER)
+        hard_link(LEDGER.with_name(PREVIOUS_LEDGER_NAME), LEDGER)
     replace(LEDGER, json.dumps(ledger, indent=1, sort_keys=True).encode(), 0o600)
     names = "".join(f"{name}\n" for name in sorted(ledger["units"]))
-    if digest_of(LEDGER.with_name(UNITS)) != text_digest(names):
-        replace(LEDGER.with_name(UNITS), names.encode(), 0o644)
+    if digest_of(LEDGER.with_name(UNITS_FILE_NAME)) != text_digest(names):
+        replace(LEDGER.with_name(UNITS_FILE_NAME), names.encode(), 0o644)
 
 
 def text_digest(text: str) -> str:

@@ -7,23 +7,23 @@ from pathlib import Path
 from typing import TextIO
 
 from holdfast.host import files
-from holdfast.host.errors import TimedOut
+from holdfast.host.errors import TimedOutError
 from holdfast.host.waiting import holds_within
 
 
-class Busy(TimedOut):
+class LockBusyError(TimedOutError):
     """Another process held the lock until the timeout."""
 
 
 @contextmanager
-def locked(path: Path, timeout_s: float) -> Iterator[TextIO]:
+def hold_lock(path: Path, timeout_s: float) -> Iterator[TextIO]:
     """Hold an exclusive lock, and yield its file, which is created if need be. Timeout 0 tries once.
 
     Raises Busy; see also `files.opened`.
     """
     with files.locking(path) as file:
         if not holds_within(lambda: _acquire(file), timeout_s, interval_s=0.05):
-            raise Busy(f"another process holds the lock {path}")
+            raise LockBusyError(f"another process holds the lock {path}")
         yield file
 
 

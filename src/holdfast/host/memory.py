@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import records
-from holdfast.model.memory_budget import CLAIMS_FILE, LIMIT_FILE, Claim, divide
+from holdfast.model.memory_budget import CLAIMS_FILE, LIMIT_FILE, Claim, divide_memory
 
 MEMINFO = Path("/proc/meminfo")
 # Limit file → its unit in bytes. A container sees its own cgroup (version 2 or 1) at the root.
@@ -31,7 +31,7 @@ def total_mb() -> int:
 
 def shares_mb() -> dict[str, int]:
     """Return the share of each layer on this host, in MiB. Raises OSError."""
-    return divide(total_mb(), records.read_or(dict[str, Claim], Path(CLAIMS_FILE), {}))
+    return divide_memory(total_mb(), records.read_or(dict[str, Claim], Path(CLAIMS_FILE), {}))
 
 
 def share_mb(layer: str) -> int:

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 # File system types that reside on a local disk.
-DISKS = ("ext4", "ext3", "xfs", "btrfs", "f2fs", "zfs")
+DISK_FILE_SYSTEMS = ("ext4", "ext3", "xfs", "btrfs", "f2fs", "zfs")
 
 
 def file_systems(mounts: str) -> dict[str, str]:

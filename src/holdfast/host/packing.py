@@ -5,20 +5,20 @@ from collections.abc import Callable
 from typing import TypeVar
 
 T = TypeVar("T")
-PASSES = 3
+MAX_ATTEMPTS = 3
 # GlusterFS opens a file only when it is read, and another host may have deleted it by then.
-DELETED = re.compile(r"tar: .*(: Stale file handle|: Read error at byte .*: No such file or directory)")
+DELETED_FILE_ERROR = re.compile(r"tar: .*(: Stale file handle|: Read error at byte .*: No such file or directory)")
 
 
-def despite_deletions(pack: Callable[[], T], failure: type[Exception]) -> T:
+def retry_on_deleted_files(pack: Callable[[], T], failure: type[Exception]) -> T:
     """Call ``pack`` and return its result, retrying if a file was deleted while tar read it. Raises ``failure``.
 
     That error cannot be ignored, because tar has packed the file as zeros.
     """
-    for _ in range(PASSES - 1):
+    for _ in range(MAX_ATTEMPTS - 1):
         try:
             return pack()
         except failure as error:
-            if not DELETED.search(str(error)):
+            if not DELETED_FILE_ERROR.search(str(error)):
                 raise
     return pack()

@@ -16,23 +16,23 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 T = TypeVar("T")
 Address = tuple[str, int]
 MAX_LINE_BYTES = 2**20
 # The exceptions caused by a peer that is down, hangs or sends an invalid response.
-TROUBLE = (OSError, http.client.HTTPException, ValueError)
+PEER_ERRORS = (OSError, http.client.HTTPException, ValueError)
 
 
-def credentials(folder: str | Path) -> ssl.SSLContext:
+def client_tls_context(folder: str | Path) -> ssl.SSLContext:
     """Return a TLS client context that presents this host's certificate. Raises OSError."""
-    context = anonymous(folder)
+    context = anonymous_tls_context(folder)
     context.load_cert_chain(f"{folder}/host.crt", f"{folder}/host.key")
     return context
 
 
-def anonymous(folder: str | Path) -> ssl.SSLContext:
+def anonymous_tls_context(folder: str | Path) -> ssl.SSLContext:
     """Return a TLS client context that verifies the server and presents no certificate. Raises OSError."""
     return ssl.create_default_context(cafile=f"{folder}/ca.crt")
 
@@ -49,7 +49,7 @@ def dial(address: Address, name: str, context: ssl.SSLContext, timeout_s: float)
 
 def send(tls_socket: socket.socket, message: object) -> None:
     """Send a record as one line. Raises OSError."""
-    tls_socket.sendall(records.text(message).encode() + b"\n")
+    tls_socket.sendall(records.to_json(message).encode() + b"\n")
 
 
 def receive(
@@ -68,8 +68,10 @@ def connect(endpoint: str, context: ssl.SSLContext, timeout_s: float) -> http.cl
     return http.client.HTTPSConnection(endpoint.removeprefix("https://"), timeout=timeout_s, context=context)
 
 
-def ask(connection: http.client.HTTPConnection, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
-    """Send an HTTP request and return the decoded JSON response. Raises one of `TROUBLE`."""
+def request_json(
+    connection: http.client.HTTPConnection, method: str, path: str, body: dict[str, Any] | None = None
+) -> Any:
+    """Send an HTTP request and return the decoded JSON response. Raises one of `PEER_ERRORS`."""
     text = None if body is None else json.dumps(body)
     connection.request(method, path, text, {"Content-Type": "application/json"})
     response = connection.getresponse()
@@ -80,30 +82,30 @@ def ask(connection: http.client.HTTPConnection, method: str, path: str, body: di
 
 
 def get(kind: type[T], endpoint: str, path: str, context: ssl.SSLContext, timeout_s: float) -> T:
-    """Return the record that host:port serves at a path. Raises one of `TROUBLE`."""
+    """Return the record that host:port serves at a path. Raises one of `PEER_ERRORS`."""
     with closing(connect(endpoint, context, timeout_s)) as connection:
-        return records.load(kind, ask(connection, "GET", path))
+        return records.load(kind, request_json(connection, "GET", path))
 
 
-def ask_all(names: Iterable[str], question: Callable[[str], T]) -> tuple[dict[str, T], dict[str, str]]:
+def query_peers(names: Iterable[str], query: Callable[[str], T]) -> tuple[dict[str, T], dict[str, str]]:
     """Query peers concurrently; return the answers and the error messages, both by peer name."""
     answers, failures, peer_names = {}, {}, tuple(names)
     with ThreadPoolExecutor(len(peer_names) or 1) as pool:
-        futures = {name: pool.submit(question, name) for name in peer_names}
+        futures = {name: pool.submit(query, name) for name in peer_names}
     for name, future in futures.items():
         try:
             answers[name] = future.result()
-        except (Failed, *TROUBLE) as error:
+        except (HostError, *PEER_ERRORS) as error:
             failures[name] = str(error)
     return answers, failures
 
 
-def background(function: Callable[..., object], *arguments: object) -> None:
+def run_in_background(function: Callable[..., object], *arguments: object) -> None:
     """Run a function in a daemon thread."""
     threading.Thread(target=function, args=arguments, daemon=True).start()
 
 
-class Server:
+class TlsServer:
     """A TLS server that passes each connection to ``handler``, and drops connections idle for ``timeout_s``.
 
     With ``mutual``, clients must present a certificate from the same CA. Raises OSError if certificates are missing.
@@ -118,13 +120,13 @@ class Server:
 
     def listen(self, address: Address) -> None:
         """Serve in the background, with one thread per client so that a slow one blocks no other. Raises OSError."""
-        background(self._accept, socket.create_server(address))
+        run_in_background(self._accept, socket.create_server(address))
 
-    def answer(self, tcp_socket: socket.socket) -> None:
+    def serve_connection(self, tcp_socket: socket.socket) -> None:
         """Serve one TCP connection. Its errors are ignored: health checks and audits connect and hang up."""
         # During a renewal, key and certificate may not match; the previous pair then stays in use.
         with suppress(OSError):
-            if self._stamps() != self._loaded[0]:
+            if self._read_mtimes() != self._loaded[0]:
                 self._loaded = self._load()
         with tcp_socket, suppress(OSError):
             tcp_socket.settimeout(self._timeout_s)
@@ -137,13 +139,13 @@ class Server:
         while True:
             # RuntimeError: there are too many threads at the moment.
             with suppress(OSError, RuntimeError):
-                background(self.answer, listener.accept()[0])
+                run_in_background(self.serve_connection, listener.accept()[0])
 
-    def _stamps(self) -> list[int]:
+    def _read_mtimes(self) -> list[int]:
         return [path.stat().st_mtime_ns for path in self._files]
 
     def _load(self) -> tuple[list[int], ssl.SSLContext]:
-        mtimes, (authority, certificate, key) = self._stamps(), self._files
+        mtimes, (authority, certificate, key) = self._read_mtimes(), self._files
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=authority if self._mutual else None)
         context.load_cert_chain(certificate, key)
         context.verify_mode = ssl.CERT_REQUIRED if self._mutual else ssl.CERT_NONE

@@ -7,7 +7,7 @@ from importlib import import_module
 from typing import Any
 
 from holdfast.host import commands
-from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, reading_of, worst
+from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, merge_readings, reading_of
 
 
 def probe_of(settings: Mapping[str, Any]) -> Probe:
@@ -16,16 +16,16 @@ def probe_of(settings: Mapping[str, Any]) -> Probe:
     return Probe(settings["probe"], tuple(settings["argv"]), read, tuple(settings["units"]), settings["timeout_s"])
 
 
-def answer(probe: Probe, factor: int = 1, *, stretch: bool = False) -> Output:
+def execute_probe(probe: Probe, factor: int = 1, *, stretch: bool = False) -> Output:
     """Run a probe, with ``factor`` times its timeout. ``stretch``: as for `commands.run`."""
     # Use a separate process group, so that the timeout also kills the probe's background processes.
     result = commands.run(probe.argv, probe.timeout_s * factor, stretch=stretch, process_group=0).as_text()
     return Output(result.exit_code) if result.timed_out else Output(result.exit_code, result.stdout, result.stderr)
 
 
-def answers(probes: Sequence[Probe], *, stretch: bool = False) -> list[Output]:
+def execute_probes(probes: Sequence[Probe], *, stretch: bool = False) -> list[Output]:
     """Run probes two at a time, so that serving clients takes priority. Probes that time out are retried once."""
-    run_probe = partial(answer, stretch=stretch)
+    run_probe = partial(execute_probe, stretch=stretch)
     with ThreadPoolExecutor(2) as pool:
         outputs = list(pool.map(run_probe, probes))
     # Retry all at once, so that the caller gets an answer in time however many probes hang.
@@ -43,7 +43,7 @@ def readings(probes: Iterable[Mapping[str, Any]], *, stretch: bool = False) -> d
     """Return the worst reading of each member. ``stretch`` is for callers that can wait for a slow server."""
     member_probes = [(settings["member"], probe_of(settings)) for settings in probes]
     by_member: dict[str, list[Reading]] = {}
-    outputs = answers([probe for _, probe in member_probes], stretch=stretch)
+    outputs = execute_probes([probe for _, probe in member_probes], stretch=stretch)
     for (member, probe), output in zip(member_probes, outputs, strict=True):
         by_member.setdefault(member, []).append(reading_of(probe, output))
-    return {member: worst(tuple(results)) for member, results in by_member.items()}
+    return {member: merge_readings(tuple(results)) for member, results in by_member.items()}

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import disks, files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 MAX_DISK_PERCENT = 10
 MAX_ENTRIES = 20
@@ -22,16 +22,16 @@ _ENTRY_NAME = re.compile(r"\d{6}-\d{8}T\d{6}Z")
 _BLOCK_BYTES = 512
 
 
-class NoSpaceError(Failed):
+class NoSpaceError(HostError):
     """The disk cannot hold both the old data and its replacement."""
 
 
-def beside(data: Path) -> Path:
+def default_path(data: Path) -> Path:
     """Return the usual quarantine of a data directory."""
     return data.with_name(f"{data.name}.damaged")
 
 
-def keep(data: Path, quarantine: Path) -> Path:
+def move_in(data: Path, quarantine: Path) -> Path:
     """Move a file or directory into a new entry of a quarantine, and return its new path.
 
     Raises NoSpaceError, and changes nothing, if a replacement of the same size would not fit on the disk even without
@@ -39,7 +39,7 @@ def keep(data: Path, quarantine: Path) -> Path:
     """
     needed_bytes = disk_usage_bytes(data)
     reclaimable_bytes = sum(disk_usage_bytes(entry) for entry in list_entries(quarantine))
-    if refusal := disks.refuses_copy(quarantine, needed_bytes - reclaimable_bytes):
+    if refusal := disks.find_copy_obstacle(quarantine, needed_bytes - reclaimable_bytes):
         raise NoSpaceError(f"cannot keep {data} while it is replaced: {refusal}")
     target = add_entry(quarantine) / data.name
     files.move(data, target)
@@ -71,7 +71,7 @@ def trim(quarantine: Path, needed_bytes: int = 0) -> None:
     sizes = {entry: disk_usage_bytes(entry) for entry in list_entries(quarantine)}
     for entry in list(sizes)[:-1]:
         within_limits = len(sizes) <= MAX_ENTRIES and sum(sizes.values()) <= limit_bytes(quarantine)
-        if within_limits and not disks.refuses_copy(quarantine, needed_bytes):
+        if within_limits and not disks.find_copy_obstacle(quarantine, needed_bytes):
             return
         files.remove(entry)
         del sizes[entry]

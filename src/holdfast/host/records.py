@@ -14,12 +14,12 @@ from types import NoneType, UnionType
 from typing import Any, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 T = TypeVar("T")
 
 
-class Malformed(Failed, ValueError):
+class MalformedError(HostError, ValueError):
     """Data does not have the shape of its record; the message names the field, never its value."""
 
 
@@ -36,7 +36,7 @@ def parse(kind: type[T], text: str | bytes) -> T:
     try:
         data = json.loads(text)
     except (ValueError, RecursionError) as error:
-        raise Malformed(f"not JSON: {error}") from None
+        raise MalformedError(f"not JSON: {error}") from None
     return load(kind, data)
 
 
@@ -50,7 +50,7 @@ def read_or(kind: type[T], path: Path, default: T) -> T:
     """Return the value in a file, or ``default`` if it is missing or malformed. For data that can be recomputed."""
     try:
         return read(kind, path)
-    except (FileNotFoundError, Malformed):
+    except (FileNotFoundError, MalformedError):
         return default
 
 
@@ -67,14 +67,14 @@ def dump(value: object) -> Any:
     return str(value) if isinstance(value, Path) else value
 
 
-def text(value: object) -> str:
+def to_json(value: object) -> str:
     """Return a value as one line of JSON."""
     return json.dumps(dump(value))
 
 
 def write(path: Path, value: object, mode: int = 0o644, owner: int = -1, group: int = -1) -> None:
     """Write a value to a file durably; see `files.replace`."""
-    files.replace(path, text(value), mode, owner, group)
+    files.replace(path, to_json(value), mode, owner, group)
 
 
 @cache
@@ -119,7 +119,7 @@ def _load_scalar(kind: Any, data: Any, location: str) -> Any:
             return kind(data)
         except (ValueError, OverflowError):
             pass
-    raise Malformed(f"{location}: expected {getattr(kind, '__name__', kind)}, found {type(data).__name__}")
+    raise MalformedError(f"{location}: expected {getattr(kind, '__name__', kind)}, found {type(data).__name__}")
 
 
 def _load_union(kinds: tuple[Any, ...], data: Any, location: str) -> Any:
@@ -127,18 +127,18 @@ def _load_union(kinds: tuple[Any, ...], data: Any, location: str) -> Any:
     for kind in kinds:
         try:
             return _load(kind, data, location)
-        except Malformed as error:
+        except MalformedError as error:
             errors.append(error)
     raise errors[0]
 
 
 def _load_record(kind: Any, data: Any, location: str) -> Any:
     if not isinstance(data, dict):
-        raise Malformed(f"{location}: expected an object, found {type(data).__name__}")
+        raise MalformedError(f"{location}: expected an object, found {type(data).__name__}")
     values = {
         name: _load(hint, data[name], f"{location}.{name}") for name, hint in _fields(kind).items() if name in data
     }
     try:
         return kind(**values)
     except TypeError as error:
-        raise Malformed(f"{location}: {error}") from None
+        raise MalformedError(f"{location}: {error}") from None

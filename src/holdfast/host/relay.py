@@ -13,10 +13,10 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.notify import notify
 
-LOCAL = "127.0.0.1"
+LOOPBACK = "127.0.0.1"
 # Longer than a session can wait at the router, first for a leader and then in the queue.
 HANDSHAKE_TIMEOUT_S = 60.0
 CHUNK_BYTES = 256 * 1024
@@ -31,7 +31,7 @@ class Stream:
     writer: asyncio.StreamWriter
 
 
-class Server:
+class PlaintextUpstream:
     """The connection to the server before TLS. Unbuffered, so that injected plaintext cannot pass as encrypted."""
 
     def __init__(self, connection: socket.socket, authority: str, closing: ExitStack) -> None:
@@ -50,14 +50,16 @@ class Server:
         """Send bytes in the clear."""
         await asyncio.get_running_loop().sock_sendall(self._connection, data)
 
-    async def encrypted(self) -> Stream:
+    async def start_tls(self) -> Stream:
         """Start TLS. Raises ssl.SSLError unless the server presents a certificate of the cluster."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         # Reload for each session, because a rotation replaces the file.
         context.load_verify_locations(self._authority)
-        return self._stream(*await asyncio.open_connection(sock=self._connection, ssl=context, server_hostname=LOCAL))
+        return self._stream(
+            *await asyncio.open_connection(sock=self._connection, ssl=context, server_hostname=LOOPBACK)
+        )
 
-    async def unchanged(self) -> Stream:
+    async def pass_through(self) -> Stream:
         """Return the connection as a plain stream, for a client that negotiates TLS itself."""
         return self._stream(*await asyncio.open_connection(sock=self._connection))
 
@@ -69,7 +71,7 @@ class Server:
 
 
 # Brings client and server to the same point in their protocol, and returns the server's stream. Raises Failed.
-Handshake = Callable[[Stream, Server], Awaitable[Stream]]
+Handshake = Callable[[Stream, PlaintextUpstream], Awaitable[Stream]]
 
 
 def main(handshake: Handshake, authority: str, *routes: str) -> None:
@@ -80,7 +82,10 @@ def main(handshake: Handshake, authority: str, *routes: str) -> None:
 async def _serve(handshake: Handshake, authority: str, routes: tuple[str, ...]) -> None:
     servers = [
         await asyncio.start_server(
-            partial(session, handshake, authority, int(router_port)), LOCAL, int(listen_port), backlog=BACKLOG
+            partial(relay_session, handshake, authority, int(router_port)),
+            LOOPBACK,
+            int(listen_port),
+            backlog=BACKLOG,
         )
         for listen_port, router_port in (route.split(":") for route in routes)
     ]
@@ -88,7 +93,7 @@ async def _serve(handshake: Handshake, authority: str, routes: tuple[str, ...]) 
     await asyncio.gather(*(server.serve_forever() for server in servers))
 
 
-async def session(
+async def relay_session(
     handshake: Handshake, authority: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
     """Relay one client to a port, until either side ends."""
@@ -100,12 +105,12 @@ async def session(
         connection.setblocking(False)
         try:
             async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
-                await asyncio.get_running_loop().sock_connect(connection, (LOCAL, port))
-                server = await handshake(client, Server(connection, authority, upstream))
+                await asyncio.get_running_loop().sock_connect(connection, (LOOPBACK, port))
+                server = await handshake(client, PlaintextUpstream(connection, authority, upstream))
         except (EOFError, ConnectionError):
             # The client disconnected, or the router has no leader and reports that itself.
             return
-        except (OSError, Failed) as error:
+        except (OSError, HostError) as error:
             print(
                 f"cannot open a session to port {port}: {str(error) or 'it timed out'}", file=sys.stderr, flush=True
             )

@@ -6,12 +6,12 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 # The key of a test that found no backup to restore.
 NO_REPOSITORY = "0"
-ON_LEADER = "this host is the leader, so a replica tests the backups"
+ON_LEADER_MESSAGE = "this host is the leader, so a replica tests the backups"
 NO_BACKUP_YET = "there is no backup to test yet"
 # Like every backup fault, this completes the sentence "backup LABEL …".
 FAILED_TEST = "failed its restore test"
@@ -36,12 +36,12 @@ def least_recently_tested(repositories: Iterable[str], last_tests: Mapping[str, 
     return min(repositories, key=lambda name: last_tests.get(name, RestoreTest()).at)
 
 
-def attempt(test: Callable[[], str], previous: RestoreTest) -> RestoreTest:
+def record_attempt(test: Callable[[], str], previous: RestoreTest) -> RestoreTest:
     """Run a test and return its record. ``test`` returns a summary of the data read, or raises Failed or OSError."""
     started_at = time.time()
     try:
         summary = test()
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         return RestoreTest(started_at, str(error) or repr(error), previous.proven)
     return RestoreTest(started_at, "", started_at, f"{summary} in {time.time() - started_at:.0f} s")
 
@@ -51,9 +51,9 @@ def publishing_result(publish: Callable[[bool], None]) -> Iterator[None]:
     """Call ``publish`` with whether the block passed, for retention and restores on other hosts."""
     try:
         yield
-    except Failed:
+    except HostError:
         # The failure of the test is the one to report.
-        with suppress(Failed):
+        with suppress(HostError):
             publish(False)
         raise
     publish(True)
@@ -82,11 +82,11 @@ def run_next(
     if not repositories:
         return {**last_tests, NO_REPOSITORY: RestoreTest(time.time(), "no repository has a backup")}
     chosen = least_recently_tested(repositories, last_tests)
-    result = attempt(lambda: test(chosen), last_tests.get(chosen, RestoreTest()))
+    result = record_attempt(lambda: test(chosen), last_tests.get(chosen, RestoreTest()))
     return {name: record for name, record in last_tests.items() if name != NO_REPOSITORY} | {chosen: result}
 
 
-def report(results: Iterable[tuple[str, RestoreTest]], since: float) -> bool:
+def print_results(results: Iterable[tuple[str, RestoreTest]], since: float) -> bool:
     """Print the subject and result of each test started at or after ``since``; return whether none failed."""
     new_results = [(subject, result) for subject, result in results if result.at >= since]
     for subject, result in new_results:
@@ -95,10 +95,10 @@ def report(results: Iterable[tuple[str, RestoreTest]], since: float) -> bool:
 
 
 def run_now(unit: str, read_results: Callable[[], Iterable[tuple[str, RestoreTest]]]) -> bool:
-    """Run the weekly unit now, within its resource limits, and `report`. Raises Failed if it tested nothing."""
+    """Run the weekly unit now, within its resource limits, and `print_results`. Raises Failed if it tested nothing."""
     started_at = time.time()
     commands.systemctl("start", unit, timeout_s=DATA_TIMEOUT_S)
     results = list(read_results())
     if not any(result.at >= started_at for _, result in results):
-        raise Failed(f"no backup was tested: if there is one, see journalctl -u {unit}")
-    return report(results, started_at)
+        raise HostError(f"no backup was tested: if there is one, see journalctl -u {unit}")
+    return print_results(results, started_at)

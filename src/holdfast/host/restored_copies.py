@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.host import commands, disks
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S
 
 # Free space needed beyond the size of the backup, for the WAL or binlog that is replayed.
@@ -20,7 +20,7 @@ SPARE_BYTES = 1 << 30
 # A copy opened for manual inspection is stopped after this time.
 OPEN_FOR_S = WEEK_S
 # Production comes first.
-LIMITS = ("MemoryMax=1G", "CPUWeight=idle", "IOSchedulingClass=idle")
+RESOURCE_LIMITS = ("MemoryMax=1G", "CPUWeight=idle", "IOSchedulingClass=idle")
 STOP_TIMEOUT_S = 3600.0
 
 
@@ -29,7 +29,7 @@ def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
     # Another user may have no access to the current working directory.
     result = commands.run(argv, timeout_s, cwd="/")
     if not result.ok:
-        raise Failed(" / ".join((result.stderr or result.stdout).strip().splitlines()[-3:]) or result.failure)
+        raise HostError(" / ".join((result.stderr or result.stdout).strip().splitlines()[-3:]) or result.failure)
     return result.stdout.strip()
 
 
@@ -37,7 +37,7 @@ def require_room(folder: Path, backup_bytes: int) -> None:
     """Raise Failed unless a backup fits into a folder."""
     needed_bytes, free_bytes = backup_bytes + SPARE_BYTES, shutil.disk_usage(folder).free
     if free_bytes < needed_bytes:
-        raise Failed(
+        raise HostError(
             f"no space for a copy: {needed_bytes / 1e9:.1f} GB are needed, {free_bytes / 1e9:.1f} GB are free"
         )
 
@@ -47,8 +47,8 @@ def begin_dump(folder: Path, backup_bytes: int) -> None:
 
     Also makes SIGTERM unwind the program, so that the restored copy is removed.
     """
-    if reason := disks.refuses_copy(folder, 2 * backup_bytes):
-        raise Failed(reason)
+    if reason := disks.find_copy_obstacle(folder, 2 * backup_bytes):
+        raise HostError(reason)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("the dump was interrupted"))
 
 
@@ -79,7 +79,7 @@ class RestoredCopy:
             yield self.folder
         except BaseException:
             # The first error is the one to report.
-            with suppress(Failed):
+            with suppress(HostError):
                 self.remove()
             raise
 
@@ -91,18 +91,20 @@ class RestoredCopy:
         self.remove()
 
     @contextmanager
-    def opening(self, backup_bytes: int, unit: str, server: Sequence[str], *properties: str) -> Iterator[Path]:
+    def restoring_and_serving(
+        self, backup_bytes: int, unit: str, server: Sequence[str], *properties: str
+    ) -> Iterator[Path]:
         """Yield the folder as `restoring` does; then run ``server`` in a unit that removes the copy when it ends."""
         commands.systemctl("stop", unit, timeout_s=STOP_TIMEOUT_S)
         with self.restoring(backup_bytes) as folder:
             yield folder
             lifetime = (f"RuntimeMaxSec={OPEN_FOR_S:.0f}", f"ExecStopPost=/bin/rm -rf {folder}")
-            options = (f"--property={setting}" for setting in (*LIMITS, *lifetime, *properties))
+            options = (f"--property={setting}" for setting in (*RESOURCE_LIMITS, *lifetime, *properties))
             run("systemd-run", "--quiet", "--collect", f"--unit={unit}", *options, *server)
         print("the copy runs")
 
 
-class OutdatedError(Failed):
+class OutdatedError(HostError):
     """The other site has, or may have, newer backups than the ones a database would start from."""
 
     EXIT_CODE = 3

@@ -4,7 +4,7 @@ import time
 from pathlib import Path
 
 from holdfast.host import files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.site_state import FRESH_S, REPORTS, VIEW, Report, SiteView
 
 
@@ -15,10 +15,10 @@ def view() -> SiteView:
     """
     try:
         site_view = records.read(SiteView, Path(VIEW))
-    except (OSError, records.Malformed) as error:
-        raise Failed(f"holdfast-site does not report which site is in charge: {error}") from error
+    except (OSError, records.MalformedError) as error:
+        raise HostError(f"holdfast-site does not report which site is in charge: {error}") from error
     if time.time() - site_view.at > FRESH_S:
-        raise Failed("holdfast-site does not report which site is in charge")
+        raise HostError("holdfast-site does not report which site is in charge")
     return site_view
 
 
@@ -30,12 +30,12 @@ def report(layer: str, layer_report: Report | None) -> None:
         files.remove(_report_path(layer))
 
 
-def fresh_report(layer: str) -> Report | None:
+def read_fresh_report(layer: str) -> Report | None:
     """Return this host's report on a layer; None if it is missing, malformed or has expired."""
     try:
         is_fresh = time.time() - _report_path(layer).stat().st_mtime < FRESH_S
         return records.read(Report, _report_path(layer)) if is_fresh else None
-    except (OSError, records.Malformed):
+    except (OSError, records.MalformedError):
         return None
 
 

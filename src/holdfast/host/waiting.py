@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from holdfast.host.errors import TimedOut
+from holdfast.host.errors import TimedOutError
 
 T = TypeVar("T")
 # For a daemon's main loop, and for waits that only the unit may end. Callers must document why they use it.
@@ -34,10 +34,12 @@ def wait_until(description: str, condition: Callable[[], T | None], timeout_s: f
     for _ in polls(timeout_s, interval_s):
         if result := condition():
             return result
-    raise TimedOut(f"timed out after {timeout_s:g} s waiting for {description}")
+    raise TimedOutError(f"timed out after {timeout_s:g} s waiting for {description}")
 
 
-def retried(action: Callable[[], T], errors: tuple[type[Exception], ...], timeout_s: float, interval_s: float) -> T:
+def retry_call(
+    action: Callable[[], T], errors: tuple[type[Exception], ...], timeout_s: float, interval_s: float
+) -> T:
     """Retry a call until it raises none of ``errors``, and return its result. At the timeout, raises the last one."""
     last_error: Exception
     for _ in polls(timeout_s, interval_s):

@@ -64,7 +64,7 @@ def unsupported_reason() -> str:
     return "" if has_ext4 else "the kernel of this computer does not support ext4"
 
 
-def make(machine_dir: Path, size_gb: int) -> None:
+def create_image(machine_dir: Path, size_gb: int) -> None:
     """Create an empty disk image in a machine's directory, if supported. Raises LabError.
 
     The file is sparse: it takes only the space that the machine has written.

@@ -55,19 +55,19 @@ class DelayQueue:
     seed: str
     _waiting: list[tuple[float, int, bytes, socket.socket]] = field(default_factory=list)
     _count: "itertools.count[int]" = field(default_factory=itertools.count)
-    _dice: random.Random = field(init=False)
+    _random: random.Random = field(init=False)
 
     def __post_init__(self) -> None:
         """Seed the random generator, so that the jitter is reproducible."""
-        self._dice = random.Random(self.seed)  # noqa: S311
+        self._random = random.Random(self.seed)  # noqa: S311
 
-    def hold(self, frame: bytes, target: socket.socket, now_s: float) -> None:
+    def push(self, frame: bytes, target: socket.socket, now_s: float) -> None:
         """Queue a frame until it is due, or drop it if the queue is full."""
         if len(self._waiting) < MAX_QUEUED_FRAMES:
-            due_s = now_s + self.delay_s + self._dice.uniform(-self.jitter_s, self.jitter_s)
+            due_s = now_s + self.delay_s + self._random.uniform(-self.jitter_s, self.jitter_s)
             heapq.heappush(self._waiting, (due_s, next(self._count), frame, target))
 
-    def due(self, now_s: float) -> list[tuple[bytes, socket.socket]]:
+    def pop_due(self, now_s: float) -> list[tuple[bytes, socket.socket]]:
         """Remove and return the frames that are due, in order."""
         due_frames = []
         while self._waiting and self._waiting[0][0] <= now_s:
@@ -80,19 +80,19 @@ class DelayQueue:
         return max(0.0, self._waiting[0][0] - now_s) if self._waiting else None
 
 
-def forward_frames(taps: tuple[socket.socket, socket.socket], alive: int, queue: DelayQueue) -> None:
+def forward_frames(taps: tuple[socket.socket, socket.socket], parent_pipe: int, queue: DelayQueue) -> None:
     """Forward frames both ways until an interface is gone, or the other end of the pipe `alive` is closed."""
     targets = {taps[0]: taps[1], taps[1]: taps[0]}
-    watched: list[socket.socket | int] = [*taps, alive]
+    watched: list[socket.socket | int] = [*taps, parent_pipe]
     with suppress(ConnectionAbortedError):
         while True:
             ready, _, _ = select.select(watched, [], [], queue.wait_s(time.monotonic()))
-            if alive in ready and not os.read(alive, 1):
+            if parent_pipe in ready and not os.read(parent_pipe, 1):
                 return
             for source in taps:
                 if source in ready:
                     receive_frames(source, targets[source], queue)
-            for frame, target in queue.due(time.monotonic()):
+            for frame, target in queue.pop_due(time.monotonic()):
                 send_frame(frame, target)
 
 
@@ -105,7 +105,7 @@ def receive_frames(source: socket.socket, target: socket.socket, queue: DelayQue
             return
         except OSError as error:
             raise ConnectionAbortedError from error
-        queue.hold(frame, target, time.monotonic())
+        queue.push(frame, target, time.monotonic())
 
 
 def send_frame(frame: bytes, target: socket.socket) -> None:

@@ -38,7 +38,7 @@ def unsupported_reason() -> str:
     return "" if result.returncode == 0 else f"cgroup v2 cannot be mounted: {result.stderr.strip()}"
 
 
-def freezer(verb: str, lab: str, host: str) -> str:
+def run_freezer(verb: str, lab: str, host: str) -> str:
     """Freeze, thaw or query a machine. Returns its freezer state, or "" if it is off. Raises LabError."""
     group = machine_cgroup(lab, host)
     return run([*PRIVATE_MOUNTS, "sh", "-c", FREEZE, "holdfast-lab", group, FREEZE_VALUES[verb]]) if group else ""
@@ -46,9 +46,9 @@ def freezer(verb: str, lab: str, host: str) -> str:
 
 def thaw_all(lab: str, hosts: Sequence[str]) -> list[str]:
     """Thaw all frozen machines among ``hosts``, and return a label for each. Raises LabError."""
-    frozen = [host for host in hosts if freezer("show", lab, host).strip() == FROZEN]
+    frozen = [host for host in hosts if run_freezer("show", lab, host).strip() == FROZEN]
     for host in frozen:
-        freezer("thaw", lab, host)
+        run_freezer("thaw", lab, host)
     return [f"frozen {host}" for host in frozen]
 
 
@@ -76,7 +76,7 @@ def main(arguments: Sequence[str]) -> str:
     verb, lab, host = arguments
     if not machine_directory(lab, host).is_dir():
         return ""
-    return freezer(verb, lab, host)
+    return run_freezer(verb, lab, host)
 
 
 if __name__ == "__main__":

@@ -61,11 +61,11 @@ def render_stanza(interface: NetworkInterface) -> str:
 
 def _stanza_options(interface: NetworkInterface) -> Iterator[str]:
     yield from (f"address {interface.addresses[0]}", f"mtu {interface.mtu}")
-    if interface.gateway and interface.leads_to == "default":
+    if interface.gateway and interface.destination == "default":
         yield f"gateway {interface.gateway}"
     elif interface.gateway:
         yield f"post-up ip route add {interface.gateway} dev {interface.name}"
-        yield f"post-up ip route add {interface.leads_to} via {interface.gateway} dev {interface.name}"
+        yield f"post-up ip route add {interface.destination} via {interface.gateway} dev {interface.name}"
 
 
 def render_netplan(interfaces: tuple[NetworkInterface, ...]) -> str:
@@ -75,7 +75,7 @@ def render_netplan(interfaces: tuple[NetworkInterface, ...]) -> str:
             "addresses": interface.addresses,
             "mtu": interface.mtu,
             "link-local": [],
-            "routes": [{"to": interface.leads_to, "via": interface.gateway, "on-link": True}]
+            "routes": [{"to": interface.destination, "via": interface.gateway, "on-link": True}]
             if interface.gateway
             else [],
         }

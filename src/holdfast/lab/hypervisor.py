@@ -20,13 +20,13 @@ class LabHypervisor:
 
     def __init__(self, plan: LabPlan) -> None:
         self.plan = plan
-        self._lacks: dict[str, str] = {}
+        self._obstacles: dict[str, str] = {}
 
     def lacks(self, capability: str) -> str:
         """Return the reason why this computer lacks a capability, or "" if it has it. The result is cached."""
-        if capability not in self._lacks:
-            self._lacks[capability] = _capability_obstacle(self.plan, capability)
-        return self._lacks[capability]
+        if capability not in self._obstacles:
+            self._obstacles[capability] = _capability_obstacle(self.plan, capability)
+        return self._obstacles[capability]
 
     def power_off(self, *hosts: str) -> Injection:
         """Cut the power of machines simultaneously. Healing starts them and waits until they answer SSH."""
@@ -181,5 +181,5 @@ def _disk_obstacle(plan: LabPlan) -> str:
 def _nft_obstacle(plan: LabPlan) -> str:
     """Have the kernel validate a table with all match types that the lab uses, without applying the table."""
     rules = partitions.lose(plan, (plan.machines[0].name,), 50).rules
-    result = run_unchecked(Cut(plan.name, "try", rules).tried)
+    result = run_unchecked(Cut(plan.name, "try", rules).check_argv)
     return "" if result.returncode == 0 else f"nft refuses rules for bridges: {result.stderr.strip().splitlines()[0]}"

@@ -25,7 +25,7 @@ from holdfast.lab import (
     topology,
 )
 from holdfast.lab.computer import IMAGES, LABS, LOCKS, STATE, Say, lab_obstacle, locked, require_lab
-from holdfast.lab.plan import LabError, LabPlan, MachinePlan, MachineState, check, layout, refuse_change
+from holdfast.lab.plan import LabError, LabPlan, MachinePlan, MachineState, check_plan, layout, refuse_change
 from holdfast.lab.processes import Processes, find_running_machines, machine_directory
 
 __all__ = ["Lab", "LabError", "LabPlan", "MachinePlan", "MachineState", "lab_obstacle", "remove_images"]
@@ -44,7 +44,7 @@ class Lab:
     """One lab on this computer. On failure, every method raises LabError with the cause and a remedy."""
 
     def __init__(self, plan: LabPlan, say: Say) -> None:
-        check(plan)
+        check_plan(plan)
         self.plan = plan
         self._say = say
 
@@ -54,11 +54,11 @@ class Lab:
         ``disk_gb``: the disk size of new machines, in GiB. Existing machines keep theirs.
         """
         started_s = time.monotonic()
-        if self.plan.plays_provider:
-            topology.check(self.plan)
+        if self.plan.simulates_provider:
+            topology.check_topology(self.plan)
         with self._locked():
-            network.refuse_overlap(topology.plan_uplink(self.plan) if self.plan.plays_provider else self.plan)
-            self._record()
+            network.refuse_overlap(topology.plan_uplink(self.plan) if self.plan.simulates_provider else self.plan)
+            self._save_layout()
             self._heal()
             self._ensure_network()
             self._warn()
@@ -81,8 +81,8 @@ class Lab:
             machine.remove_cgroups(name)
             provider.remove(name)
             network.remove(name, self._say)
-            if self._place().exists():
-                shutil.rmtree(self._place())
+            if self._directory().exists():
+                shutil.rmtree(self._directory())
                 self._say(f"lab {name} is gone; its image is kept for the next one")
         image.clean_up_drafts(self._say)
 
@@ -100,11 +100,11 @@ class Lab:
     def power_off(self, *names: str) -> None:
         """Cut the power of machines simultaneously. Data not yet written to their disks is lost."""
         require_lab()
-        power.cut_power(self.plan.name, [self._existing(name).name for name in names])
+        power.cut_power(self.plan.name, [self._find_existing(name).name for name in names])
 
     def power_on(self, *names: str) -> None:
         """Start machines from their existing disks, and wait until they answer SSH."""
-        machines = [self._existing(name) for name in names]
+        machines = [self._find_existing(name) for name in names]
         with self._locked():
             self._ensure_network()
             self._start_missing(machines)
@@ -121,7 +121,7 @@ class Lab:
 
     def shell_argv(self, name: str, command: Sequence[str] = ()) -> list[str]:
         """Return the command that enters a running machine as root, without SSH."""
-        processes = find_running_machines(self.plan.name).get(self._existing(name).name)
+        processes = find_running_machines(self.plan.name).get(self._find_existing(name).name)
         if processes is None or processes.init is None:
             raise LabError(f"machine {name} is off: holdfast lab power on {name}")
         nsenter = ["nsenter", f"--target={processes.init}", *NAMESPACES, "--root", "--wd"]
@@ -135,7 +135,7 @@ class Lab:
             raise LabError("there is no lab yet: holdfast lab up")
         namespace_prefix = (
             namespaces.network_prefix(namespaces.outside_namespace(self.plan.name))
-            if self.plan.plays_provider
+            if self.plan.simulates_provider
             else ()
         )
         return [*namespace_prefix, *command]
@@ -144,12 +144,12 @@ class Lab:
         """Move this thread into the network of the operator and the customers; see `namespaces.enter_namespace`."""
         return (
             namespaces.enter_namespace(namespaces.outside_namespace(self.plan.name))
-            if self.plan.plays_provider
+            if self.plan.simulates_provider
             else nullcontext()
         )
 
     def _ensure_network(self) -> None:
-        if self.plan.plays_provider:
+        if self.plan.simulates_provider:
             provider.ensure(self.plan, self._say)
         else:
             network.ensure(self.plan, self._say)
@@ -165,7 +165,7 @@ class Lab:
         if undone:
             self._say(f"undid faults that were still active: {', '.join(undone)}")
 
-    def _place(self) -> Path:
+    def _directory(self) -> Path:
         return LABS / self.plan.name
 
     @contextmanager
@@ -178,19 +178,19 @@ class Lab:
         except OSError as error:
             raise LabError(f"lab {self.plan.name}: {error}") from error
 
-    def _record(self) -> None:
+    def _save_layout(self) -> None:
         """Write the layout to the state file before creating anything. Refuses to change an existing layout."""
-        state_file = self._place() / "lab.json"
+        state_file = self._directory() / "lab.json"
         previous_layout: dict[str, str] = {}
         if state_file.exists() and (created := machine.machine_names(self.plan.name)):
             # A machine's address is fixed when it starts, or with a provider when it is created.
-            running_machines = created if self.plan.plays_provider else find_running_machines(self.plan.name)
+            running_machines = created if self.plan.simulates_provider else find_running_machines(self.plan.name)
             stopped_keys = {f"machine {name}" for name in created if name not in running_machines}
             previous_layout = {
                 key: value for key, value in json.loads(state_file.read_text()).items() if key not in stopped_keys
             }
             refuse_change(self.plan.name, previous_layout, layout(self.plan))
-        self._place().mkdir(parents=True, exist_ok=True)
+        self._directory().mkdir(parents=True, exist_ok=True)
         draft = state_file.with_suffix(".tmp")
         draft.write_text(
             json.dumps(previous_layout | layout(self.plan) | {owner.FOLDER: self.plan.folder}, indent=2) + "\n"
@@ -261,7 +261,7 @@ class Lab:
             processes.init if processes else None,
         )
 
-    def _existing(self, name: str) -> MachinePlan:
+    def _find_existing(self, name: str) -> MachinePlan:
         planned = {machine_plan.name: machine_plan for machine_plan in self.plan.machines}
         if name not in planned:
             raise LabError(f"no machine {name} in this cluster; there are: {', '.join(planned)}")

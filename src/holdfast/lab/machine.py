@@ -121,9 +121,9 @@ def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -
     private, public = _generate_host_key()
     _write(upper / f"{HOST_KEY}.pub", f"{public} root@{host}\n")
     _write(upper / HOST_KEY, private, 0o600)
-    if plan.plays_provider:
+    if plan.simulates_provider:
         _provision(upper, plan, machine)
-    disk.make(draft, disk_gb)
+    disk.create_image(draft, disk_gb)
     draft.rename(machine_dir)
 
 
@@ -168,8 +168,8 @@ def start(plan: LabPlan, machine: MachinePlan) -> None:
     if not image.is_built(image_name):
         raise LabError(f"machine {machine.name}: its image {image_name} was removed; lab down, then up")
     network.remove_machine_links(plan.name, [machine.name])
-    if plan.plays_provider:
-        nspawn = [*_network_prefix(plan, machine), *nspawn_argv(plan.name, machine.name, cabled=True)]
+    if plan.simulates_provider:
+        nspawn = [*_network_prefix(plan, machine), *nspawn_argv(plan.name, machine.name, has_interfaces=True)]
     else:
         _write(machine_dir / "upper/etc/systemd/network/10-host0.network", _render_network_file(plan, machine))
         nspawn = nspawn_argv(plan.name, machine.name)
@@ -238,8 +238,8 @@ def _launch_prefix(lab: str, host: str, image_name: str) -> list[str]:
     ]
 
 
-def nspawn_argv(lab: str, host: str, cabled: bool = False) -> list[str]:
-    """Return the command that runs a machine. ``cabled``: its network namespace already has its interfaces."""
+def nspawn_argv(lab: str, host: str, has_interfaces: bool = False) -> list[str]:
+    """Return the command that runs a machine. ``has_interfaces``: its network namespace already has its interfaces."""
     return [
         "systemd-nspawn",
         f"--directory={machine_directory(lab, host) / 'root'}",
@@ -250,7 +250,7 @@ def nspawn_argv(lab: str, host: str, cabled: bool = False) -> list[str]:
         "--register=no",
         "--keep-unit",
         "--settings=no",
-        *(OWN_NETWORK if cabled else (f"--network-bridge={bridge_name(lab)}",)),
+        *(OWN_NETWORK if has_interfaces else (f"--network-bridge={bridge_name(lab)}",)),
         "--capability=CAP_IPC_LOCK",
         # Containers use overlays, which the kernel cannot stack on another overlay. Shared files have attributes
         # that an overlay reserves for itself.

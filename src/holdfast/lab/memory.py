@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.host.waiting import retried
+from holdfast.host.waiting import retry_call
 from holdfast.lab.computer import run_main
 from holdfast.lab.freezer import machine_cgroup
 from holdfast.lab.plan import LabError, machine_id
@@ -49,7 +49,7 @@ def remove_group(lab: str, host: str) -> None:
         # Its last process may still be exiting. If that takes too long, the next start reuses the cgroup.
         with suppress(OSError):
             if (group := Path(group_file.read_text())).exists():
-                retried(group.rmdir, (OSError,), EMPTY_WITHIN_S, 0.05)
+                retry_call(group.rmdir, (OSError,), EMPTY_WITHIN_S, 0.05)
         group_file.unlink()
 
 

@@ -40,43 +40,49 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Cut:
-    """An nft table that drops frames. Its name is derived from ``lab`` and the description ``what``.
+    """An nft table that drops frames. Its name is derived from ``lab`` and the description ``description``.
 
-    ``place``: the argv prefix of its commands; see `bridge_prefix`.
+    ``argv_prefix``: the argv prefix of its commands; see `bridge_prefix`.
     """
 
     lab: str
-    what: str
+    description: str
     rules: Rules = field(default_factory=Rules)
-    place: tuple[str, ...] = ()
+    argv_prefix: tuple[str, ...] = ()
 
     @property
     def table(self) -> str:
         """The name of the table, in the bridge family."""
-        return f"{fault_prefix(self.lab)}{short_hash(self.what)}"
+        return f"{fault_prefix(self.lab)}{short_hash(self.description)}"
 
     @property
     def inject(self) -> tuple[str, ...]:
         """The command that installs the table atomically."""
-        return (*self.place, "nft", f"table bridge {self.table}\ndelete table bridge {self.table}\n{self._text()}")
+        return (
+            *self.argv_prefix,
+            "nft",
+            f"table bridge {self.table}\ndelete table bridge {self.table}\n{self._render_table()}",
+        )
 
     @property
-    def tried(self) -> tuple[str, ...]:
+    def check_argv(self) -> tuple[str, ...]:
         """The command that has the kernel validate the table, without any side effect."""
         # No delete here: a table deleted and recreated in a rejected transaction is briefly listed as active.
-        return (*self.place, "nft", "--check", self._text())
+        return (*self.argv_prefix, "nft", "--check", self._render_table())
 
     @property
     def heal(self) -> tuple[str, ...]:
         """The command that removes the table. It also succeeds if the table does not exist."""
-        return (*self.place, "nft", f"table bridge {self.table}\ndelete table bridge {self.table}\n")
+        return (*self.argv_prefix, "nft", f"table bridge {self.table}\ndelete table bridge {self.table}\n")
 
     @property
     def evidence(self) -> Evidence:
         """The check that frames were actually dropped."""
-        return Evidence((*self.place, "nft", "-j", "list", "table", "bridge", self.table), describe_dropped_frames)
+        return Evidence(
+            (*self.argv_prefix, "nft", "-j", "list", "table", "bridge", self.table), describe_dropped_frames
+        )
 
-    def _text(self) -> str:
+    def _render_table(self) -> str:
         chains = ((FORWARD, self.rules.forward), (INPUT, self.rules.input), (OUTPUT, self.rules.output))
         rendered_chains = "".join(_render_chain(name, rules) for name, rules in chains if rules)
         return f"table bridge {self.table} {{\n{rendered_chains}}}\n"
@@ -84,7 +90,7 @@ class Cut:
 
 def bridge_prefix(plan: LabPlan) -> tuple[str, ...]:
     """Return the argv prefix for commands on a lab's bridges."""
-    return namespaces.provider_prefix(plan.name) if plan.plays_provider else ()
+    return namespaces.provider_prefix(plan.name) if plan.simulates_provider else ()
 
 
 def fault_prefix(lab: str) -> str:
@@ -134,7 +140,7 @@ def _drop_rules(plan: LabPlan, source: str, target: str) -> Rules:
     if source and target:
         sender, receiver = find_machine(plan, source), find_machine(plan, target)
         bridged = Rules(forward=(f"{_match_from(plan, sender)} {_match_to(plan, receiver)} counter drop",))
-        if plan.plays_provider:
+        if plan.simulates_provider:
             return bridged + _provider_drop_rules(plan, sender, receiver)
         if find_network(plan, sender) != find_network(plan, receiver):
             return _router_drop_rules(plan, sender, receiver)
@@ -223,12 +229,12 @@ def _ssh_output_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
 
 
 def _addresses(plan: LabPlan, machine: MachinePlan) -> str:
-    return f"{{ {', '.join(topology.addresses_of(plan, machine))} }}" if plan.plays_provider else machine.address
+    return f"{{ {', '.join(topology.addresses_of(plan, machine))} }}" if plan.simulates_provider else machine.address
 
 
 def _operator_and_router(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
     """Return the source address of the operator's SSH, and the machine's next hop towards it."""
-    if plan.plays_provider:
+    if plan.simulates_provider:
         return topology.OUTSIDE_ADDRESS, topology.machine_interfaces(plan, machine)[0].gateway
     operator = gateway(plan, find_network(plan, machine))
     return operator, operator
@@ -244,6 +250,6 @@ def _match_to(plan: LabPlan, *machines: MachinePlan) -> str:
 
 def _link_set(plan: LabPlan, *machines: MachinePlan) -> str:
     """Return the nft set of all bridge ports that the machines may use, including those of `slow_link`."""
-    names = (link_name, delayed_link_name, *((public_link_name,) if plan.plays_provider else ()))
+    names = (link_name, delayed_link_name, *((public_link_name,) if plan.simulates_provider else ()))
     links = (make_name(plan.name, machine.name) for machine in machines for make_name in names)
     return "{ " + ", ".join(f'"{link}"' for link in links) + " }"

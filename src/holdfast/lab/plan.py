@@ -70,7 +70,7 @@ class LabPlan:
     topology: Topology = Topology.PLAIN
 
     @property
-    def plays_provider(self) -> bool:
+    def simulates_provider(self) -> bool:
         """Whether the lab simulates a provider's network, with the operator outside it."""
         return self.topology is not Topology.PLAIN
 
@@ -90,7 +90,7 @@ def serialize_plan(plan: LabPlan) -> str:
     return json.dumps(asdict(replace(plan, packages=())), separators=(",", ":"))
 
 
-def plan_of(text: str) -> LabPlan:
+def parse_plan(text: str) -> LabPlan:
     """Parse the output of `serialize_plan`."""
     fields = json.loads(text)
     fields |= {name: tuple(fields[name]) for name in ("packages", "reserved", "other_networks")}
@@ -221,7 +221,7 @@ def prefix_length(network: str) -> int:
     return ipaddress.IPv4Network(network).prefixlen
 
 
-def check(plan: LabPlan) -> None:
+def check_plan(plan: LabPlan) -> None:
     """Raise LabError if the plan is invalid."""
     if not LAB_NAME.fullmatch(plan.name):
         raise LabError(f"lab name {plan.name!r}: use up to 40 of a-z, 0-9 and '-', beginning with a letter")

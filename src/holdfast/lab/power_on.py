@@ -9,13 +9,13 @@ from collections.abc import Sequence
 from holdfast.lab import machine
 from holdfast.lab.computer import run_main
 from holdfast.lab.lab import Lab
-from holdfast.lab.plan import plan_of
+from holdfast.lab.plan import parse_plan
 
 
 def main(arguments: Sequence[str]) -> None:
     """Power the machines on and wait until they answer SSH. Raises LabError."""
     plan_json, *hosts = arguments
-    plan = plan_of(plan_json)
+    plan = parse_plan(plan_json)
     if existing := [host for host in hosts if host in machine.machine_names(plan.name)]:
         Lab(plan, lambda message: None).power_on(*existing)
 

@@ -25,13 +25,13 @@ class Processes:
 class ProcessStatus:
     """The relevant fields of /proc/PID/status. `inner_pid` is 0 outside any PID namespace.
 
-    `program`: the process has a program loaded. That is false for kernel threads and exiting processes.
+    `has_program`: the process has a program loaded. That is false for kernel threads and exiting processes.
     """
 
     parent: int
     zombie: bool
     inner_pid: int
-    program: bool
+    has_program: bool
 
 
 def machine_directory(lab: str, host: str) -> Path:
@@ -58,7 +58,7 @@ def read_cmdline(pid: int) -> list[bytes]:
     deadline = time.monotonic() + TIMEOUT_S
     while not (cmdline := _read(f"/proc/{pid}/cmdline")) and time.monotonic() < deadline:
         status = parse_status(_read(f"/proc/{pid}/status").decode(errors="replace"))
-        if status is None or not status.program:
+        if status is None or not status.has_program:
             break
         time.sleep(POLL_S)
     return cmdline.split(b"\0")

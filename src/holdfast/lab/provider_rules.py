@@ -54,7 +54,7 @@ def route_commands(plan: LabPlan) -> list[str]:
         lines += [f"address replace {router}/32 dev {interface.bridge}" for router in interface.routers]
         lines += [
             f"route replace {address} dev {interface.bridge} src {interface.routers[0]}"
-            for address in interface.own
+            for address in interface.ip_addresses
             if interface.routers
         ]
     if plan.topology is Topology.LAYER2:
@@ -130,8 +130,12 @@ def _anti_spoofing_rules(plan: LabPlan) -> Iterator[str]:
         return
     for machine in plan.machines:
         for interface in machine_interfaces(plan, machine):
-            floating = plan.reserved if machine.public in interface.own and not anchor_address(plan, machine) else ()
-            allowed = _render_set((*interface.own, *floating))
+            floating = (
+                plan.reserved
+                if machine.public in interface.ip_addresses and not anchor_address(plan, machine)
+                else ()
+            )
+            allowed = _render_set((*interface.ip_addresses, *floating))
             yield f'iifname "{interface.link}" ip saddr != {allowed} drop'
             yield f'iifname "{interface.link}" arp saddr ip != {allowed} drop'
 

@@ -50,7 +50,7 @@ def unsupported_reason() -> str:
     return "" if result.returncode == 0 else "this computer has no blkio control groups of version 1 to limit a disk"
 
 
-def slow(lab: str, host: str, writes_per_s: int) -> None:
+def throttle_disk(lab: str, host: str, writes_per_s: int) -> None:
     """Throttle the disk of a running machine; 0 writes per second makes it hang. Raises LabError."""
     device = disk.loop_device_number(machine_directory(lab, host))
     if not device:
@@ -110,7 +110,7 @@ def main(arguments: Sequence[str]) -> str:
     if verb == "free":
         unthrottle_disk(lab, host)
     else:
-        slow(lab, host, 0 if verb == "hang" else int(*writes_per_s))
+        throttle_disk(lab, host, 0 if verb == "hang" else int(*writes_per_s))
     return ""
 
 

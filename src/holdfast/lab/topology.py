@@ -34,7 +34,7 @@ PUBLIC_BRIDGE = "public"
 class NetworkInterface:
     """A network interface of a machine; ``link`` and ``bridge`` are the provider's end of it.
 
-    ``addresses`` have prefix lengths, and the primary one is first. ``leads_to`` is the network behind ``gateway``.
+    ``addresses`` have prefix lengths, and the primary one is first. ``destination`` is the network behind ``gateway``.
     ``routers`` are the provider's own addresses on this link.
     """
 
@@ -44,11 +44,11 @@ class NetworkInterface:
     mtu: int
     addresses: tuple[str, ...]
     gateway: str = ""
-    leads_to: str = "default"
+    destination: str = "default"
     routers: tuple[str, ...] = ()
 
     @property
-    def own(self) -> tuple[str, ...]:
+    def ip_addresses(self) -> tuple[str, ...]:
         """The interface's addresses without prefix lengths."""
         return tuple(address.partition("/")[0] for address in self.addresses)
 
@@ -115,7 +115,7 @@ def anchor_address(plan: LabPlan, machine: MachinePlan) -> str:
 
 def addresses_of(plan: LabPlan, machine: MachinePlan) -> tuple[str, ...]:
     """Return all addresses that the provider has assigned exclusively to this machine."""
-    addresses = [address for interface in machine_interfaces(plan, machine) for address in interface.own]
+    addresses = [address for interface in machine_interfaces(plan, machine) for address in interface.ip_addresses]
     return tuple(dict.fromkeys([*addresses, machine.public]))
 
 
@@ -143,7 +143,7 @@ def plan_uplink(plan: LabPlan) -> LabPlan:
     )
 
 
-def check(plan: LabPlan) -> None:
+def check_topology(plan: LabPlan) -> None:
     """Raise LabError when the machines do not fit the plan's topology."""
     for machine in plan.machines:
         if not machine.public:

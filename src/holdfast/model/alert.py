@@ -79,10 +79,10 @@ class ActiveAlert:
 class AlertCommands:
     """The commands for a host that sends alerts.
 
-    ``listing`` lists active alerts; ``read`` parses its output, or raises ValueError. ``trial`` sends a test
+    ``list_argv`` lists active alerts; ``read`` parses its output, or raises ValueError. ``test_argv`` sends a test
     alert and waits until all receivers accept it or one refuses; it is empty if there are no receivers.
     """
 
-    listing: tuple[str, ...]
+    list_argv: tuple[str, ...]
     read: Callable[[Output], tuple[ActiveAlert, ...]]
-    trial: tuple[str, ...]
+    test_argv: tuple[str, ...]

@@ -11,7 +11,7 @@ from holdfast.model.task import Task
 # Where every server keeps the cluster's sealed state.
 STATE = "/var/lib/holdfast/state"
 # The reason why a rotation does not replace the backup encryption key.
-KEY_IS_KEPT = (
+KEY_NOT_ROTATED_REASON = (
     "all backups are encrypted with it. It is useless without access to them: replace the credentials of any storage "
     "outside the cluster"
 )
@@ -68,7 +68,7 @@ class Backups:
         return self.backups[0].ended if self.backups else None
 
     @property
-    def shortfall(self) -> str:
+    def unrestorable_reason(self) -> str:
         """The reason why the repository cannot restore the newest data; "" if it can."""
         if self.problem:
             return self.problem
@@ -85,7 +85,7 @@ class Backups:
             "restorable_to": _format_time(self.newest),
             "gaps": [{"from": _format_time(begin), "to": _format_time(end)} for begin, end in self.gaps],
             "proven": _format_time(self.proven),
-            "problem": self.shortfall or self.fault,
+            "problem": self.unrestorable_reason or self.fault,
             "backups": [
                 asdict(backup) | {"begun": _format_time(backup.begun), "ended": _format_time(backup.ended)}
                 for backup in self.backups
@@ -119,15 +119,15 @@ def listing_options(thorough: bool, folder: str) -> tuple[str, ...]:
 
 
 @dataclass(frozen=True, slots=True)
-class Copy:
-    """A database restored to an earlier time, beside production. Root runs ``enter`` to open it."""
+class InspectableCopy:
+    """A database restored to an earlier time, beside production. Root runs ``open_argv`` to open it."""
 
     task: Task
-    enter: tuple[str, ...]
+    open_argv: tuple[str, ...]
 
 
 # The folder for the files and target of a `StateCopy`, on a server that is not yet part of the cluster.
-FETCHED_IN = "/run/holdfast-storage"
+STATE_FETCH_FOLDER = "/run/holdfast-storage"
 
 
 @dataclass(frozen=True, slots=True)

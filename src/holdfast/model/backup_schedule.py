@@ -70,6 +70,6 @@ def restore_test_calendar(schedule: str, hosts: Sequence[str], host: str) -> str
     return f"{day} {(int(hour) + RESTORE_TEST_DELAY_H) % 24:02d}:{minute} UTC"
 
 
-def utc(seconds: float) -> str:
+def format_utc_second(seconds: float) -> str:
     """Format a Unix time for messages."""
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%S} UTC"

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.model.backup_schedule import HOUR_S
-from holdfast.model.warnings import Code, Warned
+from holdfast.model.warnings import Code, CodedWarning
 
 # Database timers run at least once a minute. The timer for files runs hourly, and a large backup can take long.
 STALLED_AFTER_S, FILES_STALLED_AFTER_S = 600.0, 4 * HOUR_S
@@ -27,20 +27,20 @@ def format_utc_minute(seconds: float) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M} UTC"
 
 
-def stalled_timer_warnings(last_run: float, now: float, after_s: float = STALLED_AFTER_S) -> Iterator[Warned]:
+def stalled_timer_warnings(last_run: float, now: float, after_s: float = STALLED_AFTER_S) -> Iterator[CodedWarning]:
     """Warn of a timer that no longer runs."""
     if last_run and now - last_run > after_s:
         yield Code.BACKUP_TIMER_STALLED, f"the backup timer has not run since {format_utc_minute(last_run)}"
 
 
-def failed_backup_warnings(subject: str, reason: str, newest: float = 0) -> Iterator[Warned]:
+def failed_backup_warnings(subject: str, reason: str, newest: float = 0) -> Iterator[CodedWarning]:
     """Warn of a failed backup, unless ``reason`` is empty. ``newest`` is the time of the last good backup."""
     if reason:
         last = f" (the last good one is from {format_utc_minute(newest)})" if newest else ""
         yield Code.BACKUP_FAILED, f"the backup {subject} failed{last}: {reason}"
 
 
-def overdue_backup_warnings(subject: str, newest: float, now: float) -> Iterator[Warned]:
+def overdue_backup_warnings(subject: str, newest: float, now: float) -> Iterator[CodedWarning]:
     """Warn of a daily backup that was missed."""
     if newest and now - newest > OVERDUE_AFTER_S:
         yield Code.BACKUP_OVERDUE, f"the newest backup {subject} is from {format_utc_minute(newest)}"
@@ -48,7 +48,7 @@ def overdue_backup_warnings(subject: str, newest: float, now: float) -> Iterator
 
 def archiving_warnings(
     log_name: str, repository: str, since: float, now: float, reason: str = ""
-) -> Iterator[Warned]:
+) -> Iterator[CodedWarning]:
     """Warn of WAL or binlog that has not reached a repository for too long."""
     if since and now - since > ARCHIVE_LAG_S:
         yield (
@@ -57,7 +57,7 @@ def archiving_warnings(
         )
 
 
-def restore_test_warnings(tests: RestoreTests) -> Iterator[Warned]:
+def restore_test_warnings(tests: RestoreTests) -> Iterator[CodedWarning]:
     """Warn of every repository whose last restore test has failed."""
     for subject, record in tests:
         if record["why"]:
@@ -68,7 +68,7 @@ def restore_test_warnings(tests: RestoreTests) -> Iterator[Warned]:
             )
 
 
-def proven(tests: RestoreTests) -> dict[str, str]:
+def restore_test_fact(tests: RestoreTests) -> dict[str, str]:
     """Return the fact "proven", the time of the last passed restore test; {} if no test has run."""
     times = [record.get("proven", 0) for _, record in tests]
     return {"proven": str(max(times))} if times else {}

@@ -27,14 +27,14 @@ class Offer(Generic[T_co]):
     """A service that a member provides on a port; ``terms`` describe how to use it. ``public``: open to everyone.
 
     ``layer``: the layer that owns the service, if the member only routes to it; by default the member's own layer.
-    ``trusting``: it has no login, so on cluster hosts only its clients' system users may connect.
+    ``unauthenticated``: it has no login, so on cluster hosts only its clients' system users may connect.
     """
 
     terms: T_co
     port: int
     public: bool = False
     layer: str = ""
-    trusting: bool = False
+    unauthenticated: bool = False
 
     @property
     def kind(self) -> str:
@@ -44,7 +44,7 @@ class Offer(Generic[T_co]):
     @property
     def ports(self) -> tuple[int, ...]:
         """All ports that its clients use."""
-        return (self.port, *self.terms.further_ports)
+        return (self.port, *self.terms.extra_ports)
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +117,7 @@ class Declaration:
     admissions: tuple[Admission, ...] = ()
 
     @property
-    def listens(self) -> frozenset[int]:
+    def listening_ports(self) -> frozenset[int]:
         """All TCP ports that the member listens on."""
         peers = (peer.port for peer in self.peers if peer.protocol == "tcp")
         admitted = (admission.port for admission in self.admissions)

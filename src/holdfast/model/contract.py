@@ -6,7 +6,7 @@ from datetime import datetime
 
 from holdfast.model.activity import ActivityProbe
 from holdfast.model.alert import AlertCommands
-from holdfast.model.backup import Copy, Inventory, StateCopy
+from holdfast.model.backup import InspectableCopy, Inventory, StateCopy
 from holdfast.model.component import Context, Declaration, Drain, Neighbour
 from holdfast.model.diagnosis import Symptom
 from holdfast.model.fault import Fault, Milestone
@@ -37,10 +37,10 @@ class Rules:
 
     - ``check``: errors. ``weaknesses``: findings in a valid spec.
     - ``outage``: the effect on customers when several members fail at once, by the engine's own failover rules.
-    - ``files``: option → path of a small text file of the user, such as a certificate. ``examine``: validates the
+    - ``files``: option → path of a small text file of the user, such as a certificate. ``check_files``: validates the
       contents of those files, keyed by option. The contents are not part of the design.
-    - ``not_in_lab``: options that `holdfast lab copy` omits: they reach the outside, or fit real servers only.
-    - ``not_alone``: options that `holdfast restore --survivor` removes: they need several hosts.
+    - ``dropped_in_lab``: options that `holdfast lab copy` omits: they reach the outside, or fit real servers only.
+    - ``dropped_on_survivor``: options that `holdfast restore --survivor` removes: they need several hosts.
     - ``guarantees``: a database's guarantees, from which `components/databases.py` derives rules.
     """
 
@@ -48,11 +48,11 @@ class Rules:
     weaknesses: Callable[[Spec, Layer], Iterable[Finding]] = lambda _spec, _layer: ()
     outage: Callable[[Context, Loss], Outage] = _DEFAULT_OUTAGE_RULE
     files: Callable[[Layer], Mapping[str, str]] = lambda _layer: {}
-    examine: Callable[[Spec, Layer, Mapping[str, str], datetime], tuple[Problem | Finding, ...]] = (
+    check_files: Callable[[Spec, Layer, Mapping[str, str], datetime], tuple[Problem | Finding, ...]] = (
         lambda _spec, _layer, _texts, _now: ()
     )
-    not_in_lab: tuple[str, ...] = ()
-    not_alone: tuple[str, ...] = ()
+    dropped_in_lab: tuple[str, ...] = ()
+    dropped_on_survivor: tuple[str, ...] = ()
     guarantees: Callable[[Spec, Layer], Guarantees] | None = None
 
 
@@ -160,9 +160,9 @@ class BackupTasks:
 
     inventory: Callable[[Context, bool, str], Inventory] | None = None
     back_up: Callable[[tuple[Context, ...], datetime], tuple[Task, ...]] | None = None
-    prove: Callable[[Context, datetime], Task | None] | None = None
+    test_restore: Callable[[Context, datetime], Task | None] | None = None
     start_due: Callable[[Context], tuple[str, ...] | None] | None = None
-    open_copy: Callable[[Context, str, tuple[str, ...], datetime], Copy | None] | None = None
+    open_copy: Callable[[Context, str, tuple[str, ...], datetime], InspectableCopy | None] | None = None
     restore_part: Callable[[Context, str, tuple[str, ...], tuple[str, ...], datetime], Task | None] | None = None
     dump: Callable[[Context, str, tuple[str, ...], str], tuple[str, ...] | None] | None = None
     restore_files: Callable[[Context, str, str, bool, datetime], Task | None] | None = None
@@ -216,7 +216,7 @@ class Monitoring:
       logs (`holdfast logs`). ``web_console``: where the engine serves the console page.
     """
 
-    look_after: Callable[[Context, tuple[Neighbour, ...]], tuple[Part, ...]] | None = None
+    monitor_neighbours: Callable[[Context, tuple[Neighbour, ...]], tuple[Part, ...]] | None = None
     alert_commands: Callable[[Context], AlertCommands | None] | None = None
     log_search: Callable[[Context], LogSearch] | None = None
     web_console: Callable[[Context], WebConsole] | None = None
@@ -232,7 +232,7 @@ class Component:
     - ``declare``: its offers and needs on a host. ``build``: its parts there. ``probes``: its health checks.
     - ``purpose``: a sentence fragment that explains the engine to people who do not know it by name.
     - ``kind``: the kind of layer that it serves. ``default``: it is used unless the file names another engine.
-      ``several``: more than one layer may use it. ``options``: the keys of such a layer.
+      ``allows_several_layers``: more than one layer may use it. ``options``: the keys of such a layer.
     - ``aliases``: other names that users may try. They are rejected, but the error suggests this engine.
     - ``two_sites``: it may be used with two sites, because its data follows to the standby site or need not.
     - ``beside``: it gets one instance for each layer of this kind, although another engine serves the layer.
@@ -252,7 +252,7 @@ class Component:
     kind: str = ""
     aliases: tuple[str, ...] = ()
     default: bool = False
-    several: bool = False
+    allows_several_layers: bool = False
     two_sites: bool = False
     options: type[Options] = Options
     beside: str = ""

@@ -24,7 +24,7 @@ class Rank(IntEnum):
     WEAK = 6
 
     @property
-    def begins(self) -> bool:
+    def can_start_outage(self) -> bool:
         """Whether a symptom of this rank can be the start of an outage."""
         return self not in (Rank.FOLLOWS, Rank.NOTICED)
 

@@ -18,6 +18,6 @@ def covers(names: Collection[str], name: str) -> bool:
     return name in names or wildcard_of(name) in names
 
 
-def visited(names: Collection[str]) -> tuple[str, ...]:
+def requestable_names(names: Collection[str]) -> tuple[str, ...]:
     """Return names that a client can request: the exact ones first, then one example for each wildcard."""
     return tuple(name.replace("*", "any") for name in sorted(names, key=is_wildcard))

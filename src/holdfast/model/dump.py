@@ -80,11 +80,11 @@ class DumpContents:
     size_bytes: int = 0
     views: set[str] = field(default_factory=set)
 
-    def note(self, sentence: str, name: str) -> None:
+    def record_change(self, sentence: str, name: str) -> None:
         """Record that the object ``name`` is not loaded verbatim; ``sentence`` describes the change."""
         self.changed.setdefault(sentence, {})[name] = None
 
-    def add(self, table: str, rows: int) -> None:
+    def add_rows(self, table: str, rows: int) -> None:
         """Add to the row count of a table."""
         self.rows[table] = self.rows.get(table, 0) + rows
 
@@ -94,15 +94,15 @@ class Dumps:
     """An engine's functions for importing dumps.
 
     ``load`` and ``count`` receive their session's database: the application's own, or that of a temporary account of
-    the same name (for a trial, or as named by ``beside``). The other scripts run as the application.
+    the same name (for a trial, or as named by ``load_target``). The other scripts run as the application.
 
-    - ``known``: recognises the engine's dumps by their first bytes. ``takes``: the accepted format.
+    - ``recognizes``: recognises the engine's dumps by their first bytes. ``format_description``: the accepted format.
     - ``export``: the command that prints a dump on the old server.
     - ``import_bytes_per_s``: how fast an uncompressed dump is imported; see "Real data sizes" in docs/measured.md.
     - ``read``: summarises a whole dump. Raises DumpError.
     - ``portable``: converts the output of `SqlTerms.dump_command` into an export without client commands; returns
       None if no conversion is needed. Raises DumpError.
-    - ``present``: the existing tables and views. Raises DumpError if they could not be replaced.
+    - ``existing_tables``: the existing tables and views. Raises DumpError if they could not be replaced.
     - ``server_address``: a query for the address of the member that a session is connected to.
     - ``load(dump, database, replace)``: loads the dump invisibly, and returns a second script that puts it in place.
       Nothing changes before that script, which is short and should not be interrupted. It returns the optional parts
@@ -111,23 +111,23 @@ class Dumps:
     - ``count(database, tables)``: the loaded rows of each table, counted before they are put in place; None for a
       missing table. Tables that ``load`` skips on purpose are omitted.
     - ``load_target(database)``: where a real import is loaded; None for a transaction in the application's database.
-    - ``texts(dump, table)``: the text values in a table's rows. ``editing``: a ``load`` that edits them.
+    - ``texts(dump, table)``: the text values in a table's rows. ``load_with_edits``: a ``load`` that edits them.
     """
 
-    known: Callable[[bytes], bool]
-    takes: str
+    recognizes: Callable[[bytes], bool]
+    format_description: str
     export: str
     import_bytes_per_s: float
     read: Callable[[Iterable[bytes]], DumpContents]
     portable: Callable[[Iterable[bytes]], Iterator[bytes] | None]
     server_address: bytes
-    present: Callable[[str], SqlScript[tuple[str, ...]]]
+    existing_tables: Callable[[str], SqlScript[tuple[str, ...]]]
     load: Load
     count: Callable[[str, Iterable[str]], SqlScript[Mapping[str, int | None]]]
     clean: Callable[[str], SqlScript[None]] | None = None
-    beside: Callable[[str], str] | None = None
+    load_target: Callable[[str], str] | None = None
     texts: Callable[[Iterable[bytes], str], Iterator[bytes]] | None = None
-    editing: Callable[[Edit], Load] | None = None
+    load_with_edits: Callable[[Edit], Load] | None = None
 
 
 def batch_inserts(statements: Iterable[Statement], prefix: bytes = b"", suffix: bytes = b"") -> Iterator[Statement]:
@@ -170,7 +170,7 @@ class DumpBuffer:
     def __len__(self) -> int:
         return len(self.buffer) - self.at
 
-    def more(self) -> bool:
+    def read_more(self) -> bool:
         """Read more input, doubling the buffer so that a long text is rarely copied. Return False at the end.
 
         Raises DumpError if the unconsumed text exceeds `STATEMENT_BYTES_MAX`.
@@ -203,7 +203,7 @@ class DumpBuffer:
             raise DumpError(f"the dump ends in the middle of the statement on line {self.line}: export it again")
         return self.take(end)
 
-    def behind(self, needle: bytes, start: int) -> int:
+    def find_end(self, needle: bytes, start: int) -> int:
         """Return the offset just past the next ``needle``, or -1 if there is none."""
         position = self.find(needle, start)
         return position + len(needle) if position >= 0 else -1
@@ -212,11 +212,11 @@ class DumpBuffer:
         """Return the offset of the next ``needle``, reading more input as needed; -1 if there is none."""
         while (position := self.buffer.find(needle, self.at + start)) < 0:
             start = max(start, len(self) - len(needle) + 1)
-            if not self.more():
+            if not self.read_more():
                 return -1
         return position - self.at
 
-    def pass_over(self, pattern: re.Pattern[bytes], start: int) -> int:
+    def skip_matches(self, pattern: re.Pattern[bytes], start: int) -> int:
         """Return the offset after repeated matches of ``pattern`` from ``start``. Each match has a bounded length."""
         while (match := pattern.match(self.buffer, self.at + start)) and match.end() > self.at + start:
             start = match.end() - self.at
@@ -226,5 +226,5 @@ class DumpBuffer:
         """Consume leading whitespace."""
         while blank := _BLANK.match(self.buffer, self.at):
             self.take(blank.end() - self.at)
-            if len(self) or not self.more():
+            if len(self) or not self.read_more():
                 return

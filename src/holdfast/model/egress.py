@@ -11,14 +11,14 @@ class UntrustedUser:
 
     In the cluster it may reach only public ports, the member's ports, and needed services of the kinds in ``uses``.
     ``ids``: the first and last UID of further, unnamed users that run the same code.
-    ``layer``: the layer that the code belongs to. ``barred``: TCP ports blocked outside the cluster, too.
+    ``layer``: the layer that the code belongs to. ``blocked_ports``: TCP ports blocked outside the cluster, too.
     """
 
     user: User
     uses: tuple[str, ...] = ()
     ids: tuple[int, int] | None = None
     layer: str = ""
-    barred: tuple[int, ...] = ()
+    blocked_ports: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class UnauthenticatedPort:
 class EgressRules:
     """The egress rules of one host. ``ports``: all ports of the cluster. ``closed``: the non-public ones."""
 
-    reaches: tuple[AllowedPorts, ...]
-    trusting: tuple[UnauthenticatedPort, ...]
+    allowed: tuple[AllowedPorts, ...]
+    unauthenticated: tuple[UnauthenticatedPort, ...]
     ports: tuple[int, ...]
     closed: tuple[int, ...]

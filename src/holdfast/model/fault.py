@@ -42,17 +42,17 @@ class Injection:
     evidence: tuple[Evidence, ...]
 
     @property
-    def once(self) -> bool:
+    def is_one_off(self) -> bool:
         """Whether the injection is a one-off that leaves nothing to undo."""
         return not self.heal
 
 
 @dataclass(frozen=True, slots=True)
 class Targets:
-    """The ``hosts`` that a fault's target resolves to, and all hosts of the cluster (``everyone``)."""
+    """The ``hosts`` that a fault's target resolves to, and all hosts of the cluster (``all_hosts``)."""
 
     hosts: tuple[str, ...]
-    everyone: tuple[str, ...]
+    all_hosts: tuple[str, ...]
 
 
 class Hypervisor(Protocol):

@@ -16,7 +16,7 @@ class Severity(IntEnum):
     CRITICAL = 4
 
     @property
-    def word(self) -> str:
+    def label(self) -> str:
         """The severity as it is printed."""
         return self.name.lower()
 
@@ -39,7 +39,7 @@ class Finding:
     subject: str = ""
 
     @property
-    def refuses(self) -> bool:
+    def fails_preflight(self) -> bool:
         """Whether the finding is so severe that a preflight refuses the server."""
         return self.severity >= Severity.HIGH
 

@@ -36,7 +36,7 @@ def mount_point(layer_name: str) -> str:
     return f"{ROOT}/{layer_name}"
 
 
-def shared(spec: Spec, application: Layer) -> dict[str, str]:
+def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
     """Map each shared folder of an application, as written in its options, to its path under the mount point."""
     layers_by_folder = application.options.shared_files(spec) if isinstance(application.options, SiteOptions) else {}
     # The folder that is named like the layer gets no suffix. Layer and folder names cannot contain a plus sign.
@@ -64,7 +64,7 @@ def applications_using(spec: Spec, files_layer: Layer) -> tuple[Layer, ...]:
 
 def application_uid(application: Layer) -> int:
     """Return the UID of an application's system user. Adding or removing other layers does not change it."""
-    return FIRST_UID + application.number_below(UID_COUNT)
+    return FIRST_UID + application.name_hash(UID_COUNT)
 
 
 def is_system_path(path: str) -> bool:

@@ -26,7 +26,7 @@ class Guarantees:
 
     - ``engine``: the engine's display name. ``copies``: the hosts that store the data.
     - ``failover_s``: the longest write outage when the leader's host dies.
-    - ``sooner``: advice to shorten that outage, if any.
+    - ``failover_advice``: advice to shorten that outage, if any.
     - ``lacks``: for each missing feature, whole sentences that say what happens instead.
     """
 
@@ -34,7 +34,7 @@ class Guarantees:
     copies: tuple[str, ...]
     failover_s: float
     lacks: Mapping[Feature, str]
-    sooner: str = ""
+    failover_advice: str = ""
 
     def limits(self, *features: Feature) -> tuple[str, ...]:
         """Return the ``lacks`` text for each of ``features`` that is missing."""

@@ -6,9 +6,11 @@ from dataclasses import dataclass
 
 HTTPS = re.compile(r"(?i)%\{HTTPS\}")
 # The cluster controls these: sessions are in the cache, errors in the journal, and the unit confines the site.
-OURS = ("error_log", "open_basedir", "session.save_handler", "session.save_path")
+MANAGED_SETTINGS = ("error_log", "open_basedir", "session.save_handler", "session.save_path")
 # A line that sets one of them, here or in a `.user.ini`. PHP obeys that file, and cPanel writes its own paths to it.
-SETS_OURS = re.compile(rf"(?m)^[ \t]*(?:php_value[ \t]+)?({'|'.join(map(re.escape, OURS))})[ \t=].*\n?")
+SETS_MANAGED_SETTING = re.compile(
+    rf"(?m)^[ \t]*(?:php_value[ \t]+)?({'|'.join(map(re.escape, MANAGED_SETTINGS))})[ \t=].*\n?"
+)
 _SETTING = re.compile(r"""(?i)php_(value|flag)\s+([\w.]+)\s+(?:"([^"]*)"|'([^']*)'|(\S+))""")
 # Sections that apply wherever PHP runs. Sections for PHP 4 and 5 have had no effect for years.
 _WITH_PHP = re.compile(r"(?i)<IfModule\s+(?!!|\S*php[45])")
@@ -33,7 +35,7 @@ class Setting:
     partial: bool
 
 
-def lines(text: str) -> Iterator[Line]:
+def parse_directives(text: str) -> Iterator[Line]:
     """Yield the directives of a file, skipping comments and joining lines that end with a backslash."""
     sections: list[str] = []
     directive, first_number = "", 1
@@ -52,9 +54,9 @@ def lines(text: str) -> Iterator[Line]:
         directive, first_number = "", number + 1
 
 
-def settings(text: str) -> Iterator[Setting]:
+def parse_php_settings(text: str) -> Iterator[Setting]:
     """Yield the PHP settings in a file."""
-    for line in lines(text):
+    for line in parse_directives(text):
         modules = [section for section in line.inside if section.lower().startswith("<ifmodule")]
         if (match := _SETTING.match(line.text)) and all(map(_WITH_PHP.match, modules)):
             value = match[3] or match[4] or match[5] or ""

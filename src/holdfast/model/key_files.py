@@ -13,10 +13,10 @@ from holdfast.model.spec import Layer
 
 @dataclass(frozen=True, slots=True)
 class KeyFormat:
-    """A required file format: its description (``what``), a test of the text (``fits``), and a remedy."""
+    """A required file format: its description (``description``), a test of the text (``matches``), and a remedy."""
 
-    what: str
-    fits: Callable[[str], object]
+    description: str
+    matches: Callable[[str], object]
     remedy: str
 
 
@@ -47,16 +47,16 @@ KNOWN_HOSTS = KeyFormat("host keys", re.compile(r"\S +(ssh|ecdsa)-\S+ AAAA").sea
 
 
 def find_malformed_files(
-    layer: Layer, texts: Mapping[str, str], forms: Mapping[str, KeyFormat]
+    layer: Layer, texts: Mapping[str, str], formats: Mapping[str, KeyFormat]
 ) -> tuple[Finding, ...]:
     """Return a finding for each malformed file, without quoting it. Both mappings are keyed by option."""
     findings = []
-    for option, key_format in forms.items():
+    for option, key_format in formats.items():
         if option not in texts:
             continue
         text = texts[option].strip()
-        if not key_format.fits(text):
+        if not key_format.matches(text):
             actual = "holds something else" if text else "is empty"
-            message = f"this file must hold {key_format.what}, but {actual}"
+            message = f"this file must hold {key_format.description}, but {actual}"
             findings.append(Finding(message, f"layers.{layer.name}.{option}", key_format.remedy))
     return tuple(findings)

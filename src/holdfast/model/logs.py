@@ -22,7 +22,7 @@ SENSITIVE_PATH = (
 
 @dataclass(frozen=True, slots=True)
 class LogQuery:
-    """A query for the newest ``most`` lines that meet all conditions. An empty condition matches every line.
+    """A query for the newest ``limit`` lines that meet all conditions. An empty condition matches every line.
 
     ``words``: the line must contain all of them. ``units``: one of these systemd units wrote it. ``level``: the least
     severe level to include. ``since`` and ``until``: timezone-aware times.
@@ -34,7 +34,7 @@ class LogQuery:
     level: int = len(LEVELS) - 1
     since: datetime | None = None
     until: datetime | None = None
-    most: int = 100
+    limit: int = 100
 
 
 @dataclass(frozen=True, slots=True, order=True)

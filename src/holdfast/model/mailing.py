@@ -33,7 +33,7 @@ def sender_domains(spec: Spec, layer: Layer) -> tuple[str, ...]:
     )
 
 
-def barred_ports(spec: Spec, layer: Layer) -> tuple[int, ...]:
+def blocked_mail_ports(spec: Spec, layer: Layer) -> tuple[int, ...]:
     """Return the ports of other machines that an application may not connect to.
 
     Otherwise spam could go straight to its victims' servers, and a site's copy could use its SMTP plugin's account.

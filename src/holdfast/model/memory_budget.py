@@ -42,7 +42,7 @@ class Claim:
     least_mb: int
 
 
-def divide(total_mb: int, claims: Mapping[str, Claim]) -> dict[str, int]:
+def divide_memory(total_mb: int, claims: Mapping[str, Claim]) -> dict[str, int]:
     """Return each layer's share in MiB, for a host with ``total_mb``.
 
     Explicit sizes come off the budget first. If the other claims exceed the rest, all shrink by the same factor, but

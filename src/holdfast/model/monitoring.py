@@ -43,7 +43,7 @@ class MonitoringOptions(Options):
     )
 
     @property
-    def alerts_somebody(self) -> bool:
+    def has_alert_receiver(self) -> bool:
         """Whether alerts are delivered to a person."""
         return False
 

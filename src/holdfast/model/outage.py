@@ -24,10 +24,10 @@ class Impact(IntEnum):
 class Loss:
     """A failure, from the point of view of one engine.
 
-    ``left``: the hosts whose members still work. ``missing``: needed kinds that no member offers any more.
+    ``surviving_hosts``: the hosts whose members still work. ``missing``: needed kinds that no member offers any more.
     """
 
-    left: frozenset[str]
+    surviving_hosts: frozenset[str]
     missing: frozenset[str] = frozenset()
 
 
@@ -44,7 +44,7 @@ class Outage:
     impact: Impact = Impact.EVERYBODY
 
     @property
-    def lasts(self) -> bool:
+    def lasts_until_repair(self) -> bool:
         """Whether the outage ends only when something that failed is back."""
         return isinf(self.seconds)
 
@@ -55,4 +55,4 @@ NO_OUTAGE = Outage(impact=Impact.NOBODY)
 
 def outage_if_all_fail(what: str, impact: Impact = Impact.EVERYBODY) -> Callable[[object, Loss], Outage]:
     """Return the outage rule of an engine that works while any member is left. ``what`` describes the outage."""
-    return lambda _context, loss: NO_OUTAGE if loss.left else Outage(UNTIL_REPAIRED, what, impact=impact)
+    return lambda _context, loss: NO_OUTAGE if loss.surviving_hosts else Outage(UNTIL_REPAIRED, what, impact=impact)

@@ -35,7 +35,7 @@ class Effect(IntEnum):
     TAKEOVER = 4
 
     @property
-    def word(self) -> str:
+    def label(self) -> str:
         """The effect as it is printed."""
         return self.name.lower()
 
@@ -291,23 +291,23 @@ def values_in(text: str) -> frozenset[str]:
     return frozenset(_REFERENCE.findall(text)) - {_AT_SIGN}
 
 
-def put_values(text: str, values: dict[str, str]) -> str:
+def fill_values(text: str, values: dict[str, str]) -> str:
     """Replace every mark by its value. Raises KeyError naming a value that is not known."""
     replacements = {**values, _AT_SIGN: "@"}
     return _REFERENCE.sub(lambda match: replacements[match.group(1)], text)
 
 
-def put_variables(text: str, secret: Secret, values: dict[str, str]) -> str:
+def fill_variables(text: str, secret: Secret, values: dict[str, str]) -> str:
     """Fill the variables of ``secret`` into the text of a user's file, leaving everything else unchanged."""
     texts_by_mark = {value(name): variable_text for name, variable_text in secret.variables}
     return re.sub(
         r"@@\w+@@",
-        lambda match: put_values(texts_by_mark[match[0]], values) if match[0] in texts_by_mark else match[0],
+        lambda match: fill_values(texts_by_mark[match[0]], values) if match[0] in texts_by_mark else match[0],
         text,
     )
 
 
-def readable(text: str) -> str:
+def unescape_content(text: str) -> str:
     """Return the content of a `File` for display: user text is unescaped, and values stay marks."""
     return text.replace(value(_AT_SIGN), "@")
 

@@ -3,11 +3,11 @@
 from dataclasses import dataclass, field
 
 # The folders for temporary files; the first one is on a disk.
-TEMPORARY = ("/var/tmp", "/tmp")  # noqa: S108
+TEMPORARY_FOLDERS = ("/var/tmp", "/tmp")  # noqa: S108
 
 
 @dataclass(frozen=True, slots=True)
-class Card:
+class InterfaceInfo:
     """A network interface with its IPv4 addresses in CIDR form, such as ``10.0.0.2/24``."""
 
     name: str
@@ -27,12 +27,12 @@ class Identity:
     host_key: str
     hostname: str
     architecture: str
-    cards: tuple[Card, ...]
+    cards: tuple[InterfaceInfo, ...]
     vault: str = ""
     slowness: float = 1.0
     fenced: tuple[str, ...] = ()
 
-    def card_of(self, address: str) -> Card | None:
+    def interface_with(self, address: str) -> InterfaceInfo | None:
         """Return the interface that has ``address``, or None."""
         return next(
             (interface for interface in self.cards for cidr in interface.addresses if cidr.split("/")[0] == address),
@@ -41,7 +41,7 @@ class Identity:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class PathStatus:
     """A path that Holdfast writes to, and its file system. ``free_inodes``: None where they are not counted."""
 
     path: str
@@ -128,7 +128,7 @@ class Inspection:
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class PreflightFacts:
     """A new server's response to an `Inspection`.
 
     ``lacking``: capabilities that root does not have. ``mapped``: root is not the kernel's root.
@@ -144,7 +144,7 @@ class Facts:
     mapped: bool
     memory_bytes: int
     available_bytes: int
-    places: tuple[Place, ...]
+    places: tuple[PathStatus, ...]
     flush_s: float | None
     packages: Packages
     synchronised: bool

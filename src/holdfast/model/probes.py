@@ -28,7 +28,7 @@ SEVERITY = (State.OK, State.STARTING, State.DEGRADED, State.UNKNOWN, State.DOWN)
 # Callers that act on a reading multiply the probe's timeout by this. `holdfast status` only displays readings.
 RETRY_TIMEOUT_FACTOR = 4
 # The timeout of a probe that makes one request to a service on the same host.
-REQUEST_S = 2.0
+LOCAL_REQUEST_TIMEOUT_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class Output:
         return self.exit_code in (124, 28)
 
     @property
-    def silence(self) -> str:
+    def no_answer_message(self) -> str:
         """A "does not answer" message, with the first line of the client's stderr."""
         return ": ".join(("does not answer", *self.stderr.strip().splitlines()[:1]))
 
@@ -88,7 +88,7 @@ class Reading:
         return "; ".join(self.warnings.values())
 
     @property
-    def word(self) -> str:
+    def state_label(self) -> str:
         """The state as it is shown."""
         return self.state.value if self.available else "unavailable"
 
@@ -109,7 +109,7 @@ class Probe:
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
+class WatchSample:
     """One sample of a watch. ``here``: the member has the role now. ``mark``: which tenure ("timeline 4")."""
 
     here: bool
@@ -132,7 +132,7 @@ class Watch:
     activity: str
     argv: tuple[str, ...]
     question: str
-    read: Callable[[str], Held | None]
+    read: Callable[[str], WatchSample | None]
 
 
 # The probe programs on the servers are those of the Holdfast version that applied last.
@@ -169,7 +169,7 @@ def _with_default_remedy(reading: Reading, units: tuple[str, ...]) -> Reading:
     return replace(reading, remedy=f"holdfast plan shows whether an apply would fix it{journal_hint}")
 
 
-def object_in(line: str | bytes) -> dict[str, Any]:
+def parse_json_object(line: str | bytes) -> dict[str, Any]:
     """Parse a line of output as a JSON object; return an empty dict if it is not one."""
     try:
         parsed = json.loads(line)
@@ -188,7 +188,7 @@ def read_aside(output: Output, folder: str) -> Reading:
     return Reading(State.OK, warnings={Code.DATA_QUARANTINED: text} if names else {})
 
 
-def worst(readings: tuple[Reading, ...]) -> Reading:
+def merge_readings(readings: tuple[Reading, ...]) -> Reading:
     """Merge the readings of one member's probes into the most severe one. The first non-empty role is used."""
     most_severe = max(readings, key=lambda reading: SEVERITY.index(reading.state))
     role = next((reading.role for reading in readings if reading.role), "")

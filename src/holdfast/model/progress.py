@@ -30,7 +30,7 @@ class Progress:
     unit: str = ""
 
 
-class Meter:
+class ProgressMeter:
     """Tracks the progress of one piece of work. Times are seconds on any monotonic clock."""
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class Meter:
         self._marked_left: int | None = None
         self._restarts = 0
 
-    def advances(self, progress: Progress, now_s: float) -> bool:
+    def record_sample(self, progress: Progress, now_s: float) -> bool:
         """Record a sample; return whether the work has advanced since it last did."""
         self._samples.append((now_s, progress))
         while len(self._samples) > 2 and now_s - self._samples[1][0] >= RATE_WINDOW_S:
@@ -54,7 +54,7 @@ class Meter:
             return has_less_left
         return self._has_queue_moved(progress.left) or has_done_more or has_less_left
 
-    def pace(self) -> str:
+    def format_pace(self) -> str:
         """Format the recent rate, the remaining amount and the remaining time, as far as known; "" if none is."""
         if not self._samples:
             return ""
@@ -63,10 +63,10 @@ class Meter:
             return ""
         parts = []
         if first.done_bytes is not None and last.done_bytes is not None and last.done_bytes > first.done_bytes:
-            parts.append(f"{size_words((last.done_bytes - first.done_bytes) / span_s)}/s")
+            parts.append(f"{format_decimal_size((last.done_bytes - first.done_bytes) / span_s)}/s")
         if first.left and last.left and last.left < first.left:
-            amount = f"{last.left:,} {last.unit}" if last.unit else size_words(last.left)
-            parts.append(f"{amount} and about {time_words(last.left * span_s / (first.left - last.left))} left")
+            amount = f"{last.left:,} {last.unit}" if last.unit else format_decimal_size(last.left)
+            parts.append(f"{amount} and about {format_time_left(last.left * span_s / (first.left - last.left))} left")
         return ", ".join(parts)
 
     def _has_done_more(self, done_bytes: int, now_s: float) -> bool:
@@ -109,14 +109,14 @@ class GateClock:
 
     def __init__(self, timeout_s: float, now_s: float) -> None:
         self._timeout_s = self.limit_s = timeout_s
-        self._meters: dict[str, Meter] = {}
+        self._meters: dict[str, ProgressMeter] = {}
         self._begun_s = self._advanced_s = self._copied_s = now_s
         self.idle_s = 0.0
 
     def update(self, work: Iterable[tuple[str, Progress]], is_copying: bool, now_s: float) -> None:
         """Record the progress of members, by name, and set ``idle_s`` and ``limit_s``."""
         for name, progress in work:
-            if self._meters.setdefault(name, Meter()).advances(progress, now_s):
+            if self._meters.setdefault(name, ProgressMeter()).record_sample(progress, now_s):
                 self._advanced_s = now_s
         if is_copying:
             self._copied_s = now_s
@@ -125,23 +125,23 @@ class GateClock:
         self.limit_s = max(self._timeout_s, COPY_STALL_S) if is_copying else self._timeout_s
 
     @property
-    def is_over(self) -> bool:
+    def has_timed_out(self) -> bool:
         """Whether nothing has advanced within the limit."""
         return self.idle_s > self.limit_s
 
     @property
-    def failure(self) -> str:
+    def timeout_message(self) -> str:
         """The beginning of the error message for a timeout."""
         since = " of the last progress" if self._advanced_s > self._begun_s else ""
         return f"not healthy within {self.limit_s:g} s{since}"
 
     def describe(self, names: Iterable[str]) -> str:
         """Format the pace of the named members, then the time without progress and its limit."""
-        paces = "; ".join(filter(None, (self._meters[name].pace() for name in names if name in self._meters)))
+        paces = "; ".join(filter(None, (self._meters[name].format_pace() for name in names if name in self._meters)))
         return f"{paces}  {self.idle_s:.0f} s / {self.limit_s:.0f} s".lstrip()
 
 
-def size_words(size_bytes: float) -> str:
+def format_decimal_size(size_bytes: float) -> str:
     """Format a size with at most three digits before its unit."""
     for unit in _UNITS:
         if size_bytes < 1000 or unit == _UNITS[-1]:
@@ -150,6 +150,6 @@ def size_words(size_bytes: float) -> str:
     raise AssertionError("the last unit takes every size")
 
 
-def time_words(seconds: float) -> str:
+def format_time_left(seconds: float) -> str:
     """Format a remaining time in seconds or minutes."""
     return f"{seconds:.0f} s" if seconds < 120 else f"{seconds / 60:.0f} min"

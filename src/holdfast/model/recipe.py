@@ -41,7 +41,7 @@ class Recipe:
         """The digest of the installed dependencies; "" if there are none."""
         return _digest(self.packages, self.install, dict(self.inputs)) if self.install else ""
 
-    def made(self, release: str) -> tuple[str, ...]:
+    def built_digests(self, release: str) -> tuple[str, ...]:
         """Return the digests of those parts of a release that are built, not just copied from the directory."""
         files_digest, dependencies_digest = split_release_name(release)
         digests = [files_digest] if self.finish else []

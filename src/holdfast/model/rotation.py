@@ -28,12 +28,12 @@ class Phase(StrEnum):
         return self in (Phase.ACCEPT, Phase.SWITCH)
 
     @property
-    def following(self) -> "Phase":
+    def next_phase(self) -> "Phase":
         """The next phase; NONE after the last one."""
         phases = list(Phase)
         return phases[(phases.index(self) + 1) % len(phases)]
 
-    def accepted(self, secret: str) -> tuple[str, ...]:
+    def accepted_passwords(self, secret: str) -> tuple[str, ...]:
         """Return the marks of all passwords that a server must accept for a secret."""
         return (value(old_value_name(secret)), value(new_value_name(secret))) if self.overlaps else (value(secret),)
 

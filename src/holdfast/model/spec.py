@@ -41,7 +41,7 @@ class Options(Section, MemoryOptions):
         return False
 
     @property
-    def copies_itself(self) -> bool:
+    def makes_own_backups(self) -> bool:
         """Whether the engine makes its own backups, and needs repositories for them."""
         return False
 
@@ -95,12 +95,12 @@ class EntryOptions(Options):
         return bool(self.announce and not self.announce.dns)
 
     @property
-    def visited_as(self) -> str:
+    def visitor_host_header(self) -> str:
         """The ``Host`` header that a visitor's browser sends; "" if unknown."""
         return self.vip or ""
 
     @property
-    def balanced(self) -> bool:
+    def is_behind_balancer(self) -> bool:
         """Whether the edge is behind a load balancer."""
         return False
 
@@ -143,7 +143,7 @@ class SiteOptions(Options):
         return False
 
     @property
-    def keeps_jobs(self) -> bool:
+    def queues_jobs(self) -> bool:
         """Whether the application queues jobs for programs that run beside its web server."""
         return False
 
@@ -212,7 +212,7 @@ class Layer:
     owner: str = ""
 
     @property
-    def written(self) -> str:
+    def name_in_file(self) -> str:
         """The layer's name as written in the cluster file."""
         return self.name.partition(".")[0]
 
@@ -222,7 +222,7 @@ class Layer:
             return self
         return replace(self, options=self.options.model_copy(update={"vip": vip or None}))
 
-    def number_below(self, limit: int) -> int:
+    def name_hash(self, limit: int) -> int:
         """Return a hash of the layer's name below ``limit``. Adding or removing other layers does not change it."""
         return crc32(self.name.encode()) % limit
 
@@ -331,13 +331,13 @@ class Spec:
     def caches_of(self, application: Layer) -> tuple[Layer, ...]:
         """Return the caches that an application owns; a layer that is simply named ``cache`` comes first."""
         caches = (layer for layer in self.of_kind("cache") if layer.owner == application.name)
-        return tuple(sorted(caches, key=lambda layer: (layer.written != layer.kind, layer.name)))
+        return tuple(sorted(caches, key=lambda layer: (layer.name_in_file != layer.kind, layer.name)))
 
     def hosts_of(self, kind: str) -> tuple[str, ...]:
         """Return the names of all hosts that have a layer of a kind, sorted."""
         return tuple(sorted({host for layer in self.of_kind(kind) for host in layer.hosts}))
 
-    def pair(self, hosts: tuple[str, ...]) -> tuple[str, ...]:
+    def choose_pair(self, hosts: tuple[str, ...]) -> tuple[str, ...]:
         """Choose two hosts, in two zones if possible; sorted. Prefers hosts without a database, then the last."""
         databases = self.hosts_of("database")
         free = [host for host in hosts if host not in databases]
@@ -345,7 +345,7 @@ class Spec:
         zone = self.host(first).zone
         return tuple(sorted((first, *sorted(others, key=lambda host: self.host(host).zone == zone)[:1])))
 
-    def spread(self, chosen: Iterable[str], others: Iterable[str], count: int) -> tuple[str, ...]:
+    def spread_over_zones(self, chosen: Iterable[str], others: Iterable[str], count: int) -> tuple[str, ...]:
         """Return ``chosen``, filled up to ``count`` hosts from ``others``, in unused zones if possible; sorted."""
         selected = set(chosen)
         candidates = set(others) - selected

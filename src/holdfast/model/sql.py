@@ -35,7 +35,7 @@ class SqlLogin:
     stand_in: str = ""
 
     @property
-    def pieces(self) -> dict[str, str]:
+    def connection_variables(self) -> dict[str, str]:
         """The environment variables for programs that do not accept a URL."""
         return {
             "DB_HOST": self.host,
@@ -127,7 +127,7 @@ class SqlTerms(Terms):
     stand_in: Callable[[str], str] | None = None
 
     @property
-    def further_ports(self) -> tuple[int, ...]:
+    def extra_ports(self) -> tuple[int, ...]:
         """The ports of the role checks."""
         return tuple(sorted({self.leader.port, self.replica.port}))
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 class Ssh:
     """The SSH settings. ``operators``: the public keys that may log in, by name; empty if keys are not managed.
 
-    ``names_user``: the cluster file sets the user. Otherwise ``~/.ssh/config`` may override the default, root.
+    ``has_explicit_user``: the cluster file sets the user. Otherwise ``~/.ssh/config`` may override the default, root.
     """
 
     user: str
@@ -16,4 +16,4 @@ class Ssh:
     key: str
     operators: Mapping[str, str] = field(default_factory=dict)
     jump: str = ""
-    names_user: bool = False
+    has_explicit_user: bool = False

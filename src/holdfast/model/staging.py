@@ -20,7 +20,7 @@ class Staging:
     host: str
 
     @property
-    def noted(self) -> str:
+    def vault_text(self) -> str:
         """The text that represents the copy in the vault."""
         return f"{self.domain} on {self.host}"
 

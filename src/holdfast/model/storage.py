@@ -167,8 +167,8 @@ def _default_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     exposed = exposed_hosts(spec)
     safe = tuple(host for host in layer.hosts if host not in exposed)
     if len(safe) == 1:
-        return spec.spread(safe, layer.hosts, 2)
-    return spec.pair(safe or layer.hosts)
+        return spec.spread_over_zones(safe, layer.hosts, 2)
+    return spec.choose_pair(safe or layer.hosts)
 
 
 def exposed_hosts(spec: Spec) -> frozenset[str]:

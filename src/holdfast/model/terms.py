@@ -11,7 +11,7 @@ class Terms:
     kind: ClassVar[str]
 
     @property
-    def further_ports(self) -> tuple[int, ...]:
+    def extra_ports(self) -> tuple[int, ...]:
         """Ports that clients use besides that of the offer."""
         return ()
 
@@ -73,7 +73,7 @@ class LocalSqlTerms(Terms):
     plain_ports: tuple[int, ...] = ()
 
     @property
-    def further_ports(self) -> tuple[int, ...]:
+    def extra_ports(self) -> tuple[int, ...]:
         """The replica port, and the ports without TLS."""
         return (self.replica_port, *self.plain_ports)
 

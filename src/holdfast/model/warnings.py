@@ -5,7 +5,9 @@ from enum import Enum, unique
 
 PASSWORD_LOGIN = "SSH accepts passwords, which attackers can guess"  # noqa: S105
 # The remedy for that. sshd uses the first value that it reads, so the file's name sorts first.
-KEYS_ONLY = "write PasswordAuthentication no into /etc/ssh/sshd_config.d/00-keys.conf, then systemctl reload ssh"
+KEYS_ONLY_REMEDY = (
+    "write PasswordAuthentication no into /etc/ssh/sshd_config.d/00-keys.conf, then systemctl reload ssh"
+)
 
 
 @unique
@@ -79,7 +81,7 @@ class Code(Enum):
 
 
 # Warnings about data at risk. The member still serves, so gates pass, but the cluster is not reported healthy.
-GRAVE = frozenset(
+DATA_AT_RISK_CODES = frozenset(
     {
         Code.ACCOUNTS_DRIFT,
         Code.ARCHIVING_FAILING,
@@ -94,11 +96,11 @@ GRAVE = frozenset(
 )
 
 # One warning: its code, and a sentence for a person.
-Warned = tuple[Code, str]
+CodedWarning = tuple[Code, str]
 Warnings = Mapping[Code, str]
 
 
-def by_code(warnings: Iterable[Warned]) -> Warnings:
+def by_code(warnings: Iterable[CodedWarning]) -> Warnings:
     """Group warning texts by code. Texts with the same code are joined, and empty texts are dropped."""
     texts: dict[Code, list[str]] = {}
     for code, text in warnings:

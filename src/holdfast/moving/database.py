@@ -62,13 +62,13 @@ class Database:
 
 def has_database(design: Design, application: str) -> bool:
     """Return whether a layer uses a database."""
-    context = design.contexts[design.of(design.serving(application))[0]]
+    context = design.contexts[design.of(design.member_name_for(application))[0]]
     return bool(context.bound(SqlTerms) and context.bound(LocalSqlTerms))
 
 
 def find_database(design: Design, application: str) -> Database:
     """Return the database that a layer uses. Raises UsageError when it has none."""
-    members = design.of(design.serving(application))
+    members = design.of(design.member_name_for(application))
     context = design.contexts[members[0]]
     servers, routes = context.bound(SqlTerms), context.bound(LocalSqlTerms)
     if not has_database(design, application):
@@ -89,9 +89,9 @@ def find_database(design: Design, application: str) -> Database:
 
 def read_dump_contents(source: InputFile, database: Database) -> DumpContents:
     """Read a whole dump. Raises DumpError when it cannot be loaded into a database."""
-    if not database.dumps.known(source.begin()):
+    if not database.dumps.recognizes(source.begin()):
         problem = f"{source.path} is not a dump for layer {database.layer}"
-        raise DumpError(f"{problem}. That takes {database.dumps.takes}")
+        raise DumpError(f"{problem}. That takes {database.dumps.format_description}")
     sizes = list[int]()
 
     def measure_pieces() -> Iterator[bytes]:
@@ -212,7 +212,7 @@ async def run_script(session: BulkSession, script: SqlScript[T], when_lost: str 
             result: T = stop.value
             return result
         try:
-            answer = (await session.pour(query.text, query.data)).rows
+            answer = (await session.run_script(query.text, query.data)).rows
         except RefusedError as error:
             answer = Refusal(str(error))
             if not query.may_fail:
@@ -242,12 +242,12 @@ async def load(access: Access, source: InputFile, tables: Iterable[str], replace
         async with access.as_temporary_account(name + TRIAL_SUFFIX) as session:
             _, rows = await fill(session, name + TRIAL_SUFFIX)
         return LoadResult(rows)
-    if not dumps.beside:
+    if not dumps.load_target:
         async with access.as_application() as session:
             return await _put_in_place(session, *await fill(session, name))
     try:
-        async with access.as_temporary_account(dumps.beside(name)) as session:
-            in_place, rows = await fill(session, dumps.beside(name))
+        async with access.as_temporary_account(dumps.load_target(name)) as session:
+            in_place, rows = await fill(session, dumps.load_target(name))
         async with access.as_application() as session:
             return await _put_in_place(session, in_place, rows)
     except BaseException:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path, PurePosixPath
 
-from holdfast.design.load import IGNORED, MAX_SOURCE_FILES, FileIds
+from holdfast.design.load import IGNORED_NAMES, MAX_SOURCE_FILES, FileIds
 from holdfast.host import files, records
 from holdfast.runner.errors import RunError
 
@@ -85,7 +85,7 @@ def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -
         return "git would take its folder for a repository, and run what that says"
     if parts[-1].lower() == VENV_MARKER:
         return "editors would take its folder for a Python environment, and run what is in it"
-    if IGNORED.intersection(parts):
+    if IGNORED_NAMES.intersection(parts):
         return "no release has such a folder"
     if not 0 <= size_bytes <= FILE_BYTES_MAX:
         return f"it has more than {FILE_BYTES_MAX >> 20} MB"

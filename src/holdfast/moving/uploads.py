@@ -17,7 +17,7 @@ from holdfast.design.design import Design
 from holdfast.host import files
 from holdfast.model.dump import DumpError
 from holdfast.model.errors import UsageError
-from holdfast.model.folders import shared
+from holdfast.model.folders import shared_folder_paths
 from holdfast.model.member import Member
 from holdfast.model.spec import SiteOptions
 from holdfast.model.terms import SharedFolderTerms
@@ -154,13 +154,13 @@ def find_upload_folders(design: Design, application: str, folder: str) -> tuple[
     candidates = tuple(options.shared_files(design.spec)) or declared
     if folder not in declared and (folder or len(candidates) > 1):
         raise UsageError(f"which folder of {application}? --into takes one of: {', '.join(declared)}")
-    component = design.components[design.serving(application)]
+    component = design.components[design.member_name_for(application)]
 
     def make_folder(member: Member) -> UploadFolder:
         host_command, context = component.releases.host_command, design.contexts[member]
         name = folder or candidates[0]
         upload_folder = UploadFolder(member, name, lambda argv: host_command(context, argv) if host_command else argv)
-        if not (path := shared(context.spec, context.layer).get(name, "")):
+        if not (path := shared_folder_paths(context.spec, context.layer).get(name, "")):
             return upload_folder
         terms = context.bound(SharedFolderTerms)[0].offer.terms
         copy_path = terms.local_copy + path.removeprefix(terms.mounted)
@@ -169,7 +169,7 @@ def find_upload_folders(design: Design, application: str, folder: str) -> tuple[
             upload_folder, is_shared=True, bulk_load=BulkLoad(terms.bulk_load, path), local_copy=local_copy
         )
 
-    return tuple(make_folder(member) for member in design.of(design.serving(application)))
+    return tuple(make_folder(member) for member in design.of(design.member_name_for(application)))
 
 
 def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUploads]:

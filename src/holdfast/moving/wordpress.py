@@ -18,7 +18,7 @@ from holdfast.host import files
 from holdfast.model.dump import Dumps, Fits
 from holdfast.model.errors import KnownError
 from holdfast.model.fields import quote_input
-from holdfast.model.htaccess import SETS_OURS
+from holdfast.model.htaccess import SETS_MANAGED_SETTING
 from holdfast.model.templates import render
 from holdfast.moving import wp_config
 from holdfast.moving.addresses import Relocation
@@ -209,7 +209,7 @@ def _rewrite_settings(site: OldSite, origin: Origin, name: str) -> str:
     else:
         longest_first = sorted(origin.folders, key=len, reverse=True)
         new = re.sub(rf"(?:{'|'.join(map(re.escape, longest_first))})(?=/)", LIVE, old) if longest_first else old
-        new = without_canonical_redirect(SETS_OURS.sub("\n", new), origin.hosts)
+        new = without_canonical_redirect(SETS_MANAGED_SETTING.sub("\n", new), origin.hosts)
     new = wp_config.rewrite_config(new) if name == CONFIG else new
     return new if new != old else ""
 

@@ -59,9 +59,9 @@ async def run_concurrently(work: Mapping[str, Awaitable[None]]) -> None:
 
 async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
     """Send an archive to a host and unpack it there. Raises RunError with the host and the reason."""
-    wire, packed = ctx.fleet.wires[host], ctx.packed(archive.digest)
+    wire, packed = ctx.fleet.wires[host], ctx.archive_path(archive.digest)
     try:
-        await send_archive.send_pieces(host, wire, archive.path, pieces_of(packed), ctx.packed, ctx.tell)
+        await send_archive.send_pieces(host, wire, archive.path, pieces_of(packed), ctx.archive_path, ctx.tell)
         await send_archive.send_for_unpacking(
             wire, packed, path=archive.path, beside=archive.beside, unit=archive.unit
         )
@@ -71,7 +71,7 @@ async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
 
 async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -> None:
     """Send one ``act`` request and report its events. Raises RunError with the host and the reason."""
-    full_request = {"remove": [], "stop": [], "members": [], "vault": ctx.vault, "version": __version__} | request
+    full_request = {"remove": [], "stop": [], "members": [], "vault": ctx.vault_id, "version": __version__} | request
     starting_unit = ""
     try:
         async for event in agent.events(wire, "act", full_request):

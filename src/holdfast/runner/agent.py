@@ -45,14 +45,16 @@ def _required_modules(helper: str) -> list[tuple[str, str]]:
     return parents + [(name, module_source(name)) for name in needed]
 
 
-def source(name: str) -> str:
+def read_helper_source(name: str) -> str:
     """Return the source of a helper module."""
     return (files(_PACKAGE) / f"{name}.py").read_text()
 
 
-def encode_request(helper: str, request: Data, stay: bool = False) -> bytes:
-    """Encode a request as one line for the server's stdin. With ``stay``, the helper then waits for another one."""
-    data = json.dumps({"modules": _required_modules(helper), "request": {"ask": helper} | request, "stay": stay})
+def encode_request(helper: str, request: Data, keep_running: bool = False) -> bytes:
+    """Encode a request as one line for the server's stdin. With ``keep_running``, the helper then waits for another one."""
+    data = json.dumps(
+        {"modules": _required_modules(helper), "request": {"ask": helper} | request, "stay": keep_running}
+    )
     return base64.b64encode(zlib.compress(data.encode(), 1)) + b"\n"
 
 
@@ -64,7 +66,7 @@ async def events(
     Raises HelperError if the request fails, and WireError if the connection is lost.
     """
     answered = False
-    request_line = encode_request(helper, request, stay=stream is None)
+    request_line = encode_request(helper, request, keep_running=stream is None)
     async for line in (
         wire.exchange(ARGV, request_line) if stream is None else wire.lines(ARGV, _prepend(request_line, stream))
     ):

@@ -18,7 +18,7 @@ from holdfast.runner.onhost.build import FOLDER
 from holdfast.runner.onhost.pieces import PIECE_NAME_PATTERN
 from holdfast.runner.plan import redact_secrets
 from holdfast.runner.releases import Releases, SplitTree, Tree, is_piece, pack, pack_to_bytes, pieces_of, split_tree
-from holdfast.runner.send_archive import Tell, send_pieces
+from holdfast.runner.send_archive import EventCallback, send_pieces
 from holdfast.wire.base import Wire, single_chunk
 
 # A build's output goes to all other servers, so a compromised server must not be able to reach them through it.
@@ -29,26 +29,26 @@ COMPROMISE_WARNING = "the build was discarded. Check that server for a compromis
 class Build:
     """The inputs of a release's build.
 
-    ``source``: the application's files. ``given``: secret variables for the build commands, such as the password of
-    a registry. ``shared``: the pieces of the application's earlier releases, which the server need not send back.
+    ``source``: the application's files. ``secret_variables``: secret variables for the build commands, such as the password of
+    a registry. ``known_pieces``: the pieces of the application's earlier releases, which the server need not send back.
     """
 
     release: str
     recipe: Recipe
     source: Tree
-    given: Mapping[str, str]
-    shared: frozenset[str] = frozenset()
+    secret_variables: Mapping[str, str]
+    known_pieces: frozenset[str] = frozenset()
 
 
-async def build(host: str, wire: Wire, job: Build, releases: Releases, report: Tell) -> None:
+async def build(host: str, wire: Wire, job: Build, releases: Releases, report: EventCallback) -> None:
     """Build the missing parts of a release. On failure, store nothing and raise RunError with the last output."""
     release_digest, dependencies_digest = split_release_name(job.release)
     digests = {"release": release_digest, "dependencies": dependencies_digest}
     missing = [name for name, digest in digests.items() if digest in releases.missing(job.release)]
-    selection = {"wanted": missing, "there": sorted(job.shared)}
+    selection = {"wanted": missing, "there": sorted(job.known_pieces)}
     folders = dict(zip(("own", "needed"), release_directories(job.recipe.home, job.release), strict=True))
-    environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.given.items())
-    hidden = {text: name for name, text in job.given.items()}
+    environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.secret_variables.items())
+    hidden = {text: name for name, text in job.secret_variables.items()}
     request = asdict(job.recipe) | folders | selection | {"given": environment}
     with ExitStack() as stack:
         # The file opened first is stored last, so a release exists only once all contents that it names do.
@@ -66,7 +66,7 @@ async def build(host: str, wire: Wire, job: Build, releases: Releases, report: T
                             part in digests.values() or not _is_valid_piece_name(part, releases)
                         ):
                             raise RunError(f"{host} sent {part!r}, which was not requested: {COMPROMISE_WARNING}")
-                        files[part] = stack.enter_context(releases.receiving(digests.get(part, part)))
+                        files[part] = stack.enter_context(releases.open_new_archive(digests.get(part, part)))
                     files[part].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
                     text, waiting = redact_secrets(event["text"], hidden), event["event"] == "progress"
@@ -77,7 +77,7 @@ async def build(host: str, wire: Wire, job: Build, releases: Releases, report: T
             file.flush()
             path = Path(file.name)
             # Every piece that a release names is sent to its hosts, including this one: allow no other application's.
-            allowed = job.shared | files.keys() if part == "release" else frozenset()
+            allowed = job.known_pieces | files.keys() if part == "release" else frozenset()
             is_valid = pieces_of(path) <= allowed if part in digests else is_piece(part, path)
             if not is_valid:
                 raise RunError(f"{host} sent {part} with invalid content: {COMPROMISE_WARNING}")
@@ -86,11 +86,11 @@ async def build(host: str, wire: Wire, job: Build, releases: Releases, report: T
 def _is_valid_piece_name(name: str, releases: Releases) -> bool:
     """Return whether a name is a valid piece name that would not overwrite a release in the store."""
     return bool(PIECE_NAME_PATTERN.fullmatch(name)) and (
-        name not in releases.there() or is_piece(name, releases.packed(name))
+        name not in releases.stored_digests() or is_piece(name, releases.archive_path(name))
     )
 
 
-async def _send_pieces(host: str, wire: Wire, source_folder: str, source: Tree, report: Tell) -> SplitTree:
+async def _send_pieces(host: str, wire: Wire, source_folder: str, source: Tree, report: EventCallback) -> SplitTree:
     """Split a source, send its pieces to the build server, and return the split. Raises HelperError."""
     with TemporaryDirectory() as temp_folder:
         parts, outgoing = split_tree(source, Path(temp_folder)), Path(temp_folder, "outgoing")

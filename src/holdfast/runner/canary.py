@@ -11,7 +11,7 @@ from holdfast.wire.base import Wire, WireError
 
 async def try_canaries(cluster: Cluster) -> list[Canary]:
     """Test each off-site storage from one server; all servers have the same keys. Raises UnreachableError."""
-    keys = cluster.design.by_host(lambda engine: engine.backups.storage_keys)
+    keys = cluster.design.hook_results_by_host(lambda engine: engine.backups.storage_keys)
     if not keys or not folder_of(cluster.design.spec):
         return []
     async with cluster.reachable() as fleet:

@@ -9,7 +9,7 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 
-from holdfast.design.cluster_status import NOT_ASKED, Status, judge
+from holdfast.design.cluster_status import NOT_ASKED, Status, derive_status
 from holdfast.design.design import Design
 from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.backup import Backups
@@ -36,8 +36,8 @@ from holdfast.runner import (
 from holdfast.runner.builds import Build
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.fleet import Connect, Fleet, connected, list_backups, look, observe, survey
-from holdfast.runner.gate import roles_of
+from holdfast.runner.fleet import Connect, Fleet, connected, inspect_hosts, list_backups, observe, survey
+from holdfast.runner.gate import observe_roles
 from holdfast.runner.key_pairs import fetch_public_keys
 from holdfast.runner.lock import locked
 from holdfast.runner.mail import find_mail_left_behind
@@ -67,7 +67,7 @@ class StaleError(KnownError):
 class Cluster:
     """A cluster file with its design, its vault and the means to reach its hosts.
 
-    ``without``: hosts excluded on purpose. ``drawn``: returns the design's values that are rendered locally.
+    ``without``: hosts excluded on purpose. ``render_local_values``: returns the design's values that are rendered locally.
     """
 
     file: Path
@@ -77,7 +77,7 @@ class Cluster:
     tell: Callable[[Event], None]
     gate_timeout_s: float = gate.TIMEOUT_S
     without: frozenset[str] = frozenset()
-    drawn: Callable[[], Mapping[str, str]] = dict
+    render_local_values: Callable[[], Mapping[str, str]] = dict
     reach: Reach | None = None
 
     async def plan(self) -> Plan:
@@ -96,16 +96,18 @@ class Cluster:
             # Always choose the same host, which still has its previous build.
             host = max(app_hosts or fleet.wires)
             releases = Releases.beside(self.file)
-            job = Build(release, recipe, source, self.vault.given_to(layer, recipe.secrets), releases.pieces(layer))
+            job = Build(
+                release, recipe, source, self.vault.operator_secrets_of(layer, recipe.secrets), releases.pieces(layer)
+            )
             await builds.build(host, fleet.wires[host], job, releases, self.tell)
 
     async def status(self, thorough: bool = False) -> Status:
         """Return the current status, with the root causes of problems; ``thorough``: see `with_root_causes`."""
         # Rendering these pages is slow, and needless here: drift is found by the digests in the servers' ledgers.
-        values = replace(self, drawn=lambda: {PICTURE: "", RUNBOOK: ""})._values
+        values = replace(self, render_local_values=lambda: {PICTURE: "", RUNBOOK: ""})._values
         async with self.connected() as fleet:
             readings = await survey(self.design, fleet)
-            return judge(self.design, await with_root_causes(self.design, fleet, values, readings, thorough))
+            return derive_status(self.design, await with_root_causes(self.design, fleet, values, readings, thorough))
 
     async def pull_state(self, key: str) -> state.JoinResult:
         """Fetch the newest state from the servers, or else from off-site storage. Raises RunError."""
@@ -148,14 +150,14 @@ class Cluster:
             async for line in logs.follow(self.design, fleet, query, self.tell):
                 yield line
 
-    async def prepared(self, component: str) -> Mapping[str, datetime]:
+    async def fetch_migration_times(self, component: str) -> Mapping[str, datetime]:
         """Return the releases for which an application's data was prepared, with the times; empty if unknown."""
         async with self.connected() as fleet:
             return await post_restore.fetch_migration_times(self.design, fleet, component) or {}
 
     async def alerts(self) -> tuple[ActiveAlert, ...]:
         """Return the active alerts, urgent ones first. Raises RunError if no host can list them."""
-        answers = await self._run_alert_command(lambda commands: commands.listing)
+        answers = await self._run_alert_command(lambda commands: commands.list_argv)
         reasons = []
         for commands, host, output in answers:
             try:
@@ -166,7 +168,7 @@ class Cluster:
 
     async def try_alerts(self) -> str:
         """Send a test alert; return the host from which all receivers accepted it. Raises RunError if none."""
-        answers = await self._run_alert_command(lambda commands: commands.trial)
+        answers = await self._run_alert_command(lambda commands: commands.test_argv)
         for _, host, output in answers:
             if not output.exit_code:
                 return host
@@ -180,7 +182,9 @@ class Cluster:
         """Run a command on the hosts that send alerts, one after the other, until it succeeds."""
         answers = []
         async with self.reachable() as fleet:
-            for host, commands in self.design.by_host(lambda engine: engine.monitoring.alert_commands).items():
+            for host, commands in self.design.hook_results_by_host(
+                lambda engine: engine.monitoring.alert_commands
+            ).items():
                 if host in fleet.wires and (argv := command(commands)):
                     answers.append((commands, host, await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)))
                     if not answers[-1][2].exit_code:
@@ -188,7 +192,7 @@ class Cluster:
         # The successful attempt, if any, comes first.
         return answers[::-1]
 
-    async def search(
+    async def find_recovery_targets(
         self, component: str, requested: str, readings: Mapping[Member, Reading]
     ) -> tuple[RecoveryTarget, ...]:
         """Return the recovery targets that match the operator's request, querying the leader first.
@@ -235,13 +239,13 @@ class Cluster:
             if isinstance(step, Plan):
                 refuse_takeovers(step, take_over)
         with record_run(self.file, operation.command, self.design.digest) as run:
-            async with self.operating(run, operation.command) as ctx:
+            async with self.begin_run(run, operation.command) as ctx:
                 for step in operation.steps:
                     match step:
                         case Plan():
                             run.write("plan.json", step.as_json())
                             is_fresh = time.monotonic() - operation.planned_s < FRESH_PLAN_S
-                            plan = step if is_fresh else await self._confirmed(ctx, step)
+                            plan = step if is_fresh else await self._recheck_plan(ctx, step)
                             await self._converge(ctx, plan, operation.command, begin)
                         case Restart():
                             await converge.restart(ctx, step.component)
@@ -252,19 +256,19 @@ class Cluster:
                         case _:
                             await remote_tasks.carry_out(ctx, step)
                 if any(isinstance(step, Plan) for step in operation.steps):
-                    Releases.beside(self.file).settle()
+                    Releases.beside(self.file).mark_live()
                 # End the run first, so that the history on the servers includes its outcome.
                 run.end("done")
-                await self.keep_state(ctx, operation.command, interim=False)
+                await self.save_state(ctx, operation.command, interim=False)
 
     async def remove(self) -> None:
         """Remove the cluster from its servers, but keep the data. Raises LockedError, RunError."""
         with record_run(self.file, "remove", self.design.digest) as run:
-            async with self.operating(run, "remove") as ctx:
+            async with self.begin_run(run, "remove") as ctx:
                 await removal.remove_cluster(ctx)
         forget_layout(self.vault.path.parent)
 
-    async def _confirmed(self, ctx: RunContext, plan: Plan) -> Plan:
+    async def _recheck_plan(self, ctx: RunContext, plan: Plan) -> Plan:
         fresh = await self._plan_on(ctx.fleet)
         if failures := [f"{host}: {reason}" for host, reason in fresh.unreachable.items()]:
             # The fresh plan lacks the changes of these hosts, although they may still be needed.
@@ -277,12 +281,12 @@ class Cluster:
         # In a thread: packing a large release takes longer than the lock survives without a heartbeat.
         await asyncio.to_thread(begin)
         # Copy the state before the servers get new secrets: if this computer is lost meanwhile, so are the secrets.
-        await self.keep_state(ctx, command)
-        keep_state = partial(self.keep_state, command=command)
+        await self.save_state(ctx, command)
+        keep_state = partial(self.save_state, command=command)
         await self._transition().carry_out(ctx, plan, command, self._values, keep_state)
-        self.vault.remember(await fetch_public_keys(self.design, ctx.fleet, self.vault.public_keys))
+        self.vault.store_public_keys(await fetch_public_keys(self.design, ctx.fleet, self.vault.public_keys))
 
-    async def keep_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
+    async def save_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
         """Save the vault, and update the servers' copies of the state."""
         key = self.vault.recovery_key
         self.vault.save()
@@ -291,11 +295,11 @@ class Cluster:
             ctx.say(f"{host} still has an older copy of the cluster's state: {reason}")
 
     @asynccontextmanager
-    async def operating(self, run: Run, command: str) -> AsyncIterator[RunContext]:
+    async def begin_run(self, run: Run, command: str) -> AsyncIterator[RunContext]:
         """Take the lock and yield the context of a run. Raises LockedError, UnreachableError, RunError."""
 
         def tell(event: Event) -> None:
-            run.note(event)
+            run.append_event(event)
             self.tell(event)
 
         async with self.connected() as fleet, locked(fleet, command) as running_tasks:
@@ -307,8 +311,8 @@ class Cluster:
             stamps = [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()]
             state.refuse_stale(stamps, self.vault.path.parent)
             values = self._values()
-            packed = Releases.beside(self.file).packed
-            hidden = self.vault.hidden()
+            packed = Releases.beside(self.file).archive_path
+            hidden = self.vault.secret_names()
             ctx = RunContext(self.design, fleet, values, self.vault.id, packed, tell, self.gate_timeout_s, hidden)
             for host, task in running_tasks.items():
                 await remote_tasks.follow(ctx, host, task)
@@ -318,11 +322,11 @@ class Cluster:
                 if stamps:
                     # Colleagues must find failures in the history, too.
                     run.end(f"failed: {error}")
-                    await self.keep_state(ctx, command)
+                    await self.save_state(ctx, command)
                 raise
 
     @asynccontextmanager
-    async def undisturbed(self, command: str) -> AsyncIterator[Fleet]:
+    async def hold_lock(self, command: str) -> AsyncIterator[Fleet]:
         """Yield the fleet under the lock, so that nobody else changes the cluster. Raises LockedError."""
         async with self.connected() as fleet, locked(fleet, command):
             yield fleet
@@ -339,25 +343,27 @@ class Cluster:
             yield fleet
 
     async def _plan_on(self, fleet: Fleet) -> Plan:
-        self.vault.remember(await fetch_public_keys(self.design, fleet, self.vault.public_keys))
-        host_states, unreachable = await look(self.design, fleet, self._values())
+        self.vault.store_public_keys(await fetch_public_keys(self.design, fleet, self.vault.public_keys))
+        host_states, unreachable = await inspect_hosts(self.design, fleet, self._values())
         Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()
-        self._refuse_foreign(host_states)
+        self._refuse_incompatible_hosts(host_states)
         state.refuse_stale((host.ledger["state"] for host in host_states.values()), self.vault.path.parent)
-        plan = make_plan(self.design, host_states, unreachable, self.vault.hidden())
-        moves = await self._transition().checked(fleet, host_states)
+        plan = make_plan(self.design, host_states, unreachable, self.vault.secret_names())
+        moves = await self._transition().check_and_describe(fleet, host_states)
         plan = replace(plan, moves=moves, notes=(*plan.notes, *await find_mail_left_behind(plan, fleet)))
         restarted = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
-        return with_roles(plan, self.design, await roles_of(self.design, fleet, restarted)) if restarted else plan
+        return (
+            with_roles(plan, self.design, await observe_roles(self.design, fleet, restarted)) if restarted else plan
+        )
 
     def _transition(self) -> Transition:
         reach = self.reach or (lambda host: self.connect(host.name))
         return transition_to(self.design, self.vault.path.parent, self.without, reach)
 
     def _values(self, design: Design | None = None) -> dict[str, str]:
-        return {**self.vault.values_for(design or self.design, authority.now()), **self.drawn()}
+        return {**self.vault.values_for(design or self.design, authority.now()), **self.render_local_values()}
 
-    def _refuse_foreign(self, host_states: Mapping[str, HostState]) -> None:
+    def _refuse_incompatible_hosts(self, host_states: Mapping[str, HostState]) -> None:
         for host, host_state in host_states.items():
             applied_by = host_state.ledger.get("version", "")
             refuse_newer(host, applied_by)

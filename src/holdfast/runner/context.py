@@ -13,19 +13,19 @@ from holdfast.runner.fleet import Fleet
 class RunContext:
     """The context of one run on a cluster.
 
-    ``packed``: returns the archive file for a digest in the release store. ``gate_timeout_s``: how long a changed
-    member may take to become healthy. ``hidden``: maps secret values, which must never be printed, to their names.
+    ``archive_path``: returns the archive file for a digest in the release store. ``gate_timeout_s``: how long a changed
+    member may take to become healthy. ``secret_names``: maps secret values, which must never be printed, to their names.
     ``successors``: by component, the candidate hosts for its leader, best first; by default the engine chooses.
     """
 
     design: Design
     fleet: Fleet
     values: Mapping[str, str]
-    vault: str
-    packed: Callable[[str], Path]
+    vault_id: str
+    archive_path: Callable[[str], Path]
     tell: Callable[[Event], None]
     gate_timeout_s: float
-    hidden: Mapping[str, str] = field(default_factory=dict)
+    secret_names: Mapping[str, str] = field(default_factory=dict)
     successors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     def say(self, text: str, **facts: str | float) -> None:

@@ -15,11 +15,11 @@ from holdfast.runner.acting import Requests, act, act_on_hosts, run_concurrently
 from holdfast.runner.context import RunContext
 from holdfast.runner.drain import drained, undrain_member
 from holdfast.runner.errors import GateError, RunError
-from holdfast.runner.fleet import Fleet, look
+from holdfast.runner.fleet import Fleet, inspect_hosts
 from holdfast.runner.gate import (
     count_standbys,
     is_leader,
-    lasting,
+    members_receiving_copy,
     observe_only,
     wait_for,
     wait_for_standbys,
@@ -40,7 +40,7 @@ async def apply(ctx: RunContext, plan: Plan) -> None:
     await prepare(ctx, plan)
     ctx = await ensure_key_pairs(ctx)
     await take_over(ctx, plan)
-    await _deliver(ctx, plan)
+    await _deliver_releases(ctx, plan)
     stages = stages_from_first_change(ctx.design, plan)
     readings = await observe_only(ctx, tuple(member for stage in stages for member in _reachable_members(ctx, stage)))
     for stage in stages:
@@ -60,7 +60,7 @@ async def apply_component(ctx: RunContext, *stage: str) -> None:
     changes = (change for pending in (await stage_changes(ctx, members)).values() for change in pending)
     plan = Plan(ctx.design.spec.name, ctx.design.digest, tuple(changes))
     await prepare(ctx, plan)
-    await _deliver(ctx, plan)
+    await _deliver_releases(ctx, plan)
     await _apply_stage(ctx, stage, await observe_only(ctx, members))
 
 
@@ -79,7 +79,7 @@ async def prepare(ctx: RunContext, plan: Plan) -> None:
     await act_on_hosts(ctx, requests)
 
 
-async def _deliver(ctx: RunContext, plan: Plan) -> None:
+async def _deliver_releases(ctx: RunContext, plan: Plan) -> None:
     """Deliver new releases to all hosts in parallel, so that no member is drained during a transfer.
 
     A live release that is damaged is repaired later, when its member is changed.
@@ -132,7 +132,7 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], before: Mapping[Me
             await wait_for(ctx, touched)
             return
         # A step may have been deferred until the member has a full copy of its data.
-        await wait_for(ctx, touched, lasting)
+        await wait_for(ctx, touched, members_receiving_copy)
         done = find_completed_once_keys(ctx.design, members, changes)
         if pending_once := find_pending_once_parts(ctx.design, changes, done):
             await _run_once_parts(ctx, pending_once, changes)
@@ -164,17 +164,17 @@ def _reachable_members(ctx: RunContext, stage: Iterable[str]) -> tuple[Member, .
 
 async def stage_changes(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, tuple[Change, ...]]:
     """Return the current changes by member; the plan may be out of date by the time they are made."""
-    host_states = await _look_at(ctx, members)
+    host_states = await _fetch_host_states(ctx, members)
     by_member = {
         member: member_changes(member, ctx.design.parts[member], host_states[member.host], {}) for member in members
     }
     return {member: changes for member, changes in by_member.items() if changes}
 
 
-async def _look_at(ctx: RunContext, members: tuple[Member, ...]) -> dict[str, HostState]:
+async def _fetch_host_states(ctx: RunContext, members: tuple[Member, ...]) -> dict[str, HostState]:
     hosts = {member.host for member in members}
     fleet = Fleet({host: wire for host, wire in ctx.fleet.wires.items() if host in hosts}, {})
-    host_states, failures = await look(ctx.design, fleet, ctx.values, frozenset(members))
+    host_states, failures = await inspect_hosts(ctx.design, fleet, ctx.values, frozenset(members))
     if failures:
         raise RunError("; ".join(f"{host}: {reason}" for host, reason in failures.items()))
     return host_states
@@ -276,7 +276,7 @@ async def _change_together(
     ctx: RunContext, members: tuple[Member, ...], changes: Mapping[Member, tuple[Change, ...]]
 ) -> None:
     ctx.say(f"changing {', '.join(member.name for member in members)}")
-    parts = {member: _parts_to_act(ctx.design, member, changes[member]) for member in members}
+    parts = {member: _select_parts_to_apply(ctx.design, member, changes[member]) for member in members}
     # A step may affect all members, so steps run only after every host has accepted its files.
     for is_step_pass in (False, True):
         selected = {
@@ -293,12 +293,12 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
     if await switch_over(ctx, member):
         await wait_for_standbys(ctx, member.component, standby_count)
     async with drained(ctx, member):
-        parts = _parts_to_act(ctx.design, member, changes)
+        parts = _select_parts_to_apply(ctx.design, member, changes)
         try:
             await act_on_hosts(ctx, {member.host: [(member, parts)]}, find_units_to_restart({member: changes}))
         except RunError:
             with suppress(RunError):
-                await _put_back_untouched(ctx, member, changes)
+                await _undrain_if_unchanged(ctx, member, changes)
             raise
         if await gate.needs_steps(ctx, member):
             # The change needs a step that `select_due_changes` defers, such as a restart
@@ -310,7 +310,7 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
     await wait_for_standbys(ctx, member.component, standby_count)
 
 
-async def _put_back_untouched(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
+async def _undrain_if_unchanged(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
     """Undrain a member if it rejected its changes and is still healthy. Raises RunError."""
     remaining_keys = {change.key for change in (await stage_changes(ctx, (member,))).get(member, ())}
     untouched = all(change.key in remaining_keys for change in changes if _interrupts([change]))
@@ -337,7 +337,7 @@ def find_units_to_restart(changes: Mapping[Member, Iterable[Change]]) -> dict[Me
     return {member: [key.removeprefix("unit:") for key in keys] for member, keys in units.items()}
 
 
-def _parts_to_act(design: Design, member: Member, changes: Iterable[Change]) -> list[Part]:
+def _select_parts_to_apply(design: Design, member: Member, changes: Iterable[Change]) -> list[Part]:
     """Return the parts to send, in design order. Non-interrupting steps always go: they check if they are due."""
     keys = {change.key for change in changes}
     return [

@@ -16,8 +16,8 @@ OUTAGE_GAP, NEW_CAUSE_GAP = timedelta(seconds=60), timedelta(seconds=15)
 FREEZE_THRESHOLD = timedelta(seconds=6)
 # The journal's first message after a boot, and its last one before a clean shutdown.
 STARTED, STOPPED = "Journal started", "Journal stopped"
-CUT_OFF = "{host} kept running but could not reach the other hosts: its network failed"
-STOOD_STILL = "{host} was frozen for {seconds} s, then resumed"
+NETWORK_FAILED = "{host} kept running but could not reach the other hosts: its network failed"
+WAS_FROZEN = "{host} was frozen for {seconds} s, then resumed"
 LOST_POWER = "{host} went down without warning (power loss or kernel crash), and started again at {back}"
 RESTARTED = "{host} was shut down cleanly, and started again at {back}"
 SILENT = "{host} has been silent since: it is off or unreachable"
@@ -65,7 +65,11 @@ def _group_outages(reports: list[ReportedEvent]) -> list[tuple[ReportedEvent, li
             groups.append([])
         groups[-1] += burst
     merged_groups = [_merge_duplicates(group) for group in groups]
-    return [(_find_cause(group), group) for group in merged_groups if any(report.rank.begins for report in group)]
+    return [
+        (_find_cause(group), group)
+        for group in merged_groups
+        if any(report.rank.can_start_outage for report in group)
+    ]
 
 
 def _split_bursts(reports: list[ReportedEvent]) -> Iterator[list[ReportedEvent]]:
@@ -97,7 +101,7 @@ def _find_cause(reports: Iterable[ReportedEvent]) -> ReportedEvent:
 
     An isolated host reports all others as unreachable, so within a rank the host that most others report wins.
     """
-    causes = (report for report in reports if report.rank.begins)
+    causes = (report for report in reports if report.rank.can_start_outage)
     return min(
         causes, key=lambda report: (report.rank, -len(report.reporters - {report.event.host}), report.event.at)
     )
@@ -145,7 +149,7 @@ def _explain_host_silence(host: str, at: datetime, host_lines: Sequence[LogLine]
             template = RESTARTED if before.text.startswith(STOPPED) else LOST_POWER
             return before.at, template.format(host=host, back=f"{after.at:%H:%M:%S}")
         if before.at <= at <= after.at and after.at - at > FREEZE_THRESHOLD:
-            return before.at, STOOD_STILL.format(host=host, seconds=round((after.at - before.at).total_seconds()))
+            return before.at, WAS_FROZEN.format(host=host, seconds=round((after.at - before.at).total_seconds()))
     if not host_lines or host_lines[-1].at <= at + FREEZE_THRESHOLD:
         return host_lines[-1].at if host_lines else at, SILENT.format(host=host)
-    return at, CUT_OFF.format(host=host)
+    return at, NETWORK_FAILED.format(host=host)

@@ -11,7 +11,16 @@ from holdfast.design.design import Design
 from holdfast.model.backup import Backups, Inventory, merge_inventories
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Package, Part, Unit
-from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, SEVERITY, Output, Probe, Reading, State, reading_of, worst
+from holdfast.model.probes import (
+    RETRY_TIMEOUT_FACTOR,
+    SEVERITY,
+    Output,
+    Probe,
+    Reading,
+    State,
+    merge_readings,
+    reading_of,
+)
 from holdfast.model.warnings import Code
 from holdfast.runner import agent
 from holdfast.runner.agent import Data, HelperError
@@ -21,8 +30,8 @@ from holdfast.runner.plan import HostState
 from holdfast.runner.preflight.system import explain_failure
 from holdfast.wire.base import Wire, WireError
 
-OUTDATED = "it runs an older version than the one installed: holdfast apply restarts it, one member at a time"
-UNCHECKED = "an earlier version of Holdfast unpacked its release: holdfast apply checks the files"
+OUTDATED_WARNING = "it runs an older version than the one installed: holdfast apply restarts it, one member at a time"
+UNVERIFIED_RELEASE_WARNING = "an earlier version of Holdfast unpacked its release: holdfast apply checks the files"
 
 T = TypeVar("T")
 Connect = Callable[[str], Awaitable[Wire]]
@@ -79,7 +88,7 @@ async def _gather(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[
     return answers, failures
 
 
-async def look(
+async def inspect_hosts(
     design: Design, fleet: Fleet, values: Mapping[str, str], only: frozenset[Member] | None = None
 ) -> tuple[dict[str, HostState], dict[str, str]]:
     """Return the state of all members' parts (or ``only`` some) and the failures, by host; one round trip each."""
@@ -164,7 +173,7 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
         readings = readings_of(design, members, answer["probes"])
         for member, member_units in units.items():
             if member_units.keys() & answer["outdated"].keys():
-                readings[member] = with_warning(readings[member], Code.RESTART_NEEDED, OUTDATED)
+                readings[member] = with_warning(readings[member], Code.RESTART_NEEDED, OUTDATED_WARNING)
             idle = [name for name in member_units if name in answer["idle"]]
             if idle and readings[member].state is State.OK:
                 # The probes can pass although a unit is stopped: a timer, for instance.
@@ -173,15 +182,17 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
                 readings[member] = replace(readings[member], state=State.UNKNOWN, reason=answer["unanswered"])
         for member, part in archives:
             state = answer["archives"].get(part.path, {})
-            readings[member] = with_release(readings[member], part.path, state)
+            readings[member] = with_release_check(readings[member], part.path, state)
             in_use[member, part.path] = state.get("in_use", True)
         return readings
 
     answers, failures = await run_on_hosts(fleet, survey_host)
-    return with_outdated(_merge_with_unreachable(design, fleet, answers.values(), failures), in_use)
+    return mark_outdated_members(_merge_with_unreachable(design, fleet, answers.values(), failures), in_use)
 
 
-def with_outdated(readings: dict[Member, Reading], in_use: dict[tuple[Member, str], bool]) -> dict[Member, Reading]:
+def mark_outdated_members(
+    readings: dict[Member, Reading], in_use: dict[tuple[Member, str], bool]
+) -> dict[Member, Reading]:
     """Return readings in which a member is at best degraded if it does not run the release that others run.
 
     ``in_use``: whether a member runs a release folder of the design. If none does, the design may be the old one.
@@ -199,10 +210,10 @@ def with_outdated(readings: dict[Member, Reading], in_use: dict[tuple[Member, st
     }
 
 
-def with_release(reading: Reading, path: str, state: Data) -> Reading:
+def with_release_check(reading: Reading, path: str, state: Data) -> Reading:
     """Add the server's check of a release's files to a reading; no probe reads all of those files."""
     if state.get("unchecked"):
-        return replace(reading, warnings={**reading.warnings, Code.RELEASE_UNVERIFIED: UNCHECKED})
+        return replace(reading, warnings={**reading.warnings, Code.RELEASE_UNVERIFIED: UNVERIFIED_RELEASE_WARNING})
     if not state.get("live"):
         return reading
     reason = "; ".join(filter(None, (f"{path} differs from its release ({state['why']})", reading.reason)))
@@ -296,4 +307,4 @@ def readings_of(design: Design, members: tuple[Member, ...], outputs: Mapping[st
     for key, (member, probe) in _probes_of_all(design, members).items():
         by_member.setdefault(member, []).append(reading_of(probe, Output(**outputs[key])))
     unprobed = {member: Reading(State.OK) for member in members if member not in by_member}
-    return unprobed | {member: worst(tuple(readings)) for member, readings in by_member.items()}
+    return unprobed | {member: merge_readings(tuple(readings)) for member, readings in by_member.items()}

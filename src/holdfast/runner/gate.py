@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from holdfast.design.cluster_status import NOT_VITAL_S
+from holdfast.design.cluster_status import NON_VITAL_WAIT_S
 from holdfast.design.design import Design
 from holdfast.model.event import Event
 from holdfast.model.logs import LogLine, LogQuery
@@ -47,12 +47,12 @@ def recovering(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
     return tuple(member for member in unhealthy_members(readings) if not awaits_apply(readings[member]))
 
 
-def lasting(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
+def members_receiving_copy(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
     """Return the members that are receiving a full copy of their data."""
     return tuple(member for member, reading in readings.items() if reading.lasting)
 
 
-def in_roles(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
+def members_in_roles(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
     """Return the members that have one of the given roles."""
     return tuple(member for member, reading in readings.items() if reading.role in roles)
 
@@ -90,19 +90,21 @@ async def wait_for(
         if not pending:
             return readings
         work = await _measure_progress(ctx, pending)
-        gate_clock.update(work.items(), bool(lasting(pending)), time.monotonic())
+        gate_clock.update(work.items(), bool(members_receiving_copy(pending)), time.monotonic())
         vital = {member.host for member in pending if ctx.design.components[member.component].vital}
-        _refuse_lost(ctx.fleet, vital)
-        if gate_clock.idle_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not vital:
+        _raise_if_disconnected(ctx.fleet, vital)
+        if gate_clock.idle_s > min(NON_VITAL_WAIT_S, ctx.gate_timeout_s) and not vital:
             ctx.say(f"continuing without {_describe_pending(pending)}: no customer depends on it")
             return readings
-        if gate_clock.is_over:
-            raise GateError(await _explain_timeout(ctx, pending, gate_clock.failure))
+        if gate_clock.has_timed_out:
+            raise GateError(await _explain_timeout(ctx, pending, gate_clock.timeout_message))
         summary = _describe_pending(pending)
         ctx.tell(Event(f"waiting for {summary}  {gate_clock.describe(work)}", {}, summary == last_summary))
         last_summary = summary
         await asyncio.sleep(
-            FIRST_PAUSE_S if time.monotonic() - started_s < FAST_POLLING_S and not lasting(pending) else PAUSE_S
+            FIRST_PAUSE_S
+            if time.monotonic() - started_s < FAST_POLLING_S and not members_receiving_copy(pending)
+            else PAUSE_S
         )
 
 
@@ -124,7 +126,7 @@ def _probed_units(ctx: RunContext, member: Member) -> tuple[str, ...]:
     return tuple(dict.fromkeys(unit for probe in probes_of(ctx.design, member) for unit in probe.units))
 
 
-def _refuse_lost(fleet: Fleet, awaited: set[str]) -> None:
+def _raise_if_disconnected(fleet: Fleet, awaited: set[str]) -> None:
     """Raise GateError if all awaited hosts are disconnected. Reconnecting would not help: the lock is lost, too."""
     if awaited and all(host in fleet.wires and fleet.wires[host].is_lost() for host in awaited):
         raise GateError(
@@ -159,7 +161,7 @@ async def wait_until_idle(ctx: RunContext, member: Member) -> None:
 async def count_standbys(ctx: RunContext, component: str) -> int:
     """Return how many members of a component have a role that its leader relies on."""
     roles = ctx.design.components[component].leading.standby_roles
-    return len(in_roles(await observe_only(ctx, ctx.design.of(component)), roles)) if roles else 0
+    return len(members_in_roles(await observe_only(ctx, ctx.design.of(component)), roles)) if roles else 0
 
 
 async def wait_for_standbys(ctx: RunContext, component: str, count: int) -> None:
@@ -170,9 +172,9 @@ async def wait_for_standbys(ctx: RunContext, component: str, count: int) -> None
     leading = ctx.design.components[component].leading
 
     def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
-        if len(in_roles(readings, leading.standby_roles)) >= count:
+        if len(members_in_roles(readings, leading.standby_roles)) >= count:
             return ()
-        in_role = in_roles(readings, leading.standby_roles + leading.roles)
+        in_role = members_in_roles(readings, leading.standby_roles + leading.roles)
         return tuple(member for member in readings if member not in in_role)
 
     if count:
@@ -187,7 +189,7 @@ async def observe_only(ctx: RunContext, members: tuple[Member, ...]) -> dict[Mem
     return await observe(ctx.design, Fleet(wires, unreachable), frozenset(members))
 
 
-async def roles_of(design: Design, fleet: Fleet, members: frozenset[Member]) -> dict[Member, Reading]:
+async def observe_roles(design: Design, fleet: Fleet, members: frozenset[Member]) -> dict[Member, Reading]:
     """Return the readings of members whose roles matter. Raises UnreachableError if one may be the leader unseen."""
     readings = await observe(design, fleet, members)
     for name in sorted({member.component for member, reading in readings.items() if reading.timed_out}):
@@ -219,13 +221,13 @@ async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], v
         # The error goes last, where it is noticed: a stack trace has often pushed it out of the lines above.
         if error := _find_error_line(log_lines):
             texts.append(f"last error of {member.name}: {error}")
-    details = redact_secrets("\n".join(texts[1:]), ctx.hidden)
+    details = redact_secrets("\n".join(texts[1:]), ctx.secret_names)
     return "\n".join((texts[0], *(line[:LINE_LENGTH] for line in details.split("\n"))))
 
 
 async def last_error(ctx: RunContext, host: str, unit: str) -> str:
     """Return the journal line that best explains why a unit failed; "" if there is none."""
-    return redact_secrets(_find_error_line(await _read_journal(ctx, host, (unit,))), ctx.hidden)[:LINE_LENGTH]
+    return redact_secrets(_find_error_line(await _read_journal(ctx, host, (unit,))), ctx.secret_names)[:LINE_LENGTH]
 
 
 def _find_error_line(log_lines: Iterable[LogLine]) -> str:
@@ -236,5 +238,5 @@ async def _read_journal(ctx: RunContext, host: str, units: tuple[str, ...]) -> t
     """Return the last journal lines of the given units; empty if they cannot be read."""
     if units and (wire := ctx.fleet.wires.get(host)):
         with suppress(WireError):
-            return await search_journal(host, wire, LogQuery(units=units, most=SEARCHED_LINES), 30.0)
+            return await search_journal(host, wire, LogQuery(units=units, limit=SEARCHED_LINES), 30.0)
     return ()

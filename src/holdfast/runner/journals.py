@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from holdfast.model.logs import LEVELS, LogLine, LogQuery
-from holdfast.model.probes import object_in
+from holdfast.model.probes import parse_json_object
 from holdfast.wire.base import Wire, WireError
 
 FIELDS = "MESSAGE,PRIORITY,_SYSTEMD_UNIT,SYSLOG_IDENTIFIER,_UID"
@@ -20,7 +20,7 @@ async def search_journal(host: str, wire: Wire, query: LogQuery, timeout_s: floa
     if answer.exit_code and (answer.exit_code != 1 or answer.stderr.strip()):
         raise WireError(f"{host}: {answer.stderr.strip() or 'its journal cannot be read'}")
     # Not splitlines(): messages may contain other characters that Python treats as line breaks.
-    entries = map(object_in, answer.stdout.split("\n"))
+    entries = map(parse_json_object, answer.stdout.split("\n"))
     lines = [
         _parse_entry(host, entry) for entry in entries if "__REALTIME_TIMESTAMP" in entry and not _is_own_query(entry)
     ]
@@ -35,7 +35,7 @@ def _is_own_query(entry: dict[str, Any]) -> bool:
 def journalctl_argv(query: LogQuery) -> Iterator[str]:
     """Yield the journalctl command line for a query."""
     yield from ("journalctl", "--quiet", "--no-pager", "--all", "--output=json", f"--output-fields={FIELDS}")
-    yield from ("--reverse", f"--lines={query.most}", *(f"--unit={unit}" for unit in query.units))
+    yield from ("--reverse", f"--lines={query.limit}", *(f"--unit={unit}" for unit in query.units))
     if query.level < len(LEVELS) - 1:
         yield f"--priority={query.level}"
     for option, moment in (("since", query.since), ("until", query.until)):

@@ -13,7 +13,7 @@ from holdfast.runner.vault import LAB_KEY_FILE, make_private_folder
 
 HOST_KEYS, LAYOUT = "known_hosts.json", "layout.json"
 FORMER_LAB = "former-lab"
-USE_A_COPY = "a lab needs a folder of its own: holdfast lab copy FOLDER"
+LAB_COPY_HINT = "a lab needs a folder of its own: holdfast lab copy FOLDER"
 # These record a run even if no server was ever set up.
 _OBSERVING_VERBS = ("audit", "drill", "load", "prove")
 # Reports and public vulnerability lists hold no secret, and nothing is deployed from them.
@@ -48,7 +48,7 @@ def refuse_real_state(folder: Path) -> None:
     """Raise UsageError if a lab would use the state of real servers."""
     if knows_real_servers(folder):
         first_step = "run holdfast lab down, which keeps that state; " if has_lab(folder) else ""
-        raise UsageError(f"{folder} holds the state of real servers: {first_step}{USE_A_COPY}")
+        raise UsageError(f"{folder} holds the state of real servers: {first_step}{LAB_COPY_HINT}")
 
 
 def refuse_lab_state(folder: Path) -> None:

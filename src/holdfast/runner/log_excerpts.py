@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from holdfast.model.probes import object_in
+from holdfast.model.probes import parse_json_object
 
 # The messages that systemd logs whenever a unit starts or stops. Its other messages (a missing program, an unknown
 # user) can explain a failure.
@@ -102,7 +102,7 @@ def plain_text(line: str) -> str:
 
 def _parse_fields(line: str) -> dict[str, str]:
     if line.startswith("{"):
-        return {key: str(text) for key, text in object_in(line).items()}
+        return {key: str(text) for key, text in parse_json_object(line).items()}
     if "msg=" not in line:
         return {}
     return {key: text.strip('"').replace('\\"', '"') for key, text in _KEY_VALUE.findall(line)}

@@ -27,7 +27,7 @@ async def search(design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[
 
     ``tell`` receives an event for each host whose lines are missing.
     """
-    searches = design.by_host(lambda engine: engine.monitoring.log_search)
+    searches = design.hook_results_by_host(lambda engine: engine.monitoring.log_search)
     queried_hosts = set(searches or query.hosts or (host.name for host in design.spec.hosts))
 
     async def search_host(host: str, wire: Wire) -> tuple[LogLine, ...]:
@@ -50,7 +50,7 @@ async def search(design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[
         for host, reason in failed_hosts.items():
             tell(Event(f"the log lines of {host} are missing: {reason}"))
     # The set also drops lines that were sent twice because an answer was lost.
-    return tuple(sorted(set().union(*answers.values())))[-query.most :]
+    return tuple(sorted(set().union(*answers.values())))[-query.limit :]
 
 
 async def follow(
@@ -66,5 +66,5 @@ async def follow(
         since = datetime.now(UTC) - REORDER_WINDOW
         shown = {line for line in shown if line.at >= since}
         # Report missing hosts only once.
-        query, tell = replace(query, since=since, most=10_000), lambda _event: None
+        query, tell = replace(query, since=since, limit=10_000), lambda _event: None
         await asyncio.sleep(PAUSE_S)

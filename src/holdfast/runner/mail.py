@@ -32,7 +32,7 @@ class Relays:
     fleet: Fleet
 
     @property
-    def unasked(self) -> list[str]:
+    def unreachable_hosts(self) -> list[str]:
         """The hosts that do not answer, or were left out."""
         return [host for host in self.hosts if host not in self.fleet.wires]
 
@@ -41,7 +41,7 @@ class Relays:
         answers = await self._run(("test", address), dict.fromkeys(self.hosts, ()))
         return {host: _failure_reason(output) for host, output in answers.items()}
 
-    async def queued(self) -> list[HostMail]:
+    async def list_queued(self) -> list[HostMail]:
         """Return all queued mail, oldest first. Raises RunError."""
         answers = await self._run(("list",), dict.fromkeys(self.hosts, ()))
         # A host without a relay (not yet installed, or removed) has no queue.
@@ -52,7 +52,7 @@ class Relays:
             mails = [
                 (host, records.parse(QueuedMail, line)) for host in listings for line in listings[host].splitlines()
             ]
-        except records.Malformed as error:
+        except records.MalformedError as error:
             raise RunError(f"the answer of a relay cannot be read: {error}") from None
         return sorted(mails, key=lambda entry: entry[1].accepted_s)
 
@@ -97,7 +97,9 @@ async def find_mail_left_behind(plan: Plan, fleet: Fleet) -> list[str]:
 
 
 async def _describe_unsent(relays: Relays) -> list[str]:
-    unsent = group_by_key((host, mail) for host, mail in await relays.queued() if mail.state is not MailState.CAUGHT)
+    unsent = group_by_key(
+        (host, mail) for host, mail in await relays.list_queued() if mail.state is not MailState.CAUGHT
+    )
     return [
         f"{host} has mail in its queue ({len(mails)}) that would never be sent. With the previous file, run "
         "holdfast mail list, then mail retry or mail drop"

@@ -12,8 +12,8 @@ from holdfast.model.parts import (
     KeyPair,
     Part,
     Secret,
+    fill_values,
     key_of,
-    put_values,
     value,
     values_in,
 )
@@ -29,9 +29,9 @@ def serialize_for_look(part: Part, values: Mapping[str, str]) -> Data:
     """Serialize a part for a ``look`` request. A file normally carries only the digest of its content."""
     data = _serialize(part)
     if isinstance(part, File):
-        data["sha256"] = sha256(content(part, values).encode()).hexdigest()
+        data["sha256"] = sha256(render_content(part, values).encode()).hexdigest()
         if certificates := server_side_values(part, values):
-            data |= {"content": content(part, values), "certificates": certificates}
+            data |= {"content": render_content(part, values), "certificates": certificates}
         else:
             del data["content"]
     if isinstance(part, Certificate):
@@ -44,7 +44,7 @@ def serialize_for_act(part: Part, values: Mapping[str, str]) -> Data:
     """Serialize a part for an ``act`` request, with its full content."""
     data = _serialize(part)
     if isinstance(part, File):
-        data |= {"content": content(part, values), "certificates": server_side_values(part, values)}
+        data |= {"content": render_content(part, values), "certificates": server_side_values(part, values)}
     if isinstance(part, Certificate):
         data |= {"issuer": values[f"{part.issuer}.pem"], "pem": values[f"{part.name}.pem"]}
     return data
@@ -54,12 +54,12 @@ def _serialize(part: Part) -> Data:
     # Avoid the deep copy of `asdict`: a plan serializes a thousand parts, and their fields are immutable.
     attributes = {field.name: getattr(part, field.name) for field in fields(part)}
     data = {"kind": type(part).__name__.lower(), "key": key_of(part)} | attributes
-    return data | {name: attribute.word for name, attribute in attributes.items() if isinstance(attribute, Effect)}
+    return data | {name: attribute.label for name, attribute in attributes.items() if isinstance(attribute, Effect)}
 
 
-def content(file: File, values: Mapping[str, str]) -> str:
+def render_content(file: File, values: Mapping[str, str]) -> str:
     """Return a file's content with its values filled in; values that only the server has remain placeholders."""
-    return put_values(file.content, dict(values))
+    return fill_values(file.content, dict(values))
 
 
 def server_side_values(file: File, values: Mapping[str, str]) -> list[str]:

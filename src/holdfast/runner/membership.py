@@ -17,7 +17,7 @@ from holdfast.runner.acting import act_on_hosts
 from holdfast.runner.context import RunContext
 from holdfast.runner.drain import drain_member, servers_drained
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.gate import in_roles, observe_only, unhealthy_members, wait_for, wait_until_idle
+from holdfast.runner.gate import members_in_roles, observe_only, unhealthy_members, wait_for, wait_until_idle
 from holdfast.runner.plan import Change
 from holdfast.runner.site_switch import is_standby_site
 
@@ -36,24 +36,26 @@ async def join(ctx: RunContext, phase: Phase) -> None:
         if system := [name for name in stage if design.components[name].system]:
             await converge.apply_component(ctx, *system)
     running = (member for name in order for member in design.of(name) if member not in phase.joining)
-    await _introduce(ctx, running, phase.regrouped)
+    await _announce_new_members(ctx, running, phase.regrouped_components)
     # Do these first: their old members are cut off by now, and a database may take hours to join.
     for name in dict.fromkeys(transfer.component for transfer in phase.transfers):
         await converge.apply_component(ctx, name)
     needed = {
         binding.server.component
         for binding in design.bindings
-        if binding.need.first and binding.client in phase.joining and binding.client.component in phase.regrouped
+        if binding.need.first
+        and binding.client in phase.joining
+        and binding.client.component in phase.regrouped_components
     }
     for name in order:
-        if name in phase.regrouped and phase.staying(name):
+        if name in phase.regrouped_components and phase.staying_members(name):
             for member in sorted(phase.joining.intersection(design.of(name))):
                 await _admit(ctx, member)
         elif name in needed:
             await converge.apply_component(ctx, name)
 
 
-async def _introduce(ctx: RunContext, members: Iterable[Member], regrouped: tuple[str, ...]) -> None:
+async def _announce_new_members(ctx: RunContext, members: Iterable[Member], regrouped: tuple[str, ...]) -> None:
     """Announce new members to running ones, with reloads only, so that peers admit them and routers find them."""
     ctx.say("introducing the new members to the running ones")
     changes = await converge.stage_changes(ctx, tuple(member for member in members if member.host in ctx.fleet.wires))
@@ -96,7 +98,7 @@ async def _admit(ctx: RunContext, member: Member) -> None:
 async def leave(ctx: RunContext, phase: Phase) -> None:
     """Remove members from one site: move leaders away, then stop clients before their servers. Raises RunError."""
     design = ctx.design
-    for name in phase.regrouped:
+    for name in phase.regrouped_components:
         for member in sorted(phase.leaving.intersection(design.of(name))):
             await _step_down(ctx, phase, member)
     for name in removal.stop_order(design):
@@ -108,7 +110,7 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
             )
             continue
         readings = await observe_only(ctx, members)
-        leaders = in_roles(readings, design.components[name].leading.roles)
+        leaders = members_in_roles(readings, design.components[name].leading.roles)
         # Unreachable members go first, because each vote that they keep counts against the quorum.
         ordered = sorted(members, key=lambda member: (member.host in ctx.fleet.wires, member in leaders, member))
         for retired_count, member in enumerate(ordered):
@@ -131,18 +133,18 @@ def forget_commands(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
 
 async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:
     """Wait until the staying members are healthy, then switch over to one of them if ``member`` is the leader."""
-    await wait_for(ctx, phase.staying(member.component))
+    await wait_for(ctx, phase.staying_members(member.component))
     if member.host in ctx.fleet.wires:
         await converge.switch_over(ctx, member)
 
 
 async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Reading, group_size: int) -> None:
-    engine, staying = ctx.design.components[member.component], phase.staying(member.component)
+    engine, staying = ctx.design.components[member.component], phase.staying_members(member.component)
     # A standby site's leader may be at the other site.
     needs_leader = engine.leading.switchover and not await is_standby_site(ctx.design, ctx.fleet)
 
     def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
-        has_leader = not needs_leader or in_roles(readings, engine.leading.roles)
+        has_leader = not needs_leader or members_in_roles(readings, engine.leading.roles)
         return unhealthy_members(readings) if has_leader else tuple(readings)
 
     await wait_for(ctx, staying, pending)

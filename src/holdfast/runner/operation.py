@@ -6,14 +6,14 @@ from datetime import UTC, datetime
 from math import inf
 
 from holdfast.design.design import Design
-from holdfast.model.backup import Copy
+from holdfast.model.backup import InspectableCopy
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 from holdfast.model.restore import RecoveryTarget
 from holdfast.model.task import Task
 from holdfast.model.updates import Order
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import in_roles, is_leader, refuse_unknown_leader
+from holdfast.runner.gate import is_leader, members_in_roles, refuse_unknown_leader
 from holdfast.runner.plan import Plan
 
 NO_BACKUPS = "this cluster has no backups: add backup: {} under layers, and apply"
@@ -37,13 +37,13 @@ class Restart:
 class MatchRelease:
     """A step that matches an application's release to its restored data; a no-op if they match already.
 
-    ``release`` is the live release. ``back_to`` selects the release that fits the data and returns the design with
+    ``release`` is the live release. ``roll_back_to`` selects the release that fits the data and returns the design with
     it. If that is unwanted or the release is gone, it returns None and the live release migrates the data again.
     """
 
     component: str
     release: str
-    back_to: Callable[[str], Design | None]
+    roll_back_to: Callable[[str], Design | None]
     what: str
     why: str = "the release must match the restored schema"
     interrupts: str = ""
@@ -73,14 +73,16 @@ class Operation:
     planned_s: float = -inf
 
 
-def switchover_of(design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]) -> Operation:
+def make_switchover_operation(
+    design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]
+) -> Operation:
     """Return the operation that moves a component's leader role to ``to_host``, or to any host if that is "".
 
     The operation has no steps if that host leads already. Raises RunError if there is no leader.
     """
     engine = design.components[component]
     refuse_unknown_leader(readings, engine.leading.roles)
-    leading = in_roles(readings, engine.leading.roles)
+    leading = members_in_roles(readings, engine.leading.roles)
     if engine.leading.switchover is None or not leading:
         raise RunError(f"{component} has no {' or '.join(engine.leading.roles)} at present; nothing to switch over")
     context = design.contexts[leading[0]]
@@ -135,7 +137,7 @@ def plan_restore_tests(design: Design, requested_at: datetime, readings: Mapping
     """
     steps = []
     for name, engine in design.components.items():
-        make_task = engine.backups.prove
+        make_task = engine.backups.test_restore
         if not make_task:
             continue
         candidates = ((member.host, make_task(design.contexts[member], requested_at)) for member in design.of(name))
@@ -155,7 +157,7 @@ def plan_restored_copy(
     requested_at: datetime,
     readings: Mapping[Member, Reading],
     without: frozenset[str],
-) -> Copy:
+) -> InspectableCopy:
     """Choose how to restore a separate copy of a database for inspection, on a host without leaders if possible.
 
     Raises RunError if there are no backups.
@@ -188,7 +190,7 @@ def plan_partial_restore(
 
     Raises RunError if there is no leader, or there are no backups.
     """
-    leading = in_roles(
+    leading = members_in_roles(
         {member: readings[member] for member in design.of(database)}, design.components[database].leading.roles
     )
     if not leading:

@@ -10,7 +10,7 @@ from dataclasses import asdict, replace
 from holdfast.design.design import Design
 from holdfast.model.event import Event
 from holdfast.model.member import Member
-from holdfast.model.probes import Reading, object_in
+from holdfast.model.probes import Reading, parse_json_object
 from holdfast.model.updates import PROGRAM, Order, Pending, Update
 from holdfast.runner import agent
 from holdfast.runner.agent import HelperError
@@ -134,7 +134,7 @@ async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
 async def find_patching_hosts(fleet: Fleet) -> list[str]:
     """Return the hosts that still have an order, from an interrupted run or from the schedule."""
     orders, _ = await run_on_hosts(fleet, lambda _host, wire: call_patch_tool(wire, "order", {}))
-    return [host for host, order in orders.items() if object_in(order)]
+    return [host for host, order in orders.items() if parse_json_object(order)]
 
 
 async def follow(fleet: Fleet, host: str, connect: Connect, report: Callable[[Event], None]) -> str:

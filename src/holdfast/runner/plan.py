@@ -10,7 +10,19 @@ from typing import Any
 from holdfast.design.design import Design
 from holdfast.design.render import describe_part
 from holdfast.model.member import Member
-from holdfast.model.parts import Archive, Effect, File, Link, Part, Step, Unit, key_of, readable, value, values_in
+from holdfast.model.parts import (
+    Archive,
+    Effect,
+    File,
+    Link,
+    Part,
+    Step,
+    Unit,
+    key_of,
+    unescape_content,
+    value,
+    values_in,
+)
 from holdfast.model.probes import Reading
 from holdfast.runner.manifest import is_on_servers
 
@@ -56,7 +68,7 @@ class Change:
     def as_json(self) -> dict[str, Any]:
         """Return the change as plain data."""
         data = {name: getattr(self, name) for name in ("key", "action", "what", "diff", "drift")}
-        return {"member": self.member.name, "host": self.member.host, "effect": self.effect.word} | data
+        return {"member": self.member.name, "host": self.member.host, "effect": self.effect.label} | data
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,7 +268,7 @@ def _diff_file(part: File, state: Mapping[str, Any], secret_names: Mapping[str, 
     if part.sensitive or "text" not in state:
         return ""
     before = redact_secrets(state["text"], secret_names).splitlines(keepends=True)
-    after = readable(part.content).splitlines(keepends=True)
+    after = unescape_content(part.content).splitlines(keepends=True)
     lines = list(unified_diff(before, after, f"{part.path} (now)", f"{part.path} (wanted)", n=2))
     # In a file with secrets, a removed line may hold an old secret that can no longer be recognised.
     return "".join(_hide_removed_line(line) if values_in(part.content) else line for line in lines)

@@ -44,7 +44,7 @@ async def match_release(ctx: RunContext, step: MatchRelease) -> None:
     if step.release in migration_times:
         return
     latest_release = max(migration_times, key=lambda release: migration_times[release], default="")
-    design = step.back_to(latest_release) if latest_release else None
+    design = step.roll_back_to(latest_release) if latest_release else None
     if design:
         ctx.say(f"{step.component} rolls back to release {latest_release[:12]}, which matches its data")
     else:

@@ -17,12 +17,14 @@ from holdfast.runner.operation import Operation
 
 def find_member(design: Design, layer: str, host: str) -> Member:
     """Return the member of a layer on a host. Raises UsageError if there is none that can be rebuilt."""
-    layers = [name for name in design.spec.layers if design.components[design.serving(name)].membership.rebuild]
+    layers = [
+        name for name in design.spec.layers if design.components[design.member_name_for(name)].membership.rebuild
+    ]
     if layer not in layers:
         raise UsageError(
             f"layer {layer} has no members that can be rebuilt; these have: {', '.join(layers) or 'none'}"
         )
-    members = {member.host: member for member in members_with_data(design, design.serving(layer))}
+    members = {member.host: member for member in members_with_data(design, design.member_name_for(layer))}
     if host not in members:
         raise UsageError(f"layer {layer} keeps no data on {host}, only on {', '.join(members)}")
     return members[host]

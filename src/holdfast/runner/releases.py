@@ -13,8 +13,8 @@ from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 from typing import Any, BinaryIO
 
-from holdfast.design.load import TRIED, release_file
-from holdfast.host.errors import Failed
+from holdfast.design.load import TRIED_KEY, release_file
+from holdfast.host.errors import HostError
 from holdfast.host.files import move, remove, replace, scratch
 from holdfast.model.recipe import split_release_name
 from holdfast.runner.errors import RunError
@@ -47,7 +47,7 @@ class SplitTree:
 
 @dataclass(frozen=True, slots=True)
 class Releases:
-    """The release store of one cluster file. The stored key ``line`` is a layer's release history, oldest first."""
+    """The release store of one cluster file. The stored key ``history`` is a layer's release history, oldest first."""
 
     folder: Path
 
@@ -60,33 +60,33 @@ class Releases:
         """Return the digests of a release whose contents are not in the store."""
         return tuple(digest for digest in split_release_name(release) if digest and not self._path(digest).exists())
 
-    def there(self) -> frozenset[str]:
+    def stored_digests(self) -> frozenset[str]:
         """Return the digests of all archives in the store."""
         return frozenset(path.name.removesuffix(_SUFFIX) for path in (self.folder / "releases").glob(f"*{_SUFFIX}"))
 
-    def keep(self, digest: str, tree: Callable[[], Tree]) -> None:
+    def store(self, digest: str, tree: Callable[[], Tree]) -> None:
         """Store a tree under its digest unless present; a large tree is split into pieces that releases share."""
         if self._path(digest).exists():
             return
         files = tuple(tree())
-        with TemporaryDirectory() as temp_dir, self.receiving(digest) as file:
+        with TemporaryDirectory() as temp_dir, self.open_new_archive(digest) as file:
             sizes = (path.lstat().st_size for _, path, _ in files)
             # A tree that already has a piece index was a release before, and is not split again.
             use_pieces = sum(sizes) >= _SPLIT_THRESHOLD_BYTES and all(entry[0] != PIECES for entry in files)
-            pack(self._apart(files, Path(temp_dir)) if use_pieces else files, file)
+            pack(self._store_pieces(files, Path(temp_dir)) if use_pieces else files, file)
 
-    def _apart(self, files: Tree, folder: Path) -> Tree:
+    def _store_pieces(self, files: Tree, folder: Path) -> Tree:
         """Store the new pieces of a tree; return the remaining files, preceded by the piece index."""
         parts = split_tree(files, folder)
         for piece, file in parts.pieces.items():
             if not self._path(piece).exists():
-                with self.receiving(piece) as destination:
+                with self.open_new_archive(piece) as destination:
                     pack([file], destination)
         (folder / PIECES).write_text(json.dumps(parts.names))
         return ((PIECES, folder / PIECES, 0o644), *parts.rest)
 
     @contextmanager
-    def receiving(self, digest: str) -> Iterator[BinaryIO]:
+    def open_new_archive(self, digest: str) -> Iterator[BinaryIO]:
         """Yield a file to write an archive into; it is stored under ``digest`` if the block succeeds."""
         path = self._path(digest)
         make_private_folder(path.parent)
@@ -108,7 +108,7 @@ class Releases:
             replace(checksum_file.resolve(), _sha256(self._path(digest)), 0o600)
         return checksum_file.read_text()
 
-    def packed(self, digest: str) -> Path:
+    def archive_path(self, digest: str) -> Path:
         """Return the path of an archive. Raises RunError if it is missing or has changed since it was stored."""
         path = self._path(digest)
         if not path.exists():
@@ -122,20 +122,20 @@ class Releases:
         try:
             with tarfile.open(self._path(split_release_name(release)[0])) as tar:
                 extract_here(tar, folder)
-        except Failed as error:
+        except HostError as error:
             raise RunError(f"release {release[:12]}: {error}") from None
         except FileNotFoundError:
             raise RunError(f"release {release[:12]} is not in {self.folder / 'releases'}") from None
 
-    def line(self, layer: str) -> tuple[str, ...]:
+    def history(self, layer: str) -> tuple[str, ...]:
         """Return the digests of a layer's releases that went live, oldest first; the last one is live now."""
         record = _read_record(release_file(self.folder, layer))
-        return () if record.get(TRIED) else _line_of(record)
+        return () if record.get(TRIED_KEY) else _history_of(record)
 
     def pieces(self, layer: str) -> frozenset[str]:
         """Return the pieces in the store that belong to the releases of a layer."""
-        stored = self.there()
-        source_digests = {split_release_name(release)[0] for release in self.line(layer)} & stored
+        stored = self.stored_digests()
+        source_digests = {split_release_name(release)[0] for release in self.history(layer)} & stored
         return frozenset(piece for digest in source_digests for piece in pieces_of(self._path(digest))) & stored
 
     def pin(self, chosen: Mapping[str, str]) -> None:
@@ -144,37 +144,40 @@ class Releases:
         Pass all layers in one call, because archives that no layer needs are removed. An empty call removes nothing.
         """
         for layer, digest in chosen.items():
-            self.put(
-                layer, (*(release for release in self.line(layer) if release != digest), digest)[-RELEASES_KEPT:]
+            self.set_history(
+                layer, (*(release for release in self.history(layer) if release != digest), digest)[-RELEASES_KEPT:]
             )
         if chosen:
-            self.drop_others()
+            self.prune()
 
-    def put(self, layer: str, line: tuple[str, ...]) -> None:
-        """Make ``line`` a layer's release history, with the last entry live; dropped releases stay in the store.
+    def set_history(self, layer: str, history: tuple[str, ...]) -> None:
+        """Make ``history`` a layer's release history, with the last entry live; dropped releases stay in the store.
 
-        A layer's very first release is provisional until `settle` is called.
+        A layer's very first release is provisional until `mark_live` is called.
         """
-        tried_flag = {} if self.line(layer) else {TRIED: True}
-        self._write(release_file(self.folder, layer), {"digest": line[-1], "line": list(line)} | tried_flag)
+        tried_flag = {} if self.history(layer) else {TRIED_KEY: True}
+        self._write(release_file(self.folder, layer), {"digest": history[-1], "line": list(history)} | tried_flag)
 
-    def before_rollback(self, layer: str) -> tuple[str, ...]:
+    def history_before_rollback(self, layer: str) -> tuple[str, ...]:
         """Return a layer's release history, including the last release if an unfinished rollback has removed it."""
-        line, recorded_line = self.line(layer), _line_of(_read_record(self.folder / f"{ROLLBACK_PREFIX}{layer}"))
+        line, recorded_line = (
+            self.history(layer),
+            _history_of(_read_record(self.folder / f"{ROLLBACK_PREFIX}{layer}")),
+        )
         return recorded_line if recorded_line[:-1] == line else line
 
     def begin_rollback(self, layer: str) -> None:
         """Record where a rollback starts, so that repeating the command does not go back further."""
-        self._write(self.folder / f"{ROLLBACK_PREFIX}{layer}", {"line": self.before_rollback(layer)})
+        self._write(self.folder / f"{ROLLBACK_PREFIX}{layer}", {"line": self.history_before_rollback(layer)})
 
     def end_rollback(self, layer: str) -> None:
         """Remove the record of a rollback's start, if there is one."""
         remove(self.folder.resolve() / f"{ROLLBACK_PREFIX}{layer}")
 
-    def settle(self) -> None:
+    def mark_live(self) -> None:
         """Mark provisional releases as live, once every host runs the selected releases."""
         for path in self._files():
-            if (record := _read_record(path)).pop(TRIED, False):
+            if (record := _read_record(path)).pop(TRIED_KEY, False):
                 self._write(path, record)
 
     def _files(self) -> tuple[Path, ...]:
@@ -184,14 +187,16 @@ class Releases:
         make_private_folder(self.folder)
         replace(path.resolve(), json.dumps(record) + "\n", 0o600)
 
-    def drop_others(self) -> None:
+    def prune(self) -> None:
         """Remove the archives that neither a layer's release history nor an unfinished rollback needs."""
-        lines = [_line_of(_read_record(path)) for path in (*self._files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))]
+        lines = [
+            _history_of(_read_record(path)) for path in (*self._files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
+        ]
         needed = {
             digest for line in lines for release in line for digest in split_release_name(release)
-        } & self.there()
+        } & self.stored_digests()
         needed |= {piece for digest in needed for piece in pieces_of(self._path(digest))}
-        for unused in self.there() - needed:
+        for unused in self.stored_digests() - needed:
             self._checksum_file(unused).unlink(missing_ok=True)
             self._path(unused).unlink()
 
@@ -210,25 +215,25 @@ def _read_record(path: Path) -> dict[str, Any]:
     return record
 
 
-def _line_of(record: dict[str, Any]) -> tuple[str, ...]:
+def _history_of(record: dict[str, Any]) -> tuple[str, ...]:
     return tuple(record.get("line", ()))
 
 
-def pieces_of(packed: Path) -> frozenset[str]:
+def pieces_of(archive_path: Path) -> frozenset[str]:
     """Return the names of the pieces that a release's archive refers to. Raises RunError for an invalid name."""
-    with tarfile.open(packed) as tar:
+    with tarfile.open(archive_path) as tar:
         first = tar.next()
         file = tar.extractfile(first) if first and PurePath(first.name) == PurePath(PIECES) else None
         names = frozenset(json.load(file).values()) if file else frozenset()
     # The index was written by a server, so its entries must not become local paths unchecked.
     if invalid := next((name for name in names if not PIECE_NAME_PATTERN.fullmatch(str(name))), ""):
-        raise RunError(f"{packed.name} lists an invalid piece {invalid!r}: build the release again")
+        raise RunError(f"{archive_path.name} lists an invalid piece {invalid!r}: build the release again")
     return names
 
 
-def is_piece(name: str, packed: Path) -> bool:
+def is_piece(name: str, archive_path: Path) -> bool:
     """Return whether an archive holds exactly one file, whose name and content both match the piece ``name``."""
-    with tarfile.open(packed) as tar:
+    with tarfile.open(archive_path) as tar:
         members, content_hash = [member for member in tar if not member.isdir()], sha256()
         if [(PurePath(member.name), member.isfile()) for member in members] != [(PurePath(name), True)]:
             return False

@@ -5,7 +5,7 @@ import time
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.parts import Once
-from holdfast.model.progress import Meter, Progress
+from holdfast.model.progress import Progress, ProgressMeter
 from holdfast.model.task import Task
 from holdfast.runner import agent
 from holdfast.runner.agent import Data, HelperError
@@ -45,14 +45,14 @@ async def follow(ctx: RunContext, host: str, task: Data) -> None:
 
 async def _run_task(ctx: RunContext, host: str, request: Data) -> None:
     answer: Data = {}
-    meter = Meter()
+    meter = ProgressMeter()
     try:
         async for event in agent.events(ctx.fleet.wires[host], "task", request):
             if event["event"] == "note":
                 ctx.say(f"{host}: {without_secrets(ctx, event['text'])}")
             elif event["event"] == "progress":
-                is_working = meter.advances(Progress(event.get("disk_bytes")), time.monotonic())
-                rate = f"  ({pace} on disk)" if is_working and (pace := meter.pace()) else ""
+                is_working = meter.record_sample(Progress(event.get("disk_bytes")), time.monotonic())
+                rate = f"  ({pace} on disk)" if is_working and (pace := meter.format_pace()) else ""
                 ctx.tell(Event(f"{host}: {without_secrets(ctx, event['text'])}{rate}", waiting=event["again"]))
             answer = event.get("answer", answer)
     except HelperError as error:
@@ -70,4 +70,4 @@ async def _run_task(ctx: RunContext, host: str, request: Data) -> None:
 
 def without_secrets(ctx: RunContext, text: str) -> str:
     """Redact secrets from a program's output, which is shown to the operator and kept in the journal."""
-    return redact_secrets(text, ctx.hidden)
+    return redact_secrets(text, ctx.secret_names)

@@ -10,7 +10,7 @@ from holdfast.runner import agent
 from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import in_roles, observe_only
+from holdfast.runner.gate import members_in_roles, observe_only
 from holdfast.wire.base import WireError
 
 
@@ -25,7 +25,9 @@ async def remove_cluster(ctx: RunContext) -> None:
     for name in stop_order(ctx.design):
         engine = ctx.design.components[name]
         members = tuple(member for member in ctx.design.of(name) if member.host in ctx.fleet.wires)
-        leaders = in_roles(await observe_only(ctx, members), engine.leading.roles) if engine.leading.roles else ()
+        leaders = (
+            members_in_roles(await observe_only(ctx, members), engine.leading.roles) if engine.leading.roles else ()
+        )
         for member in sorted(members, key=leaders.__contains__):
             suffix = ", which has the newest data" if member in leaders and engine.leading.switchover else ""
             ctx.say(f"stopping {member.name}{suffix}")
@@ -73,6 +75,6 @@ async def clear_host(ctx: RunContext, host: str) -> None:
 
 async def _request_retire(ctx: RunContext, host: str, request: Data) -> Data:
     try:
-        return await agent.ask(ctx.fleet.wires[host], "retire", request | {"vault": ctx.vault})
+        return await agent.ask(ctx.fleet.wires[host], "retire", request | {"vault": ctx.vault_id})
     except (HelperError, WireError) as error:
         raise RunError(f"{host}: {error}") from error

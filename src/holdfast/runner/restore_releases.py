@@ -46,10 +46,10 @@ def _make_rollback(cluster: Cluster, layer: str, keep: bool) -> Callable[[str], 
     releases, spec = Releases.beside(cluster.file), cluster.design.spec
 
     def roll_back_to(release: str) -> Design | None:
-        history = releases.line(layer)
+        history = releases.history(layer)
         if keep or release not in history or releases.missing(release):
             return None
-        releases.put(layer, history[: history.index(release) + 1])
+        releases.set_history(layer, history[: history.index(release) + 1])
         source = replace(spec.sources[layer], digest=release)
         return make_design(replace(spec, sources={**spec.sources, layer: source}))
 
@@ -58,8 +58,8 @@ def _make_rollback(cluster: Cluster, layer: str, keep: bool) -> Callable[[str], 
 
 def _describe_effect(cluster: Cluster, component: str, layer: str, at: datetime | None, keep: bool) -> str:
     """Describe how the restore affects an application's release."""
-    prepared_at = asyncio.run(cluster.prepared(component)) if at else {}
-    return describe_release_match(layer, prepared_at, at, Releases.beside(cluster.file).line(layer), keep)
+    prepared_at = asyncio.run(cluster.fetch_migration_times(component)) if at else {}
+    return describe_release_match(layer, prepared_at, at, Releases.beside(cluster.file).history(layer), keep)
 
 
 def describe_release_match(

@@ -254,7 +254,9 @@ def blocked_connections(
 
 def find_listening_members(design: Design, closed: BlockedConnection) -> tuple[Member, ...]:
     """Return the members that listen on the target port of a blocked connection."""
-    return tuple(member for member in design.on(closed.target) if closed.port in design.declarations[member].listens)
+    return tuple(
+        member for member in design.on(closed.target) if closed.port in design.declarations[member].listening_ports
+    )
 
 
 def _format_firewall_remedy(closed: Iterable[BlockedConnection]) -> str:

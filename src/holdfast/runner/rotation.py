@@ -48,8 +48,8 @@ async def rotate(cluster: Cluster, remaining_plan: Plan, cluster_for: Callable[[
 
 
 async def _wait_until_healthy(cluster: Cluster) -> None:
-    design, packed = cluster.design, Releases.beside(cluster.file).packed
-    async with cluster.undisturbed(COMMAND) as fleet:
+    design, packed = cluster.design, Releases.beside(cluster.file).archive_path
+    async with cluster.hold_lock(COMMAND) as fleet:
         ctx = RunContext(design, fleet, {}, cluster.vault.id, packed, cluster.tell, cluster.gate_timeout_s)
         await wait_for(ctx, (member for member in design.members if not design.components[member.component].system))
 
@@ -66,8 +66,8 @@ def list_restarts_by_phase(design: Design) -> dict[Phase, tuple[str, ...]]:
     credential_names = {f"{certificate.name}.key" for certificate in design.certificates()}
     credential_names |= {secret.name for secret in design.secrets() if secret.rotates}
     restarts_by_phase = {
-        phase.following: _find_restarted_components(
-            before, designs[phase.following], credential_names if phase is Phase.ACCEPT else ca_names
+        phase.next_phase: _find_restarted_components(
+            before, designs[phase.next_phase], credential_names if phase is Phase.ACCEPT else ca_names
         )
         for phase, before in designs.items()
     }
@@ -100,5 +100,5 @@ def list_unrotated_secrets(cluster: Cluster) -> Iterator[tuple[str, str]]:
     for layer, names in cluster.design.spec.given.items():
         for name in names:
             yield name, f"you supplied it. Get a new one, then holdfast secret set {name} --app {layer}"
-    for name in cluster.vault.unused(cluster.design):
+    for name in cluster.vault.unused_secrets(cluster.design):
         yield name, "nothing uses it now. If its layer comes back, rotate again"

@@ -68,7 +68,7 @@ class Run:
             "run.json", {"begun": begun.isoformat(timespec="milliseconds"), "by": get_operator_name()} | details
         )
 
-    def note(self, event: Event) -> None:
+    def append_event(self, event: Event) -> None:
         """Append an event to the journal."""
         data = {"at": datetime.now(UTC).isoformat(timespec="milliseconds"), "text": event.text} | dict(event.facts)
         with (self.folder / "journal.jsonl").open("a") as file:

@@ -8,13 +8,13 @@ from holdfast.runner import agent
 from holdfast.runner.releases import RELEASES_KEPT
 from holdfast.wire.base import Wire
 
-Tell = Callable[[Event], None]
+EventCallback = Callable[[Event], None]
 
 
 async def send_pieces(
-    host: str, wire: Wire, path: str, pieces: Iterable[str], packed: Callable[[str], Path], tell: Tell
+    host: str, wire: Wire, path: str, pieces: Iterable[str], piece_path: Callable[[str], Path], tell: EventCallback
 ) -> None:
-    """Send the pieces that a host lacks beside the directory ``path``; ``packed`` returns a piece's local file.
+    """Send the pieces that a host lacks beside the directory ``path``; ``piece_path`` returns a piece's local file.
 
     Raises HelperError, WireError.
     """
@@ -24,7 +24,7 @@ async def send_pieces(
     )
     to_send, sent_bytes = [piece for piece in piece_names if piece in missing], 0
     for number, piece in enumerate(to_send, 1):
-        file = packed(piece)
+        file = piece_path(piece)
         await send_for_unpacking(wire, file, path=path, piece=piece)
         sent_bytes += file.stat().st_size
         message = f"{host}: sent part {number} of {len(to_send)} of the release, {sent_bytes / 1e6:.0f} MB so far"

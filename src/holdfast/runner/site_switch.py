@@ -39,11 +39,11 @@ async def is_standby_site(site: Design, fleet: Fleet) -> bool:
 
 
 def plan_site_switch(
-    design: Design, to: str, lost: bool, readings: Readings, reached: Callable[[str], object] = str
+    design: Design, to: str, lost: bool, readings: Readings, on_milestone: Callable[[str], object] = str
 ) -> Operation:
     """Return the operation that puts site ``to`` in charge. Raises RunError if that is not possible.
 
-    ``lost`` gives up the other site. ``reached`` is called with every milestone reached so far, at every poll.
+    ``lost`` gives up the other site. ``on_milestone`` is called with every milestone reached so far, at every poll.
     """
     keeper_readings = {
         member: readings[member] for member in find_term_keepers(design) if site_state.TERM in readings[member].facts
@@ -69,7 +69,7 @@ def plan_site_switch(
 
     def pending(current: Readings) -> list[Member]:
         for milestone in _milestones(current[min(new_site)], term):
-            reached(milestone)
+            on_milestone(milestone)
         return [member for member in new_site if not _is_serving(current[member], term)]
 
     promote = Task(

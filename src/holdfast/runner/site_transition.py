@@ -64,20 +64,20 @@ def transition_to(design: Design, folder: Path, without: frozenset[str], reach: 
 
 @dataclass(frozen=True, slots=True)
 class TwoSiteTransition(Transition):
-    """A transition in which both sites stay. ``now`` is the current layout."""
+    """A transition in which both sites stay. ``current_layout`` is the current layout."""
 
-    now: Layout
+    current_layout: Layout
 
-    async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
+    async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Describe the transition, even if only the layout changes, because an empty plan is not applied."""
-        if moves := await Transition.checked(self, fleet, host_states):
+        if moves := await Transition.check_and_describe(self, fleet, host_states):
             return moves
-        is_current = self.without.issuperset(self.now.outdated)
+        is_current = self.without.issuperset(self.current_layout.outdated)
         return () if is_current else ("record the layout of each site",)
 
     def record(self, layout: Layout) -> None:
         """Record the layout, including the hosts that have missed a change of hosts."""
-        missed = self.without.intersection(layout.names if self.phases else self.now.outdated)
+        missed = self.without.intersection(layout.host_names if self.phases else self.current_layout.outdated)
         write_layout(self.folder, replace(layout, outdated=tuple(sorted(missed))))
 
 
@@ -85,24 +85,28 @@ class TwoSiteTransition(Transition):
 class SiteAddition(Transition):
     """A transition that adds a standby site, starting all its members at once as in a new cluster."""
 
-    now: Layout
+    current_layout: Layout
     target: Design
 
-    async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
+    async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Raise RunError for hosts of a removed site: their old term could put their old data in charge."""
-        refuse_unsafe_change(find_returning_hosts(self.now.names, self.target, host_states))
+        refuse_unsafe_change(find_returning_hosts(self.current_layout.host_names, self.target, host_states))
         return ()
 
-    async def carry_out(self, ctx: RunContext, plan: Plan, command: str, values: Values, keep: PushState) -> None:
+    async def carry_out(
+        self, ctx: RunContext, plan: Plan, command: str, values: Values, push_state: PushState
+    ) -> None:
         """Make the changes of a plan. Raises RunError."""
         first, second = (ctx.design.at(site.name) for site in ctx.design.spec.sites)
-        if not self.now.unsettled:
+        if not self.current_layout.unsettled:
             # A restore may have brought back the leftovers of an earlier standby.
-            await _forget_sites(ctx, first, set(ctx.design.spec.layers).difference(self.now.layers))
+            await _forget_sites(ctx, first, set(ctx.design.spec.layers).difference(self.current_layout.layers))
             standby = ctx.design.spec.sites[1].name
-            write_layout(self.folder, replace(self.now, unsettled=frozenset(second.members), standby=standby))
-            await keep(ctx)
-        await Transition.carry_out(self, ctx, plan, command, values, keep)
+            write_layout(
+                self.folder, replace(self.current_layout, unsettled=frozenset(second.members), standby=standby)
+            )
+            await push_state(ctx)
+        await Transition.carry_out(self, ctx, plan, command, values, push_state)
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,11 +122,11 @@ class SiteRemoval(Transition):
         """Record the layout, marking the removal as unfinished."""
         write_layout(self.folder, layout_during_removal(self.clearing, layout))
 
-    async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
+    async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Describe the removal. Raises RunError if it is unsafe now, UnreachableError if an old host is silent."""
         phase = self.clearing
         if not phase.start.removed_site and not fleet.unreachable:
-            async with self._whole._former(fleet) as former_wires:
+            async with self._combined_transition._connect_former_hosts(fleet) as former_wires:
                 whole_fleet = _extend_fleet(fleet, former_wires)
                 live_keepers = frozenset(
                     member for member in find_term_keepers(phase.before) if member.host not in self.without
@@ -130,30 +134,38 @@ class SiteRemoval(Transition):
                 readings = await observe(phase.before, whole_fleet, live_keepers - phase.start.unsettled)
                 refuse_unsafe_change(list_removal_obstacles(phase.before, phase.released[0].site, readings))
                 refuse_unsafe_change(await find_stranded_mail(phase.before, phase.after, whole_fleet))
-        return (*describe_removal(phase, self.without), *await Transition.checked(self, fleet, host_states))
+        return (
+            *describe_removal(phase, self.without),
+            *await Transition.check_and_describe(self, fleet, host_states),
+        )
 
     async def release(self, ctx: RunContext, host: str) -> None:
         """Clear a host, including its term: a design without sites has none, and it would overrule later sites."""
         await removal.release_host(replace(ctx, design=self.clearing.before), host)
 
     @property
-    def _whole(self) -> Transition:
+    def _combined_transition(self) -> Transition:
         """The transition that covers all hosts which have yet to leave, at either site."""
         phase = replace(self.clearing, released=()) if self.clearing.start.removed_site else self.clearing
         return Transition(self.folder, (phase, *self.phases), self.without, self.reach)
 
-    async def carry_out(self, ctx: RunContext, plan: Plan, command: str, values: Values, keep: PushState) -> None:
+    async def carry_out(
+        self, ctx: RunContext, plan: Plan, command: str, values: Values, push_state: PushState
+    ) -> None:
         """Make the changes of a plan. Raises RunError."""
-        phase, whole = self.clearing, self._whole
+        phase, whole = self.clearing, self._combined_transition
         remaining_site, removed_site = (site_spec.name for site_spec in phase.before.spec.sites)
-        async with whole._former(ctx.fleet) as former_wires, whole._locked(ctx, former_wires, command):
+        async with (
+            whole._connect_former_hosts(ctx.fleet) as former_wires,
+            whole._lock_former_hosts(ctx, former_wires, command),
+        ):
             if not phase.start.removed_site:
                 site = phase.before.at(removed_site)
                 await removal.remove_site(
                     replace(ctx, design=site, fleet=make_phase_fleet(site, ctx.fleet, former_wires))
                 )
                 self.record(remaining_site_layout(phase))
-                await keep(ctx)
+                await push_state(ctx)
             fleet = _extend_fleet(ctx.fleet, former_wires)
             for member in (
                 member for member in find_term_keepers(phase.before.at(remaining_site)) if member.host in fleet.wires
@@ -162,7 +174,7 @@ class SiteRemoval(Transition):
                 await fleet.run(
                     member.host, phase.before.components[member.component].leading.open_gate, COMMAND_TIMEOUT_S
                 )
-        await Transition.carry_out(self, ctx, plan, command, values, keep)
+        await Transition.carry_out(self, ctx, plan, command, values, push_state)
         await _forget_sites(
             ctx,
             removal_phase(layout_during_removal(phase, layout_of(ctx.design)), ctx.design).before.at(remaining_site),

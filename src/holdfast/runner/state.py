@@ -22,7 +22,7 @@ from holdfast.design.design import Design
 from holdfast.host.files import move, replace
 from holdfast.model.aliases import respell_command
 from holdfast.model.backup import STATE, StateCopy
-from holdfast.model.parts import Directory, put_values
+from holdfast.model.parts import Directory, fill_values
 from holdfast.runner import agent, sealing
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet, run_on_hosts
@@ -65,15 +65,15 @@ class JoinResult:
 class _Copy:
     """The sealed files on one server, in one storage or in one folder.
 
-    ``current`` is None if the key does not decrypt it. ``claimed`` is the unverified stamp from a server's ledger.
+    ``current`` is None if the key does not decrypt it. ``claimed_stamp`` is the unverified stamp from a server's ledger.
     ``is_obsolete``: Holdfast 0.1.0 sealed it.
     """
 
-    place: str
+    location: str
     names: frozenset[str]
     read: Callable[[str], Awaitable[bytes]]
     current: Current | None
-    claimed: Stamp
+    claimed_stamp: Stamp
     is_obsolete: bool
 
 
@@ -119,7 +119,7 @@ async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: st
     stamp = Stamp(read_stamp(folder).number + 1, secrets.token_hex(4), now, get_operator_name(), command)
     replace(folder.resolve() / STAMP, json.dumps(asdict(stamp)) + "\n", 0o600)
     releases = Releases(folder)
-    manifest = {digest: releases.checksum(digest) for digest in sorted(releases.there())}
+    manifest = {digest: releases.checksum(digest) for digest in sorted(releases.stored_digests())}
     digests = {sealing.sealed_name(key, checksum): digest for digest, checksum in manifest.items()}
     inline_files = {
         CURRENT: base64.b64encode(sealing.seal(key, CURRENT, _pack_current(folder, manifest, interim))).decode()
@@ -128,7 +128,7 @@ async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: st
 
     @cache
     def seal_release(name: str) -> bytes:
-        return sealing.seal(key, name, releases.packed(digests[name]).read_bytes())
+        return sealing.seal(key, name, releases.archive_path(digests[name]).read_bytes())
 
     async def push_to_host(host: str, wire: Wire) -> None:
         missing = (await agent.ask(wire, "state", request | {"private": _is_private(design, host)}))["missing"]
@@ -246,7 +246,7 @@ async def pull_from_storage(
     """
     fetched, reasons = [], []
     for copy in copies:
-        files = {path: put_values(text, values) for path, text in copy.files.items()}
+        files = {path: fill_values(text, values) for path, text in copy.files.items()}
         request = {"package": copy.package, "files": files, "argv": list(copy.argv), "target": copy.target}
         try:
             stored_files = await agent.ask(wire, "storage", request)
@@ -275,12 +275,12 @@ async def pull_from_folder(copy: Path, key: str, folder: Path) -> JoinResult:
     return await _install_newest([_make_copy(str(copy), files, key)], key, folder, _SERVER_SPECIFIC_FILES)
 
 
-def _make_copy(place: str, files: Mapping[str, bytes], key: str) -> _Copy:
+def _make_copy(location: str, files: Mapping[str, bytes], key: str) -> _Copy:
     async def read(name: str) -> bytes:
         return files[name]
 
     current = sealing.open_current(key, files[CURRENT])
-    return _Copy(place, frozenset(files), read, current, Stamp(), sealing.is_obsolete(key, files[CURRENT]))
+    return _Copy(location, frozenset(files), read, current, Stamp(), sealing.is_obsolete(key, files[CURRENT]))
 
 
 def _select_newest(copies: Sequence[_Copy]) -> Current:
@@ -290,7 +290,7 @@ def _select_newest(copies: Sequence[_Copy]) -> Current:
     opened = [copy.current for copy in copies if copy.current]
     newest = max(opened, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
     # A server that missed a rotation still has a state for the former key. A minority cannot lock operators out.
-    if newest and sum(not copy.current and copy.claimed.follows(newest.stamp) for copy in copies) < len(opened):
+    if newest and sum(not copy.current and copy.claimed_stamp.follows(newest.stamp) for copy in copies) < len(opened):
         return newest
     raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced")
 
@@ -298,9 +298,9 @@ def _select_newest(copies: Sequence[_Copy]) -> Current:
 def _warn_about_copies(copies: Sequence[_Copy], stamp: Stamp) -> Iterator[str]:
     for copy in copies:
         if not copy.current:
-            yield f"this recovery key does not open the state on {copy.place}: it has another key, or was changed"
-        elif copy.claimed.number > stamp.number:
-            yield f"{copy.place} claims a newer state than it has: check that server for a compromise"
+            yield f"this recovery key does not open the state on {copy.location}: it has another key, or was changed"
+        elif copy.claimed_stamp.number > stamp.number:
+            yield f"{copy.location} claims a newer state than it has: check that server for a compromise"
 
 
 async def _install_newest(
@@ -314,7 +314,7 @@ async def _install_newest(
     releases, warnings = Releases(folder), list(_warn_about_copies(copies, current.stamp))
     for digest, fetch in sorted(_find_missing_releases(copies, current, key, releases).items()):
         if archive := await fetch():
-            with releases.receiving(digest) as file:
+            with releases.open_new_archive(digest) as file:
                 file.write(archive)
         else:
             # After a total loss, a missing release must not block recovery of the vault: releases can be rebuilt.
@@ -342,7 +342,7 @@ def _find_missing_releases(
     copies: Sequence[_Copy], current: Current, key: str, releases: Releases
 ) -> dict[str, Callable[[], Awaitable[bytes | None]]]:
     """Map the digest of each release that is missing or differs locally to a function that fetches its archive."""
-    local_digests = releases.there()
+    local_digests = releases.stored_digests()
     return {
         digest: partial(_fetch_verified_release, copies, key, checksum)
         for digest, checksum in current.manifest.items()
@@ -358,7 +358,7 @@ async def _fetch_verified_release(copies: Sequence[_Copy], key: str, checksum: s
             if archive := sealing.open_release(key, checksum, await copy.read(name)):
                 return archive
         except (agent.HelperError, WireError) as error:
-            reasons.append(f"{copy.place}: {error}")
+            reasons.append(f"{copy.location}: {error}")
     if reasons:
         raise RunError("\n".join(("no server delivered a release; run this again:", *reasons)))
     return None

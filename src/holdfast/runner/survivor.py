@@ -46,7 +46,7 @@ def format_command(survivor: str) -> str:
 
 def make_departure_phase(layout: Layout, alone: Design) -> Phase:
     """Return the phase that shrinks a layout to the single host of ``alone``; its ``released`` hosts are lost."""
-    return plan_phases(layout, alone, frozenset(layout.names - {alone.spec.hosts[0].name}))[0]
+    return plan_phases(layout, alone, frozenset(layout.host_names - {alone.spec.hosts[0].name}))[0]
 
 
 def collect_survivals(design: Design) -> dict[Member, Survival]:
@@ -74,13 +74,13 @@ async def assess(cluster: Cluster, phase: Phase) -> list[str]:
     """
     refuse_missing_copies(cluster.design, phase)
     survivor = phase.after.spec.hosts[0].name
-    async with cluster.undisturbed(format_command(survivor)) as fleet:
+    async with cluster.hold_lock(format_command(survivor)) as fleet:
         fleet.require_any()
-        vault, packed = cluster.vault, Releases.beside(cluster.file).packed
+        vault, packed = cluster.vault, Releases.beside(cluster.file).archive_path
         state.refuse_stale(
             [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()], vault.path.parent
         )
-        ctx = RunContext(cluster.design, fleet, {}, vault.id, packed, cluster.tell, 0, vault.hidden())
+        ctx = RunContext(cluster.design, fleet, {}, vault.id, packed, cluster.tell, 0, vault.secret_names())
         await _refuse_live_hosts(cluster, ctx, phase)
         await _update_programs(ctx, survivor)
 
@@ -149,8 +149,8 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
     survivor = design.spec.hosts[0].name
     command = format_command(survivor)
     with record_run(cluster.file, command, design.digest) as run:
-        async with cluster.operating(run, command) as ctx:
-            await cluster.keep_state(ctx, command)
+        async with cluster.begin_run(run, command) as ctx:
+            await cluster.save_state(ctx, command)
             await _update_programs(ctx, survivor)
             ctx.say(f"stopping the members on {survivor}")
             # They are disabled too, so none starts with its old configuration after a power cut.
@@ -176,4 +176,4 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
             last_folder = design.spec.site_number if folder_of(design.spec) else 0
             write_layout(cluster.vault.path.parent, replace(layout_of(design), last_folder=last_folder))
             run.end("done")
-            await cluster.keep_state(ctx, command)
+            await cluster.save_state(ctx, command)

@@ -18,7 +18,7 @@ from holdfast.design.transition import (
     by_site,
     describe_transition,
     displaced_hosts,
-    lasting_archives,
+    surviving_archives,
     transition_obstacles,
 )
 from holdfast.host import files
@@ -27,7 +27,7 @@ from holdfast.model.spec import Host
 from holdfast.runner import converge, membership, removal, transfers
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.fleet import Fleet, find_unlisted_backups, list_backups, look, observe
+from holdfast.runner.fleet import Fleet, find_unlisted_backups, inspect_hosts, list_backups, observe
 from holdfast.runner.key_pairs import ensure_key_pairs
 from holdfast.runner.lab_state import HOST_KEYS, LAYOUT
 from holdfast.runner.lock import LockedError, locked
@@ -103,7 +103,7 @@ class Transition:
         """Record the transition's progress."""
         write_layout(self.folder, layout)
 
-    async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
+    async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Describe the steps. Raises RunError if they are unsafe now, UnreachableError if an old host is down."""
         if not self.phases:
             return ()
@@ -113,22 +113,25 @@ class Transition:
             *find_returning_hosts(known, self.phases[-1].after, host_states),
         ]
         if not reasons and not fleet.unreachable:
-            async with self._former(fleet) as former:
+            async with self._connect_former_hosts(fleet) as former:
                 old = make_phase_fleet(self.phases[0].before, fleet, former)
                 for phases in by_site(self.phases).values():
                     site = replace(self, phases=phases)
-                    reasons += [*await site._sick(old), *await site._empty_archives(old)]
+                    reasons += [*await site._find_unhealthy_members(old), *await site._find_endangered_backups(old)]
                 reasons += await find_stranded_mail(self.phases[0].before, self.phases[-1].after, old)
         refuse_unsafe_change(reasons)
         return describe_transition(self.phases, self.without)
 
-    async def _sick(self, fleet: Fleet) -> list[str]:
+    async def _find_unhealthy_members(self, fleet: Fleet) -> list[str]:
         first = self.phases[0]
         if first.start.unsettled:
             # An interrupted apply may have left a member half changed; only continuing repairs it. Gates still apply.
             return []
         needed = frozenset(
-            member for phase in self.phases for name in phase.regrouped for member in first.staying(name)
+            member
+            for phase in self.phases
+            for name in phase.regrouped_components
+            for member in first.staying_members(name)
         )
         return [
             f"{member.name} must be healthy while others join or leave, and is {reading.state}: {reading.reason}. "
@@ -137,11 +140,11 @@ class Transition:
             if reading.state is not State.OK
         ]
 
-    async def _empty_archives(self, fleet: Fleet) -> list[str]:
+    async def _find_endangered_backups(self, fleet: Fleet) -> list[str]:
         """Return an error message for each database whose backups are all in repositories that will be dropped."""
         first, engines = self.phases[0], self.phases[-1].after.components
         names = [name for name in first.start.archives if name in engines and engines[name].backups.inventory]
-        lasting = {place for name in names for place in lasting_archives(self.phases, name)}
+        lasting = {place for name in names for place in surviving_archives(self.phases, name)}
         places = dict(enumerate((place for name in names for place in first.start.archives[name]), start=1))
         # During a transfer, hosts are configured with different repositories.
         if first.start.transfers or not set(places.values()) - lasting - self.without:
@@ -165,7 +168,7 @@ class Transition:
         ]
 
     @asynccontextmanager
-    async def _former(self, fleet: Fleet) -> AsyncIterator[dict[Host, Wire]]:
+    async def _connect_former_hosts(self, fleet: Fleet) -> AsyncIterator[dict[Host, Wire]]:
         """Yield wires to the live hosts whose name and address are no longer in the cluster file."""
         changed = displaced_hosts(self.phases[0].start, self.phases[-1].after)
         wires: dict[Host, Wire] = {}
@@ -190,24 +193,26 @@ class Transition:
         plan: Plan,
         command: str,
         values: Callable[[Design], Mapping[str, str]],
-        keep: PushState,
+        push_state: PushState,
     ) -> None:
-        """Apply a plan. ``keep`` copies the operator's state to the servers. Raises RunError."""
+        """Apply a plan. ``push_state`` copies the operator's state to the servers. Raises RunError."""
         if not self.phases:
             await converge.apply(ctx, plan)
             self.record(layout_of(ctx.design))
             return
-        async with self._former(ctx.fleet) as former, self._locked(ctx, former, command):
+        async with self._connect_former_hosts(ctx.fleet) as former, self._lock_former_hosts(ctx, former, command):
             await converge.take_over(ctx, plan)
             for phase in self.phases:
                 old = replace(ctx, design=phase.before, fleet=make_phase_fleet(phase.before, ctx.fleet, former))
-                await self._shrink(old, phase, ctx, keep)
+                await self._shrink(old, phase, ctx, push_state)
                 fleet, successors = make_phase_fleet(phase.after, ctx.fleet, former), phase.successors(ctx.design)
                 new = replace(ctx, design=phase.after, fleet=fleet, values=values(phase.after), successors=successors)
-                await self._grow(new, phase, keep)
+                await self._grow(new, phase, push_state)
 
     @asynccontextmanager
-    async def _locked(self, ctx: RunContext, former: Mapping[Host, Wire], command: str) -> AsyncIterator[None]:
+    async def _lock_former_hosts(
+        self, ctx: RunContext, former: Mapping[Host, Wire], command: str
+    ) -> AsyncIterator[None]:
         changed = displaced_hosts(self.phases[0].start, ctx.design)
         async with AsyncExitStack() as stack:
             for host, wire in former.items():
@@ -218,11 +223,11 @@ class Transition:
                         await follow(replace(ctx, fleet=fleet), host.name, running_task)
             yield
 
-    async def _shrink(self, old: RunContext, phase: Phase, target: RunContext, keep: PushState) -> None:
+    async def _shrink(self, old: RunContext, phase: Phase, target: RunContext, push_state: PushState) -> None:
         if not phase.leaving and not phase.released:
             return
         self.record(replace(phase.start, unsettled=phase.start.unsettled | phase.leaving))
-        await keep(target)
+        await push_state(target)
         for (site,) in by_site((phase,)).values():
             await membership.leave(replace(old, design=site.before, successors=site.successors(target.design)), site)
         for host in phase.released:
@@ -233,7 +238,7 @@ class Transition:
         """Clear a host whose members have left. Raises RunError."""
         await removal.release_host(ctx, host)
 
-    async def _grow(self, ctx: RunContext, phase: Phase, keep: PushState) -> None:
+    async def _grow(self, ctx: RunContext, phase: Phase, push_state: PushState) -> None:
         end = layout_of(phase.after)
         gone = (phase.leaving | phase.start.unsettled).difference(phase.after.members)
         interim = replace(layout_during_transfers(phase.start, end, phase.transfers), unsettled=phase.joining | gone)
@@ -248,14 +253,14 @@ class Transition:
             interim, transfers=tuple(transfer for transfer in interim.transfers if transfer not in lost)
         )
         self.record(interim)
-        await keep(ctx)
+        await push_state(ctx)
         if phase.joining or phase.transfers:
             await converge.prepare(ctx, await _replan(ctx))
             ctx = await ensure_key_pairs(ctx)
         if unseeded := [transfer for transfer in phase.transfers if transfer not in interim.transfers]:
             await transfers.seed(ctx, unseeded)
             self.record(replace(interim, transfers=phase.transfers))
-            await keep(ctx)
+            await push_state(ctx)
         if phase.joining:
             await membership.join(ctx, phase)
         if phase.transfers:
@@ -267,7 +272,7 @@ class Transition:
             for (site,) in by_site((phase,)).values():
                 await transfers.catch_up(replace(ctx, design=site.after), site.transfers)
             self.record(replace(end, unsettled=gone))
-            await keep(ctx)
+            await push_state(ctx)
         await converge.apply(ctx, await _replan(ctx))
         self.record(end)
 
@@ -298,8 +303,8 @@ def make_phase_fleet(design: Design, fleet: Fleet, former: Mapping[Host, Wire]) 
 
 
 async def _replan(ctx: RunContext) -> Plan:
-    host_states, failures = await look(ctx.design, ctx.fleet, ctx.values)
-    plan = make_plan(ctx.design, host_states, failures, ctx.hidden)
+    host_states, failures = await inspect_hosts(ctx.design, ctx.fleet, ctx.values)
+    plan = make_plan(ctx.design, host_states, failures, ctx.secret_names)
     # The takeovers that the operator confirmed are already done.
     if reasons := failures | {change.member.host: change.what for change in plan.takeovers}:
         raise RunError("; ".join(f"{host}: {reason}" for host, reason in reasons.items()))

@@ -23,7 +23,7 @@ from holdfast.model.parts import (
     PUBLIC,
     Certificate,
     Secret,
-    put_variables,
+    fill_variables,
     value,
 )
 from holdfast.model.quoting import systemd_value
@@ -131,7 +131,7 @@ class Vault:
             empty_key_pairs
             | plain
             | computed
-            | {secret.name: put_variables(plain[secret.name], secret, plain) for secret in templated}
+            | {secret.name: fill_variables(plain[secret.name], secret, plain) for secret in templated}
         )
 
     def _certificates(self, design: Design, now: datetime) -> dict[str, str]:
@@ -171,7 +171,7 @@ class Vault:
 
     def advance(self, design: Design, now: datetime) -> None:
         """Go to the next phase of a rotation (in memory). Every server must have finished the present one."""
-        phase, values = self.phase.following, self._values
+        phase, values = self.phase.next_phase, self._values
         values[PHASE] = phase.value
         if phase is Phase.ACCEPT:
             for name, text in self._successors(design, now).items():
@@ -203,13 +203,13 @@ class Vault:
         """Discard the recovery key. The next change seals the servers' copies with a new one."""
         self._values.pop(RECOVERY, None)
 
-    def unused(self, design: Design) -> tuple[str, ...]:
+    def unused_secrets(self, design: Design) -> tuple[str, ...]:
         """Return the names of secrets left over from layers that are no longer in the design."""
         names = self._values.keys() - {secret.name for secret in design.secrets()}
         reserved_prefixes = ("pki/", "vault/", "rotation/", f"{PUBLIC}/", GIVEN, TOKENS)
         return tuple(sorted(name for name in names if not name.startswith(reserved_prefixes)))
 
-    def give(self, name: str, text: str) -> None:
+    def set_operator_secret(self, name: str, text: str) -> None:
         """Set an operator-supplied secret; an empty ``text`` removes it."""
         self._values.pop(name, None)
         if text:
@@ -225,9 +225,11 @@ class Vault:
         if tokens := tuple(
             self._values.pop(key) for key in (name, old_value_name(name), new_value_name(name)) if key in self._values
         ):
-            self._values[f"{LOST_HOSTS}{now:.0f}/{host}"] = records.text(LostHost(host, address, tokens, round(now)))
+            self._values[f"{LOST_HOSTS}{now:.0f}/{host}"] = records.to_json(
+                LostHost(host, address, tokens, round(now))
+            )
 
-    def note_import(self, layer: str) -> None:
+    def record_import(self, layer: str) -> None:
         """Record a finished import, so that the next apply opens the application that was waiting for it."""
         self._values[f"{IMPORTED}{layer}"] = "yes"
 
@@ -235,7 +237,7 @@ class Vault:
         """Forget all imports, which closes those applications again: the next servers will have no data."""
         self._values = {name: text for name, text in self._values.items() if not name.startswith(IMPORTED)}
 
-    def remember(self, public_keys: Mapping[str, str]) -> None:
+    def store_public_keys(self, public_keys: Mapping[str, str]) -> None:
         """Store the hosts' public keys, which the other hosts still need while one is down."""
         self._values |= public_keys
 
@@ -244,7 +246,7 @@ class Vault:
         """The stored public keys of hosts, by key pair name."""
         return {name: text for name, text in self._values.items() if name.startswith(f"{PUBLIC}/")}
 
-    def given_to(self, layer: str, names: tuple[str, ...]) -> dict[str, str]:
+    def operator_secrets_of(self, layer: str, names: tuple[str, ...]) -> dict[str, str]:
         """Return variables that operators have set for a layer. Raises VaultError when one is missing."""
         variables = {name: self._values.get(f"{GIVEN}/{layer}/{name.lower()}", "") for name in names}
         if missing := next((name for name, text in variables.items() if not text), ""):
@@ -255,7 +257,7 @@ class Vault:
         """Return only the design's values that come from user-supplied files. Raises VaultError."""
         return {secret.name: self._read(secret) for secret in design.secrets() if secret.file}
 
-    def hidden(self) -> dict[str, str]:
+    def secret_names(self) -> dict[str, str]:
         """Return value → name of everything that must never be printed (certificates are public)."""
         return {
             text: name
@@ -309,14 +311,14 @@ class Vault:
     def _authority(self, name: str, cluster: str, purpose: str, now: datetime) -> CertifiedKey:
         pair = self._pair(name)
         authority = renew_authority(pair, now) if pair else new_authority(cluster, now, purpose)
-        self._keep(name, authority)
+        self._store_pair(name, authority)
         return authority
 
     def _issuer(self, certificate: Certificate, authority: CertifiedKey, now: datetime) -> CertifiedKey:
         pair = self._pair(certificate.issuer)
         if pair is None or not can_renew(pair, certificate, authority):
             pair = new_issuer(authority, certificate, now)
-            self._keep(certificate.issuer, pair)
+            self._store_pair(certificate.issuer, pair)
         return pair
 
     def _pair(self, name: str) -> CertifiedKey | None:
@@ -324,7 +326,7 @@ class Vault:
             return None
         return CertifiedKey(self._values[f"{name}.crt"], self._values[f"{name}.key"])
 
-    def _keep(self, name: str, pair: CertifiedKey) -> None:
+    def _store_pair(self, name: str, pair: CertifiedKey) -> None:
         self._values |= {f"{name}.crt": pair.certificate, f"{name}.key": pair.key}
 
 

@@ -12,10 +12,10 @@ from holdfast.views.findings import finding_lines
 from holdfast.views.page import BLANK, Page, make_line
 from holdfast.views.report.document import banner, html_document, markdown_to_html
 from holdfast.views.report.markdown import bullets, escape_markdown, table
-from holdfast.views.symbols import SEVERITIES, Look
+from holdfast.views.symbols import SEVERITIES, StyledSymbol
 from holdfast.views.text import capitalize_first, clean, counted, format_list
 
-CLEAN, UNKNOWN = Look("●", "bold green"), Look("?", "magenta")
+CLEAN, UNKNOWN = StyledSymbol("●", "bold green"), StyledSymbol("?", "magenta")
 # The HTML page reuses the symbols and colours of the drill report.
 _SEVERITY_VERDICTS = {
     "critical": Verdict.BROKEN,
@@ -34,7 +34,7 @@ SEVERITY_MEANINGS = (
 def headline(audit: Audit) -> str:
     """Return a one-line summary: the number of findings by severity, and of incomplete checks."""
     counts = Counter(finding.severity for finding in audit.findings)
-    breakdown = ", ".join(f"{counts[severity]} {severity.word}" for severity in sorted(counts, reverse=True))
+    breakdown = ", ".join(f"{counts[severity]} {severity.label}" for severity in sorted(counts, reverse=True))
     summary = f"{counted(len(audit.findings), 'finding')} ({breakdown})" if audit.findings else "nothing was found"
     return f"{summary}; {counted(len(audit.unknown), 'thing')} could not be checked" if audit.unknown else summary
 
@@ -47,7 +47,7 @@ def audit_lines(audit: Audit) -> RenderableType:
     new_findings = set(audit.new)
     lines = [make_line((f"{look.symbol} {audit.cluster}", look.style), f": {headline(audit)}"), BLANK]
     for finding in audit.findings:
-        label = f"{finding.severity.word} new" if finding in new_findings else finding.severity.word
+        label = f"{finding.severity.label} new" if finding in new_findings else finding.severity.label
         lines += finding_lines(finding, label)
     for unknown in audit.unknown:
         prefix = f"{format_list(unknown.hosts)}: " if unknown.hosts else ""
@@ -81,7 +81,7 @@ def audit_markdown(audit: Audit) -> str:
 
 def audit_page(audit: Audit) -> str:
     """Return the report as a self-contained HTML page."""
-    worst = _SEVERITY_VERDICTS[audit.findings[0].severity.word] if audit.findings else Verdict.KEPT
+    worst = _SEVERITY_VERDICTS[audit.findings[0].severity.label] if audit.findings else Verdict.KEPT
     verdict = Verdict.UNKNOWN if audit.unknown and worst is Verdict.KEPT else worst
     title, outcome, *rest = _report_blocks(audit)
     return html_document(
@@ -116,7 +116,7 @@ def _report_blocks(audit: Audit) -> list[str]:
 
 def _findings_table(findings: Iterable[Finding]) -> str:
     rows = (
-        (finding.severity.word, format_hosts(finding.hosts), finding.what, finding.evidence, finding.remedy)
+        (finding.severity.label, format_hosts(finding.hosts), finding.what, finding.evidence, finding.remedy)
         for finding in findings
     )
     return table(("severity", "where", "what", "evidence", "what to do"), rows)

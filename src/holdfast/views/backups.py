@@ -9,7 +9,7 @@ from rich.text import Text
 
 from holdfast.model.backup import Backups
 from holdfast.model.canary import Canary, Verdict
-from holdfast.model.progress import size_words
+from holdfast.model.progress import format_decimal_size
 from holdfast.views.page import BLANK, Line, Page, columns, make_line
 from holdfast.views.text import clean, unique
 
@@ -50,8 +50,10 @@ def _canary_line(canary: Canary) -> Line:
 
 
 def _list_problems(repo: Backups) -> Iterable[str]:
-    if repo.shortfall:
-        yield f"{repo.place}: {clean(repo.shortfall)}" + ("" if repo.problem else ": run holdfast backup run")
+    if repo.unrestorable_reason:
+        yield f"{repo.place}: {clean(repo.unrestorable_reason)}" + (
+            "" if repo.problem else ": run holdfast backup run"
+        )
     if repo.fault:
         yield f"{repo.place}: {clean(repo.fault)}"
     for begin, end in repo.gaps:
@@ -68,7 +70,7 @@ def _repository_row(repo: Backups) -> list[Text]:
         Text(_format_time(repo.oldest)),
         Text(_format_time(repo.newest)),
         Text(", ".join(f"{count} {kind}" for kind, count in counts.items()) or "none"),
-        Text(size_words(sum(backup.stored_bytes for backup in repo.backups))),
+        Text(format_decimal_size(sum(backup.stored_bytes for backup in repo.backups))),
         Text(_format_time(repo.proven, "never"), "" if repo.proven else "yellow"),
     ]
 

@@ -136,7 +136,7 @@ def _change_line(change: Change) -> Line:
 
 
 def _effect_label(effect: Effect) -> Text:
-    return Text("" if effect is Effect.NONE else f"[{effect.word}]", EFFECTS[effect])
+    return Text("" if effect is Effect.NONE else f"[{effect.label}]", EFFECTS[effect])
 
 
 def diff_lines(diff: str, indent: int = 0) -> tuple[Line, ...]:

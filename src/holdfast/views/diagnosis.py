@@ -10,8 +10,11 @@ from holdfast.views.status import problem_report
 from holdfast.views.text import clean
 
 EVIDENCE_LENGTH = 200
-NOTHING, SEE_ABOVE = "  nothing: the cluster healed itself", "  first fix the current problems, as described above"
-IF_AGAIN = "  nothing, if the cluster is healthy again; should it recur:"
+NO_ACTION_NEEDED, SEE_ABOVE = (
+    "  nothing: the cluster healed itself",
+    "  first fix the current problems, as described above",
+)
+IF_IT_RECURS = "  nothing, if the cluster is healthy again; should it recur:"
 NO_ERRORS = "  the logs of that time show no failed request"
 
 
@@ -52,7 +55,7 @@ def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, heal
     actions = [make_line(f"→ {remedy}", indent=2, hang=2) for remedy in remedies]
     lead = SEE_ABOVE
     if healed:
-        lead = IF_AGAIN if actions else NOTHING
+        lead = IF_IT_RECURS if actions else NO_ACTION_NEEDED
     return Page((*lines[:2], evidence, *lines[2:], make_line(("What to do", "bold")), make_line(lead), *actions))
 
 

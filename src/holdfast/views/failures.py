@@ -32,7 +32,7 @@ def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str)
         make_line(("When two fail at once, besides what each costs alone", "bold")),
         *_group_lines(additional_costs(single_costs, double_costs)),
     ]
-    if any(Impact.DATABASE in cost.noticed for cost in single_costs):
+    if any(Impact.DATABASE in cost.impact_durations_s for cost in single_costs):
         lines += [BLANK, make_line(READS_NOTICE)]
     if remedy:
         lines += [BLANK, make_line((f"→ {remedy}", "cyan"))]
@@ -47,7 +47,8 @@ def additional_costs(singles: Iterable[Cost], doubles: Iterable[Cost]) -> Iterat
         extra_outages = {
             name: outage
             for name, outage in cost.outages.items()
-            if outage.lasts and not any(part.get(name, outage).lasts and name in part for part in parts)
+            if outage.lasts_until_repair
+            and not any(part.get(name, outage).lasts_until_repair and name in part for part in parts)
         }
         if extra_outages:
             yield Cost(cost.failure, extra_outages)
@@ -73,7 +74,7 @@ def group_by_outages(costs: Iterable[Cost]) -> Mapping[tuple[tuple[str, Outage],
 
 def describe_outage(outage: Outage) -> str:
     """Describe an outage: its effect, its duration and any possible data loss."""
-    how_long = "until repaired" if outage.lasts else f"up to {outage.seconds:g} s"
+    how_long = "until repaired" if outage.lasts_until_repair else f"up to {outage.seconds:g} s"
     lost = f"; {outage.lost} may be lost" if outage.lost else ""
     return f"{outage.what} ({how_long}){lost}"
 
@@ -83,7 +84,7 @@ def describe_visitor_impact(cost: Cost) -> str:
     phrases = (
         f"{IMPACTS[impact]} "
         f"{'until the failure is repaired' if seconds == UNTIL_REPAIRED else f'for up to {seconds:g} s'}"
-        for impact, seconds in reversed(tuple(cost.noticed.items()))
-        if seconds == UNTIL_REPAIRED or cost.noticed_s < UNTIL_REPAIRED
+        for impact, seconds in reversed(tuple(cost.impact_durations_s.items()))
+        if seconds == UNTIL_REPAIRED or cost.longest_impact_s < UNTIL_REPAIRED
     )
     return "; ".join(phrases) or "visitors notice nothing"

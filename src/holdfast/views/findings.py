@@ -6,11 +6,11 @@ from rich.console import RenderableType
 
 from holdfast.model.finding import Finding
 from holdfast.views.page import BLANK, Line, Page, make_line
-from holdfast.views.symbols import SEVERITIES, Look
+from holdfast.views.symbols import SEVERITIES, StyledSymbol
 from holdfast.views.text import clean, counted, format_list
 
 
-def finding_lines(finding: Finding, label: str = "", look: Look | None = None) -> Iterator[Line]:
+def finding_lines(finding: Finding, label: str = "", look: StyledSymbol | None = None) -> Iterator[Line]:
     """Yield a finding's location and problem, then its evidence and its remedy if it has them.
 
     ``label`` is printed after the symbol. ``look`` replaces the symbol and colour of the finding's severity.

@@ -18,10 +18,10 @@ from holdfast.model.finding import Finding, Severity
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.probes import State
 from holdfast.runner.plan import Plan
-from holdfast.views.description.subject import Record, Subject
+from holdfast.views.description.subject import RunRecord, Subject
 from holdfast.views.findings import finding_lines
 from holdfast.views.page import BLANK, Line, Page, make_line
-from holdfast.views.symbols import SEVERITIES, STATES, Look
+from holdfast.views.symbols import SEVERITIES, STATES, StyledSymbol
 from holdfast.views.text import counted, format_list, unique
 
 # Older test results no longer count as evidence.
@@ -46,7 +46,7 @@ class Outcome(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class ChecklistFacts:
     """The inputs of the checks. The callables query the servers, and raise KnownError if they get no answer."""
 
     subject: Subject
@@ -67,7 +67,7 @@ class Item:
     goal: str
     remedy: str
     page: str
-    judge: Callable[[Facts], Outcome] | None = None
+    judge: Callable[[ChecklistFacts], Outcome] | None = None
 
 
 def _make_outcome(faults: Iterable[str], doubts: Iterable[str] = ()) -> Outcome:
@@ -82,32 +82,32 @@ def _require(is_met: bool, reason: str) -> Outcome:
     return _make_outcome(() if is_met else (reason,))
 
 
-def _check_design(facts: Facts) -> Outcome:
+def _check_design(facts: ChecklistFacts) -> Outcome:
     return _make_outcome(finding.what for finding in facts.subject.findings if finding.severity != Severity.LOW)
 
 
-def _check_patching(facts: Facts) -> Outcome:
+def _check_patching(facts: ChecklistFacts) -> Outcome:
     return _require(bool(facts.subject.spec.patch_every), "the file has no schedule")
 
 
-def _check_operators(facts: Facts) -> Outcome:
+def _check_operators(facts: ChecklistFacts) -> Outcome:
     count = len({key for key in facts.subject.spec.ssh.operators.values() if not ssh_keys.find_key_weakness(key)})
     return _require(count > 1, f"the file lists {counted(count, 'operator')} with a strong key of their own")
 
 
-def _check_heartbeat(facts: Facts) -> Outcome:
+def _check_heartbeat(facts: ChecklistFacts) -> Outcome:
     layers = facts.subject.spec.layers.values()
     return _require(any(MonitoringOptions.of(layer).has_heartbeat for layer in layers), "the file has no heartbeat")
 
 
-def _check_applied(facts: Facts) -> Outcome:
+def _check_applied(facts: ChecklistFacts) -> Outcome:
     plan = facts.plan()
     pending = [] if plan.empty else [f"{counted(len(plan.changes) + len(plan.moves), 'change')} pending"]
     unfinished = ["a command was interrupted"] if plan.unfinished else []
     return _make_outcome(pending + unfinished, (f"{host} does not answer" for host in plan.unreachable))
 
 
-def _check_health(facts: Facts) -> Outcome:
+def _check_health(facts: ChecklistFacts) -> Outcome:
     status = facts.status()
     if status.health != cluster_status.HEALTHY:
         result = Result.UNKNOWN if status.health == cluster_status.UNKNOWN else Result.OPEN
@@ -115,8 +115,8 @@ def _check_health(facts: Facts) -> Outcome:
     return _make_outcome(f"warning {code.name}" for _, reading in status.members for code in reading.warnings)
 
 
-def _check_certificate(facts: Facts) -> Outcome:
-    if facts.subject.spec.entry.balanced:
+def _check_certificate(facts: ChecklistFacts) -> Outcome:
+    if facts.subject.spec.entry.is_behind_balancer:
         return Outcome(Result.MANUAL, "visitors come through a load balancer: open the site in a browser")
     if not (handshakes := facts.handshakes()):
         return Outcome(Result.SKIPPED, "the cluster has no edge")
@@ -127,7 +127,7 @@ def _check_certificate(facts: Facts) -> Outcome:
 _NO_STORAGE = Outcome(Result.OPEN, "the file names no off-site storage")
 
 
-def _check_off_site(facts: Facts, fault: Callable[[Backups], str]) -> Outcome:
+def _check_off_site(facts: ChecklistFacts, fault: Callable[[Backups], str]) -> Outcome:
     """Check each off-site storage's backups of every database and application. ``fault`` returns a problem or ""."""
     if not facts.subject.offsite:
         return _NO_STORAGE
@@ -142,24 +142,24 @@ def _check_off_site(facts: Facts, fault: Callable[[Backups], str]) -> Outcome:
     return _make_outcome(faults, doubts)
 
 
-def _check_backup(facts: Facts) -> Outcome:
+def _check_backup(facts: ChecklistFacts) -> Outcome:
     def fault(repo: Backups) -> str:
-        if repo.shortfall or repo.fault:
-            return repo.shortfall or repo.fault
+        if repo.unrestorable_reason or repo.fault:
+            return repo.unrestorable_reason or repo.fault
         ended = repo.backups[-1].ended
         return f"the newest is from {ended:%Y-%m-%d}" if (facts.now - ended).total_seconds() > OVERDUE_AFTER_S else ""
 
     return _check_off_site(facts, fault)
 
 
-def _check_restore(facts: Facts) -> Outcome:
+def _check_restore(facts: ChecklistFacts) -> Outcome:
     untested = f"no test has passed within {MAX_AGE.days} days"
     return _check_off_site(
         facts, lambda repo: repo.problem if repo.proven and facts.now - repo.proven < MAX_AGE else untested
     )
 
 
-def _check_ransomware(facts: Facts) -> Outcome:
+def _check_ransomware(facts: ChecklistFacts) -> Outcome:
     if not facts.subject.offsite:
         return _NO_STORAGE
     answered = [probe for probe in facts.canaries() if probe.verdict is not canary.Verdict.UNKNOWN]
@@ -168,14 +168,14 @@ def _check_ransomware(facts: Facts) -> Outcome:
     return _make_outcome(exposed, (f"{place} could not be tested" for place in untried))
 
 
-def _recent_records(facts: Facts) -> list[Record]:
+def _recent_records(facts: ChecklistFacts) -> list[RunRecord]:
     return [
         record for record in facts.subject.records if facts.now - datetime.fromisoformat(record.run.begun) < MAX_AGE
     ]
 
 
 def _check_last_run(
-    facts: Facts, command: str, judge: Callable[[Record], Outcome] = lambda _: Outcome(Result.OK)
+    facts: ChecklistFacts, command: str, judge: Callable[[RunRecord], Outcome] = lambda _: Outcome(Result.OK)
 ) -> Outcome:
     """Judge the last run of a command. A later change to the cluster invalidates the run's result."""
     last = next((record for record in reversed(_recent_records(facts)) if record.run.command == command), None)
@@ -193,20 +193,20 @@ def _check_last_run(
     return judge(last)
 
 
-def _check_alerts(facts: Facts) -> Outcome:
+def _check_alerts(facts: ChecklistFacts) -> Outcome:
     if not facts.subject.alerts_somebody:
         return Outcome(Result.OPEN, "the file names no receiver")
     return _check_last_run(facts, "alert test")
 
 
-def _check_mail(facts: Facts) -> Outcome:
+def _check_mail(facts: ChecklistFacts) -> Outcome:
     if not facts.subject.spec.mail:
         return Outcome(Result.MANUAL, "the file names no mail service; that is fine if no application needs one")
     return _check_last_run(facts, "mail test")
 
 
-def _check_audit(facts: Facts) -> Outcome:
-    def judge(last: Record) -> Outcome:
+def _check_audit(facts: ChecklistFacts) -> Outcome:
+    def judge(last: RunRecord) -> Outcome:
         if not last.results:
             return Outcome(Result.UNKNOWN, "this folder lacks the results of the last audit")
         serious = (entry for entry in last.results["findings"] if Severity[entry["severity"].upper()] > Severity.LOW)
@@ -217,7 +217,7 @@ def _check_audit(facts: Facts) -> Outcome:
     return _check_last_run(facts, "audit", judge)
 
 
-def _check_drills(facts: Facts) -> Outcome:
+def _check_drills(facts: ChecklistFacts) -> Outcome:
     last = {
         drill["name"]: drill["verdict"]
         for record in _recent_records(facts)
@@ -353,14 +353,14 @@ ITEMS = (
 Checklist = tuple[tuple[Item, Outcome], ...]
 
 
-def evaluate_checklist(facts: Facts, skipped: Collection[str] = ()) -> Checklist:
+def evaluate_checklist(facts: ChecklistFacts, skipped: Collection[str] = ()) -> Checklist:
     """Return every item with its outcome. Skipped items are not checked."""
     return tuple(
         (item, Outcome(Result.SKIPPED) if item.name in skipped else _evaluate_item(item, facts)) for item in ITEMS
     )
 
 
-def _evaluate_item(item: Item, facts: Facts) -> Outcome:
+def _evaluate_item(item: Item, facts: ChecklistFacts) -> Outcome:
     try:
         return item.judge(facts) if item.judge else Outcome(Result.MANUAL)
     except KnownError as error:
@@ -371,7 +371,7 @@ def _evaluate_item(item: Item, facts: Facts) -> Outcome:
 
 _LOOKS = {
     Result.OK: STATES[State.OK],
-    Result.SKIPPED: Look("·", "dim"),
+    Result.SKIPPED: StyledSymbol("·", "dim"),
     Result.MANUAL: SEVERITIES[Severity.LOW],
     Result.UNKNOWN: STATES[State.UNKNOWN],
     Result.OPEN: SEVERITIES[Severity.HIGH],

@@ -6,7 +6,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from holdfast.model.dump import DumpContents
-from holdfast.model.progress import size_words, time_words
+from holdfast.model.progress import format_decimal_size, format_time_left
 from holdfast.moving.uploads import Size
 from holdfast.views.page import Page, columns, heading_row
 from holdfast.views.text import clean, counted, format_list
@@ -18,8 +18,8 @@ def describe_pace(label: str, done_bytes: float, total_bytes: float, seconds: fl
     """Describe a transfer's progress, speed and remaining time, after ``seconds`` of work."""
     share = done_bytes / total_bytes if total_bytes else 1.0
     per_s = done_bytes / seconds if seconds else 0.0
-    progress = f"{label}: {share:.0%} of {size_words(total_bytes)}, {size_words(per_s)}/s"
-    return f"{progress}, {time_words((total_bytes - done_bytes) / per_s)} left" if per_s else progress
+    progress = f"{label}: {share:.0%} of {format_decimal_size(total_bytes)}, {format_decimal_size(per_s)}/s"
+    return f"{progress}, {format_time_left((total_bytes - done_bytes) / per_s)} left" if per_s else progress
 
 
 def describe_dump_contents(name: str, contents: DumpContents) -> Iterable[str]:

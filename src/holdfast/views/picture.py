@@ -16,21 +16,21 @@ from holdfast.views.text import unique
 class Link:
     """All bindings of one kind between two members.
 
-    ``here``: the need is limited to the client's host. ``flow``: the client connects, rather than only reading terms.
+    ``same_host``: the need is limited to the client's host. ``connects``: the client connects, rather than only reading terms.
     """
 
     client: Member
     server: Member
     kind: str
     ports: tuple[int, ...]
-    here: bool
-    flow: bool
+    same_host: bool
+    connects: bool
 
     @property
     def sentence(self) -> str:
         """A sentence that describes the link."""
         ports = ", ".join(map(str, self.ports))
-        verb = "uses" if self.flow else "reads the terms of"
+        verb = "uses" if self.connects else "reads the terms of"
         return f"{self.client.name} {verb} {self.kind} of {self.server.name} (port {ports})"
 
 
@@ -82,7 +82,7 @@ def offered_ports(design: Design, component: str) -> Mapping[str, tuple[int, ...
     return {kind: tuple(sorted(set(ports))) for kind, ports in group_by_key(offers).items()}
 
 
-def entrances(design: Design) -> tuple[Member, ...]:
+def find_public_members(design: Design) -> tuple[Member, ...]:
     """Return the members that have a public offer."""
     return tuple(
         member for member in design.members if any(offer.public for offer in design.declarations[member].offers)

@@ -23,12 +23,12 @@ class Ports:
     below: Mapping[str, tuple[str, ...]]
     above: Mapping[str, tuple[str, ...]]
 
-    def leave(self, link: Link) -> tuple[float, float]:
+    def start_point(self, link: Link) -> tuple[float, float]:
         """Return where the curve of a link leaves its client."""
         box = self.layout.boxes[link.client]
         return _port_x(box, self.below[link.client.component], link.server.component), box.bottom
 
-    def reach(self, link: Link) -> tuple[float, float]:
+    def end_point(self, link: Link) -> tuple[float, float]:
         """Return where the curve of a link reaches its server."""
         box = self.layout.boxes[link.server]
         return _port_x(box, self.above[link.server.component], link.client.component), box.y
@@ -44,7 +44,7 @@ def drawable_links(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, 
     return tuple(
         link
         for link in links
-        if link.flow
+        if link.connects
         and link.client in layout.boxes
         and link.server in layout.boxes
         and layout.row_of(link.client.component) < layout.row_of(link.server.component)
@@ -66,7 +66,7 @@ def assign_ports(layout: PictureLayout, links: Iterable[Link]) -> Ports:
 
 def curve_path(box_ports: Ports, link: Link) -> str:
     """Return the SVG path data of a link."""
-    start, end = box_ports.leave(link), box_ports.reach(link)
+    start, end = box_ports.start_point(link), box_ports.end_point(link)
     if not _has_obstacles(box_ports.layout, link):
         return _direct_path(start, end)
     return _detour_path(start, end, _track_x(box_ports, link), box_ports.layout.boxes[link.server])

@@ -13,13 +13,13 @@ from holdfast.views.topology import hosts_in, zones
 MARGIN = 32
 LABELS_WIDTH = 104
 BOX_WIDTH, BOX_HEIGHT = 140, 46
-PITCH = 88
+ROW_PITCH = 88
 GUTTER = 26
 CARD_WIDTH = BOX_WIDTH + 2 * GUTTER
 CARD_GAP = 18
 CARD_HEAD = 64
 ZONE_PAD, ZONE_HEAD, ZONE_GAP = 14, 34, 24
-TITLE_HEIGHT, DOOR_HEIGHT = 118, 104
+TITLE_HEIGHT, ENTRY_HEIGHT = 118, 104
 CHIP_HEIGHT, CHIP_GAP = 22, 5
 LEGEND_HEIGHT = 56
 MIN_WIDTH = 760
@@ -52,10 +52,10 @@ class Box:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A component's row. ``words`` is the label on its left, and ``y`` the top edge of its boxes."""
+    """A component's row. ``lines`` is the label on its left, and ``y`` the top edge of its boxes."""
 
     component: str
-    words: tuple[str, ...]
+    label_lines: tuple[str, ...]
     y: float
 
 
@@ -63,7 +63,7 @@ class Row:
 class Label:
     """The label left of one or more adjacent rows. ``top`` and ``bottom`` are the outer edges of their boxes."""
 
-    words: tuple[str, ...]
+    lines: tuple[str, ...]
     top: float
     bottom: float
 
@@ -72,17 +72,17 @@ class Label:
 class PictureLayout:
     """The picture's size and the positions of its elements.
 
-    ``cards`` are hosts, ``boxes`` members, ``chips`` system members, and ``door`` is the visitors' entry point.
+    ``host_boxes`` are hosts, ``boxes`` members, ``chips`` system members, and ``entry_point`` is the visitors' entry point.
     """
 
     width: float
     height: float
     rows: tuple[Row, ...]
     zones: Mapping[str, Box]
-    cards: Mapping[str, Box]
+    host_boxes: Mapping[str, Box]
     boxes: Mapping[Member, Box]
     chips: Mapping[Member, Box]
-    door: Box
+    entry_point: Box
 
     def row_of(self, component: str) -> int:
         """Return the number of a component's row, from the top."""
@@ -91,13 +91,13 @@ class PictureLayout:
 
 def lay_out(design: Design) -> PictureLayout:
     """Compute the positions of all elements in a design's picture."""
-    top = TITLE_HEIGHT + DOOR_HEIGHT
+    top = TITLE_HEIGHT + ENTRY_HEIGHT
     first_row = top + ZONE_HEAD + CARD_HEAD
     order = row_components(design)
     placed_rows = tuple(
-        Row(name, _row_label(design, name), first_row + index * PITCH) for index, name in enumerate(order)
+        Row(name, _row_label(design, name), first_row + index * ROW_PITCH) for index, name in enumerate(order)
     )
-    chips_y = first_row + len(order) * PITCH - (PITCH - BOX_HEIGHT) + 22
+    chips_y = first_row + len(order) * ROW_PITCH - (ROW_PITCH - BOX_HEIGHT) + 22
     chip_rows = wrap_into_rows(system_components(design), chip_width, CARD_WIDTH - 12, CHIP_GAP)
     card_height = chips_y + len(chip_rows) * (CHIP_HEIGHT + CHIP_GAP) + 10 - (top + ZONE_HEAD)
     zone_boxes, cards = _place_hosts(design, top, card_height)
@@ -109,10 +109,10 @@ def lay_out(design: Design) -> PictureLayout:
         height=top + ZONE_HEAD + card_height + ZONE_PAD + LEGEND_HEIGHT,
         rows=placed_rows,
         zones=zone_boxes,
-        cards=cards,
+        host_boxes=cards,
         boxes=_place_members(design, placed_rows, cards),
         chips=_place_chips(design, chip_rows, cards, chips_y),
-        door=door,
+        entry_point=door,
     )
 
 
@@ -124,7 +124,7 @@ def _row_label(design: Design, component: str) -> tuple[str, ...]:
 
 def merge_row_labels(layout: PictureLayout) -> tuple[Label, ...]:
     """Return the row labels; adjacent rows of one layer share a label."""
-    groups = [(label, list(run)) for label, run in groupby(layout.rows, key=lambda row: row.words)]
+    groups = [(label, list(run)) for label, run in groupby(layout.rows, key=lambda row: row.label_lines)]
     return tuple(Label(label, run[0].y, run[-1].y + BOX_HEIGHT) for label, run in groups if label)
 
 

@@ -16,7 +16,7 @@ def preflight_lines(preflight: Preflight) -> RenderableType:
     lines = [
         line
         for obstacle in obstacles
-        for line in finding_lines(obstacle, "refused" if obstacle.refuses else "warning")
+        for line in finding_lines(obstacle, "refused" if obstacle.fails_preflight else "warning")
     ]
     look = SEVERITIES[max(obstacle.severity for obstacle in obstacles)] if obstacles else STATES[State.OK]
     return Page(
@@ -30,7 +30,7 @@ def preflight_lines(preflight: Preflight) -> RenderableType:
 
 def summarize_preflight(preflight: Preflight) -> str:
     """Return a one-line summary: the hosts examined and the number of refusals and warnings."""
-    refusals = sum(obstacle.refuses for obstacle in preflight.obstacles)
+    refusals = sum(obstacle.fails_preflight for obstacle in preflight.obstacles)
     counts = ((refusals, "refusal"), (len(preflight.obstacles) - refusals, "warning"))
     result = join_names([counted(number, noun) for number, noun in counts if number]) or "no problems found"
     if not preflight.examined and not preflight.obstacles:

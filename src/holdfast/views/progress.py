@@ -16,30 +16,30 @@ class Progress:
 
     stream: TextIO
     clock: Callable[[], float] = time.monotonic
-    _live: bool = field(default=False, init=False)
-    _spoken_s: float = field(default=float("-inf"), init=False)
+    _has_live_line: bool = field(default=False, init=False)
+    _printed_s: float = field(default=float("-inf"), init=False)
 
     def say(self, text: str) -> None:
         """Print a permanent message."""
-        self._write(f"{self._wiped()}{text}\n")
-        self._live = False
-        self._spoken_s = self.clock()
+        self._write(f"{self._erase_sequence()}{text}\n")
+        self._has_live_line = False
+        self._printed_s = self.clock()
 
     def live(self, text: str) -> None:
         """Replace the live line. Without a terminal, print a plain line at most every PLAIN_EVERY_S."""
         if self.stream.isatty():
-            self._write(self._wiped() + text[: shutil.get_terminal_size().columns - 1])
-            self._live = True
-        elif self.clock() - self._spoken_s >= PLAIN_EVERY_S:
+            self._write(self._erase_sequence() + text[: shutil.get_terminal_size().columns - 1])
+            self._has_live_line = True
+        elif self.clock() - self._printed_s >= PLAIN_EVERY_S:
             self.say(text)
 
     def end(self) -> None:
         """Erase the live line."""
-        self._write(self._wiped())
-        self._live = False
+        self._write(self._erase_sequence())
+        self._has_live_line = False
 
-    def _wiped(self) -> str:
-        return "\r\x1b[2K" if self._live else ""
+    def _erase_sequence(self) -> str:
+        return "\r\x1b[2K" if self._has_live_line else ""
 
     def _write(self, text: str) -> None:
         self.stream.write(text)

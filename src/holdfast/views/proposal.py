@@ -44,13 +44,13 @@ def _section_lines(title: str, sentences: Iterable[str]) -> list[Line]:
 def describe_recommendation(proposal: Proposal) -> Iterator[str]:
     """Yield sentences that say whether Holdfast fits, why not, and what would serve better."""
     if proposal.cluster and not proposal.refusals:
-        price = proposal.prices.money(proposal.cluster.monthly)
+        price = proposal.prices.format_price(proposal.cluster.monthly)
         yield f"A {proposal.cluster.name} meets your goals on paper, for about {price} a month."
     opening = "No plan fits these answers, because" if proposal.cluster else "Holdfast does not fit you, because"
     for refusal in proposal.refusals:
-        yield f"{opening} {refusal.because}."
+        yield f"{opening} {refusal.reason}."
         opening = "Also,"
-    yield from unique(refusal.instead for refusal in proposal.refusals if refusal.instead)
+    yield from unique(refusal.advice for refusal in proposal.refusals if refusal.advice)
     yield from _suggest_hosting(proposal)
 
 
@@ -62,13 +62,13 @@ def _suggest_hosting(proposal: Proposal) -> Iterator[str]:
     prices, given = proposal.prices, proposal.answers.given.keys()
     others = (option for option in proposal.alternatives if not option.by_holdfast or option == proposal.cluster)
     suitable = (option for option in others if given.isdisjoint(dict(option.misses)))
-    best = min(suitable, key=lambda option: option.with_work(prices), default=None)
+    best = min(suitable, key=lambda option: option.monthly_with_wages(prices), default=None)
     if best is None or best.by_holdfast:
         return
     caveat = f" The catch: {'; '.join(reason for _, reason in best.misses)}." if best.misses else ""
     yield (
         f"You may not need Holdfast: {best.name} meets the goals that you gave, for about "
-        f"{prices.money(best.monthly)} a month, or {prices.money(best.with_work(prices))} with wages.{caveat}"
+        f"{prices.format_price(best.monthly)} a month, or {prices.format_price(best.monthly_with_wages(prices))} with wages.{caveat}"
     )
 
 
@@ -91,10 +91,10 @@ def describe_plan(proposal: Proposal) -> Iterator[str]:
             f"You have {counted(answers.existing, 'server')}, and the plan needs "
             f"{sum(size.count for size in cluster.sizes)}. What you pay for yours today is not in the price."
         )
-    costs = ", ".join(f"{item} {prices.money(price)}" for item, price in cluster.costs) or "none"
+    costs = ", ".join(f"{item} {prices.format_price(price)}" for item, price in cluster.costs) or "none"
     yield (
         f"Costs: {costs} (estimated at the prices of {prices.date}, without tax and traffic fees). With "
-        f"{cluster.hours} hours of work, a month comes to {prices.money(cluster.with_work(prices))}."
+        f"{cluster.hours} hours of work, a month comes to {prices.format_price(cluster.monthly_with_wages(prices))}."
     )
     outage = "until it is repaired" if isinf(cluster.outage_s) else f"up to {format_rough_duration(cluster.outage_s)}"
     yield (
@@ -134,7 +134,7 @@ def alternative_row(proposal: Proposal, option: Alternative) -> tuple[str, ...]:
     """Return the cells for `ALTERNATIVE_COLUMNS`."""
     return (
         option.name,
-        proposal.prices.money(option.monthly),
+        proposal.prices.format_price(option.monthly),
         f"{option.hours} h",
         "stays down" if isinf(option.outage_s) else format_rough_duration(option.outage_s),
         format_rough_duration(option.downtime_s),
@@ -149,11 +149,11 @@ def _describe_remedy(proposal: Proposal, remedy: Remedy) -> str:
         # The sizes are still unknown, or include applications that the remedy excludes.
         command = shlex.join(("--ask", *options))
         return (
-            f"{capitalize_first(remedy.change.words)}. "
+            f"{capitalize_first(remedy.change.description)}. "
             f"For a price, give the traffic and sizes to plan for: `{command}`"
         )
-    result = f"a {remedy.cluster.name}, for about {proposal.prices.money(remedy.cluster.monthly)} a month"
-    return f"{capitalize_first(remedy.change.words)}. That gives {result}: `{shlex.join(options)}`"
+    result = f"a {remedy.cluster.name}, for about {proposal.prices.format_price(remedy.cluster.monthly)} a month"
+    return f"{capitalize_first(remedy.change.description)}. That gives {result}: `{shlex.join(options)}`"
 
 
 def describe_answers(proposal: Proposal) -> Iterator[str]:

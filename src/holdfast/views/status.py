@@ -12,7 +12,7 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.probes import APPLY, Reading, State
 from holdfast.views.page import BLANK, Line, Page, columns, make_line
-from holdfast.views.symbols import HEALTH, LEADING_ROLES, STATES, by_urgency
+from holdfast.views.symbols import HEALTH, LEADING_ROLES, STATES, urgency_key
 from holdfast.views.text import clean, counted, format_list, plural, unique
 
 NOT_AVAILABLE = "not available here"
@@ -67,10 +67,10 @@ def headline(status: Status) -> Line:
 def _format_state_counts(status: Status) -> str:
     readings = sorted(
         (reading for _, reading in status.members),
-        key=lambda reading: (not reading.available, by_urgency(reading.state)),
+        key=lambda reading: (not reading.available, urgency_key(reading.state)),
     )
     return (
-        ", ".join(f"{count} {word}" for word, count in Counter(reading.word for reading in readings).items())
+        ", ".join(f"{count} {word}" for word, count in Counter(reading.state_label for reading in readings).items())
         or "none"
     )
 
@@ -119,7 +119,7 @@ def _counts(states: Iterable[State]) -> Text:
     counts = Counter(states)
     parts = [
         Text(f"{STATES[state].symbol} {counts[state]}", STATES[state].style)
-        for state in sorted(counts, key=by_urgency)
+        for state in sorted(counts, key=urgency_key)
     ]
     return Text("  ").join(parts)
 
@@ -151,7 +151,7 @@ def problems(status: Status) -> tuple[Problem, ...]:
             replace(problem, remedy=problem.remedy.replace(APPLY, apply_command) or _WATCH)
             for problem in all_problems
         ]
-    return tuple(sorted(all_problems, key=lambda problem: by_urgency(problem.state), reverse=True))
+    return tuple(sorted(all_problems, key=lambda problem: urgency_key(problem.state), reverse=True))
 
 
 def _problems_on(host: str, readings: Mapping[Member, Reading]) -> tuple[Problem, ...]:

@@ -8,7 +8,7 @@ from holdfast.design.design import Design
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.views.picture import collect_links, entrances, offered_ports, peer_reasons
+from holdfast.views.picture import collect_links, find_public_members, offered_ports, peer_reasons
 from holdfast.views.picture_curves import assign_ports, curve_path, drawable_links, peer_path
 from holdfast.views.picture_layout import (
     LABELS_WIDTH,
@@ -50,7 +50,7 @@ def topology_template(design: Design) -> str:
     """
     layout = lay_out(design)
     pending = dict.fromkeys(design.members, Reading(State.STARTING))
-    return _document(design, layout, _body(design, layout, None, pending), top=layout.door.y - MARGIN)
+    return _document(design, layout, _body(design, layout, None, pending), top=layout.entry_point.y - MARGIN)
 
 
 def _body(
@@ -61,7 +61,7 @@ def _body(
     yield from (_zone(name, box) for name, box in layout.zones.items())
     yield from map(_label, merge_row_labels(layout))
     yield from _entry_point(design, layout, status)
-    for host, box in layout.cards.items():
+    for host, box in layout.host_boxes.items():
         yield _host_box(design, host, box, _failed_host_state(host, readings), host == holder)
     yield from _peers(design, layout)
     yield from _link_curves(design, layout, readings)
@@ -114,21 +114,21 @@ def _zone(name: str, box: Box) -> str:
 
 
 def _label(label: Label) -> str:
-    first_y = (label.top + label.bottom) / 2 + 4 - 7.5 * (len(label.words) - 1)
+    first_y = (label.top + label.bottom) / 2 + 4 - 7.5 * (len(label.lines) - 1)
     lines = [
-        text(MARGIN, first_y + 15 * index, truncate(word, 12), "label") for index, word in enumerate(label.words)
+        text(MARGIN, first_y + 15 * index, truncate(word, 12), "label") for index, word in enumerate(label.lines)
     ]
     x = MARGIN + LABELS_WIDTH - 12
     return "".join(lines) + path(f"M{x:g} {label.top:g}V{label.bottom:g}", "bracket")
 
 
 def _entry_point(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
-    public_members = entrances(design)
+    public_members = find_public_members(design)
     if not public_members:
         return
     holder = status.vip_holder if status else ""
     for host in sorted(unique(member.host for member in public_members), key=lambda name: name == holder):
-        yield _entry_arrow(layout.door, layout.cards[host], host, host == holder)
+        yield _entry_arrow(layout.entry_point, layout.host_boxes[host], host, host == holder)
     kinds = {
         kind: numbers
         for member in public_members
@@ -138,9 +138,21 @@ def _entry_point(design: Design, layout: PictureLayout, status: Status | None) -
         f"{kind}: port {format_list([str(port) for port in numbers])}" for kind, numbers in kinds.items()
     )
     yield group(
-        rect(layout.door, "door", 25),
-        text(layout.door.middle, layout.door.y + 22, design.spec.entry.vip or "clients", "door-name", "middle"),
-        text(layout.door.middle, layout.door.y + 39, _entry_caption(design, status), "door-note detail", "middle"),
+        rect(layout.entry_point, "door", 25),
+        text(
+            layout.entry_point.middle,
+            layout.entry_point.y + 22,
+            design.spec.entry.vip or "clients",
+            "door-name",
+            "middle",
+        ),
+        text(
+            layout.entry_point.middle,
+            layout.entry_point.y + 39,
+            _entry_caption(design, status),
+            "door-note detail",
+            "middle",
+        ),
         title=f"everybody may reach {port_summary}",
     )
 
@@ -206,7 +218,7 @@ def _link_curves(design: Design, layout: PictureLayout, readings: Mapping[Member
         yield path(
             curve_path(box_ports, pair_links[0]), " ".join(classes), "; ".join(link.sentence for link in pair_links)
         )
-    for x, y, component in dict.fromkeys((*box_ports.reach(link), link.server.component) for link in drawn_links):
+    for x, y, component in dict.fromkeys((*box_ports.end_point(link), link.server.component) for link in drawn_links):
         yield tag("circle", cx=x, cy=y, r=2.6, class_=f"port {_hue(layout, component)}")
 
 
@@ -216,7 +228,7 @@ def _hue(layout: PictureLayout, component: str) -> str:
 
 def _member(design: Design, layout: PictureLayout, member: Member, reading: Reading | None) -> str:
     box = layout.boxes[member]
-    state = f" {reading.word}" if reading else ""
+    state = f" {reading.state_label}" if reading else ""
     stripe = Box(box.x + 5, box.y + 8, 4, box.height - 16)
     detail = _detail(design, member, box, reading)
     return group(
@@ -249,7 +261,7 @@ def _format_ports(design: Design, member: Member) -> str:
 def _member_tooltip(member: Member, reading: Reading | None) -> str:
     if reading is None:
         return member.name
-    parts = [member.name, reading.word, *([reading.role] if reading.role else [])]
+    parts = [member.name, reading.state_label, *([reading.role] if reading.role else [])]
     return ", ".join(parts) + (f": {reading.reason}" if reading.reason else "")
 
 
@@ -263,7 +275,7 @@ def _sign_of(x: float, y: float, state: State) -> str:
 
 
 def _chip(member: Member, box: Box, reading: Reading | None) -> str:
-    state = f" {reading.word}" if reading else ""
+    state = f" {reading.state_label}" if reading else ""
     return group(
         rect(box, f"chip{state}", box.height / 2),
         text(box.middle + (6 if reading else 0), box.y + 15, member.component, "chip-name", "middle"),

@@ -10,26 +10,26 @@ from holdfast.model.probes import State
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class StyledSymbol:
     """A symbol, one column wide, and its terminal style."""
 
     symbol: str
     style: str
 
 
-STATES: Mapping[State, Look] = {
-    State.OK: Look("●", "green"),
-    State.STARTING: Look("◐", "cyan"),
-    State.DEGRADED: Look("▲", "yellow"),
-    State.DOWN: Look("✖", "bold red"),
-    State.UNKNOWN: Look("?", "magenta"),
+STATES: Mapping[State, StyledSymbol] = {
+    State.OK: StyledSymbol("●", "green"),
+    State.STARTING: StyledSymbol("◐", "cyan"),
+    State.DEGRADED: StyledSymbol("▲", "yellow"),
+    State.DOWN: StyledSymbol("✖", "bold red"),
+    State.UNKNOWN: StyledSymbol("?", "magenta"),
 }
-HEALTH: Mapping[str, Look] = {
-    cluster_status.HEALTHY: Look("●", "bold green"),
-    cluster_status.DEGRADED: Look("▲", "bold yellow"),
-    cluster_status.DOWN: Look("✖", "bold red"),
-    cluster_status.UNSAFE: Look("✖", "bold white on red"),
-    cluster_status.UNKNOWN: Look("?", "bold magenta"),
+HEALTH: Mapping[str, StyledSymbol] = {
+    cluster_status.HEALTHY: StyledSymbol("●", "bold green"),
+    cluster_status.DEGRADED: StyledSymbol("▲", "bold yellow"),
+    cluster_status.DOWN: StyledSymbol("✖", "bold red"),
+    cluster_status.UNSAFE: StyledSymbol("✖", "bold white on red"),
+    cluster_status.UNKNOWN: StyledSymbol("?", "bold magenta"),
 }
 EFFECTS: Mapping[Effect, str] = {
     Effect.NONE: "",
@@ -42,14 +42,14 @@ ACTIONS: Mapping[str, str] = {"+": "green", "~": "yellow", "-": "red"}
 
 # Roles that only one member holds. An operator looks for these first.
 LEADING_ROLES = frozenset({"leader", "primary", "writer", "holder"})
-SEVERITIES: Mapping[Severity, Look] = {
-    Severity.CRITICAL: Look("✖", "bold red"),
-    Severity.HIGH: Look("✖", "bold red"),
-    Severity.MEDIUM: Look("▲", "yellow"),
-    Severity.LOW: Look("·", "cyan"),
+SEVERITIES: Mapping[Severity, StyledSymbol] = {
+    Severity.CRITICAL: StyledSymbol("✖", "bold red"),
+    Severity.HIGH: StyledSymbol("✖", "bold red"),
+    Severity.MEDIUM: StyledSymbol("▲", "yellow"),
+    Severity.LOW: StyledSymbol("·", "cyan"),
 }
 
 
-def by_urgency(state: State) -> int:
+def urgency_key(state: State) -> int:
     """Return the sort key of a state: the most urgent has the highest number."""
     return (State.OK, State.STARTING, State.UNKNOWN, State.DEGRADED, State.DOWN).index(state)

@@ -19,17 +19,17 @@ def history_lines(past: Iterable[RunSummary]) -> RenderableType:
     runs = tuple(past)
     if not runs:
         return Page((make_line("nothing was done to this cluster yet"),))
-    return Page(columns([heading_row("run", "begun (UTC)", "who", "what", "design", "result"), *map(_run, runs)]))
+    return Page(columns([heading_row("run", "begun (UTC)", "who", "what", "design", "result"), *map(_run_row, runs)]))
 
 
-def _run(run: RunSummary) -> tuple[Text, ...]:
+def _run_row(run: RunSummary) -> tuple[Text, ...]:
     cells = (Text(clean(value)) for value in (run.by, respell_command(run.command or run.verb)))
     return (
         Text(run.id, "dim"),
         Text(_format_time(run.begun)),
         *cells,
         Text(run.digest[:12], "dim"),
-        _result(run.result),
+        _result_cell(run.result),
     )
 
 
@@ -40,7 +40,7 @@ def _format_time(iso: str) -> str:
         return clean(iso)
 
 
-def _result(result: str) -> Text:
+def _result_cell(result: str) -> Text:
     if not result:
         return Text("still running, or interrupted", "yellow")
     return Text(clean(result.splitlines()[0]), {"done": "green", "interrupted": "yellow"}.get(result, "red"))
@@ -51,12 +51,12 @@ def explain_lines(rows: Iterable[Setting]) -> RenderableType:
     explained: set[str] = set()
     lines = [heading_row("key", "origin", "value")]
     for row in rows:
-        lines.append(_setting(row, "" if row.doc in explained else row.doc))
+        lines.append(_setting_row(row, "" if row.doc in explained else row.doc))
         explained.add(row.doc)
     return Page(columns(lines))
 
 
-def _setting(row: Setting, doc: str) -> tuple[Text, ...]:
+def _setting_row(row: Setting, doc: str) -> tuple[Text, ...]:
     given = row.origin == "given"
     value = Text.assemble((format_value(row.value), "bold" if given else ""))
     if doc:

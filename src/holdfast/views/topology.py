@@ -7,7 +7,7 @@ from holdfast.design.design import Design
 from holdfast.model.component import Flow
 from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Host, Promises
-from holdfast.views.picture import Link, collect_links, entrances, row_components, system_components
+from holdfast.views.picture import Link, collect_links, find_public_members, row_components, system_components
 from holdfast.views.text import counted, format_hosts, format_list, unique, wrap_into_rows
 
 WIDTH = 100
@@ -62,7 +62,7 @@ def hosts_in(design: Design, zone: str) -> tuple[Host, ...]:
 
 
 def _edge(design: Design) -> list[str]:
-    public_members = entrances(design)
+    public_members = find_public_members(design)
     if not public_members:
         return []
     names, hosts = (
@@ -121,7 +121,7 @@ def _flow_line(design: Design, reason: str, flows: Iterable[Flow]) -> tuple[str,
 
 def _local_table(design: Design) -> list[str]:
     hosts_by_link = group_by_key(
-        (_local_cells(link), link.client.host) for link in collect_links(design) if link.here
+        (_local_cells(link), link.client.host) for link in collect_links(design) if link.same_host
     )
     all_hosts = [host.name for host in design.spec.hosts]
     return _table([(*cells, format_hosts(hosts, all_hosts)) for cells, hosts in hosts_by_link.items()])

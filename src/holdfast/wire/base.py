@@ -38,7 +38,7 @@ class Address:
     ``address``: its cluster address, under which its host key is stored. ``name``: the SSH destination, if different.
     ``user``: "" leaves the choice to ``~/.ssh/config``, and defaults to root.
     ``keepalive_timeout_s``: the connection is dropped after this long without a response.
-    ``listed``: if not empty, only these public keys are used to log in.
+    ``allowed_keys``: if not empty, only these public keys are used to log in.
     ``host_key``: the pinned fingerprint, if any. ``in_lab``: ``~/.ssh/config`` does not apply.
     """
 
@@ -49,7 +49,7 @@ class Address:
     key: Path | None
     known_keys: Path
     keepalive_timeout_s: float = 15.0
-    listed: tuple[str, ...] = ()
+    allowed_keys: tuple[str, ...] = ()
     name: str = ""
     jump: str = ""
     host_key: str = ""

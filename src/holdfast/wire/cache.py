@@ -52,8 +52,8 @@ class CacheSession(Protocol):
 class _Session:
     def __init__(self, connection: "SSLConnection") -> None:
         self._connection = connection
-        self._asking: asyncio.Task[Any] | None = None
-        self._given_up = False
+        self._pending_command: asyncio.Task[Any] | None = None
+        self._is_aborted = False
 
     async def put(self, key: str, value: str, expire_s: int, *, timeout_s: float) -> None:
         """Set a key; see `CacheSession.put`."""
@@ -75,18 +75,18 @@ class _Session:
             await self._ask(timeout_s, "UNLINK", *sorted(keys))
 
     async def _ask(self, timeout_s: float, *command: str | bytes | int) -> Any:
-        self._asking = asyncio.create_task(self._exchange(command))
+        self._pending_command = asyncio.create_task(self._exchange(command))
         try:
-            done, _ = await asyncio.wait({self._asking}, timeout=timeout_s)
-            if not done or self._given_up:
+            done, _ = await asyncio.wait({self._pending_command}, timeout=timeout_s)
+            if not done or self._is_aborted:
                 raise UnansweredError(f"no answer within {timeout_s:g} s")
-            return self._asking.result()
+            return self._pending_command.result()
         except Exception as error:
             if (wire_error := translate_error(error)) is None:
                 raise
             raise wire_error from error
         finally:
-            self._asking.cancel()
+            self._pending_command.cancel()
 
     async def _exchange(self, command: tuple[str | bytes | int, ...]) -> Any:
         await self._connection.send_command(*command)
@@ -94,9 +94,9 @@ class _Session:
 
     def hang_up(self) -> None:
         """Abort the session; see `CacheSession.hang_up`."""
-        self._given_up = True
-        if self._asking:
-            self._asking.cancel()
+        self._is_aborted = True
+        if self._pending_command:
+            self._pending_command.cancel()
 
     async def close(self) -> None:
         """End the session."""

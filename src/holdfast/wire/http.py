@@ -45,13 +45,13 @@ class _Pool:
     """A pool of connections. Once retired, it is closed as soon as its last request ends."""
 
     session: "aiohttp.ClientSession"
-    made_s: float
+    created_s: float
     users: int = 0
     retired: bool = False
 
 
 @dataclass(slots=True)
-class HttpDoor:
+class HttpClient:
     """An HTTP client for one base URL (``https://10.0.0.100``). ``ca`` is the CA certificate to verify it with.
 
     ``name`` is the Host header, for when the address alone does not identify the site.
@@ -84,7 +84,7 @@ class HttpDoor:
         headers: Mapping[str, str] | None = None,
     ) -> HttpResponse:
         """Send one request; see `HttpRequester.ask`. ``timeout_s`` covers the whole exchange."""
-        async with self._borrowed() as session:
+        async with self._borrow_session() as session:
             try:
                 # The timeout includes reading the body: a partial response counts as none.
                 async with (
@@ -108,7 +108,7 @@ class HttpDoor:
             await self._pool.session.close()
 
     @contextlib.asynccontextmanager
-    async def _borrowed(self) -> AsyncIterator["aiohttp.ClientSession"]:
+    async def _borrow_session(self) -> AsyncIterator["aiohttp.ClientSession"]:
         pool = self._pool = self._pool or self._new_pool()
         pool.users += 1
         try:
@@ -122,7 +122,7 @@ class HttpDoor:
                 await pool.session.close()
 
     def _retire(self, pool: _Pool) -> None:
-        if time.monotonic() - pool.made_s < self.renewal_s:
+        if time.monotonic() - pool.created_s < self.renewal_s:
             return
         # Other requests may still be using this pool. The last of them closes it.
         pool.retired = True
@@ -143,14 +143,14 @@ class HttpDoor:
         # The library silently retries a GET when its connection breaks, which would hide failures from measurements.
         # There is no public option to disable that; the library's own test client sets this attribute too.
         session._retry_connection = False
-        return _Pool(session, made_s=time.monotonic())
+        return _Pool(session, created_s=time.monotonic())
 
 
 @dataclass(slots=True)
 class FailoverHttpClient:
     """A client for several addresses of one name. It uses one address until connecting fails, then the next."""
 
-    doors: tuple[HttpDoor, ...]
+    clients: tuple[HttpClient, ...]
     _current: int = 0
 
     async def ask(
@@ -165,10 +165,10 @@ class FailoverHttpClient:
         """Send one request to one address; see `HttpRequester.ask`."""
         index = self._current
         try:
-            return await self.doors[index].ask(method, path, timeout_s=timeout_s, data=data, headers=headers)
+            return await self.clients[index].ask(method, path, timeout_s=timeout_s, data=data, headers=headers)
         except (NotSentError, UnansweredError) as error:
             if index == self._current and _is_connect_failure(error):
-                self._current = (index + 1) % len(self.doors)
+                self._current = (index + 1) % len(self.clients)
             raise
 
 

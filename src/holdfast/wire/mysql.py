@@ -34,11 +34,11 @@ _UNKNOWN_SQLSTATE = "HY000"
 class _Session:
     def __init__(self, connection: "aiomysql.Connection") -> None:
         self._connection = connection
-        self._asking: asyncio.Task[Rows] | None = None
+        self._pending_statement: asyncio.Task[Rows] | None = None
 
     async def ask(self, statement: LiteralString, values: Sequence[Any] = (), *, timeout_s: float) -> Rows:
         """Run one statement; see `SqlSession.ask`. A write returns its LAST_INSERT_ID, if it set one, as a row."""
-        self._asking = task = asyncio.create_task(self._run(statement, values))
+        self._pending_statement = task = asyncio.create_task(self._run(statement, values))
         try:
             await asyncio.wait({task}, timeout=timeout_s)
         finally:
@@ -63,7 +63,7 @@ class _Session:
             raise translate_error(error) from error
         return Rows(rows, tag=statement.split()[0])
 
-    async def pour(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
+    async def run_script(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
         """Run statements verbatim; see `BulkSession.run_script`. This protocol does not support ``data``."""
         import aiomysql
 
@@ -79,8 +79,8 @@ class _Session:
 
     def hang_up(self) -> None:
         """Drop the connection; see `SqlSession.hang_up`."""
-        if self._asking:
-            self._asking.cancel()
+        if self._pending_statement:
+            self._pending_statement.cancel()
         self._connection.close()
 
     async def close(self) -> None:

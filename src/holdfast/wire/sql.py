@@ -61,7 +61,7 @@ class SqlSession(Protocol):
 class BulkSession(SqlSession, Protocol):
     """A session that can also run arbitrary SQL text, such as a dump."""
 
-    async def pour(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
+    async def run_script(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
         """Run statements verbatim, without a timeout. ``data`` is the input that the server reads after them.
 
         Returns the result of the last statement. Raises the same errors as `ask`.
@@ -72,9 +72,9 @@ class _Session:
     def __init__(self, connection: "psycopg.AsyncConnection[tuple[Any, ...]]") -> None:
         self._connection = connection
         self._warnings: list[str] = []
-        connection.add_notice_handler(self._heed)
+        connection.add_notice_handler(self._record_warning)
 
-    def _heed(self, notice: "psycopg.errors.Diagnostic") -> None:
+    def _record_warning(self, notice: "psycopg.errors.Diagnostic") -> None:
         if notice.severity_nonlocalized == "WARNING":
             self._warnings.append(notice.message_primary or notice.sqlstate or "a warning without a message")
 
@@ -104,7 +104,7 @@ class _Session:
             raise translate_error(error) from error
         return Rows(rows, tuple(self._warnings), cursor.statusmessage or "")
 
-    async def pour(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
+    async def run_script(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
         """Run statements verbatim; see `BulkSession.run_script`."""
         import psycopg
 

@@ -36,10 +36,10 @@ class HostKey:
 
 class _Client(asyncssh.SSHClient):
     def __init__(self, address: Address) -> None:
-        self._where = address
+        self._address = address
 
     def validate_host_public_key(self, host: str, addr: str, port: int, key: asyncssh.SSHKey) -> bool:
-        return is_trusted(self._where, _to_host_key(key))
+        return is_trusted(self._address, _to_host_key(key))
 
 
 def is_trusted(address: Address, key: HostKey) -> bool:
@@ -64,10 +64,10 @@ class SshWire:
     ) -> None:
         self._host = host
         self._connection = connection
-        self._below = transport
+        self._transport = transport
         self._prefix = ("sudo", "-n") if sudo else ()
         self._forwards: dict[tuple[str, int], asyncio.Task[asyncssh.SSHListener]] = {}
-        self._idle: dict[str, asyncssh.SSHClientProcess[bytes] | None] = {}
+        self._idle_processes: dict[str, asyncssh.SSHClientProcess[bytes] | None] = {}
 
     async def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 60.0) -> Output:
         """Run a command to completion; see `Wire.run`."""
@@ -105,14 +105,14 @@ class SshWire:
                     yield process.stdout
                 finally:
                     feeder.cancel()
-                await self._ended(process)
+                await self._check_exit_status(process)
         except (asyncssh.Error, OSError) as error:
             raise WireError(f"{self._host}: connection lost: {error}") from error
 
     async def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
         """Yield the response of a command, and keep its process for the next request; see `Wire.exchange`."""
         command = self._command(argv)
-        process = self._idle.pop(command, None)
+        process = self._idle_processes.pop(command, None)
         try:
             if process is None or process.is_closing():
                 process = await self._connection.create_process(command, encoding=None)
@@ -120,17 +120,17 @@ class SshWire:
             async for line in _read_complete_lines(process.stdout):
                 if line == b"\n":
                     # Keep only one idle process per command: sshd allows ten sessions per connection.
-                    self._idle[command], process = process, self._idle.get(command)
+                    self._idle_processes[command], process = process, self._idle_processes.get(command)
                     return
                 yield line.decode(errors="replace").rstrip("\n")
-            await self._ended(process)
+            await self._check_exit_status(process)
         except (asyncssh.Error, OSError) as error:
             raise WireError(f"{self._host}: connection lost: {error}") from error
         finally:
             if process is not None:
                 process.close()
 
-    async def _ended(self, process: asyncssh.SSHClientProcess[bytes]) -> None:
+    async def _check_exit_status(self, process: asyncssh.SSHClientProcess[bytes]) -> None:
         stderr = await process.stderr.read()
         result = await process.wait()
         if result.exit_status != 0:
@@ -161,7 +161,7 @@ class SshWire:
 
     async def close(self) -> None:
         """Close the connection, and every forwarded port with it."""
-        async with self._below:
+        async with self._transport:
             self._connection.close()
             await self._connection.wait_closed()
 
@@ -272,7 +272,7 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
             f"if the machine was rebuilt or replaced on purpose: {pin_hint}holdfast host replace {address.host}"
         ) from None
     except asyncssh.PermissionDenied:
-        hint = f"; {_ONLY_LISTED_HINT}" if address.listed else ""
+        hint = f"; {_ONLY_LISTED_HINT}" if address.allowed_keys else ""
         raise WireError(f"{address}: SSH refuses the key of user {route.user}{hint}") from None
     except asyncssh.KeyImportError as error:
         raise WireError(
@@ -301,7 +301,7 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
         # A key with a passphrase is left to the agent.
         login |= {"client_keys": identity_paths, "ignore_encrypted": True}
     return await asyncssh.connect(
-        **(_restrict_to_listed_keys(address, login) if address.listed else login),
+        **(_restrict_to_listed_keys(address, login) if address.allowed_keys else login),
         sock=sock,
         # Only the keys of ~/.ssh/config apply here: the socket is connected already, and no session is interactive.
         tunnel=None,
@@ -328,7 +328,7 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
 
 def _restrict_to_listed_keys(address: Address, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return ``options``, restricted so that neither key files nor the agent offer an unlisted key."""
-    listed = [b64decode(line.split()[1]) for line in address.listed]
+    listed = [b64decode(line.split()[1]) for line in address.allowed_keys]
     defaults = asyncssh.SSHClientConnectionOptions(**options)
     listed_pairs = [pair for pair in defaults.client_keys or () if pair.public_data in listed]
     # An empty list would select the default key files, and None would disable the agent too. So pass a dummy key.

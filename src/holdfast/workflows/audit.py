@@ -12,7 +12,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.runs import RESULT_FILES, past_runs, read_json, record_run
 from holdfast.views.audit import audit_markdown, audit_page
 from holdfast.views.terminal import say
-from holdfast.workflows.clusters import authority_file, stay_in_lab
+from holdfast.workflows.clusters import authority_file, refuse_real_addresses
 
 AUDIT_FILE = RESULT_FILES["audit"]
 
@@ -20,7 +20,7 @@ AUDIT_FILE = RESULT_FILES["audit"]
 def audit_cluster(cluster: Cluster, lists: Path | None) -> tuple[Audit, Path]:
     """Audit a cluster and write the reports. Return the audit and the folder of the reports."""
     file, previous = cluster.file, _read_previous_audit(cluster.file)
-    stay_in_lab(file, cluster.design.spec)
+    refuse_real_addresses(file, cluster.design.spec)
     with record_run(file, "audit", cluster.design.digest) as run:
         result = compare_with_previous(asyncio.run(_run_audit(cluster, lists)), previous)
         run.write(AUDIT_FILE, result.as_json())

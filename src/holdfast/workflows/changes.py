@@ -14,7 +14,7 @@ from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.views.changes import plan_lines, removal_lines, step_lines
 from holdfast.views.terminal import confirm, on_interrupt, say, show
-from holdfast.workflows.preflight import require_fit
+from holdfast.workflows.preflight import require_preflight_pass
 
 
 def apply_plan(
@@ -37,7 +37,7 @@ def apply_plan(
     if spec.rotation:
         say("a rotation is not finished, so old secrets may still be valid: run holdfast secret rotate to finish it")
     if not skip_preflight:
-        require_fit(cluster, plan)
+        require_preflight_pass(cluster, plan)
     refuse_takeovers(plan, take_over)
     if not plan.empty:
         is_first_apply = cluster.vault.is_new
@@ -56,7 +56,7 @@ def apply_plan(
 def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool = False) -> None:
     """Confirm and carry out an operation that has already been shown."""
     _confirm(cluster, yes)
-    build_missing(cluster)
+    build_missing_artifacts(cluster)
     with on_interrupt(f"run holdfast {respell_command(operation.command)} again to continue, or see holdfast status"):
         asyncio.run(cluster.carry_out(operation, lambda: _store_first_release(cluster), take_over))
 
@@ -87,9 +87,9 @@ def require_all_hosts(plan: Plan, consequence: str) -> None:
 def _store_first_release(cluster: Cluster) -> None:
     """Store and pin the source directory as the first release of each layer that has no release yet."""
     releases = Releases.beside(cluster.file)
-    new_sources = [source for source in cluster.design.spec.sources.values() if not releases.line(source.name)]
+    new_sources = [source for source in cluster.design.spec.sources.values() if not releases.history(source.name)]
     for source in new_sources:
-        store(cluster.file, cluster.design.spec, source)
+        store_release(cluster.file, cluster.design.spec, source)
     releases.pin({source.name: source.digest for source in new_sources})
 
 
@@ -97,7 +97,7 @@ def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
     """Print a notice for each source directory that differs from the live release."""
     releases = Releases.beside(file)
     for source in spec.sources.values():
-        if releases.line(source.name) and release_of(file, spec, source) != source.digest:
+        if releases.history(source.name) and release_of(file, spec, source) != source.digest:
             verb = f"holdfast release{release_argument(spec, source.name)}"
             say(f"{source.path} is not the live release ({source.digest[:12]}): {verb} puts it live")
 
@@ -107,17 +107,17 @@ def release_argument(spec: Spec, layer: str) -> str:
     return f" --app {layer}" if len(spec.sources) > 1 else ""
 
 
-def store(file: Path, spec: Spec, source: Source) -> None:
+def store_release(file: Path, spec: Spec, source: Source) -> None:
     """Store a source directory as the planned release. Raises RunError if it has changed since the plan.
 
     A built release must exist already: its digest is not that of its source files.
     """
     _require_unchanged_source(file, spec, source)
     source_part, recipe = split_release_name(source.digest)[0], recipe_of(file, spec, source)
-    if recipe and source_part in recipe.made(source.digest):
-        Releases.beside(file).packed(source_part)
+    if recipe and source_part in recipe.built_digests(source.digest):
+        Releases.beside(file).archive_path(source_part)
     else:
-        Releases.beside(file).keep(source_part, lambda: tree_of(file, spec, source))
+        Releases.beside(file).store(source_part, lambda: tree_of(file, spec, source))
 
 
 def _require_unchanged_source(file: Path, spec: Spec, source: Source) -> None:
@@ -125,13 +125,13 @@ def _require_unchanged_source(file: Path, spec: Spec, source: Source) -> None:
         raise RunError(f"{source.path} has changed since the plan was shown; nothing was done: please try again")
 
 
-def build_missing(cluster: Cluster) -> None:
+def build_missing_artifacts(cluster: Cluster) -> None:
     """Build on a server the release artifacts that the design needs and that are missing. Raises RunError."""
     file, spec, releases = cluster.file, cluster.design.spec, Releases.beside(cluster.file)
     for source in spec.sources.values():
         missing = releases.missing(source.digest)
         recipe = recipe_of(file, spec, source) if missing else None
-        if recipe and not set(missing).isdisjoint(recipe.made(source.digest)):
+        if recipe and not set(missing).isdisjoint(recipe.built_digests(source.digest)):
             _require_unchanged_source(file, spec, source)
             say(f"building {source.path}: {recipe.what}")
             asyncio.run(cluster.build(source.name, recipe, source.digest, tree_of(file, spec, source)))

@@ -57,7 +57,7 @@ def source_findings(file: Path, design: Design) -> Iterator[Finding]:
 def _scan_sources(file: Path, design: Design) -> Iterator[Finding]:
     spec = design.spec
     for name, source in spec.sources.items():
-        weaknesses_of = design.components[design.serving(name)].releases.weaknesses
+        weaknesses_of = design.components[design.member_name_for(name)].releases.weaknesses
         # Once there is a release, the folder need not be on this computer.
         with suppress(SourceError, OSError):
             entries = tree_of(file, spec, source)

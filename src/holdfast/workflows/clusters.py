@@ -64,13 +64,13 @@ def cluster_of(
     """
     if is_lab(file):
         refuse_real_state(state_folder(file))
-        refuse_exits(file, design.spec)
+        refuse_outside_services(file, design.spec)
     else:
         refuse_lab_state(state_folder(file))
     known, without = {host.name for host in design.spec.hosts}, without or ()
     vault = Vault.beside(file)
     layout = read_layout(vault.path.parent) if without else None
-    former_hosts = layout.names if layout else set()
+    former_hosts = layout.host_names if layout else set()
     for host in without:
         if host not in known | former_hosts:
             raise UsageError(f"--without {host}: no such host in {file}; known: {', '.join(sorted(known))}")
@@ -150,10 +150,10 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
         return replace(address, key=folder / FOLDER / LAB_KEY_FILE, in_lab=True, name=name)
     return replace(
         address,
-        user=spec.ssh.user if spec.ssh.names_user else "",
+        user=spec.ssh.user if spec.ssh.has_explicit_user else "",
         key=folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else None,
         # An operator must log in with one of the listed keys to apply the list, so nobody can lock themselves out.
-        listed=tuple(spec.ssh.operators.values()),
+        allowed_keys=tuple(spec.ssh.operators.values()),
         name=server.ssh or server.public,
         jump=spec.ssh.jump,
         host_key=server.host_key,
@@ -181,7 +181,7 @@ def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
     )
 
 
-def stay_in_lab(file: Path, spec: Spec) -> None:
+def refuse_real_addresses(file: Path, spec: Spec) -> None:
     """Raise UsageError or LabError if scans or visitors that are meant for a lab would reach real servers."""
     if real := addresses_outside_lab(file, spec):
         raise UsageError(
@@ -190,7 +190,7 @@ def stay_in_lab(file: Path, spec: Spec) -> None:
         )
 
 
-def refuse_exits(file: Path, spec: Spec) -> None:
+def refuse_outside_services(file: Path, spec: Spec) -> None:
     """Raise UsageError if the machines of a lab would use a service outside it, such as a storage or a provider."""
     if lab_exits := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
         raise UsageError(

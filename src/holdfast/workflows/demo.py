@@ -89,7 +89,7 @@ def _run_power_cut(file: Path, cluster: Cluster) -> DemoResult:
 
 def leading_host(design: Design, status: Status) -> str:
     """Return the host that leads the database layer, "" when none does."""
-    engine = design.serving(DATABASE_LAYER)
+    engine = design.member_name_for(DATABASE_LAYER)
     roles = design.components[engine].leading.roles
     leaders = (
         member.host for member, reading in status.members if member.component == engine and reading.role in roles

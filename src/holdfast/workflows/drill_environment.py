@@ -23,7 +23,7 @@ from holdfast.views.terminal import on_interrupt
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from holdfast.wire.ssh import connect
-from holdfast.workflows.clusters import address_of, authority_file, is_lab, stay_in_lab
+from holdfast.workflows.clusters import address_of, authority_file, is_lab, refuse_real_addresses
 from holdfast.workflows.drill_maintenance import maintenance_of
 from holdfast.workflows.lab import lab_of
 
@@ -44,7 +44,7 @@ def environment_of(file: Path, design: Design) -> Environment:
 
     Raises RunError if the spec does not allow drills, VaultError, and the errors of `refuse_real_addresses`.
     """
-    stay_in_lab(file, design.spec)
+    refuse_real_addresses(file, design.spec)
     lab = find_lab(file, design)
     if lab is None and not design.spec.drills_allowed and is_lab(file):
         raise RunError(lab_obstacle() or "the lab has no machines: holdfast lab up")
@@ -66,18 +66,18 @@ def environment_of(file: Path, design: Design) -> Environment:
         faults={fault.name: fault for fault in faults_of(design)},
         connect=open_wire,
         hypervisor=LabHypervisor(lab.plan) if lab else None,
-        values=vault.values_for(design, authority.now()),
-        hidden=vault.hidden(),
+        secrets=vault.values_for(design, authority.now()),
+        secret_names=vault.secret_names(),
         ca=ca,
         say=progress.say,
-        live=progress.live,
+        show_status=progress.live,
         maintenance=maintenance_of(file, design),
-        stop_s=design.spec.drills_stop_s,
+        max_outage_s=design.spec.drills_stop_s,
     )
 
 
 @contextmanager
-def experiment(file: Path, verb: str, digest: str, interrupt_message: str) -> Iterator[Run]:
+def record_experiment(file: Path, verb: str, digest: str, interrupt_message: str) -> Iterator[Run]:
     """Record a drill or load test as a run, with exclusive use of the cluster and raised priority on this computer.
 
     ``interrupt_message`` is printed on Ctrl-C. Raises LockedError.

@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import source_digest, source_files
-from holdfast.drills.faults.targets import is_additional_layer, offering
+from holdfast.drills.faults.targets import is_additional_layer, members_offering
 from holdfast.drills.maintenance import ChangeCallback, Maintenance
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SITE_FAILOVER, SITE_SWITCH, SWITCHOVER
 from holdfast.model.event import Event
@@ -22,7 +22,7 @@ from holdfast.model.recipe import release_name, split_release_name
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.gate import RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S
-from holdfast.runner.operation import switchover_of
+from holdfast.runner.operation import make_switchover_operation
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers, plan_site_switch
@@ -39,54 +39,54 @@ DRIFT_COMMENT = b"# changed by a drill\n"
 
 def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
     """Return the maintenance actions that this cluster supports during a drill, by name."""
-    application = _Application(file, design)
+    application = _ApplicationMaintenance(file, design)
     actions: dict[str, Maintenance] = {}
     if sql_members := tuple(
-        member for member in offering(design, "sql") if not is_additional_layer(design, member.component)
+        member for member in members_offering(design, "sql") if not is_additional_layer(design, member.component)
     ):
         actions[SWITCHOVER] = Maintenance(
             lambda under_way: _switch_over(_with_start_callback(cluster_of(file, design), under_way), sql_members)
         )
     if design.spec.sources:
         actions[RELEASE] = Maintenance(application.release, application.repair)
-        actions[BAD_RELEASE] = Maintenance(application.release_badly, application.repair)
-    if application.files():
+        actions[BAD_RELEASE] = Maintenance(application.release_broken_version, application.repair)
+    if application.unit_files():
         actions[APPLY] = Maintenance(application.apply, application.repair)
     if design.spec.sites:
         for name in (SITE_SWITCH, SITE_FAILOVER):
             trip = _RoundTrip(cluster_of(file, design, SITE_SWITCH_TIMEOUT_S), lost=name == SITE_FAILOVER)
-            actions[name] = Maintenance(trip.there, trip.back)
+            actions[name] = Maintenance(trip.switch_away, trip.switch_back)
     return actions
 
 
 @dataclass(slots=True)
 class _RoundTrip:
-    """A switch to the other site, and a planned switch back. ``home`` is the site originally in charge."""
+    """A switch to the other site, and a planned switch back. ``original_site`` is the site originally in charge."""
 
     cluster: Cluster
     lost: bool
-    home: str = ""
+    original_site: str = ""
 
-    async def there(self, under_way: ChangeCallback) -> None:
+    async def switch_away(self, under_way: ChangeCallback) -> None:
         """Switch as ``holdfast site switch`` does, including its wait for unreachable hosts. Raises RunError."""
         design = self.cluster.design
         readings = await self.cluster.observe(find_term_keepers(design))
-        self.home = find_site_in_charge(readings)
-        other = next(site.name for site in design.spec.sites if site.name != self.home)
+        self.original_site = find_site_in_charge(readings)
+        other = next(site.name for site in design.spec.sites if site.name != self.original_site)
         silent = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
         cluster = _with_start_callback(replace(self.cluster, without=silent), under_way)
         await cluster.carry_out(plan_site_switch(design, other, self.lost, readings))
 
-    async def back(self) -> None:
+    async def switch_back(self) -> None:
         """Put the original site back in charge. Raises RunError if the switch fails."""
         design = self.cluster.design
         readings = await self.cluster.observe(find_term_keepers(design))
-        if self.home not in ("", find_site_in_charge(readings)):
-            await self.cluster.carry_out(plan_site_switch(design, self.home, False, readings))
+        if self.original_site not in ("", find_site_in_charge(readings)):
+            await self.cluster.carry_out(plan_site_switch(design, self.original_site, False, readings))
 
 
 @dataclass(frozen=True, slots=True)
-class _Application:
+class _ApplicationMaintenance:
     """Maintenance actions on the application of a cluster."""
 
     file: Path
@@ -94,25 +94,29 @@ class _Application:
 
     async def release(self, under_way: ChangeCallback) -> str:
         """Release the live version plus a marker file: the same application with a new digest."""
-        await self._must_be_in_force()
-        await self._bring(self._version(self._noted), RESTART_TIMEOUT_S, "release", under_way)
+        await self._require_applied()
+        await self._apply_design(
+            self._design_with_sources(self._unpack_with_marker), RESTART_TIMEOUT_S, "release", under_way
+        )
         return "the same application, released once more"
 
-    async def release_badly(self, under_way: ChangeCallback) -> str:
+    async def release_broken_version(self, under_way: ChangeCallback) -> str:
         """Release a version without the application in it. Raises RunError when it is not refused."""
-        await self._must_be_in_force()
+        await self._require_applied()
         try:
-            await self._bring(self._version(_write_truncated_build), BAD_RELEASE_TIMEOUT_S, "release", under_way)
+            await self._apply_design(
+                self._design_with_sources(_write_truncated_build), BAD_RELEASE_TIMEOUT_S, "release", under_way
+            )
         except GateError as error:
-            await self._bring(self.design, RESTART_TIMEOUT_S, "rollback")
+            await self._apply_design(self.design, RESTART_TIMEOUT_S, "rollback")
             return f"refused ({str(error).splitlines()[0]}), and the version before came back by itself"
         raise RunError("a version without the application became healthy: its health check proves nothing")
 
     async def apply(self, under_way: ChangeCallback) -> str:
         """Change a file of the application on every host by hand, then apply the same design."""
-        await self._must_be_in_force()
+        await self._require_applied()
         connect = cluster_of(self.file, self.design).connect
-        for host, path in self.files().items():
+        for host, path in self.unit_files().items():
             wire = await connect(host)
             try:
                 result = await wire.run(("tee", "--append", path), DRIFT_COMMENT)
@@ -120,26 +124,26 @@ class _Application:
                 await wire.close()
             if result.exit_code:
                 raise RunError(f"{host}: {path} could not be changed: {result.stderr.strip()}")
-        await self._bring(self.design, RESTART_TIMEOUT_S, "apply", under_way)
-        return f"a changed file on {', '.join(self.files())} was repaired"
+        await self._apply_design(self.design, RESTART_TIMEOUT_S, "apply", under_way)
+        return f"a changed file on {', '.join(self.unit_files())} was repaired"
 
     async def repair(self) -> None:
         """Apply the original design again and drop the drill's releases. Raises RunError."""
-        await self._bring(self.design, RESTART_TIMEOUT_S, "apply")
-        Releases.beside(self.file).drop_others()
+        await self._apply_design(self.design, RESTART_TIMEOUT_S, "apply")
+        Releases.beside(self.file).prune()
 
-    def files(self) -> dict[str, str]:
+    def unit_files(self) -> dict[str, str]:
         """Map each application host to a unit file whose change restarts the application."""
         return {
             member.host: part.path
-            for member in offering(self.design, "http")
+            for member in members_offering(self.design, "http")
             for part in self.design.parts[member]
             if isinstance(part, File)
             and part.effect is Effect.RESTART
             and part.path == f"/etc/systemd/system/{part.unit}"
         }
 
-    async def _must_be_in_force(self) -> None:
+    async def _require_applied(self) -> None:
         plan = await self._plan(self.design, RESTART_TIMEOUT_S)
         if not plan.empty:
             raise RunError("there are other changes to make first: holdfast apply")
@@ -150,30 +154,31 @@ class _Application:
             raise RunError("; ".join(plan.unreachable.values()))
         return plan
 
-    async def _bring(
+    async def _apply_design(
         self, design: Design, gate_timeout_s: float, verb: str, under_way: ChangeCallback = lambda: None
     ) -> None:
         plan = await self._plan(design, gate_timeout_s)
         if not plan.empty:
             await _with_start_callback(cluster_of(self.file, design, gate_timeout_s), under_way).apply(plan, verb)
 
-    def _version(self, populate: Callable[[str, Path], None]) -> Design:
+    def _design_with_sources(self, populate: Callable[[str, Path], None]) -> Design:
         """Return the design with each source replaced by the files that ``populate`` writes into a folder."""
         spec = self.design.spec
         sources = {
-            name: replace(source, digest=self._kept(source.digest, populate)) for name, source in spec.sources.items()
+            name: replace(source, digest=self._store_release(source.digest, populate))
+            for name, source in spec.sources.items()
         }
         return make_design(replace(spec, sources=sources))
 
-    def _kept(self, digest: str, populate: Callable[[str, Path], None]) -> str:
+    def _store_release(self, digest: str, populate: Callable[[str, Path], None]) -> str:
         with TemporaryDirectory() as name:
             folder = Path(name)
             populate(digest, folder)
             new_digest = source_digest(folder)
-            Releases.beside(self.file).keep(new_digest, lambda: source_files(folder))
+            Releases.beside(self.file).store(new_digest, lambda: source_files(folder))
         return release_name(new_digest, split_release_name(digest)[1])
 
-    def _noted(self, digest: str, folder: Path) -> None:
+    def _unpack_with_marker(self, digest: str, folder: Path) -> None:
         Releases.beside(self.file).unpack(digest, folder)
         (folder / MARKER_FILE).write_text(GOOD_RELEASE_TEXT)
 
@@ -192,7 +197,9 @@ async def _switch_over(cluster: Cluster, members: tuple[Member, ...]) -> None:
     design = cluster.design
     site = find_site_in_charge(await cluster.observe(find_term_keepers(design))) if design.spec.sites else ""
     site_members = design.at(site).of(members[0].component)
-    await cluster.carry_out(switchover_of(design, members[0].component, "", await cluster.observe(site_members)))
+    await cluster.carry_out(
+        make_switchover_operation(design, members[0].component, "", await cluster.observe(site_members))
+    )
 
 
 def _write_truncated_build(_digest: str, folder: Path) -> None:

@@ -17,8 +17,8 @@ from holdfast.design.design import Design
 from holdfast.design.errors import closest_match
 from holdfast.drills.drill import DrillError, run_drill
 from holdfast.drills.environment import Environment, find_obstacle
-from holdfast.drills.faults.catalogue import scenarios, unsupported
-from holdfast.drills.judgement import record_of
+from holdfast.drills.faults.catalogue import scenarios, unsupported_faults
+from holdfast.drills.judgement import build_record
 from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
 from holdfast.drills.record_json import as_json
 from holdfast.drills.scenario import Scenario, derive_drill_seed
@@ -29,10 +29,10 @@ from holdfast.runner.runs import RESULT_FILES, Run
 from holdfast.views.report.html import html
 from holdfast.views.report.junit import junit
 from holdfast.views.report.markdown import markdown
-from holdfast.views.report.terminal import summary
+from holdfast.views.report.terminal import drill_summary_lines
 from holdfast.views.svg import topology_svg
 from holdfast.views.terminal import read_answer, show
-from holdfast.workflows.drill_environment import engine_versions, experiment
+from holdfast.workflows.drill_environment import engine_versions, record_experiment
 
 INTERRUPT_MESSAGE = (
     "the drill's faults are undone, at the latest by their timers; check the cluster with holdfast status"
@@ -43,7 +43,7 @@ def run_single_drill(file: Path, environment: Environment, scenario: Scenario, s
     """Run one drill. Return its record and the folder of its full results. Raises RunError."""
     if reason := find_obstacle(scenario, environment):
         raise RunError(f"{scenario.name}: {reason}")
-    with experiment(file, "drill", environment.design.digest, INTERRUPT_MESSAGE) as run:
+    with record_experiment(file, "drill", environment.design.digest, INTERRUPT_MESSAGE) as run:
         suite = Suite("drill", file, seed, run)
         (record,) = asyncio.run(run_drills(environment, suite, (scenario,), ())).drills
     return record, run.folder
@@ -92,17 +92,17 @@ class Suite:
 
 
 async def run_drills(
-    environment: Environment, suite: Suite, playable: tuple[Scenario, ...], missing: tuple[Unsupported, ...]
+    environment: Environment, suite: Suite, runnable: tuple[Scenario, ...], missing: tuple[Unsupported, ...]
 ) -> Proof:
     """Run drills and return their proof. The report is written after each drill, so an aborted suite has one."""
     begun_s = time.monotonic()
     engines = await engine_versions(environment)
     records: list[DrillRecord] = []
     proof = _build_proof(environment, suite, engines, 0.0, (), missing)
-    for scenario in playable:
+    for scenario in runnable:
         records.append(await _run_and_record(environment, suite, scenario))
         if suite.shows_each_drill:
-            show(summary(records[-1]))
+            show(drill_summary_lines(records[-1]))
         proof = _build_proof(environment, suite, engines, time.monotonic() - begun_s, tuple(records), missing)
         _write_proof(suite.run, proof)
     return proof
@@ -116,10 +116,10 @@ async def _run_and_record(environment: Environment, suite: Suite, scenario: Scen
         drill = await run_drill(environment, scenario, seed)
     except DrillError as error:
         raise RunError(str(error)) from error
-    record = record_of(
+    record = build_record(
         drill, environment.design, begun, f"holdfast drill run {scenario.name} --seed {seed} -f {suite.file}"
     )
-    _save_record(folder, record, drill.seen.journals)
+    _save_record(folder, record, drill.observations.journals)
     _write_histories(folder / "history.jsonl", drill.loads.histories)
     return record
 
@@ -203,14 +203,14 @@ def run_suite(
     design = environment.design
     obstacles = {scenario.name: reason for scenario in selected if (reason := find_obstacle(scenario, environment))}
     missing = (
-        *unsupported(design),
+        *unsupported_faults(design),
         *(
             Unsupported(scenario.name, scenario.title, scenario.codes, obstacles[scenario.name])
             for scenario in selected
             if scenario.name in obstacles
         ),
     )
-    with experiment(file, "prove", design.digest, INTERRUPT_MESSAGE) as run:
+    with record_experiment(file, "prove", design.digest, INTERRUPT_MESSAGE) as run:
         suite = Suite(name, file, seed, run, shows_each_drill)
         playable = tuple(scenario for scenario in selected if scenario.name not in obstacles)
         proof = asyncio.run(run_drills(environment, suite, playable, missing))

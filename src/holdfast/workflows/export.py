@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.packing import despite_deletions
+from holdfast.host.packing import retry_on_deleted_files
 from holdfast.model.errors import UsageError
-from holdfast.model.progress import Meter, Progress, size_words
+from holdfast.model.progress import Progress, ProgressMeter, format_decimal_size
 from holdfast.model.spec import SiteOptions
 from holdfast.moving.database import Database, find_database, has_database
 from holdfast.moving.export import DUMP_FILE, FILES_FILE, make_portable, pack_command, stream_compressed
@@ -44,7 +44,7 @@ def export_application(cluster: Cluster, app: str, folder: Path) -> None:
 
 
 def _export_database(cluster: Cluster, database: Database, target: Path) -> None:
-    component = cluster.design.serving(database.layer)
+    component = cluster.design.member_name_for(database.layer)
     roles = cluster.design.components[component].leading.roles
     readings = asyncio.run(cluster.status()).members
     # A replica may be behind, and may cancel a long query.
@@ -59,7 +59,7 @@ def _export_files(cluster: Cluster, layer: str, folders: Sequence[str], target: 
     say(f"packing {format_list(folders)}")
     locations = find_upload_folders(cluster.design, layer, folders[0])
     commands = {location.member.host: pack_command(location, folders) for location in locations}
-    host = despite_deletions(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
+    host = retry_on_deleted_files(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
     say(f"{target.name}: {counted(measure_archive(target).files, 'file')}")
     unshared = [folder for folder in folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared]
     if unshared and locations[1:]:
@@ -72,14 +72,14 @@ async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], tar
         host = next((name for name in commands if name in fleet.wires), "")
         if not host:
             raise RunError(f"no host can provide {target.name} now: holdfast status says why")
-        display, meter = progress.Progress(sys.stderr), Meter()
+        display, meter = progress.Progress(sys.stderr), ProgressMeter()
         try:
             with target.open("wb") as file:
                 async for chunk in stream_compressed(fleet.wires[host], commands[host]):
                     file.write(chunk)
-                    meter.advances(Progress(file.tell()), time.monotonic())
-                    if pace := meter.pace():
-                        display.live(f"{target.name}: {size_words(file.tell())}, {pace}")
+                    meter.record_sample(Progress(file.tell()), time.monotonic())
+                    if pace := meter.format_pace():
+                        display.live(f"{target.name}: {format_decimal_size(file.tell())}, {pace}")
         finally:
             display.end()
     return host

@@ -10,19 +10,19 @@ from holdfast.runner.canary import try_canaries
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import expected_backups
 from holdfast.views.description.subject import Subject
-from holdfast.views.go_live import Facts
+from holdfast.views.go_live import ChecklistFacts
 from holdfast.workflows.check import collect_findings
-from holdfast.workflows.clusters import authority_file, is_lab, stay_in_lab, without_standby
+from holdfast.workflows.clusters import authority_file, is_lab, refuse_real_addresses, without_standby
 from holdfast.workflows.measurements import read_run_records
 
 
-def collect_facts(cluster: Cluster) -> Facts:
+def collect_facts(cluster: Cluster) -> ChecklistFacts:
     """Return the inputs of the checklist. Servers are queried only when an item needs them."""
     file, design, in_lab = cluster.file, cluster.design, is_lab(cluster.file)
     # Results from a former lab in this folder do not apply to the real servers.
     past = tuple(record for record in read_run_records(file) if record.run.lab == in_lab)
     active = cache(lambda: without_standby(cluster))
-    return Facts(
+    return ChecklistFacts(
         Subject(design, collect_findings(file, design), records=past),
         datetime.now(UTC),
         status=lambda: asyncio.run(cluster.status(thorough=True)),
@@ -36,6 +36,6 @@ def collect_facts(cluster: Cluster) -> Facts:
 
 def _handshakes(cluster: Cluster) -> tuple[tls.Handshake, ...]:
     """Test TLS on each edge host directly: DNS may still point to the old site. The console is not for visitors."""
-    stay_in_lab(cluster.file, cluster.design.spec)
+    refuse_real_addresses(cluster.file, cluster.design.spec)
     edges = (endpoint for endpoint in tls.public_endpoints(cluster.design) if endpoint.port != PAGE_PORT)
     return tls.probe_endpoints(edges, authority_file(cluster.file))

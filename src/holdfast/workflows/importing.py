@@ -179,12 +179,12 @@ def run_import(
 
 def is_closed(design: Design, layer: str) -> bool:
     """Return whether an application keeps visitors out until its import."""
-    offers = design.declarations[design.of(design.serving(layer))[0]].offers
+    offers = design.declarations[design.of(design.member_name_for(layer))[0]].offers
     return any(isinstance(offer.terms, HttpTerms) and offer.terms.closed for offer in offers)
 
 
 def _open_to_visitors(cluster: Cluster, layer: str, yes: bool) -> None:
-    cluster.vault.note_import(layer)
+    cluster.vault.record_import(layer)
     cluster.vault.save()
     say(f"opening {layer} to visitors; if this stops, holdfast apply does it")
     opened = open_cluster(cluster.file)
@@ -222,7 +222,7 @@ def _back_up_data(cluster: Cluster, layer: str) -> None:
     repositories = [
         repository for repository in asyncio.run(cluster.backups(thorough=True)) if repository.database == layer
     ]
-    if all(repository.shortfall for repository in repositories):
+    if all(repository.unrestorable_reason for repository in repositories):
         steps = plan_backup(cluster.design, datetime.now(UTC), cluster.without).steps
         show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
@@ -301,7 +301,7 @@ def _access(cluster: Cluster, fleet: Fleet, database: Database) -> Access:
 async def _inspect_target(cluster: Cluster, data: DumpImport | None, files: Sequence[FilesImport]) -> ExistingData:
     """Return the data that would be replaced. Raises DumpError or RunError if the import does not fit beside it."""
     tables, folders, lacking = "", list[str](), list[str]()
-    async with cluster.undisturbed(COMMAND) as fleet:
+    async with cluster.hold_lock(COMMAND) as fleet:
         # A stale state folder may consider a site closed that a colleague has opened.
         stamps = (listing["stamp"] for listing in (await state.list_server_states(fleet)).values())
         state.refuse_stale(stamps, cluster.vault.path.parent)
@@ -309,7 +309,7 @@ async def _inspect_target(cluster: Cluster, data: DumpImport | None, files: Sequ
             database = data.database
             await require_free_space(fleet, database, data.contents.size_bytes)
             async with _access(cluster, fleet, database).as_application() as session:
-                if names := await run_script(session, database.dumps.present(database.name)):
+                if names := await run_script(session, database.dumps.existing_tables(database.name)):
                     table_summary = f"{counted(len(names), 'table')} of {database.layer} ({format_list(names)})"
                     tables = f"database {database.name} has {table_summary}"
                     # A dump may quote names that need no quotes.
@@ -325,7 +325,7 @@ async def _inspect_target(cluster: Cluster, data: DumpImport | None, files: Sequ
 
 
 async def _import_dump(cluster: Cluster, data: DumpImport, replace: bool, trial: bool = False) -> ImportResult:
-    async with cluster.undisturbed(COMMAND) as fleet:
+    async with cluster.hold_lock(COMMAND) as fleet:
         begun_s = time.monotonic()
         with _progress_callback("loading the dump", data.dump.stat().st_size) as on_progress:
             access = _access(cluster, fleet, data.database)
@@ -334,7 +334,7 @@ async def _import_dump(cluster: Cluster, data: DumpImport, replace: bool, trial:
 
 
 async def _import_files(cluster: Cluster, files: FilesImport, arrived: ImportResult) -> None:
-    async with cluster.undisturbed(COMMAND) as fleet:
+    async with cluster.hold_lock(COMMAND) as fleet:
         begun_s, size = time.monotonic(), files.tree.size
         for place in await find_distinct_folders(fleet, files.places):
             wire, location = fleet.wires[place.member.host], f"in {place.folder} on {place.member.host}"

@@ -37,16 +37,16 @@ SAMPLES["container"] = "Containerfile main.py"
 LARGEST_LAB = 6
 
 
-def plan_first_file(file: Path, needs: Answers | None, prices: Prices, given_servers: Servers | None) -> bool:
-    """Show the proposal for the answers in ``needs``, and write the cluster file unless it was edited or applied.
+def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_servers: Servers | None) -> bool:
+    """Show the proposal for the answers in ``answers``, and write the cluster file unless it was edited or applied.
 
     Returns whether Holdfast fits. Raises KnownError if the file exists and there is nothing to plan for it.
     """
     applied = (file.parent / ".holdfast/vault.json").exists()
     is_user_file = file.exists() and (applied or not first.is_unedited(cluster_text(file)))
-    if (is_user_file and given_servers) or (file.exists() and not needs):
+    if (is_user_file and given_servers) or (file.exists() and not answers):
         raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
-    if not needs:
+    if not answers:
         _write_cluster_file(
             file,
             first_file(cluster_name(file), given_servers or lab_servers(MIN_SERVERS)),
@@ -54,20 +54,20 @@ def plan_first_file(file: Path, needs: Answers | None, prices: Prices, given_ser
             given_servers,
         )
         return True
-    _save_answers(file, needs)
+    _save_answers(file, answers)
     if is_user_file:
-        proposal, text = assess(needs, prices, open_design(file)), ""
+        proposal, text = assess(answers, prices, open_design(file)), ""
     else:
         if file.exists() and not given_servers:
-            given_servers = _previous_servers(file, needs)
+            given_servers = _previous_servers(file, answers)
         with _spec_errors_as_usage():
             proposal, text = propose(
-                needs, prices, slugify(needs.given.get("name", "")) or cluster_name(file), given_servers
+                answers, prices, slugify(answers.given.get("name", "")) or cluster_name(file), given_servers
             )
     show(proposal_lines(proposal))
     say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init; or add --ask.")
     if text:
-        _write_cluster_file(file, text, needs, given_servers)
+        _write_cluster_file(file, text, answers, given_servers)
     elif is_user_file:
         say(f"{file} was edited or applied, so it stays as it is. This plan is for its hosts.")
     else:

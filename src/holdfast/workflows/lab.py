@@ -16,7 +16,7 @@ from holdfast.runner import lab_state
 from holdfast.runner.vault import LAB_KEY_FILE, Vault, make_private_folder
 from holdfast.views.terminal import say
 from holdfast.wire.client import asyncssh
-from holdfast.workflows.clusters import is_lab, refuse_exits, state_folder
+from holdfast.workflows.clusters import is_lab, refuse_outside_services, state_folder
 
 
 def check_topology(file: Path, spec: Spec, topology: Topology) -> None:
@@ -45,9 +45,9 @@ def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology |
     """
     folder = state_folder(file)
     lab_state.refuse_real_state(folder)
-    if not is_lab(file) and not lab_state.is_left_by_lab(folder) and Vault.beside(file).hidden():
-        raise UsageError(f"{folder} holds secrets that were not set for a lab: {lab_state.USE_A_COPY}")
-    refuse_exits(file, design.spec)
+    if not is_lab(file) and not lab_state.is_left_by_lab(folder) and Vault.beside(file).secret_names():
+        raise UsageError(f"{folder} holds secrets that were not set for a lab: {lab_state.LAB_COPY_HINT}")
+    refuse_outside_services(file, design.spec)
     path = _key_file(file)
     if not path.exists():
         make_private_folder(path.parent)
@@ -75,7 +75,7 @@ def lab_of(file: Path, design: Design, bare: bool = False, topology: Topology | 
         reserved=tuple(site.entry.vip for site in spec.by_site if site.entry.vip),
         other_networks=tuple(str(site.network) for site in spec.sites[1:]),
         folder=str(folder),
-        commands=() if bare else design.commands_ahead(),
+        commands=() if bare else design.package_only_commands(),
         topology=topology,
     )
     return Lab(plan, say)

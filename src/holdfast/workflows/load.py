@@ -8,7 +8,7 @@ from pathlib import Path
 from holdfast.capacity.fixed_rate import Tally
 from holdfast.capacity.measure import Capacity, CapacityTest
 from holdfast.capacity.visitors import Visitors
-from holdfast.design.design import Design, plain
+from holdfast.design.design import Design, to_json_data
 from holdfast.drills.clients.base import LoadError
 from holdfast.drills.clients.endpoints import Application, applications
 from holdfast.drills.environment import Environment
@@ -20,7 +20,7 @@ from holdfast.views.capacity import capacity_lines, tally_lines
 from holdfast.views.page import Page
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import authority_file, cluster_of, open_design, resolve_application
-from holdfast.workflows.drill_environment import environment_of, experiment
+from holdfast.workflows.drill_environment import environment_of, record_experiment
 from holdfast.workflows.drill_suite import confirm_by_name
 
 # Visitors share this many persistent connections. Otherwise a short delay causes a storm of new ones, and more delay.
@@ -51,26 +51,28 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
     environment = environment_of(file, design)
     confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
     # With --rate the floating address may move during the test, which requires new connections.
-    edge = target.door if rate_per_s else replace(target.door, connections=CONNECTIONS, renewal_s=math.inf)
+    edge = target.client if rate_per_s else replace(target.client, connections=CONNECTIONS, renewal_s=math.inf)
     visitors = Visitors(edge, options.pages or (target.page,), within_s)
 
     async def measure() -> tuple[dict[str, object], Page]:
         try:
-            workload = await visitors.arrive()
+            workload = await visitors.detect_workload()
             if rate_per_s:
                 tally = await _hold_rate(visitors, rate_per_s, options.duration_s)
-                results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": plain(tally)}
+                results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": to_json_data(tally)}
                 return results, tally_lines(tally, workload, within_s)
             capacities = await _measure(file, environment, visitors, options.failures)
             page = capacity_lines(capacities, workload, within_s)
-            return {"visitors": workload, "capacity": list(map(plain, capacities))}, page
+            return {"visitors": workload, "capacity": list(map(to_json_data, capacities))}, page
         finally:
             await edge.close()
 
     stop_text = "the load test has stopped; check the cluster with holdfast status"
     # A fixed rate may run alongside other commands; a search for the limit needs the cluster to itself.
     run_context = (
-        record_run(file, "load", design.digest) if rate_per_s else experiment(file, "load", design.digest, stop_text)
+        record_run(file, "load", design.digest)
+        if rate_per_s
+        else record_experiment(file, "load", design.digest, stop_text)
     )
     with run_context as run:
         try:
@@ -88,9 +90,9 @@ async def _hold_rate(visitors: Visitors, rate_per_s: float, duration_s: float) -
     """Hold a request rate. On Ctrl-C, print the failed and late requests so far."""
     say(f"{rate_per_s:g} requests a second for {duration_s:g} s")
     try:
-        return await visitors.stay(rate_per_s, duration_s)
+        return await visitors.run_fixed_rate(rate_per_s, duration_s)
     except asyncio.CancelledError:
-        tally = visitors.seen()
+        tally = visitors.current_tally()
         say(f"until now {tally.failed:,} of {tally.requests:,} requests failed, and {tally.late:,} more were late")
         raise
 

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Container, Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from holdfast.components.staging.names import Names
+from holdfast.components.staging.names import StagingNames
 from holdfast.model.errors import UsageError
 from holdfast.model.mail_queue import MailState
 from holdfast.runner.cluster import Cluster
@@ -26,8 +26,8 @@ def select_for_retry(mails: Sequence[HostMail], named: bool) -> list[HostMail]:
 
 def find_mails(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held: bool = False) -> list[HostMail]:
     """Return the mails that meet every condition. Raises UsageError for an unknown ID or application."""
-    queued, spec = ask_relays(cluster, Relays.queued), cluster.design.spec
-    copies = (Names(spec.layers[name]).layer for name in spec.stagings)
+    queued, spec = ask_relays(cluster, Relays.list_queued), cluster.design.spec
+    copies = (StagingNames(spec.layers[name]).layer for name in spec.stagings)
     # An application that was removed from the file may still have mail.
     if app and app not in {*copies, *(mail.application for _, mail in queued)}:
         resolve_application(file, spec, app)
@@ -47,17 +47,17 @@ def act_on_mails(cluster: Cluster, verb: str, mails: Sequence[HostMail]) -> str:
     return ask_relays(cluster, lambda relays: relays.act(verb, mails), {host for host, _ in mails}) if mails else ""
 
 
-def ask_relays(cluster: Cluster, question: Callable[[Relays], Awaitable[T]], only: Container[str] = ()) -> T:
+def ask_relays(cluster: Cluster, query: Callable[[Relays], Awaitable[T]], only: Container[str] = ()) -> T:
     """Query the relays of all hosts, or of those in ``only``. Raises RunError if none answers."""
     hosts = tuple(host for host in relay_hosts(cluster.design) if not only or host in only)
 
     async def ask() -> T:
         async with cluster.reachable() as fleet:
             relays = Relays(hosts, fleet)
-            if relays.unasked == list(hosts):
-                raise RunError(f"no host with a mail relay answers: {join_names(relays.unasked)}")
-            if relays.unasked:
-                say(f"skipped {join_names(relays.unasked)}: no answer, or left out")
-            return await question(relays)
+            if relays.unreachable_hosts == list(hosts):
+                raise RunError(f"no host with a mail relay answers: {join_names(relays.unreachable_hosts)}")
+            if relays.unreachable_hosts:
+                say(f"skipped {join_names(relays.unreachable_hosts)}: no answer, or left out")
+            return await query(relays)
 
     return asyncio.run(ask())

@@ -8,21 +8,21 @@ from holdfast.design.planning.answers import Answers
 from holdfast.moving.plan import Move, Rehearsal, Transfer
 from holdfast.moving.uploads import Size
 from holdfast.runner.runs import RESULT_FILES, past_runs, read_json
-from holdfast.views.description.subject import Record
+from holdfast.views.description.subject import RunRecord
 
 # Dumps are compressed and have no indexes, but one smaller than this share of the data was only a sample.
 SAMPLE_THRESHOLD = 0.02
 UNKNOWN = Size()
 
 
-def read_run_records(file: Path) -> Iterator[Record]:
+def read_run_records(file: Path) -> Iterator[RunRecord]:
     """Yield every run with its results, oldest first."""
     for run in past_runs(file):
-        yield Record(run, read_json(Path(run.folder) / RESULT_FILES[run.verb]) if run.verb in RESULT_FILES else {})
+        yield RunRecord(run, read_json(Path(run.folder) / RESULT_FILES[run.verb]) if run.verb in RESULT_FILES else {})
 
 
 def estimate_move(
-    application: str, past: Iterable[Record], answers: Answers | None, dump_bytes: int = 0, uploads: Size = UNKNOWN
+    application: str, past: Iterable[RunRecord], answers: Answers | None, dump_bytes: int = 0, uploads: Size = UNKNOWN
 ) -> Move:
     """Estimate the move of an application. The sizes are those of the given dump and uploads, 0 for none."""
     imports = [
@@ -30,14 +30,14 @@ def estimate_move(
         for record in past
         if record.run.verb == "import" and not record.run.lab and record.results.get("application") == application
     ]
-    data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb * answers.on_disk) if answers else (0, 0)
+    data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb * answers.uploads_share_on_disk) if answers else (0, 0)
     return Move(
         _estimate_transfer(imports, "dump", dump_bytes, data_gb),
         replace(_estimate_transfer(imports, "files", uploads.size_bytes, uploads_gb), files=uploads.files),
     )
 
 
-def _estimate_transfer(imports: Iterable[Record], part: str, actual_bytes: int, answered_gb: float) -> Transfer:
+def _estimate_transfer(imports: Iterable[RunRecord], part: str, actual_bytes: int, answered_gb: float) -> Transfer:
     expected_bytes = actual_bytes or answered_gb * 1e9
     rehearsals = (Rehearsal(record.day, **record.results[part]) for record in imports if part in record.results)
     full_size = [rehearsal for rehearsal in rehearsals if rehearsal.size_bytes >= SAMPLE_THRESHOLD * expected_bytes]

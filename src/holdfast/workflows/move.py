@@ -38,20 +38,20 @@ from holdfast.workflows.importing import DumpImport, is_closed, prepare_files, r
 from holdfast.workflows.init import cluster_name
 
 PASSWORD_FILE = "mail.password"  # noqa: S105 (its name)
-AGAIN = "holdfast app move again"
+RERUN_HINT = "holdfast app move again"
 _STAMP = "\n# `holdfast app move` may rewrite this file until you edit it: "
 _URL = re.compile(r"(?:https://)?([a-z0-9][a-z0-9.-]*)/?")
 
 
-def move_site(file: Path, folder: Path, dump: Path, wishes: MoveOptions, again: bool, yes: bool) -> None:
-    """Move in the site in ``folder`` with its ``dump``. With ``again``, replace the data of a site that is open."""
+def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replace_data: bool, yes: bool) -> None:
+    """Move in the site in ``folder`` with its ``dump``. With ``replace_data``, replace the data of a site that is open."""
     site = _read_old_site(folder, file)
     # A draft design for reading the dump: nothing is written until the dump has been checked.
     draft = make_design(spec_of(wordpress.render_cluster_file(cluster_name(file), site, MoveOptions())))
     data = read_dump(dump, find_database(draft, LAYER))
     origin = wordpress.find_origin(site, InputFile(dump), data.database.dumps)
     _copy_site_code(site, origin, file.parent / SOURCE)
-    _write_cluster_file(file, site, origin, wishes, again)
+    _write_cluster_file(file, site, origin, options, replace_data)
     design = open_design(file)
     host = _site_host(design)
     _warn_of_old_address(site, origin, host, file.parent / SOURCE)
@@ -59,12 +59,12 @@ def move_site(file: Path, folder: Path, dump: Path, wishes: MoveOptions, again: 
     summarize_file(file, design)
     if _waits_for_lab(file, design):
         say(
-            f"Next: sudo holdfast lab up, and {AGAIN}. Or name your servers: holdfast app move FOLDER DUMP ADDRESS..."
+            f"Next: sudo holdfast lab up, and {RERUN_HINT}. Or name your servers: holdfast app move FOLDER DUMP ADDRESS..."
         )
         return
     cluster = open_cluster(file)
     apply_plan(cluster, asyncio.run(cluster.plan()), yes, diffs=False, command="move")
-    if is_closed(design, LAYER) or again:
+    if is_closed(design, LAYER) or replace_data:
         _import_data(file, site, data, DumpRewriter(site, origin, host), yes)
         say(f"the site is open at https://{host}/")
     else:
@@ -102,29 +102,29 @@ def _read_old_site(folder: Path, file: Path) -> OldSite:
     return wordpress.read_old_site(folder)
 
 
-def _write_cluster_file(file: Path, site: OldSite, origin: Origin, wishes: MoveOptions, again: bool) -> None:
+def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: MoveOptions, replace_data: bool) -> None:
     """Write the cluster file, unless it was edited. Raises UsageError if the cluster runs on other servers."""
     old_text = file.read_text() if file.exists() else ""
     if old_text and not is_unedited(old_text, _STAMP):
-        if wishes != MoveOptions():
+        if options != MoveOptions():
             say(f"{file} was edited, so it stays as it is: the servers and options of this command are ignored")
         return
     previous = _previous_options(file) if old_text else MoveOptions()
-    wishes = wishes.over(replace(previous, rehearsal=False) if again else previous)
-    if old_text and wishes.servers != previous.servers and read_layout(file.resolve().parent / FOLDER):
+    options = options.over(replace(previous, rehearsal=False) if replace_data else previous)
+    if old_text and options.servers != previous.servers and read_layout(file.resolve().parent / FOLDER):
         raise UsageError(
             f"{file} runs on other servers. Omit the addresses, or remove its lab: sudo holdfast lab down"
         )
-    if wishes.servers and not wishes.host:
-        wishes = replace(wishes, host=origin.hosts[0].partition(":")[0])
-    if wishes.mail.get("password") and not (file.parent / PASSWORD_FILE).exists():
-        _ask_password(file.resolve().parent / PASSWORD_FILE, wishes.mail["user"])
-    if previous.rehearsal and not wishes.rehearsal:
+    if options.servers and not options.host:
+        options = replace(options, host=origin.hosts[0].partition(":")[0])
+    if options.mail.get("password") and not (file.parent / PASSWORD_FILE).exists():
+        _ask_password(file.resolve().parent / PASSWORD_FILE, options.mail["user"])
+    if previous.rehearsal and not options.rehearsal:
         # The site closes again, or its cron would begin on the rehearsal's old data.
         vault = Vault.beside(file)
         vault.forget_imports()
         vault.save()
-    if (text := add_stamp(wordpress.render_cluster_file(cluster_name(file), site, wishes), _STAMP)) != old_text:
+    if (text := add_stamp(wordpress.render_cluster_file(cluster_name(file), site, options), _STAMP)) != old_text:
         files.replace(file.resolve(), text)
         say(f"wrote {file}")
     if not (gitignore := file.resolve().with_name(".gitignore")).exists():
@@ -154,7 +154,7 @@ def _ask_password(path: Path, user: str) -> None:
 
 def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
     if source.exists():
-        say(f"{source}/ already exists. If the old site's code has changed, delete it and run {AGAIN}")
+        say(f"{source}/ already exists. If the old site's code has changed, delete it and run {RERUN_HINT}")
         return
     changed = wordpress.copy_code(site, origin, source)
     say(f"{source}/ has the site's code, with new settings in {', '.join(changed)}")
@@ -185,19 +185,19 @@ def _waits_for_lab(file: Path, design: Design) -> bool:
     return hosts == lab_servers(MIN_SERVERS).hosts and not (file.parent / FOLDER / LAB_KEY_FILE).exists()
 
 
-def _import_data(file: Path, site: OldSite, data: DumpImport, rewriting: DumpRewriter, yes: bool) -> None:
+def _import_data(file: Path, site: OldSite, data: DumpImport, rewriter: DumpRewriter, yes: bool) -> None:
     cluster = open_cluster(file)
     design = cluster.design
     database = find_database(design, LAYER)
-    if not database.dumps.editing:
+    if not database.dumps.load_with_edits:
         raise KnownError(f"layer {database.layer} cannot hold the data of WordPress: its engine was changed")
-    database = replace(database, dumps=replace(database.dumps, load=database.dumps.editing(rewriting)))
+    database = replace(database, dumps=replace(database.dumps, load=database.dumps.load_with_edits(rewriter)))
     folders = filter(site.brings, _options(design)["files"])
     uploads = {folder: examine(site.folder / folder, folder) for folder in folders}
     with prepare_files(file, design, LAYER, uploads) as prepared:
         # Any data in a closed site is left from an interrupted attempt.
         run_import(cluster, LAYER, replace(data, database=database), prepared, replace=True, yes=yes)
-    say(f"the old address or folder was replaced in {counted(rewriting.changed.total(), 'value')}")
-    if rewriting.left:
-        values = counted(rewriting.left.total(), "value")
-        say(f"it was kept in {values} that a replacement would damage, in {format_list(tuple(rewriting.left))}")
+    say(f"the old address or folder was replaced in {counted(rewriter.changed.total(), 'value')}")
+    if rewriter.left:
+        values = counted(rewriter.left.total(), "value")
+        say(f"it was kept in {values} that a replacement would damage, in {format_list(tuple(rewriter.left))}")

@@ -54,8 +54,8 @@ def patch_hosts(cluster: Cluster, options: PatchOptions, check: bool, yes: bool)
     cluster = _with_reboots(cluster)
     ignored = tuple(resolve_application(file, cluster.design.spec, name, "--despite") for name in options.despite)
     vuln_lists = VulnerabilityLists() if rollback else asyncio.run(load_newest_lists(file, options.lists))
-    for name, reason in vuln_lists.why.items():
-        since = f" since {vuln_lists.of[name]:%Y-%m-%d}" if name in vuln_lists.of else ""
+    for name, reason in vuln_lists.errors.items():
+        since = f" since {vuln_lists.dates[name]:%Y-%m-%d}" if name in vuln_lists.dates else ""
         say(f"no data on exploited or remote vulnerabilities{since} ({reason})")
     order = Order(
         datetime.now(UTC).isoformat(timespec="seconds"), back=rollback, timeout_s=options.timeout_s, despite=ignored
@@ -125,9 +125,9 @@ async def _plan_patches(
         return patching.plan_patch_steps(cluster.design, pending, await observe(cluster.design, fleet), order)
 
 
-async def _follow_running_patches(cluster: Cluster, back: bool) -> None:
-    """Wait for hosts that are being patched already. Raises RunError if one fails, unless rolling ``back``."""
-    hidden = cluster.vault.hidden()
+async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
+    """Wait for hosts that are being patched already. Raises RunError if one fails, unless rolling ``rollback``."""
+    hidden = cluster.vault.secret_names()
 
     def tell(event: Event) -> None:
         cluster.tell(replace(event, text=redact_secrets(event.text, hidden)))
@@ -138,7 +138,7 @@ async def _follow_running_patches(cluster: Cluster, back: bool) -> None:
         if hosts:
             say(f"patching is under way on {', '.join(hosts)}: following it first")
         failures = await asyncio.gather(*(patching.follow(fleet, host, cluster.connect, tell) for host in hosts))
-    if any(failures) and not back:
+    if any(failures) and not rollback:
         raise RunError(redact_secrets("\n".join(filter(None, failures)), hidden))
 
 

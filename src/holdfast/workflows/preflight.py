@@ -21,7 +21,7 @@ class UnfitError(KnownError):
     exit = Exit.UNFIT
 
 
-def require_fit(cluster: Cluster, plan: Plan) -> None:
+def require_preflight_pass(cluster: Cluster, plan: Plan) -> None:
     """Examine the hosts that a plan would change for the first time, if there are any. Raises UnfitError."""
     if not plan.new_hosts:
         return

@@ -18,7 +18,7 @@ from holdfast.runner.plan import Plan
 from holdfast.runner.releases import RELEASES_KEPT, Releases
 from holdfast.views.changes import plan_lines
 from holdfast.views.terminal import confirm, on_interrupt, print_error, say, show
-from holdfast.workflows.changes import build_missing, release_argument, require_all_hosts, store
+from holdfast.workflows.changes import build_missing_artifacts, release_argument, require_all_hosts, store_release
 from holdfast.workflows.clusters import cluster_of, without_standby
 from holdfast.workflows.remote_command import run_as_application
 
@@ -30,12 +30,12 @@ def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
     spec = load(file)
     source = _select_source(file, spec, name)
     new_source = replace(source, digest=release_of(file, spec, source))
-    old_history, app_argument = Releases.beside(file).line(source.name), release_argument(spec, source.name)
+    old_history, app_argument = Releases.beside(file).history(source.name), release_argument(spec, source.name)
     other_releases = (digest for digest in old_history if digest != new_source.digest)
     history = (*other_releases, new_source.digest)[-RELEASES_KEPT:]
     cluster = _cluster_with_release(file, spec, source.name, history, timeout_s)
     hint = f"run holdfast release{app_argument} to continue, or holdfast release rollback{app_argument} to go back"
-    _roll_out(cluster, source.name, old_history, history, lambda: store(file, spec, new_source), hint, yes)
+    _roll_out(cluster, source.name, old_history, history, lambda: store_release(file, spec, new_source), hint, yes)
 
 
 def roll_back_release(file: Path, app: str, yes: bool, timeout_s: float, without: Sequence[str] | None) -> None:
@@ -43,10 +43,10 @@ def roll_back_release(file: Path, app: str, yes: bool, timeout_s: float, without
     spec = load(file)
     layer = _select_source(file, spec, app).name
     releases = Releases.beside(file)
-    old_history = releases.before_rollback(layer)
+    old_history = releases.history_before_rollback(layer)
     if not (history := old_history[:-1]):
         raise RunError("there is no earlier release to go back to")
-    prefix = "continuing the rollback to" if releases.line(layer) == history else "the previous release is"
+    prefix = "continuing the rollback to" if releases.history(layer) == history else "the previous release is"
     say(f"{prefix} {history[-1][:12]}")
     hint = f"run holdfast release rollback{release_argument(spec, layer)} again to continue"
     cluster = _cluster_with_release(file, spec, layer, history, timeout_s, without)
@@ -105,12 +105,12 @@ def _roll_out(
     def select_release() -> None:
         nonlocal is_selected
         prepare()
-        releases.put(layer, history)
+        releases.set_history(layer, history)
         is_selected = True
 
     if plan.empty:
         select_release()
-        releases.settle()
+        releases.mark_live()
         if plan.unfinished:
             asyncio.run(cluster.apply(plan, "release"))
             _purge_cache(cluster, layer)
@@ -124,7 +124,7 @@ def _roll_out(
     spec = cluster.design.spec
     subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
     confirm(f"Put release {history[-1][:12]} of {subject} live?", yes)
-    build_missing(cluster)
+    build_missing_artifacts(cluster)
     with on_interrupt(f"{hint}; a running before_release will finish"):
         try:
             asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s), select_release))
@@ -136,12 +136,12 @@ def _roll_out(
             raise RunError(f"release {old_history[-1][:12]} is live again on every host") from None
     _purge_cache(cluster, layer)
     releases.end_rollback(layer)
-    releases.drop_others()
+    releases.prune()
     say("released. Next: holdfast status")
 
 
 def _purge_cache(cluster: Cluster, layer: str) -> None:
-    design, component = cluster.design, cluster.design.serving(layer)
+    design, component = cluster.design, cluster.design.member_name_for(layer)
     if argv := design.components[component].releases.purge_cache(design.spec.layers[layer]):
         say("the release is live; purging the page cache")
         if asyncio.run(run_as_application(without_standby(cluster), component, argv)):
@@ -151,7 +151,7 @@ def _purge_cache(cluster: Cluster, layer: str) -> None:
 async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
     """Describe how long an application's migration would block all writes; "" if its database blocks none."""
     design = cluster.design
-    for binding in design.contexts[design.of(design.serving(layer))[0]].bound(SqlTerms)[:1]:
+    for binding in design.contexts[design.of(design.member_name_for(layer))[0]].bound(SqlTerms)[:1]:
         if make_probe := design.components[binding.server.component].diagnostics.migration_stall:
             probe = make_probe(binding.need.account)
             async with cluster.connected() as fleet:
@@ -162,7 +162,7 @@ async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
 
 
 def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
-    app_component = cluster.design.serving(layer)
+    app_component = cluster.design.member_name_for(layer)
     # Changes that interrupt nothing are allowed: a new worker needs its firewall rule.
     interrupted = (change.member for change in plan.changes if change.is_intrusive)
     other_members = sorted({member.name for member in interrupted if member.component != app_component})
@@ -174,9 +174,9 @@ def _roll_back(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:
     if not history:
         raise RunError("there is no earlier release to go back to")
     print_error(f"going back to {history[-1][:12]}")
-    Releases.beside(cluster.file).put(layer, history)
+    Releases.beside(cluster.file).set_history(layer, history)
     previous = _cluster_with_release(
         cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.without)
     )
     asyncio.run(previous.apply(asyncio.run(previous.plan()), "rollback"))
-    Releases.beside(cluster.file).drop_others()
+    Releases.beside(cluster.file).prune()

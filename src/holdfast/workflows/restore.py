@@ -75,14 +75,14 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     )
     design, engine = cluster.design, _find_recovery_engine(cluster.design, layer)
     if other_layers := [
-        other.name for other in design.spec.of_kind("database") if design.serving(other.name) != engine
+        other.name for other in design.spec.of_kind("database") if design.member_name_for(other.name) != engine
     ]:
         say(f"this restores the layer {layer} only; for another database, use --layer {' or '.join(other_layers)}")
     # The leader archives its newest WAL or binlog first.
     repositories = [repo for repo in asyncio.run(cluster.backups(thorough=True)) if repo.database == layer]
     sources = _find_repositories(cluster, layer, target_spec, repositories)
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
-    targets = asyncio.run(cluster.search(engine, target_spec, readings))
+    targets = asyncio.run(cluster.find_recovery_targets(engine, target_spec, readings))
     for doubt in restore_warnings(targets[-1].at, sources):
         say(doubt)
     if options.beside:
@@ -124,12 +124,14 @@ def _find_repositories(cluster: Cluster, layer: str, target_spec: str, local_rep
     moment, _, folder = target_spec.partition("@")
     if not folder:
         hint = "\nfor a time when the other site was in charge, add --from SITE"
-        refuse_unreachable(moment, local_repos, hint if cluster.design.spec.sites else "")
+        refuse_target_outside_backups(moment, local_repos, hint if cluster.design.spec.sites else "")
         return local_repos
     folder_repos = [repo for repo in asyncio.run(cluster.backups(folder=folder)) if repo.database == layer]
     if not folder_repos:
         raise RunError(f"no server could list the folder {folder}: does holdfast plan show changes?")
-    refuse_unreachable(moment, folder_repos, f"\nthat is in the folder {folder}: check what you gave to --from")
+    refuse_target_outside_backups(
+        moment, folder_repos, f"\nthat is in the folder {folder}: check what you gave to --from"
+    )
     # Unlike this site's repositories, these do not reach up to the present.
     newest = max(repo.newest for repo in folder_repos if repo.newest)
     if moment != LATEST and datetime.fromisoformat(moment) > newest:
@@ -145,7 +147,7 @@ def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task,
         raise UsageError(f"{layer} has files: use --to, --latest or --undo, and --missing if only some are gone")
     command = ("restore", "--layer", layer, *options.target_args, *(("--missing",) if options.missing else ()))
     at = None if moment in (LATEST, UNDO) else datetime.fromisoformat(moment)
-    match_steps = release_steps(cluster, cluster.design.serving(layer), at, options.keep_release)
+    match_steps = release_steps(cluster, cluster.design.member_name_for(layer), at, options.keep_release)
     show_and_perform(cluster, Operation(shlex.join(command), (*tasks, *match_steps)), yes)
     if options.missing:
         say("each host has listed any files it restored. A backup lacks files deleted before it was taken:")
@@ -157,13 +159,13 @@ def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task,
 def _restore_beside(
     cluster: Cluster, engine: str, command: str, target: RecoveryTarget, readings: Mapping[Member, Reading], yes: bool
 ) -> None:
-    refuse_unfinished(target)
+    refuse_unfinished_restore(target)
     copy = plan_restored_copy(cluster.design, engine, target, datetime.now(UTC), readings, cluster.without)
     say(f"the copy is of {describe_recovery_target(target)}")
     show(step_lines(copy.task))
     perform(cluster, Operation(command, (copy.task,)), yes)
     address = address_of(cluster.file, cluster.design.spec, copy.task.member.host)
-    say(f"done: the copy is running. Connect to it with\n  {format_ssh_command(address, copy.enter)}")
+    say(f"done: the copy is running. Connect to it with\n  {format_ssh_command(address, copy.open_argv)}")
 
 
 def _restore_part(
@@ -176,34 +178,34 @@ def _restore_part(
     match_steps: tuple[MatchRelease, ...],
     yes: bool,
 ) -> None:
-    refuse_unfinished(target)
+    refuse_unfinished_restore(target)
     task = plan_partial_restore(cluster.design, engine, target, part, datetime.now(UTC), readings)
     say(f"recovery target: {describe_recovery_target(target)}")
     show_and_perform(cluster, Operation(command, (task, *match_steps)), yes)
 
 
-def refuse_unfinished(target: RecoveryTarget) -> None:
+def refuse_unfinished_restore(target: RecoveryTarget) -> None:
     """Raise RunError if a restore of the whole database is unfinished."""
     if not target.arguments:
         raise RunError("a restore is unfinished: run the same command again, or abandon it with --undo")
 
 
 def _find_recovery_engine(design: Design, layer: str) -> str:
-    engine = design.serving(layer)
+    engine = design.member_name_for(layer)
     if not engine or design.components[engine].recovery is None:
-        restorable = [name for name in design.spec.layers if design.components[design.serving(name)].recovery]
+        restorable = [name for name in design.spec.layers if design.components[design.member_name_for(name)].recovery]
         raise RunError(f"layer {layer} cannot be restored; restorable layers: {', '.join(restorable) or 'none'}")
     return engine
 
 
-def refuse_unreachable(wanted: str, places: list[Backups], hint: str = "") -> None:
-    """Raise RunError if no repository (``places``) has a backup, or the target ``wanted`` predates the oldest."""
-    if not places:
+def refuse_target_outside_backups(target: str, repositories: list[Backups], hint: str = "") -> None:
+    """Raise RunError if no repository (``repositories``) has a backup, or the target ``target`` predates the oldest."""
+    if not repositories:
         raise RunError(NO_BACKUPS)
-    oldest = [repo.oldest for repo in places if repo.oldest]
+    oldest = [repo.oldest for repo in repositories if repo.oldest]
     if not oldest:
-        raise RunError("\n".join(f"{repo.place} has no backup: {repo.problem}" for repo in places) + hint)
-    if wanted not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(wanted) < min(oldest):
+        raise RunError("\n".join(f"{repo.place} has no backup: {repo.problem}" for repo in repositories) + hint)
+    if target not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(target) < min(oldest):
         raise RunError(
             f"the oldest backup is from {format_local_and_utc(min(oldest))}: nothing before it can be restored{hint}"
         )
@@ -238,8 +240,8 @@ def _find_gap_start(at: datetime | None, repository: Backups) -> datetime | None
 
 def refuse_irreversible(repositories: list[Backups]) -> None:
     """Raise RunError if no repository has all the data of the running database."""
-    if all(repo.shortfall for repo in repositories):
-        reasons = (f"{repo.place}: {repo.shortfall}" for repo in repositories)
+    if all(repo.unrestorable_reason for repo in repositories):
+        reasons = (f"{repo.place}: {repo.unrestorable_reason}" for repo in repositories)
         message = (
             "the backups lack some of the present data, so --undo could not bring them back; nothing was changed"
         )

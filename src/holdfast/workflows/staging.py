@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 
 from holdfast.components.staging import tasks
 from holdfast.components.staging.build import find_obstacle, production_domains
-from holdfast.components.staging.names import Names
+from holdfast.components.staging.names import StagingNames
 from holdfast.design.design import make_design
 from holdfast.design.load import load, private_files, recipe_of, release_of
 from holdfast.design.transition import plan_phases
@@ -39,7 +39,7 @@ from holdfast.wire.base import Wire, single_chunk
 from holdfast.workflows.changes import perform, release_argument, require_all_hosts
 from holdfast.workflows.clusters import authority_file, cluster_of, open_cluster, resolve_application
 from holdfast.workflows.release import release_source
-from holdfast.workflows.restore import refuse_unfinished, refuse_unreachable
+from holdfast.workflows.restore import refuse_target_outside_backups, refuse_unfinished_restore
 
 
 def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
@@ -52,7 +52,7 @@ def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
     host, dump = _choose_host_and_dump(cluster_of(file, make_design(spec)), site)
     cluster = _cluster_with_staging(file, spec, site, Staging(domain, host))
     plan = _plan_and_show(cluster)
-    task = tasks.fill_task(cluster.design.contexts[Member(Names(site).member, host)], dump, requested_at)
+    task = tasks.fill_task(cluster.design.contexts[Member(StagingNames(site).member, host)], dump, requested_at)
     show(step_lines(task))
     if existing:
         say(f"unpromoted changes on {existing.domain} will be lost: holdfast staging status lists them")
@@ -106,9 +106,9 @@ def remove_staging(file: Path, app: str, yes: bool) -> None:
     spec = load(file)
     site = spec.layers[resolve_application(file, spec, app)]
     cluster, command = _cluster_with_staging(file, spec, site, None), format_command(spec, site, "remove")
-    for name in cluster.vault.unused(cluster.design):
-        if name.startswith(Names(site).secrets):
-            cluster.vault.give(name, "")
+    for name in cluster.vault.unused_secrets(cluster.design):
+        if name.startswith(StagingNames(site).secrets):
+            cluster.vault.set_operator_secret(name, "")
     plan = _plan_and_show(cluster)
     confirm(f"Remove the staging copy of {site.name}, and its unpromoted changes?", yes)
     with on_interrupt(f"run holdfast {command} again to continue"):
@@ -137,7 +137,9 @@ def _choose_domain(spec: Spec, site: Layer, name: str) -> str:
         raise UsageError(f"{reason}: name the copy, as in --name staging.example.org")
     other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != site.name})
     # The edge rewrites production links into links to the copy, matching them by prefix.
-    if domain in (*other_spec.domains, spec.entry.visited_as) or domain.startswith(production_domains(spec, site)):
+    if domain in (*other_spec.domains, spec.entry.visitor_host_header) or domain.startswith(
+        production_domains(spec, site)
+    ):
         raise UsageError(f"{domain} is, or begins with, a name of production: give another --name")
     return domain
 
@@ -147,12 +149,14 @@ def _choose_host_and_dump(cluster: Cluster, site: Layer) -> tuple[str, tuple[str
     design, existing = cluster.design, cluster.design.spec.stagings.get(site.name)
     readings = asyncio.run(cluster.observe(design.members))
     dump_by_host: dict[str, tuple[str, ...]] = dict.fromkeys(site.hosts, ())
-    for binding in design.contexts[design.of(design.serving(site.name))[0]].bound(SqlTerms)[:1]:
+    for binding in design.contexts[design.of(design.member_name_for(site.name))[0]].bound(SqlTerms)[:1]:
         engine, layer = binding.server.component, design.contexts[binding.server].layer.name
         # The leader archives its newest WAL or binlog first.
-        refuse_unreachable(LATEST, [repo for repo in asyncio.run(cluster.backups(True)) if repo.database == layer])
-        target = asyncio.run(cluster.search(engine, LATEST, readings))[-1]
-        refuse_unfinished(target)
+        refuse_target_outside_backups(
+            LATEST, [repo for repo in asyncio.run(cluster.backups(True)) if repo.database == layer]
+        )
+        target = asyncio.run(cluster.find_recovery_targets(engine, LATEST, readings))[-1]
+        refuse_unfinished_restore(target)
         dump_by_host = {
             host: argv
             for host, argv in build_dump_commands(design, engine, target, binding.need.account).items()
@@ -174,7 +178,7 @@ def _cluster_with_staging(file: Path, spec: Spec, site: Layer, staging: Staging 
     """Return the cluster with the given staging copy (None: without). The vault is saved when a change begins."""
     stagings = {name: copy for name, copy in {**spec.stagings, site.name: staging}.items() if copy}
     cluster = cluster_of(file, make_design(replace(spec, stagings=stagings)))
-    cluster.vault.give(STAGING_PREFIX + site.name, staging.noted if staging else "")
+    cluster.vault.set_operator_secret(STAGING_PREFIX + site.name, staging.vault_text if staging else "")
     return cluster
 
 
@@ -209,7 +213,7 @@ def open_staging(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
     cluster = open_cluster(file)
     spec = cluster.design.spec
     site = spec.layers[resolve_application(file, spec, app)]
-    if site.name not in spec.stagings or not cluster.design.of(Names(site).member):
+    if site.name not in spec.stagings or not cluster.design.of(StagingNames(site).member):
         raise UsageError(
             f"{site.name} has no staging copy: holdfast {format_command(spec, site, 'create')} makes one"
         )
@@ -217,7 +221,7 @@ def open_staging(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
 
 
 async def _run_tool(wire: Wire, site: Layer, verb: str, stdin: bytes = b"") -> str:
-    result = await run_data_command(wire, Names(site).tool(verb), stdin.decode())
+    result = await run_data_command(wire, StagingNames(site).tool(verb), stdin.decode())
     if result.exit_code:
         raise RunError(f"the copy of {site.name}: {result.stderr.strip() or 'no answer'}")
     return result.stdout
@@ -241,7 +245,7 @@ async def _promote_changes(
     """Fetch all changes, write them into the source directory, and then mark them as promoted on the copy."""
     wire, to_fetch = await cluster.connect(staging.host), [change for change in promotable if change.now]
     lines = wire.lines(
-        Names(site).tool("send"), single_chunk(json.dumps([change.name for change in to_fetch]).encode())
+        StagingNames(site).tool("send"), single_chunk(json.dumps([change.name for change in to_fetch]).encode())
     )
     try:
         with TemporaryDirectory(dir=cluster.vault.path.parent) as folder:
@@ -258,13 +262,14 @@ async def _drop_mail(cluster: Cluster, site: Layer) -> None:
     async with cluster.reachable() as fleet:
         relays = Relays(relay_hosts(cluster.design), fleet)
         await relays.act(
-            "drop", [queued for queued in await relays.queued() if queued[1].application == Names(site).layer]
+            "drop",
+            [queued for queued in await relays.list_queued() if queued[1].application == StagingNames(site).layer],
         )
 
 
 async def _run_on_all_hosts(cluster: Cluster, command: str, argv: tuple[str, ...]) -> None:
     """Run ``argv`` on every host, because after an interruption the copy's host is no longer known."""
-    async with cluster.undisturbed(command) as fleet:
+    async with cluster.hold_lock(command) as fleet:
         results = await asyncio.gather(*(run_data_command(wire, argv) for wire in fleet.wires.values()))
         for host, result in zip(fleet.wires, results, strict=True):
             if result.exit_code:

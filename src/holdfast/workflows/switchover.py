@@ -6,9 +6,9 @@ from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import in_roles
+from holdfast.runner.gate import members_in_roles
 from holdfast.runner.lock import locked
-from holdfast.runner.operation import Operation, switchover_command, switchover_of
+from holdfast.runner.operation import Operation, make_switchover_operation, switchover_command
 from holdfast.views.changes import step_lines
 from holdfast.views.terminal import say, show
 from holdfast.workflows.changes import perform
@@ -30,7 +30,7 @@ def switch_over(cluster: Cluster, layer: str, to: str, yes: bool) -> None:
         show(step_lines(step))
     if operation.steps:
         perform(cluster, operation, yes)
-    leaders = in_roles(asyncio.run(cluster.observe(members)), design.components[component].leading.roles)
+    leaders = members_in_roles(asyncio.run(cluster.observe(members)), design.components[component].leading.roles)
     say(f"{', '.join(member.name for member in leaders) or 'nobody'} leads now. Next: holdfast status")
 
 
@@ -41,7 +41,7 @@ async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], to: str
     """
     design, component = cluster.design, members[0].component
     readings = await cluster.observe(members)
-    if not in_roles(readings, design.components[component].leading.roles):
+    if not members_in_roles(readings, design.components[component].leading.roles):
         resumed = Operation(switchover_command(design.contexts[members[0]].layer.name, to), ())
         async with cluster.connected() as fleet, locked(fleet, resumed.command) as running_tasks:
             is_running = bool(running_tasks)
@@ -50,14 +50,14 @@ async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], to: str
             return resumed
         # The interrupted switchover may have finished just now.
         readings = await cluster.observe(members)
-    return switchover_of(design, component, to, readings)
+    return make_switchover_operation(design, component, to, readings)
 
 
 def _find_switchover_engine(design: Design, layer: str) -> str:
-    engine = design.serving(layer)
+    engine = design.member_name_for(layer)
     if not engine or design.components[engine].leading.switchover is None:
         switchable = [
-            name for name in design.spec.layers if design.components[design.serving(name)].leading.switchover
+            name for name in design.spec.layers if design.components[design.member_name_for(name)].leading.switchover
         ]
         raise RunError(f"layer {layer} has no leader that can be switched over; these do: {', '.join(switchable)}")
     return engine

@@ -8,7 +8,7 @@ import pytest
 from holdfast.components.announcer.build import settings
 from holdfast.components.announcer.service.announce import main
 from holdfast.design.errors import SpecError
-from holdfast.host.hooks import last_words
+from holdfast.host.hooks import masked_last_line
 from holdfast.model.announce import Announce
 from holdfast.model.member import Member
 from tests.support.cluster_files import build_design, build_spec
@@ -33,7 +33,7 @@ def test_a_site_announces_once_in_each_of_its_terms_and_until_that_works(tmp_pat
 
 
 def test_a_hook_that_prints_its_key_does_not_get_it_into_the_status() -> None:
-    assert last_words("trying\nbad token 'abcDEF123+/456'\n", "Token: abcDEF123+/456\n") == "bad token '***'"
+    assert masked_last_line("trying\nbad token 'abcDEF123+/456'\n", "Token: abcDEF123+/456\n") == "bad token '***'"
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ import pytest
 
 from holdfast.components.announcer.service import announce, providers
 from holdfast.components.announcer.service.settings import AnnouncerSettings
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 VIP, TOKEN, OWN, OTHER = "203.0.113.7", "a-token-of-the-provider", 42, 43
 LIST, ASSIGN = "/v1/floating_ips?page=1&per_page=50", "/v1/floating_ips/7/actions/assign"
@@ -179,9 +179,9 @@ def test_a_dry_run_moves_nothing_and_keeps_the_token_to_itself(
 
 def test_pauses_keep_within_the_limits(cloud: Cloud, hetzner: AnnouncerSettings) -> None:
     hook = replace(hetzner, provider="")
-    attempts_s = accumulate(announce.backoff_s(hook, failures, Failed()) for failures in range(1, 2000))
+    attempts_s = accumulate(announce.backoff_s(hook, failures, HostError()) for failures in range(1, 2000))
     assert sum(at_s < 3600 for at_s in attempts_s) < 50
-    assert announce.backoff_s(hetzner, 1, Failed()) == 0
+    assert announce.backoff_s(hetzner, 1, HostError()) == 0
     cloud.answers[LIST] = [429]
     with pytest.raises(providers.ApiError) as refused:
         announce.bring_address_here(hetzner, "", is_new_claim=True, may_move=True)

@@ -5,8 +5,8 @@ from functools import cache
 
 import pytest
 
-from holdfast.components.app.spec import ids_of
-from holdfast.components.firewall.build import OUTGOING
+from holdfast.components.app.spec import container_id_range
+from holdfast.components.firewall.build import OUTGOING_RULES
 from holdfast.components.valkey.readings import read_server
 from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.parse import parse
@@ -126,13 +126,13 @@ def test_who_shares_a_cache_without_passwords_is_told() -> None:
     made = design(apart)
     assert "share" not in " ".join(each.what for each in weaknesses(made.spec))
     assert "CACHE_SERVERS" not in variables(made, "news")
-    closed = re.search(r'11211 \} meta skuid != \{ 0, "app" \}', texts(made, "firewall")[OUTGOING])
+    closed = re.search(r'11211 \} meta skuid != \{ 0, "app" \}', texts(made, "firewall")[OUTGOING_RULES])
     assert closed
 
 
 def chain(made: Design, user: str) -> str:
     """Return the rules for a system user."""
-    return texts(made, "firewall")[OUTGOING].partition(f"chain of-{user} {{")[2].partition("    }\n")[0]
+    return texts(made, "firewall")[OUTGOING_RULES].partition(f"chain of-{user} {{")[2].partition("    }\n")[0]
 
 
 def test_an_application_reaches_its_own_data_and_no_port_of_others() -> None:
@@ -142,7 +142,7 @@ def test_an_application_reaches_its_own_data_and_no_port_of_others() -> None:
     (cache,) = (each.offer.port for each in made.contexts[Member("news", "a")].bound(LocalCacheTerms))
     assert sorted(accepted) == [("127.0.0.1", str(each)) for each in sorted((cache, 5000, 5001), key=str)]
     assert f"tcp dport {{ {port['news']} }} accept" in chain(made, "app-news")
-    closed = re.search(r"set closed .* = \{ (.*) \};", texts(made, "firewall")[OUTGOING])
+    closed = re.search(r"set closed .* = \{ (.*) \};", texts(made, "firewall")[OUTGOING_RULES])
     assert closed
     ports = {int(each) for each in closed[1].split(", ")}
     assert ports >= {*port.values(), cache, 2379, 5000, 5432, 8008}
@@ -157,7 +157,7 @@ def test_mariadbs_user_reaches_no_port_of_another_engine() -> None:
 
 
 def listens(made: Design, component: str) -> list[int]:
-    return sorted(made.declarations[Member(component, "a")].listens)
+    return sorted(made.declarations[Member(component, "a")].listening_ports)
 
 
 def test_names_are_resolved_where_keys_are_refused() -> None:
@@ -192,7 +192,7 @@ def test_a_container_has_no_rights_that_a_web_application_does_not_need() -> Non
 
 def test_root_in_a_container_is_one_of_its_applications_users() -> None:
     made = design(TEXT.replace("source: news, command: python3 -m news", 'image: "registry.example.org/news:1"'))
-    first, last = ids_of(made.spec.layers["news"])
+    first, last = container_id_range(made.spec.layers["news"])
     run = texts(made, "news")["/etc/systemd/system/app-news.service"]
     assert f'"--uidmap=0:{first}:65536" "--gidmap=0:{first}:65536"' in run
     rules = texts(made, "firewall")["/etc/holdfast/outgoing.nft"]

@@ -199,7 +199,7 @@ def test_a_name_of_the_edge_that_no_application_has_is_foreseen() -> None:
 def test_a_drill_visits_each_by_its_own_domain(tmp_path: Path) -> None:
     authority = tmp_path / "ca.crt"
     authority.write_text(new_authority("office", datetime.now(UTC)).certificate)
-    found = {each.name: (each.door.name, each.page) for each in applications(design(), authority)}
+    found = {each.name: (each.client.name, each.page) for each in applications(design(), authority)}
     assert found == {
         "app": ("shop.example.org", "/"),
         "news": ("news.example.org", "/"),

@@ -8,9 +8,9 @@ import pytest
 
 from holdfast.components.app.service import before_release
 from holdfast.components.app.service.before_release import (
-    GAVE_WAY,
-    HELD_UP,
-    QUIET,
+    BLOCKED_TOO_LONG,
+    CANCELLED_FOR_LOCK,
+    NO_LOCK_CONFLICT,
     BeforeReleaseSettings,
     FileHistory,
 )
@@ -18,7 +18,7 @@ from holdfast.components.postgres.service.migrations import build_login_env, des
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.host import files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model import parts
 from holdfast.model.parts import Once
 from holdfast.model.spec import Source
@@ -93,23 +93,26 @@ def tried(monkeypatch: pytest.MonkeyPatch, folder: Path, *ends: tuple[int, int])
 def test_it_is_tried_again_when_it_gave_way_also_if_the_program_says_that_all_is_well(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    assert tried(monkeypatch, tmp_path, (1, GAVE_WAY), (0, GAVE_WAY), (0, QUIET)) == (3, ["new"])
+    assert tried(monkeypatch, tmp_path, (1, CANCELLED_FOR_LOCK), (0, CANCELLED_FOR_LOCK), (0, NO_LOCK_CONFLICT)) == (
+        3,
+        ["new"],
+    )
     # It is known now.
-    assert tried(monkeypatch, tmp_path, (0, QUIET)) == (0, ["new"])
+    assert tried(monkeypatch, tmp_path, (0, NO_LOCK_CONFLICT)) == (0, ["new"])
 
 
 @pytest.mark.parametrize(
     ("ends", "why"),
     [
-        ([(2, QUIET)], "exit code 2"),
-        ([(0, HELD_UP)], "blocked customers"),
-        ([(1, GAVE_WAY)] * (len(before_release.PAUSES_S) + 1), "blocked every attempt"),
+        ([(2, NO_LOCK_CONFLICT)], "exit code 2"),
+        ([(0, BLOCKED_TOO_LONG)], "blocked customers"),
+        ([(1, CANCELLED_FOR_LOCK)] * (len(before_release.PAUSES_S) + 1), "blocked every attempt"),
     ],
 )
 def test_what_failed_is_not_noted(
     ends: list[tuple[int, int]], why: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    with pytest.raises(Failed, match=why):
+    with pytest.raises(HostError, match=why):
         tried(monkeypatch, tmp_path, *ends)
     assert FileHistory(tmp_path / ".released").read() == {}
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.app.service.volumes import read_volumes, refuse_volumes
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 
 def write_image(folder: Path, config: object) -> Path:
@@ -31,16 +31,16 @@ def test_volumes_are_read_however_they_are_spelled(config: object, volumes: set[
 
 
 def test_an_unreadable_image_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(Failed, match="cannot tell"):
+    with pytest.raises(HostError, match="cannot tell"):
         read_volumes(write_image(tmp_path, {"Volumes": 7}))
 
 
 def test_only_the_kept_folder_itself_and_discarded_paths_pass() -> None:
     refuse_volumes("app", ["/cache"], {"/cache", "/var/lib/app"}, set())
-    with pytest.raises(Failed, match=r'discard_volumes: \["/cache", "/var/lib/app/data"\]'):
+    with pytest.raises(HostError, match=r'discard_volumes: \["/cache", "/var/lib/app/data"\]'):
         refuse_volumes("app", ["/cache"], {"/cache", "/var/lib/app/data"}, set())
 
 
 def test_a_new_image_does_not_erase_the_volume_of_the_running_one() -> None:
-    with pytest.raises(Failed, match="podman cp app:/data /root/app-data"):
+    with pytest.raises(HostError, match="podman cp app:/data /root/app-data"):
         refuse_volumes("app", [], set(), {"/data"})

@@ -17,10 +17,10 @@ from holdfast.components.postgres.service import relay as postgres
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.host import relay
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.logs import LogQuery
 from holdfast.model.member import Member
-from holdfast.model.parts import Certificate, Once, Unit, put_values
+from holdfast.model.parts import Certificate, Once, Unit, fill_values
 from holdfast.model.probes import Output
 from holdfast.runner.authority import issue, new_authority
 from holdfast.runner.journals import FIELDS, search_journal
@@ -53,7 +53,7 @@ def test_settings_get_the_variables_that_they_name_and_keep_all_else(tmp_path: P
     made = make_design(load(tmp_path / "cluster.yaml"))
     values = Vault.beside(tmp_path / "cluster.yaml").values_for(made, datetime.now(UTC))
     expected = f"app:{values['database/app']}@127.0.0.1 a@b @@database/app@@ @@OTHER@@ $HOME"
-    assert put_values(file(made, "app@a", "/etc/my-wiki/wiki.ini"), values) == expected
+    assert fill_values(file(made, "app@a", "/etc/my-wiki/wiki.ini"), values) == expected
 
 
 def test_a_package_is_prepared_with_its_settings_once_for_each_command() -> None:
@@ -125,7 +125,7 @@ def test_a_relay_runs_only_for_those_who_ask_and_they_may_reach_it() -> None:
     assert 'DB_PORT="5003"\nDB_USER=' in environment
     assert ":5004/app?sslmode=disable" in environment
     rules = plain.contexts[Member("app", "a")].outgoing
-    assert ("127.0.0.1", 5003) in next(each.uses for each in rules.reaches if each.untrusted.user.name == "app")
+    assert ("127.0.0.1", 5003) in next(each.uses for each in rules.allowed if each.untrusted.user.name == "app")
     assert {5003, 5004} <= {*rules.closed}
 
 
@@ -154,7 +154,7 @@ def test_a_login_travels_encrypted_and_to_no_stranger(protocol: str, trusted: bo
     now = datetime.now(UTC)
     ours, theirs = (new_authority(name, now, "") for name in ("ours", "theirs"))
     (tmp_path / "ca").write_text(ours.certificate)
-    wanted = Certificate("host", "a", addresses=(relay.LOCAL,))
+    wanted = Certificate("host", "a", addresses=(relay.LOOPBACK,))
     (tmp_path / "pem").write_text(issue(ours if trusted else theirs, wanted, now).pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "pem")
@@ -169,8 +169,8 @@ def test_a_login_travels_encrypted_and_to_no_stranger(protocol: str, trusted: bo
         return clear, b""
 
     async def log_in(listener: socket.socket) -> tuple[bytes, bytes]:
-        session = partial(relay.session, handshake, str(tmp_path / "ca"), listener.getsockname()[1])
-        async with await asyncio.start_server(session, relay.LOCAL, 0) as server:
+        session = partial(relay.relay_session, handshake, str(tmp_path / "ca"), listener.getsockname()[1])
+        async with await asyncio.start_server(session, relay.LOOPBACK, 0) as server:
             reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
             writer.write(login)
             heard = await asyncio.to_thread(listen, listener)
@@ -178,7 +178,7 @@ def test_a_login_travels_encrypted_and_to_no_stranger(protocol: str, trusted: bo
             writer.close()
             return heard
 
-    with socket.create_server((relay.LOCAL, 0)) as listener:
+    with socket.create_server((relay.LOOPBACK, 0)) as listener:
         clear, secure = asyncio.run(log_in(listener))
     assert (b"secret" in clear, b"secret" in secure) == (False, trusted)
 
@@ -223,5 +223,5 @@ def test_a_relay_keeps_no_huge_login_in_its_memory() -> None:
         client.feed_eof()
         await mariadb.read_packet(client)
 
-    with pytest.raises(Failed, match="too long"):
+    with pytest.raises(HostError, match="too long"):
         asyncio.run(read())

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.app.php_syntax import find_obsolete_code
-from holdfast.components.app.service.htaccess import find_htaccess_files, ini, to_directory_section
+from holdfast.components.app.service.htaccess import find_htaccess_files, format_ini_settings, to_directory_section
 from holdfast.components.app.site_check import site_weaknesses
 from holdfast.components.app.weaknesses import weaknesses
 from holdfast.components.app.written import written_folders
@@ -151,8 +151,8 @@ php_value user_agent \\
         Path("/r"),
     )
     expected = 'display_errors = "0"\nuser_agent = "a \\"\\${B}\\""\n'
-    assert ini(root, root, text, known) == expected
-    assert ini(root / "a", root, text, known) == f"[PATH=/r/a]\n{expected}"
+    assert format_ini_settings(root, root, text, known) == expected
+    assert format_ini_settings(root / "a", root, text, known) == f"[PATH=/r/a]\n{expected}"
 
 
 def test_a_rule_on_https_tests_how_the_visitor_came() -> None:

@@ -11,10 +11,10 @@ import pytest
 
 from holdfast.components.app.readings import read_single, read_workers
 from holdfast.components.app.service import single
-from holdfast.components.app.service.single import ended, next_due, start_record
+from holdfast.components.app.service.single import end_record, next_due, start_record
 from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 from holdfast.model.probes import Output, State
@@ -119,7 +119,7 @@ def test_each_says_how_long_it_needs_to_end() -> None:
 def test_a_guard_that_cannot_kill_its_workers_ends(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Its unit then kills them."""
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(Failed, match="systemctl"):
+    with pytest.raises(HostError, match="systemctl"):
         single.systemctl("kill", "nothing.service")
 
 
@@ -172,11 +172,11 @@ def test_late_and_overlapping_runs_are_told(monkeypatch: pytest.MonkeyPatch) -> 
     eight, nine, eleven = (datetime(2026, 12, 24, *time, tzinfo=UTC) for time in ((8, 0), (9, 7), (11, 9)))
     late = start_record({"due": eight.isoformat()}, "hourly", nine)
     assert late["late_s"] == 7 * 60
-    end = late | ended(late, "hourly", eleven) | {"result": "success", "status": "0", "host": "a"}
+    end = late | end_record(late, "hourly", eleven) | {"result": "success", "status": "0", "host": "a"}
     assert read_single(told(jobs={"clean": end})).warning == (
         "job clean was still running when it was due at 2026-12-24 10:00 UTC; "
         "job clean started 7 min late, at 2026-12-24 09:07 UTC"
     )
     well = start_record(end, "hourly", datetime(2026, 12, 24, 10, 0, tzinfo=UTC))
     assert well["late_s"] == 0
-    assert "left_out" not in ended(well, "hourly", datetime(2026, 12, 24, 10, 1, tzinfo=UTC))
+    assert "left_out" not in end_record(well, "hourly", datetime(2026, 12, 24, 10, 1, tzinfo=UTC))

@@ -11,7 +11,7 @@ from holdfast.components.dashboard.build import LOCAL_PORT
 from holdfast.components.dashboard.service.forecast import forecast_exhaustion
 from holdfast.components.dashboard.service.history import deduplicate_actions, find_host_outages, find_leader_changes
 from holdfast.components.dashboard.service.login import SESSION_LIFETIME_S, Login
-from holdfast.components.dashboard.service.web import MAX_CONNECTIONS, ConsoleHandler, Server
+from holdfast.components.dashboard.service.web import MAX_CONNECTIONS, ConsoleHandler, ConsoleServer
 from holdfast.design.design import Design
 from holdfast.model.monitoring import PAGE_PORT
 from tests.support.cluster_files import build_design
@@ -22,31 +22,31 @@ HOUR_S = 3600.0
 
 
 def test_a_session_is_good_on_every_host_until_it_ends() -> None:
-    session = Login(USERS, "key").session("anna", "long and random", NOW_S)
+    session = Login(USERS, "key").create_session("anna", "long and random", NOW_S)
     elsewhere = Login(USERS, "key")
-    assert elsewhere.user(session, NOW_S) == "anna"
-    assert elsewhere.user(session, NOW_S + SESSION_LIFETIME_S + 1) == ""
+    assert elsewhere.verify_session(session, NOW_S) == "anna"
+    assert elsewhere.verify_session(session, NOW_S + SESSION_LIFETIME_S + 1) == ""
 
 
 @pytest.mark.parametrize(("user", "password"), [("anna", "another one"), ("eve", ""), ("", ""), ("anna", "")])
 def test_a_wrong_password_opens_nothing(user: str, password: str) -> None:
-    assert Login(USERS, "key").session(user, password, NOW_S) == ""
+    assert Login(USERS, "key").create_session(user, password, NOW_S) == ""
 
 
 def test_a_session_that_was_changed_is_none() -> None:
-    session = Login(USERS, "key").session("anna", "long and random", NOW_S)
+    session = Login(USERS, "key").create_session("anna", "long and random", NOW_S)
     login = Login(USERS, "key")
     for wrong in (session.replace("anna", "ben"), session[:-1], "", "anna", "anna.x.y", "anna..", "é.1.é"):
-        assert login.user(wrong, NOW_S) == ""
-    assert Login(USERS, "another key").user(session, NOW_S) == ""
-    assert Login({**USERS, "anna": "a new one"}, "key").user(session, NOW_S) == ""
+        assert login.verify_session(wrong, NOW_S) == ""
+    assert Login(USERS, "another key").verify_session(session, NOW_S) == ""
+    assert Login({**USERS, "anna": "a new one"}, "key").verify_session(session, NOW_S) == ""
 
 
 @pytest.fixture
 def page(monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[str, int]]:
     """The page as it is served on loopback; nobody has logged in."""
     monkeypatch.setattr(ConsoleHandler, "login", Login(USERS, "key"), raising=False)
-    with Server(socket.create_server(("127.0.0.1", 0)), None) as server:
+    with ConsoleServer(socket.create_server(("127.0.0.1", 0)), None) as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True)
         thread.start()
         yield ("127.0.0.1", server.socket.getsockname()[1])

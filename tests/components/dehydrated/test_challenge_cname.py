@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.dehydrated.service import dns01
-from holdfast.components.dehydrated.service.settings import Dns
-from holdfast.host.errors import Failed
+from holdfast.components.dehydrated.service.settings import DnsSettings
+from holdfast.host.errors import HostError
 
 OWN = "_acme-challenge.example.org"
 
@@ -22,7 +22,7 @@ def changed(cnames: dict[str, str], event: str, monkeypatch: pytest.MonkeyPatch)
     names: list[str] = []
     monkeypatch.setattr(dns01, "_dig", dig)
     monkeypatch.setattr(dns01, "_change_record", lambda _dns, _action, record: names.append(record.name))
-    dns01.hook(Dns("192.0.2.53", "", Path("key")), event, ("example.org", "token", "proof"))
+    dns01.hook(DnsSettings("192.0.2.53", "", Path("key")), event, ("example.org", "token", "proof"))
     return names
 
 
@@ -41,5 +41,5 @@ def test_it_follows(cnames: dict[str, str], name: str, event: str, monkeypatch: 
 
 
 def test_a_loop_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    with pytest.raises(Failed, match="loop"):
+    with pytest.raises(HostError, match="loop"):
         changed({OWN: f"{OWN}."}, "deploy_challenge", monkeypatch)

@@ -29,14 +29,14 @@ from holdfast.components.dehydrated.service.certificates import (
 )
 from holdfast.components.dehydrated.service.exchange import Survey
 from holdfast.components.dehydrated.service.renewal import Turn, decide_turn, is_due
-from holdfast.components.dehydrated.service.settings import Dns, Edge, Settings
+from holdfast.components.dehydrated.service.settings import AcmeSettings, DnsSettings, EdgeSettings
 from holdfast.design.design import make_design
 from holdfast.design.parse import parse
 from holdfast.host import commands, files, peers, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import holds_within
 from holdfast.model.member import Member
-from holdfast.model.parts import Certificate, File, put_values
+from holdfast.model.parts import Certificate, File, fill_values
 from holdfast.runner import authority as pki
 from holdfast.runner.vault import Vault
 from tests.support.cluster_files import build_design
@@ -75,7 +75,7 @@ def identity(folder: Path, signer: pki.CertifiedKey, address: str) -> Path:
 class Edges:
     """Three hosts, and the orders that the authority has got."""
 
-    hosts: dict[str, Settings] = field(default_factory=dict)
+    hosts: dict[str, AcmeSettings] = field(default_factory=dict)
     dead: set[str] = field(default_factory=set)
     orders: list[str] = field(default_factory=list)
 
@@ -85,14 +85,14 @@ class Edges:
                 if host in self.dead:
                     connection.close()
                 else:
-                    peers.background(exchange.serve, self.hosts[host], connection)
+                    peers.run_in_background(exchange.serve, self.hosts[host], connection)
 
-    def dehydrated(self, settings: Settings, _timeout_s: float, *words: str) -> None:
+    def dehydrated(self, settings: AcmeSettings, _timeout_s: float, *words: str) -> None:
         if "--domain" not in words:
             return
         self.orders.append(names := words[words.index("--domain") + 1])
         if "elsewhere" in names:
-            raise Failed("it leads elsewhere")
+            raise HostError("it leads elsewhere")
         time.sleep(0.3)
         made, folder = bundle(*names.split()), settings.state / "certs" / words[words.index("--alias") + 1]
         folder.mkdir(parents=True, exist_ok=True)
@@ -127,9 +127,9 @@ def edges(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Edges]:
         listeners.append(socket.create_server((address, port)))
         port, home = listeners[-1].getsockname()[1], tmp_path / host
         tls, others = identity(home / "tls", signer, address), {k: v for k, v in ADDRESSES.items() if k != host}
-        edge = Edge("edge", home / "edge.crt", home / "edge.key", tls / "host.crt", tls / "host.key")
-        made.hosts[host] = Settings(host, others, port, tls, (SHOP,), "", home / "config", home, edge, None)
-        peers.background(made.serve, host, listeners[-1])
+        edge = EdgeSettings("edge", home / "edge.crt", home / "edge.key", tls / "host.crt", tls / "host.key")
+        made.hosts[host] = AcmeSettings(host, others, port, tls, (SHOP,), "", home / "config", home, edge, None)
+        peers.run_in_background(made.serve, host, listeners[-1])
     yield made
     for each in listeners:
         each.shutdown(socket.SHUT_RDWR)
@@ -214,7 +214,7 @@ def test_hosts_with_a_certificate_each_from_the_former_version_keep_the_newest(e
 
 def test_the_same_certificate_is_not_ordered_again_soon(edges: Edges) -> None:
     authority.order(edges.hosts["a"], (SHOP,))
-    with pytest.raises(Failed, match="is the clock right"):
+    with pytest.raises(HostError, match="is the clock right"):
         authority.order(edges.hosts["a"], (SHOP,))
 
 
@@ -222,7 +222,7 @@ def test_the_same_certificate_is_not_ordered_again_soon(edges: Edges) -> None:
 def test_a_stranger_gets_no_key(edges: Edges, tmp_path: Path, shows_one: bool) -> None:
     own = edges.hosts["a"]
     store.adopt(own, [bundle(SHOP)])
-    context = peers.anonymous(own.tls)
+    context = peers.anonymous_tls_context(own.tls)
     if shows_one:
         other = identity(tmp_path / "stranger", pki.new_authority("other", pki.now()), ADDRESSES["b"])
         context.load_cert_chain(other / "host.crt", other / "host.key")
@@ -294,9 +294,9 @@ def test_a_command_is_told_each_record_and_its_failure_shows_no_token(
     monkeypatch.setattr(dns01, "_dig", lambda *_: [])
     (key := tmp_path / "key").write_text("token-of-the-provider\n")
     command = 'echo "$HOLDFAST_ACTION $HOLDFAST_RECORD $HOLDFAST_VALUE $(cat "$HOLDFAST_KEY_FILE")"; exit 1'
-    dns01.hook(Dns("", command, key), "startup_hook", ())
-    with pytest.raises(Failed, match=r": remove _acme-challenge.example.org proof \*\*\*$"):
-        dns01.hook(Dns("", command, key), "clean_challenge", ("example.org", "token", "proof"))
+    dns01.hook(DnsSettings("", command, key), "startup_hook", ())
+    with pytest.raises(HostError, match=r": remove _acme-challenge.example.org proof \*\*\*$"):
+        dns01.hook(DnsSettings("", command, key), "clean_challenge", ("example.org", "token", "proof"))
 
 
 def test_the_edge_hosts_of_both_sites_know_and_reach_each_other() -> None:
@@ -317,7 +317,7 @@ def test_the_edge_hosts_of_both_sites_know_and_reach_each_other() -> None:
     )
     design = build_design(text)
     parts = design.parts[Member("dehydrated", "z")]
-    found = records.parse(Settings, next(p.content for p in parts if isinstance(p, File) and p.path == SETTINGS))
+    found = records.parse(AcmeSettings, next(p.content for p in parts if isinstance(p, File) and p.path == SETTINGS))
     assert (found.peers, found.names) == ({"a": "10.5.0.1"}, ("*.example.org",))
     assert {(each.source, each.target) for each in design.flows if each.port == found.port} == {
         ("a", "z"),
@@ -332,7 +332,9 @@ def test_the_generation_changes_only_in_the_last_phase_of_a_rotation(tmp_path: P
     text = next(part.content for part in parts if isinstance(part, File) and part.path == SETTINGS)
     vault, generations = Vault.beside(tmp_path / "cluster.yaml"), []
     for _ in range(5):
-        generations.append(records.parse(Settings, put_values(text, vault.values_for(design, pki.now()))).generation)
+        generations.append(
+            records.parse(AcmeSettings, fill_values(text, vault.values_for(design, pki.now()))).generation
+        )
         vault.advance(design, pki.now())
     assert generations[:3] == ["", "", ""]
     assert generations[3] == generations[4] != ""

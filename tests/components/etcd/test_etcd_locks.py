@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.etcd.service.locks import BURST, WRITES_PER_S, Broker, RateLimit, Refused, Request
+from holdfast.components.etcd.service.locks import BURST, WRITES_PER_S, Broker, RateLimit, RefusedError, Request
 from holdfast.design.design import Design, weaknesses
 from holdfast.host.dcs import DcsError
 from holdfast.model.member import Member
@@ -64,10 +64,10 @@ def test_a_release_can_bring_the_first_job_of_an_application(made: Design) -> No
     [
         # Allowed; there is no etcd here.
         ("/take", Request("app", lease_s=10), DcsError),
-        ("/take", Request("news", lease_s=10), Refused),
-        ("/take", Request("app", lease_s=10**6), Refused),
-        ("/write", Request("app", name="host"), Refused),
-        ("/v3/kv/put", Request("app"), Refused),
+        ("/take", Request("news", lease_s=10), RefusedError),
+        ("/take", Request("app", lease_s=10**6), RefusedError),
+        ("/write", Request("app", name="host"), RefusedError),
+        ("/v3/kv/put", Request("app"), RefusedError),
     ],
 )
 def test_a_host_gets_its_own_lock_only(
@@ -82,7 +82,7 @@ def test_a_host_gets_its_own_lock_only(
 def test_a_flood_of_writes_is_limited_for_its_host_alone() -> None:
     limit, passed = RateLimit(Path("/proc/unwritable")), 0
     for tick in range(10_000):
-        with suppress(Refused):
+        with suppress(RefusedError):
             limit.spend("d", tick / 100)
             passed += 1
     assert passed == pytest.approx(BURST + 100 * WRITES_PER_S, abs=1)
@@ -95,7 +95,7 @@ def test_a_restart_refills_no_bucket_and_empties_none(tmp_path: Path) -> None:
         limit = RateLimit(tmp_path / "notes")
         for tick in range(BURST):
             limit.spend(host, tick / 10_000)
-        with pytest.raises(Refused):
+        with pytest.raises(RefusedError):
             RateLimit(tmp_path / "notes").spend(host, 0.1)
 
 

@@ -20,7 +20,7 @@ from holdfast.host import records
 from holdfast.model.mail_queue import MailState, QueuedMail
 from holdfast.model.mailing import PROGRAM
 from holdfast.model.member import Member
-from holdfast.model.parts import Effect, File, readable
+from holdfast.model.parts import Effect, File, unescape_content
 from holdfast.model.probes import Output, State
 from holdfast.model.warnings import Code
 from holdfast.runner.fleet import Fleet
@@ -127,7 +127,7 @@ def test_the_owner_of_a_socket_chooses_the_queue(socket: str, queue: str) -> Non
 
 def test_alerts_use_the_account_of_the_cluster() -> None:
     found = files_on(CLUSTER + ALERTS + SERVICE, "c")
-    settings = json.loads(readable(found["/etc/prometheus/alertmanager.yml"].content).partition("\n")[2])
+    settings = json.loads(unescape_content(found["/etc/prometheus/alertmanager.yml"].content).partition("\n")[2])
     (mail,) = settings["receivers"][0]["email_configs"]
     assert (mail["smarthost"], mail["from"], mail["require_tls"]) == ("smtp.example.org:587", "web@example.org", True)
     assert found[mail["auth_password_file"]].content == "@@mail-service/password@@"
@@ -196,7 +196,7 @@ def test_held_mail_is_sent_only_when_asked_for_and_caught_mail_never() -> None:
 def test_a_host_does_not_leave_with_mail_to_send(state: MailState, exit_code: int, refused: list[str]) -> None:
     class Relay:
         async def run(self, *_: object) -> Output:
-            return Output(exit_code, records.text(QueuedMail("ID", "app", state, 0.0, (), "", "")))
+            return Output(exit_code, records.to_json(QueuedMail("ID", "app", state, 0.0, (), "", "")))
 
     fleet = Fleet(dict.fromkeys("abc", cast(Wire, Relay())), {})
     before, after = build_design(CLUSTER + SERVICE), build_design(CLUSTER.replace("[a, b]", "[b]") + SERVICE)

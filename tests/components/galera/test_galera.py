@@ -12,7 +12,7 @@ from holdfast.components.galera.service.decision import (
     READY,
     RESTORES,
     RUNS,
-    Answer,
+    BootstrapState,
     LastView,
     decide,
     find_newest,
@@ -33,7 +33,7 @@ from tests.support.galera import CLUSTER, ORDER, ready, starters
 
 
 def test_the_first_member_starts_a_new_cluster() -> None:
-    assert starters(dict.fromkeys(ORDER, Answer(READY))) == ["a"]
+    assert starters(dict.fromkeys(ORDER, BootstrapState(READY))) == ["a"]
 
 
 def test_the_newest_data_start_the_cluster_whoever_comes_first() -> None:
@@ -48,13 +48,13 @@ def test_no_two_members_ever_start_a_cluster_though_each_hears_something_else() 
     heard = [set(some) for size in range(3) for some in combinations(ORDER, size + 1)]
     for positions in product((-1, 5, 6), repeat=3):
         truth = {
-            name: Answer(READY) if position < 0 else ready(position)
+            name: BootstrapState(READY) if position < 0 else ready(position)
             for name, position in zip(ORDER, positions, strict=True)
         }
         decided = set()
         for own, others in product(ORDER, heard):
             answers = {name: each for name, each in truth.items() if name in others | {own}}
-            if decide(own, ORDER, answers).act == "start":
+            if decide(own, ORDER, answers).action == "start":
                 decided.add(own)
         assert decided == {find_newest(ORDER, truth)}
 
@@ -130,10 +130,10 @@ class Machines:
             self.positions |= dict.fromkeys(late, self.saved - 1)
         self.cluster = self.stuck = frozenset()
 
-    def answer(self, member: str) -> Answer:
+    def answer(self, member: str) -> BootstrapState:
         note = self.notes[member]
         was_synced = note is not None and note.view == self.synced_in[member]
-        return Answer(READY, CLUSTER, self.positions[member], note, was_synced=was_synced)
+        return BootstrapState(READY, CLUSTER, self.positions[member], note, was_synced=was_synced)
 
     def starters(self) -> set[str]:
         """Everybody who starts a cluster, whomever of the others he can hear."""
@@ -143,7 +143,7 @@ class Machines:
             for size in range(1, 4)
             for heard in combinations(ORDER, size)
             for own in heard
-            if decide(own, ORDER, {name: truth[name] for name in heard}).act == "start"
+            if decide(own, ORDER, {name: truth[name] for name in heard}).action == "start"
         }
 
 
@@ -182,8 +182,8 @@ def live_on(machines: Machines, dice: random.Random) -> None:
     machines.power_cut(dice)
 
 
-@pytest.mark.parametrize("joiner", [Answer(READY), ready(3)], ids=["empty", "outdated"])
-def test_joiners_that_outlived_their_donor_wait_for_it(joiner: Answer) -> None:
+@pytest.mark.parametrize("joiner", [BootstrapState(READY), ready(3)], ids=["empty", "outdated"])
+def test_joiners_that_outlived_their_donor_wait_for_it(joiner: BootstrapState) -> None:
     joiners = {name: replace(joiner, last_view=LastView(name, "9", frozenset("bc"))) for name in "bc"}
     donor = replace(ready(14), last_view=LastView("a", "8", frozenset("abc")), was_synced=True)
     assert starters(joiners) == []
@@ -192,18 +192,18 @@ def test_joiners_that_outlived_their_donor_wait_for_it(joiner: Answer) -> None:
 
 def test_the_last_members_need_nobody_else_when_one_of_them_was_synced() -> None:
     b, c = (LastView(name, "9", frozenset("bc")) for name in "bc")
-    told = {"b": Answer(READY, last_view=b), "c": replace(ready(14), last_view=c, was_synced=True)}
+    told = {"b": BootstrapState(READY, last_view=b), "c": replace(ready(14), last_view=c, was_synced=True)}
     assert starters({name: state_from_answer(each, None).answer for name, each in told.items()}) == ["c"]
 
 
 def test_a_member_without_data_never_starts_what_others_have() -> None:
-    assert starters({"a": Answer(READY), "b": ready(0), "c": Answer(READY)}) == ["b"]
+    assert starters({"a": BootstrapState(READY), "b": ready(0), "c": BootstrapState(READY)}) == ["b"]
 
 
 def test_it_waits_for_who_is_missing_and_says_for_whom() -> None:
     decision = decide("a", ORDER, {"a": ready(9), "b": ready(3)})
-    assert (decision.act, decision.why) == ("wait", "waits for c, which does not answer")
-    busy = Answer(BUSY, why="runs without a majority")
+    assert (decision.action, decision.why) == ("wait", "waits for c, which does not answer")
+    busy = BootstrapState(BUSY, why="runs without a majority")
     assert (
         decide("a", ORDER, {"a": ready(9), "b": ready(3), "c": busy}).why
         == "waits for c, which runs without a majority"
@@ -213,35 +213,35 @@ def test_it_waits_for_who_is_missing_and_says_for_whom() -> None:
 def test_a_person_can_give_up_who_does_not_answer_and_nobody_else() -> None:
     assert starters({"a": ready(3), "b": ready(9, without=("c",))}) == ["b"]
     assert starters({"a": ready(3), "b": ready(9, without=("c",)), "c": ready(12)}) == ["c"]
-    assert starters({"a": ready(3), "b": ready(9, without=("c",)), "c": Answer(BUSY)}) == []
+    assert starters({"a": ready(3), "b": ready(9, without=("c",)), "c": BootstrapState(BUSY)}) == []
 
 
 def test_who_finds_a_running_cluster_joins_it() -> None:
-    assert decide("a", ORDER, {"a": ready(9), "b": Answer(RUNS)}).act == "join"
+    assert decide("a", ORDER, {"a": ready(9), "b": BootstrapState(RUNS)}).action == "join"
 
 
 def test_data_of_two_clusters_are_for_a_person_to_judge() -> None:
-    decision = decide("a", ORDER, {"a": ready(9), "b": ready(9), "c": Answer(READY, "another", 4)})
-    assert decision.act == "wait"
+    decision = decide("a", ORDER, {"a": ready(9), "b": ready(9), "c": BootstrapState(READY, "another", 4)})
+    assert decision.action == "wait"
     assert "different clusters" in decision.why
 
 
 def test_nobody_starts_or_joins_while_a_member_gets_the_data_of_an_earlier_moment() -> None:
-    restoring = Answer(RESTORES)
-    for other in (ready(9), Answer(RUNS, CLUSTER, 9)):
+    restoring = BootstrapState(RESTORES)
+    for other in (ready(9), BootstrapState(RUNS, CLUSTER, 9)):
         decision = decide("b", ORDER, {"a": restoring, "b": ready(9), "c": other})
-        assert (decision.act, "waits for a" in decision.why) == ("wait", True)
+        assert (decision.action, "waits for a" in decision.why) == ("wait", True)
 
 
 def test_restored_data_win_over_newer_ones_that_were_left() -> None:
-    restored = Answer(READY, "restored 1", 3, ended=frozenset({CLUSTER}))
+    restored = BootstrapState(READY, "restored 1", 3, ended=frozenset({CLUSTER}))
     assert starters({"a": restored, "b": ready(900), "c": ready(901)}) == ["a"]
     # Whoever ran the former cluster last may have a note that would allow it to start alone.
     note = LastView("run 1", "7", frozenset({"run 1"}))
     last = replace(ready(900), last_view=note, was_synced=True)
     assert starters({"a": restored, "b": last, "c": ready(901)}) == ["a"]
     # A power cut of all before the others had their copy, and the one with these data is away or has lost them.
-    gone = Answer(READY)
+    gone = BootstrapState(READY)
     assert starters({"a": gone, "b": replace(ready(900), ended=frozenset({CLUSTER})), "c": ready(901)}) == []
     # The one with these data is away: the others wait for it, also once they have heard of the restore.
     heard = replace(ready(900), ended=frozenset({CLUSTER}))
@@ -250,9 +250,11 @@ def test_restored_data_win_over_newer_ones_that_were_left() -> None:
 
 
 def test_who_still_runs_with_data_that_were_left_is_nobody_to_join() -> None:
-    restored = Answer(READY, "restored 1", 3, ended=frozenset({CLUSTER}))
-    assert decide("a", ORDER, {"a": restored, "b": Answer(RUNS, CLUSTER, 900), "c": ready(9)}).act == "wait"
-    assert decide("c", ORDER, {"a": replace(restored, phase=RUNS), "c": ready(9)}).act == "join"
+    restored = BootstrapState(READY, "restored 1", 3, ended=frozenset({CLUSTER}))
+    assert (
+        decide("a", ORDER, {"a": restored, "b": BootstrapState(RUNS, CLUSTER, 900), "c": ready(9)}).action == "wait"
+    )
+    assert decide("c", ORDER, {"a": replace(restored, phase=RUNS), "c": ready(9)}).action == "join"
 
 
 def view(writer: str, members: tuple[str, ...] = ORDER, *, primary: bool = True, state: int = 4) -> ServerStatus:

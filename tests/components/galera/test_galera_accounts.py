@@ -7,7 +7,7 @@ from typing import cast
 import pytest
 
 from holdfast.components.galera.service import accounts
-from holdfast.components.galera.service.facts import Facts
+from holdfast.components.galera.service.facts import GaleraFacts
 from holdfast.components.galera.service.session import Session, SqlError
 
 DONOR, LOCK_WAIT_TIMEOUT, DEADLOCK, SYNTAX = 1047, 1205, 1213, 1064
@@ -29,7 +29,7 @@ def test_transient_errors_are_tried_again(
     monkeypatch.setattr(accounts, "create_missing", provide)
     monkeypatch.setattr(accounts, "wait_for_server", lambda _: None)
     (wanted := tmp_path / "accounts.json").write_text("{}")
-    facts = cast(Facts, SimpleNamespace(accounts=wanted))
+    facts = cast(GaleraFacts, SimpleNamespace(accounts=wanted))
     if made:
         accounts.main(facts, Session(), "apply")
     else:

@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.components.galera.service import archive
 from holdfast.components.galera.service.archive import describe_repository, due_repositories
-from holdfast.components.galera.service.archive_progress import Progress, RepositoryState
+from holdfast.components.galera.service.archive_progress import ArchiveProgress, RepositoryState
 from holdfast.components.galera.service.catalog import (
     NoBackupError,
     binlogs_after,
@@ -66,9 +66,9 @@ def test_a_backup_fits_only_if_it_ended_before_the_moment_and_is_of_its_history(
 
 
 def test_a_goal_ends_before_what_it_must_not_have() -> None:
-    assert [RecoveryTarget("one", at=9, before=7).wants(number, 1) for number in (6, 7)] == [True, False]
-    assert [RecoveryTarget("one", at=9).wants(1, began) for began in (8, 9)] == [True, False]
-    assert RecoveryTarget("one").wants(10**9, NOON)
+    assert [RecoveryTarget("one", at=9, before=7).includes(number, 1) for number in (6, 7)] == [True, False]
+    assert [RecoveryTarget("one", at=9).includes(1, began) for began in (8, 9)] == [True, False]
+    assert RecoveryTarget("one").includes(10**9, NOON)
 
 
 def test_a_moment_behind_missing_log_is_not_taken_for_reached() -> None:
@@ -103,7 +103,7 @@ def test_binlog_that_goes_on_behind_a_gap_is_cut() -> None:
 def test_a_backup_is_due_once_a_day_and_when_log_is_missing() -> None:
     def is_due(now: float, **changes: Any) -> bool:
         known = replace(RepositoryState(backup=last_scheduled(NOON, "02:30") + 60), **changes)
-        return due_repositories(now, "02:30", Progress(places={"b": known})) == ["b"]
+        return due_repositories(now, "02:30", ArchiveProgress(places={"b": known})) == ["b"]
 
     assert not is_due(NOON)
     assert is_due(NOON + DAY)

@@ -7,19 +7,19 @@ import pytest
 
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import corruption, datadir, drift, run, switchover
-from holdfast.components.galera.service.decision import Answer, LastView, decide
+from holdfast.components.galera.service.decision import BootstrapState, LastView, decide
 from holdfast.components.galera.service.roles import choose_archivist
 from holdfast.components.galera.service.standby import Heartbeat, Lineage, check_restore
 from holdfast.components.galera.service.state import dump_without_none
 from holdfast.host import files, quarantine, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.probes import Output, State
 from holdfast.model.site_state import Report, Term
 from holdfast.model.warnings import Code
 from tests.support.galera import ORDER, REPLICA, WRITER, member_a, ready, starters
 
 
-def crashed(name: str, position: int, members: str) -> Answer:
+def crashed(name: str, position: int, members: str) -> BootstrapState:
     return replace(ready(position), last_view=LastView(name, members, frozenset(members)), was_synced=True)
 
 
@@ -32,7 +32,7 @@ def test_a_snapshot_of_a_lone_member_never_bootstraps() -> None:
 
 def test_two_snapshots_give_way_to_a_newer_member() -> None:
     answers = {"a": crashed("a", 5, "ab"), "b": crashed("b", 5, "ab"), "c": ready(9)}
-    assert [decide(name, ORDER, answers).act for name in ORDER] == ["forget", "wait", "wait"]
+    assert [decide(name, ORDER, answers).action for name in ORDER] == ["forget", "wait", "wait"]
     assert starters(answers | {"a": ready(5)}) == ["c"]
 
 
@@ -47,7 +47,7 @@ def test_a_corrupt_member_is_the_last_donor_writer_and_backup_source() -> None:
     assert run.donor_options({"b": corrupt}) == []
     assert choose_archivist(ORDER, "a", corrupt=("b", "c")) == "a"
     assert switchover.choose_successor({"b": corrupt, "c": REPLICA}, "") == "c"
-    with pytest.raises(Failed, match="a page"):
+    with pytest.raises(HostError, match="a page"):
         switchover.choose_successor({"b": corrupt, "c": REPLICA}, "b")
 
 
@@ -88,13 +88,13 @@ def test_interrupted_transfers_leave_one_whole_copy_in_quarantine(
     newest = quarantine.list_entries(tmp_path / datadir.QUARANTINE)[-1]
     assert {(newest / name).read_text() for name in names} == {"old"}
     state = replace(WRITER, quarantines=datadir.list_quarantines(tmp_path))
-    assert Code.DATA_QUARANTINED in read_member(Output(0, records.text(dump_without_none(state)))).warnings
+    assert Code.DATA_QUARANTINED in read_member(Output(0, records.to_json(dump_without_none(state)))).warnings
 
 
 def test_a_drift_check_that_keeps_failing_is_unknown_and_no_alarm(tmp_path: Path) -> None:
     check = drift.DriftCheck(replace(member_a(tmp_path), parameters=tmp_path / "missing"))
     states = [replace(WRITER, drift=check.run()) for _ in range(drift.MAX_FAILURES)]
-    readings = [read_member(Output(0, records.text(dump_without_none(state)))) for state in states]
+    readings = [read_member(Output(0, records.to_json(dump_without_none(state)))) for state in states]
     assert [(reading.state, reading.warnings) for reading in readings[-2:]] == [(State.OK, {}), (State.UNKNOWN, {})]
 
 

@@ -15,15 +15,15 @@ import pytest
 from holdfast.components.galera.service import facts, force, guard, reload, status, switchover
 from holdfast.components.galera.service.decision import BUSY, READY, RUNS
 from holdfast.components.galera.service.session import Disconnected, NotRunning, Session, SqlError
-from holdfast.components.galera.service.state import MemberState, Restore, Seeding, dump_without_none
+from holdfast.components.galera.service.state import MemberState, Restore, SeedingProgress, dump_without_none
 from holdfast.host import peers, records
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 from tests.support.galera import REPLICA, WRITER, Scripted, member_a, server
 from tests.support.tls import certified, one_call
 
 
 @pytest.fixture
-def own(tmp_path: Path) -> facts.Facts:
+def own(tmp_path: Path) -> facts.GaleraFacts:
     return member_a(tmp_path)
 
 
@@ -40,7 +40,7 @@ def hanging(tmp_path: Path) -> Iterator[Session]:
 
 
 def test_a_server_that_hangs_is_told_from_one_that_does_not_run(hanging: Session, tmp_path: Path) -> None:
-    with pytest.raises(TimedOut, match=r"within 0\.05 s"):
+    with pytest.raises(TimedOutError, match=r"within 0\.05 s"):
         hanging.query("SELECT 1", timeout_s=0.05)
     with pytest.raises(NotRunning):
         Session(str(tmp_path / "nothing")).query("SELECT 1")
@@ -66,7 +66,7 @@ def test_a_reload_fails_if_it_is_refused_but_not_if_the_server_will_read_its_fil
 def test_a_state_has_no_key_for_what_is_not_there() -> None:
     """Readers, and members of an older version, ask whether these keys exist."""
     assert not {"seed", "restore", "handed_over", "joiner_pid"} & dump_without_none(MemberState(READY)).keys()
-    told = dump_without_none(MemberState(READY, seed=Seeding(), restore=Restore(since="7")))
+    told = dump_without_none(MemberState(READY, seed=SeedingProgress(), restore=Restore(since="7")))
     assert told["seed"] == {}
     assert not {"host", "former", "until", "past"} & told["restore"].keys()
 
@@ -99,18 +99,18 @@ def killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 @pytest.mark.usefixtures("killed")
 @pytest.mark.parametrize(("writer", "claims"), [("a", False), ("b", False), ("c", True)])
-def test_only_a_writer_that_has_left_is_replaced(own: facts.Facts, writer: str, claims: bool) -> None:
+def test_only_a_writer_that_has_left_is_replaced(own: facts.GaleraFacts, writer: str, claims: bool) -> None:
     session = server(writer=writer)
-    status.Member(own, session).reconcile()
+    status.MemberMonitor(own, session).reconcile()
     assert session.ran("UPDATE") == ["UPDATE holdfast.writer SET name = 'a' WHERE name = 'c'"] * claims
 
 
 @pytest.mark.usefixtures("killed")
 @pytest.mark.parametrize(
-    ("error", "why"), [(TimedOut("late"), "hangs: it does not answer"), (NotRunning(), "does not run")]
+    ("error", "why"), [(TimedOutError("late"), "hangs: it does not answer"), (NotRunning(), "does not run")]
 )
-def test_a_writer_that_stops_answering_has_no_role(own: facts.Facts, error: Failed, why: str) -> None:
-    member = status.Member(own, session := server())
+def test_a_writer_that_stops_answering_has_no_role(own: facts.GaleraFacts, error: HostError, why: str) -> None:
+    member = status.MemberMonitor(own, session := server())
     member.reconcile()
     assert member.role() == "writer"
     session.script = {"": error}
@@ -129,10 +129,10 @@ def test_a_writer_that_stops_answering_has_no_role(own: facts.Facts, error: Fail
     ids=["cut off", "awaited", "left out", "catching up"],
 )
 def test_a_member_without_a_quorum_serves_nobody_and_is_restarted_only_if_that_helps(
-    own: facts.Facts, killed: list[str], monkeypatch: pytest.MonkeyPatch, others: object, kills: list[int]
+    own: facts.GaleraFacts, killed: list[str], monkeypatch: pytest.MonkeyPatch, others: object, kills: list[int]
 ) -> None:
     monkeypatch.setattr(status, "states", lambda *_: others)
-    member = status.Member(own, session := server("non-Primary", writer="c"))
+    member = status.MemberMonitor(own, session := server("non-Primary", writer="c"))
     for expected in kills:
         member.reconcile()
         assert (member.role(), len(killed)) == ("", expected)
@@ -165,7 +165,7 @@ def test_a_joiner_without_a_donor_is_restarted_unless_its_transfer_has_arrived(
     records.write(own.starting, MemberState(BUSY, begun_s=now_s, joiner_pid=77))
     for name in present:
         (tmp_path / name).write_text("77")
-    member = status.Member(own, Scripted({"": NotRunning()}))
+    member = status.MemberMonitor(own, Scripted({"": NotRunning()}))
     member.reconcile()
     assert not killed
     monkeypatch.setattr(status, "time", SimpleNamespace(monotonic=lambda: now_s + 20.0))
@@ -174,13 +174,16 @@ def test_a_joiner_without_a_donor_is_restarted_unless_its_transfer_has_arrived(
 
 
 @pytest.mark.usefixtures("killed")
-def test_routers_and_peers_are_answered_over_https(own: facts.Facts, tmp_path: Path) -> None:
-    member = status.Member(own, server())
+def test_routers_and_peers_are_answered_over_https(own: facts.GaleraFacts, tmp_path: Path) -> None:
+    member = status.MemberMonitor(own, server())
     member.reconcile()
-    listener = peers.Server(certified(tmp_path), partial(status.StatusHandler, member), 5.0, mutual=False)
+    listener = peers.TlsServer(certified(tmp_path), partial(status.StatusHandler, member), 5.0, mutual=False)
 
     def get(path: str) -> tuple[int, bytes]:
-        with one_call(listener) as address, peers.dial(address, "a", peers.anonymous(tmp_path), 5.0) as link:
+        with (
+            one_call(listener) as address,
+            peers.dial(address, "a", peers.anonymous_tls_context(tmp_path), 5.0) as link,
+        ):
             link.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
             with HTTPResponse(link) as response:
                 response.begin()
@@ -188,7 +191,7 @@ def test_routers_and_peers_are_answered_over_https(own: facts.Facts, tmp_path: P
 
     assert [get(path)[0] for path in ("/writer", "/serves", "/replica")] == [200, 200, 503]
     assert records.parse(MemberState, get("/state")[1]) == member.state()
-    records.write(own.leaving, facts.Leaving(time.monotonic() + 60.0))
+    records.write(own.leaving, facts.DrainMarker(time.monotonic() + 60.0))
     assert get("/writer")[0] == 404
 
 
@@ -198,9 +201,9 @@ def test_routers_and_peers_are_answered_over_https(own: facts.Facts, tmp_path: P
 def test_the_next_writer_is_synced_and_the_most_advanced() -> None:
     others = {"b": replace(REPLICA, position=8), "c": replace(REPLICA, position=9), "d": replace(REPLICA, state=2)}
     assert (switchover.choose_successor(others, ""), switchover.choose_successor(others, "b")) == ("c", "b")
-    with pytest.raises(Failed, match="d cannot take over"):
+    with pytest.raises(HostError, match="d cannot take over"):
         switchover.choose_successor(others, "d")
-    with pytest.raises(Failed, match="none can take over"):
+    with pytest.raises(HostError, match="none can take over"):
         switchover.choose_successor({"d": others["d"]}, "")
 
 
@@ -216,22 +219,24 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, MemberState]:
 
 
 @pytest.mark.usefixtures("cluster")
-def test_a_switchover_kills_idle_sessions_only_and_then_changes_the_writer(own: facts.Facts) -> None:
+def test_a_switchover_kills_idle_sessions_only_and_then_changes_the_writer(own: facts.GaleraFacts) -> None:
     session = Scripted({"PROCESSLIST": ["5 0", "6 1"], "KILL": SqlError(1094, "Unknown thread id")})
     assert switchover.switch_over(own, session, "") == "b is the writer now; 1 busy sessions were cut off"
     assert session.ran("KILL", "UPDATE") == ["KILL 5", "UPDATE holdfast.writer SET name = 'b' WHERE name = 'a'"]
 
 
 @pytest.mark.usefixtures("cluster")
-def test_a_writer_takes_sessions_again_when_its_switchover_fails(own: facts.Facts) -> None:
+def test_a_writer_takes_sessions_again_when_its_switchover_fails(own: facts.GaleraFacts) -> None:
     with pytest.raises(SqlError):
         switchover.switch_over(own, Scripted({"UPDATE": SqlError(1213, "Deadlock")}), "")
     assert not own.leaving.exists()
 
 
-def test_a_switchover_needs_a_writer_before_and_after(own: facts.Facts, cluster: dict[str, MemberState]) -> None:
+def test_a_switchover_needs_a_writer_before_and_after(
+    own: facts.GaleraFacts, cluster: dict[str, MemberState]
+) -> None:
     cluster["b"] = REPLICA
-    with pytest.raises(TimedOut, match="b to become the writer"):
+    with pytest.raises(TimedOutError, match="b to become the writer"):
         switchover.switch_over(own, Scripted({}), "")
     cluster["a"], session = REPLICA, Scripted({})
     assert "not the writer" in switchover.switch_over(own, session, "")
@@ -247,7 +252,7 @@ def test_forcing_says_when_only_the_missing_member_has_data(
 ) -> None:
     """What a member has noted of the others outlives its own data."""
     own: Any = SimpleNamespace(own="b", members=dict.fromkeys("abc"), seen=tmp_path / "seen.json")
-    records.write(own.seen, facts.Seen(last={"a": 1.0, "b": 2.0, "c": 2.0}))
+    records.write(own.seen, facts.MembershipRecord(last={"a": 1.0, "b": 2.0, "c": 2.0}))
     monkeypatch.setattr(force, "states", lambda *_: dict.fromkeys("bc", MemberState(READY, cluster=cluster)))
     with pytest.raises(SystemExit, match="nothing was done"):
         force.main(own, [])

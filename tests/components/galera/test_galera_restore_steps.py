@@ -10,12 +10,12 @@ import pytest
 
 from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, run, status, store
 from holdfast.components.galera.service.archive_progress import RepositoryState
-from holdfast.components.galera.service.catalog import Entry
+from holdfast.components.galera.service.catalog import CatalogEntry
 from holdfast.components.galera.service.decision import BUSY, RESTORES, RUNS
 from holdfast.components.galera.service.restore_journal import read_ended_histories, read_last_restore
 from holdfast.components.galera.service.state import DONE, PREPARED, RESTORED, MemberState, RecoveryTarget, Restore
 from holdfast.host import commands, files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from tests.support.galera import member_a, server
 
 JOB = Restore("latest", "7.0", left="one", goal=RecoveryTarget("one"), host="a", former="b")
@@ -25,7 +25,7 @@ JOB = Restore("latest", "7.0", left="one", goal=RecoveryTarget("one"), host="a",
 class Host:
     """Member a. ``calls``: each of systemctl, with the journal's phase then. ``refuses``: the verb that fails."""
 
-    facts: facts.Facts
+    facts: facts.GaleraFacts
     data: Path
     others: dict[str, MemberState] = field(default_factory=dict)
     role: str = "writer"
@@ -96,7 +96,7 @@ def test_data_from_the_other_site_do_not_go_on_under_its_uuid(host: Host) -> Non
 def test_no_data_are_replaced_while_another_member_serves(host: Host) -> None:
     restore.hold(host.facts, JOB)
     host.others["c"] = MemberState(RUNS)
-    with pytest.raises(Failed, match="c still serves"):
+    with pytest.raises(HostError, match="c still serves"):
         restore.finish(host.facts, JOB)
     assert (host.has(), read_last_restore().phase) == (["old"], RESTORES)
 
@@ -104,7 +104,7 @@ def test_no_data_are_replaced_while_another_member_serves(host: Host) -> None:
 def test_no_data_are_replaced_under_a_server_that_did_not_stop(host: Host) -> None:
     restore.hold(host.facts, JOB)
     host.refuses = "stop"
-    with pytest.raises(Failed, match="systemctl"):
+    with pytest.raises(HostError, match="systemctl"):
         restore.finish(host.facts, JOB)
     assert (host.has(), host.ended()) == (["old"], set())
 
@@ -115,7 +115,7 @@ def test_restored_data_that_do_not_start_are_rolled_back_with_their_journal(host
     restore.record_phase(JOB, PREPARED)
     restore.hold(host.facts, JOB)
     host.role = ""
-    with pytest.raises(Failed, match="continues with its previous data"):
+    with pytest.raises(HostError, match="continues with its previous data"):
         restore.finish(host.facts, JOB)
     assert (host.has(), read_last_restore(), host.ended()) == (["old"], earlier, set())
     assert host.calls[-1] == "start while done"
@@ -125,7 +125,7 @@ def test_one_member_does_not_roll_back_what_the_others_serve(host: Host) -> None
     restore.put_in_place(host.facts, JOB)
     restore.record_phase(JOB, RESTORED)
     host.others["c"] = MemberState(RUNS, "replica")
-    with pytest.raises(Failed, match="are on c already"):
+    with pytest.raises(HostError, match="are on c already"):
         restore.undo(host.facts, JOB)
     assert (host.has(), read_last_restore().phase, (restore.FORMER / "old").exists()) == (["new"], RESTORED, True)
 
@@ -134,9 +134,9 @@ def test_one_member_does_not_roll_back_what_the_others_serve(host: Host) -> None
 def test_the_former_data_stay_unless_a_repository_took_a_backup_of_them(
     host: Host, monkeypatch: pytest.MonkeyPatch, repositories: list[str], kept: list[str]
 ) -> None:
-    def upload(_facts: facts.Facts, repository: str, _history: str) -> None:
+    def upload(_facts: facts.GaleraFacts, repository: str, _history: str) -> None:
         if repository == "full":
-            raise Failed("no room")
+            raise HostError("no room")
 
     monkeypatch.setattr(restore, "upload_backup", upload)
     restore.back_up_current_data(host.facts, JOB, repositories)
@@ -161,7 +161,7 @@ def test_a_restore_ends_the_history_of_a_cluster_that_is_down(
     monkeypatch: pytest.MonkeyPatch, told: str, left: str
 ) -> None:
     down = MemberState(BUSY, cluster=told, ended=frozenset({"one"}))
-    backup = Entry("c", "1", "all.mbstream", "a", 1, 2, 1, 1, full=True, history="saved", after=5)
+    backup = CatalogEntry("c", "1", "all.mbstream", "a", 1, 2, 1, 1, full=True, history="saved", after=5)
     monkeypatch.setattr(recovery_target, "states", lambda *_: {"a": down})
     monkeypatch.setattr(recovery_target, "read_catalog", lambda _: ((backup,), {}))
     (new,) = recovery_target.list_choices(member_a(Path("/")), "latest")
@@ -179,11 +179,11 @@ def test_the_last_writer_says_that_its_binlog_is_archived_only_when_it_is(
     host: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fails(*_: object, **__: object) -> None:
-        raise Failed("the binlog cannot be read")
+        raise HostError("the binlog cannot be read")
 
     job, archived = replace(JOB, host="b", former="a"), host.data.parent / "archived"
     monkeypatch.setattr(restore, "archive_binlogs", fails)
-    with pytest.raises(Failed, match="cannot be read"):
+    with pytest.raises(HostError, match="cannot be read"):
         restore.hold(host.facts, job)
     assert not archived.exists()
     monkeypatch.setattr(restore, "archive_binlogs", lambda *_, **__: {})
@@ -207,7 +207,7 @@ def choices(monkeypatch: pytest.MonkeyPatch, last: Restore | None, wanted: str) 
 def test_a_damaged_journal_never_passes_for_none(host: Host, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     files.replace(former := restore.FORMER / "only copy", "")
     restore_journal.RESTORE.write_text(text)
-    member = status.Member(host.facts, server())
+    member = status.MemberMonitor(host.facts, server())
     acts: tuple[Callable[[], object], ...] = (
         lambda: run.wait_for_restore(host.facts),
         lambda: restore.recover_beside_database(host.facts, JOB.goal, ()),
@@ -215,7 +215,7 @@ def test_a_damaged_journal_never_passes_for_none(host: Host, monkeypatch: pytest
         *(partial(step, host.facts, JOB) for step in (restore.hold, restore.finish, restore.undo)),
     )
     for act in acts:
-        with pytest.raises(Failed, match=r"RESTORE\.json is damaged"):
+        with pytest.raises(HostError, match=r"RESTORE\.json is damaged"):
             act()
     assert (host.calls, host.has(), former.exists()) == ([], ["old"], True)
     assert restore_journal.RESTORE.read_text() == text
@@ -223,7 +223,7 @@ def test_a_damaged_journal_never_passes_for_none(host: Host, monkeypatch: pytest
 
 def test_a_damaged_record_of_ended_histories_revives_none(host: Host) -> None:
     restore_journal.ENDED.write_text('{"ended": ["on')
-    with pytest.raises(Failed, match=r"ENDED\.json is damaged"):
+    with pytest.raises(HostError, match=r"ENDED\.json is damaged"):
         host.ended()
 
 
@@ -231,7 +231,7 @@ def test_an_unfinished_restore_is_resumed_or_rolled_back_but_not_overtaken(monke
     begun = replace(JOB, phase=RESTORED)
     assert choices(monkeypatch, begun, "latest") == [begun]
     assert choices(monkeypatch, begun, "undo") == [replace(begun, given_up=True)]
-    with pytest.raises(Failed, match="unfinished"):
+    with pytest.raises(HostError, match="unfinished"):
         choices(monkeypatch, begun, "before-drop")
 
 
@@ -245,5 +245,5 @@ def test_undo_goes_to_the_end_of_the_history_that_the_last_restore_left(monkeypa
     (new,) = choices(monkeypatch, done, "undo")
     assert (new.goal, new.left, new.at) == (RecoveryTarget("one"), "two", 9.0)
     for last in (None, replace(done, wanted="seed")):
-        with pytest.raises(Failed, match="nothing to undo"):
+        with pytest.raises(HostError, match="nothing to undo"):
             choices(monkeypatch, last, "undo")

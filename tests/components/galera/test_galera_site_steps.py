@@ -11,7 +11,7 @@ from holdfast.components.galera.service import facts, replication, site
 from holdfast.components.galera.service.session import SqlError
 from holdfast.components.galera.service.standby import Heartbeat, Lineage
 from holdfast.host import records, sites
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.site_state import Message, Report, SiteView, Term
 from tests.support.galera import Scripted, member_a
 
@@ -20,19 +20,21 @@ FAR_WRITER = Report(2, True, False, False, [9], 0.0, {"history": "h", "origin": 
 
 
 @pytest.fixture
-def own(tmp_path: Path) -> facts.Facts:
+def own(tmp_path: Path) -> facts.GaleraFacts:
     return member_a(tmp_path)
 
 
-def in_north(own: facts.Facts, beat: Heartbeat = BEAT, *, writable: bool = True) -> tuple[site.Member, Scripted]:
+def in_north(
+    own: facts.GaleraFacts, beat: Heartbeat = BEAT, *, writable: bool = True
+) -> tuple[site.SiteMember, Scripted]:
     session = Scripted(
         {
             "@@read_only": [str(int(not writable))],
             "JSON_ARRAY(": ['["a", "one", ["a", "b"]]'],
-            f"FROM {site.HEARTBEAT}": [records.text(beat)],
+            f"FROM {site.HEARTBEAT}": [records.to_json(beat)],
         }
     )
-    return site.Member(
+    return site.SiteMember(
         own, session, "database", "north", list(own.members), {"z": "10.6.0.1"}, 101, "secret"
     ), session
 
@@ -44,7 +46,7 @@ def knows(monkeypatch: pytest.MonkeyPatch, term: Term, *, in_charge: bool = Fals
 
 
 def test_a_member_that_lost_its_term_is_fenced_first_even_without_a_quorum(
-    own: facts.Facts, monkeypatch: pytest.MonkeyPatch
+    own: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     knows(monkeypatch, Term(2, "south"))
     monkeypatch.setattr(site, "ALL_ROUTERS_S", 0)
@@ -57,7 +59,7 @@ def test_a_member_that_lost_its_term_is_fenced_first_even_without_a_quorum(
 
 
 def test_a_demoted_member_ends_its_sessions_once_no_router_sends_new_ones(
-    own: facts.Facts, monkeypatch: pytest.MonkeyPatch
+    own: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The drill `site-switch` has read stale rows in a session that stayed."""
     knows(monkeypatch, Term(2, "south"))
@@ -71,7 +73,7 @@ def test_a_demoted_member_ends_its_sessions_once_no_router_sends_new_ones(
 
 @pytest.mark.parametrize(("fenced", "closes"), [("a", False), ("ab", True)])
 def test_the_final_heartbeat_waits_until_every_member_is_fenced(
-    own: facts.Facts, monkeypatch: pytest.MonkeyPatch, fenced: str, closes: bool
+    own: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch, fenced: str, closes: bool
 ) -> None:
     knows(monkeypatch, Term(2, "south"), fenced=fenced)
     member, session = in_north(own, writable=False)
@@ -86,7 +88,7 @@ def test_the_final_heartbeat_waits_until_every_member_is_fenced(
     ids=["in charge", "gate is shut", "the other site has not finished"],
 )
 def test_a_member_becomes_writable_only_with_an_open_gate_and_its_own_heartbeat(
-    own: facts.Facts, monkeypatch: pytest.MonkeyPatch, beat: Heartbeat, in_charge: bool, writes: bool
+    own: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch, beat: Heartbeat, in_charge: bool, writes: bool
 ) -> None:
     knows(monkeypatch, Term(1, "north"), in_charge=in_charge)
     member, session = in_north(own, beat, writable=False)
@@ -115,27 +117,27 @@ def dumps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 @pytest.mark.parametrize(("leader", "last"), [("south", ["load"]), ("north", [])])
 def test_diverged_data_are_kept_before_they_are_replaced_and_stay_if_their_site_took_over_meanwhile(
-    own: facts.Facts, monkeypatch: pytest.MonkeyPatch, dumps: list[str], leader: str, last: list[str]
+    own: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch, dumps: list[str], leader: str, last: list[str]
 ) -> None:
     knows(monkeypatch, Term(3, leader))
     site.copy_other_site(in_north(own)[0], "z", FAR_WRITER)
     assert dumps == ["fetch", "keep diverged", *last]
 
 
-def test_data_are_never_replaced_by_those_of_another_database(own: facts.Facts, dumps: list[str]) -> None:
-    with pytest.raises(Failed, match="another database"):
+def test_data_are_never_replaced_by_those_of_another_database(own: facts.GaleraFacts, dumps: list[str]) -> None:
+    with pytest.raises(HostError, match="another database"):
         site.copy_other_site(in_north(own, replace(BEAT, origin="blog"))[0], "z", FAR_WRITER)
     assert not dumps
 
 
 @pytest.mark.usefixtures("dumps")
-def test_half_a_load_stays_marked_as_incomplete(own: facts.Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_half_a_load_stays_marked_as_incomplete(own: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch) -> None:
     knows(monkeypatch, Term(2, "south"))
-    monkeypatch.setattr(replication, "load", lambda _: Scripted({"": Failed("disk full")}).query(""))
+    monkeypatch.setattr(replication, "load", lambda _: Scripted({"": HostError("disk full")}).query(""))
     member, session = in_north(own)
-    with pytest.raises(Failed, match="disk full"):
+    with pytest.raises(HostError, match="disk full"):
         site.copy_other_site(member, "z", FAR_WRITER)
-    assert records.text(Lineage(copying=True)) in session.ran("REPLACE")[-1]
+    assert records.to_json(Lineage(copying=True)) in session.ran("REPLACE")[-1]
 
 
 @pytest.mark.parametrize(("exit_code", "left"), [(0, ["dump.gz"]), (2, [])])
@@ -145,6 +147,6 @@ def test_a_dump_exists_only_if_it_is_complete(
     (fake := tmp_path / "mariadb-dump").write_text(f"#!/bin/sh\necho rows; exit {exit_code}\n")
     fake.chmod(0o755)
     monkeypatch.setattr(replication, "_environment", lambda _: {"PATH": f"{tmp_path}:/usr/bin:/bin"})
-    with pytest.raises(Failed, match="mariadb-dump: exit code 2") if exit_code else nullcontext():
+    with pytest.raises(HostError, match="mariadb-dump: exit code 2") if exit_code else nullcontext():
         replication.dump(tmp_path / "copies/dump.gz")
     assert [each.name for each in (tmp_path / "copies").iterdir()] == left

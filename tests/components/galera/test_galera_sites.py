@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.galera.service import standby
-from holdfast.components.galera.service.binlog_files import read_takeover, since
+from holdfast.components.galera.service.binlog_files import clip_to_takeover, read_takeover
 from holdfast.components.galera.service.standby import Heartbeat, Lineage, Step
 from holdfast.model.site_state import Report, Term
 
@@ -85,8 +85,8 @@ def test_histories_are_never_mixed_when_a_site_is_given_up(lost: tuple[bool, boo
 
 def test_a_restore_cannot_reach_across_the_other_sites_term() -> None:
     files = [{"name": "1", "after": 0, "upto": 5}, {"name": "2", "after": 5, "upto": 20}]
-    assert since(0, iter(files)) == files
-    assert since(9, iter(files)) == [{"name": "2-9", "after": 9, "upto": 20}]
+    assert clip_to_takeover(0, iter(files)) == files
+    assert clip_to_takeover(9, iter(files)) == [{"name": "2-9", "after": 9, "upto": 20}]
 
 
 def test_the_gap_outlasts_the_other_site_but_not_the_binlog(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from ruamel.yaml import YAML
 from holdfast.components.galera.activity import read_activity
 from holdfast.components.galera.alerts import ALERTS
 from holdfast.components.galera.archive import back_up, inventory
-from holdfast.components.galera.names import SETTINGS
+from holdfast.components.galera.names import SETTINGS_FILE
 from holdfast.components.galera.parameters import format_value, validate_parameter
 from holdfast.components.galera.service.arbitrate import explain_missing_vote, has_ended
 from holdfast.components.galera.service.archive import describe_repository
@@ -18,7 +18,7 @@ from holdfast.components.galera.service.metrics import render_metrics
 from holdfast.components.galera.service.reload import reload_statements
 from holdfast.components.galera.service.run import count_failed_starts, describe_start, extract_error
 from holdfast.components.galera.service.state import MemberState
-from holdfast.components.galera.settings import DEFAULTS, copy_options, parameters
+from holdfast.components.galera.settings import DEFAULTS, copy_options, split_parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.components.galera.symptoms import SYMPTOMS
 from holdfast.design.design import make_design
@@ -103,13 +103,13 @@ def test_a_wrong_parameter_is_named_with_its_line() -> None:
 
 def test_every_default_is_right_and_a_running_server_takes_it() -> None:
     assert not {name: wrong for name, value in DEFAULTS.items() if (wrong := validate_parameter(name, value))}
-    assert parameters(GaleraOptions())[0] == {}
+    assert split_parameters(GaleraOptions())[0] == {}
 
 
 def test_only_several_writers_wait_for_each_other_unless_the_file_says_otherwise() -> None:
     hasty = GaleraOptions(writers="all", parameters={"wsrep_sync_wait": 0})
     files = (GaleraOptions(), GaleraOptions(writers="all"), hasty)
-    assert [parameters(each)[1]["wsrep_sync_wait"] for each in files] == ["0", "7", "0"]
+    assert [split_parameters(each)[1]["wsrep_sync_wait"] for each in files] == ["0", "7", "0"]
 
 
 def test_a_copy_shares_what_shapes_data_and_nothing_that_refuses_or_ends_a_statement() -> None:
@@ -121,7 +121,7 @@ def test_a_copy_shares_what_shapes_data_and_nothing_that_refuses_or_ends_a_state
 
 def test_only_what_a_start_reads_waits_for_one() -> None:
     given: dict[str, Scalar] = {"performance_schema": True, "max-connections": 900, "init_connect": "SET @a = 1 @@ 2"}
-    at_start, at_once = parameters(GaleraOptions(buffer_pool="1gb", parameters=given))
+    at_start, at_once = split_parameters(GaleraOptions(buffer_pool="1gb", parameters=given))
     assert at_start == {"performance_schema": "'ON'"}
     assert (at_once["max_connections"], at_once["innodb_buffer_pool_size"]) == ("900", "1073741824")
 
@@ -202,7 +202,7 @@ def test_a_server_that_ends_again_and_again_is_no_longer_said_to_start() -> None
 
 def test_statements_are_shown_without_their_values() -> None:
     statement = r"""UPDATE t1 SET a = 'it\'s', b = "se""cret", c = 0xFF WHERE d = 'cut of"""
-    found = read_activity(Output(0, json.dumps([statement, "Updating LOCK WAIT"])), looks=2)
+    found = read_activity(Output(0, json.dumps([statement, "Updating LOCK WAIT"])), sample_count=2)
     assert found == (Activity("UPDATE t1 SET a = ?, b = ?, c = ? WHERE d = ?", "another session's lock", 0.5),)
 
 
@@ -247,6 +247,6 @@ def test_backups_come_and_go_without_a_change_to_the_binlog() -> None:
 
     def settings(text: str) -> list[File]:
         parts = chain(*make_design(parse(text, "cluster.yaml", lambda *_: "")).parts.values())
-        return [each for each in parts if isinstance(each, File) and each.path == SETTINGS]
+        return [each for each in parts if isinstance(each, File) and each.path == SETTINGS_FILE]
 
     assert settings(plain) == settings(plain + "  backup: {}\n") != []

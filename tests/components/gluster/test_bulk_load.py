@@ -11,15 +11,23 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.gluster.service import handles
-from holdfast.components.gluster.service.entries import ROOT_GFID, TIMES, locate, read_entry
+from holdfast.components.gluster.service.entries import ROOT_GFID, TIMES_XATTR, locate, read_entry
 from holdfast.components.gluster.service.loading import measure_tree, pack
-from holdfast.components.gluster.service.receiving import END, LANDING, TREE, WORKSPACE, Item, Load, store
+from holdfast.components.gluster.service.receiving import (
+    END,
+    LANDING,
+    TREE,
+    WORKSPACE,
+    LoadAnnouncement,
+    TreeItem,
+    store,
+)
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can set the engine's attributes")
 
-LOAD = Load(hosts=("a",), disk_bytes=0, uid=450, gid=451, changed_ns=1_800_000_000 * 10**9)
+LOAD = LoadAnnouncement(hosts=("a",), disk_bytes=0, uid=450, gid=451, changed_ns=1_800_000_000 * 10**9)
 
 
 def make_brick(brick: Path) -> Path:
@@ -34,7 +42,7 @@ def make_brick(brick: Path) -> Path:
     return brick
 
 
-def receive(brick: Path, stream: bytes, load: Load = LOAD) -> None:
+def receive(brick: Path, stream: bytes, load: LoadAnnouncement = LOAD) -> None:
     list(store(brick, load, io.BytesIO(stream), reserve_percent=0))
 
 
@@ -85,14 +93,14 @@ def test_the_times_of_different_files_do_not_collide_in_ext4(source: Path, tmp_p
     """With equal hashes, the time of a load grows with the square of the number of files."""
     brick = make_brick(tmp_path / "a")
     receive(brick, b"".join(pack(source)) + END)
-    old, new = (os.getxattr(brick / LANDING / TREE / name, TIMES) for name in ("empty", "2026/01/video"))
+    old, new = (os.getxattr(brick / LANDING / TREE / name, TIMES_XATTR) for name in ("empty", "2026/01/video"))
     assert ext4_hash(old) != ext4_hash(new)
 
 
 @pytest.mark.parametrize("share", [0.0, 0.5, 1.0])
 def test_a_load_that_is_not_committed_leaves_nothing(source: Path, tmp_path: Path, share: float) -> None:
     stream, brick = b"".join(pack(source)), make_brick(tmp_path / "a")
-    with pytest.raises(Failed):
+    with pytest.raises(HostError):
         receive(brick, stream[: round(len(stream) * share)])
     assert leftovers(brick) == []
 
@@ -102,10 +110,10 @@ def test_a_load_that_is_not_committed_leaves_nothing(source: Path, tmp_path: Pat
 )
 def test_a_peer_cannot_write_outside_the_tree(tmp_path: Path, change: dict[str, object]) -> None:
     brick = make_brick(tmp_path / "a")
-    top = Item(0, TREE, str(uuid.uuid4()), stat.S_IFDIR | 0o755, 0, 0)
-    link = Item(1, "link", str(uuid.uuid4()), stat.S_IFLNK, 0, len(str(tmp_path)))
-    file = records.dump(Item(1, "x", str(uuid.uuid4()), stat.S_IFREG, 0, 0)) | change
-    stream = f"{records.text(top)}\n{records.text(link)}\n{tmp_path}{records.text(file)}\n\n\n"
+    top = TreeItem(0, TREE, str(uuid.uuid4()), stat.S_IFDIR | 0o755, 0, 0)
+    link = TreeItem(1, "link", str(uuid.uuid4()), stat.S_IFLNK, 0, len(str(tmp_path)))
+    file = records.dump(TreeItem(1, "x", str(uuid.uuid4()), stat.S_IFREG, 0, 0)) | change
+    stream = f"{records.to_json(top)}\n{records.to_json(link)}\n{tmp_path}{records.to_json(file)}\n\n\n"
     with pytest.raises(ValueError, match=r"outside|in use|UUID"):
         receive(brick, stream.encode())
     assert (leftovers(brick), list(tmp_path.rglob("x"))) == ([], [])
@@ -113,12 +121,12 @@ def test_a_peer_cannot_write_outside_the_tree(tmp_path: Path, change: dict[str, 
 
 
 def test_a_load_that_does_not_fit_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(Failed, match="no space"):
+    with pytest.raises(HostError, match="no space"):
         receive(make_brick(tmp_path / "a"), b"", replace(LOAD, disk_bytes=2**60))
 
 
 def test_holes_are_not_sent_as_zeros(source: Path) -> None:
     assert measure_tree(source) > 3_000_000
     os.truncate(source / "empty", 2**40)
-    with pytest.raises(Failed, match="sparse"):
+    with pytest.raises(HostError, match="sparse"):
         measure_tree(source)

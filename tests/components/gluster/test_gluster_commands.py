@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.components.gluster.service import facts, volume
 from holdfast.host import commands, files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The first folder of PATH, on a server that knows its volume."""
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setattr(facts, "FACTS", tmp_path / "facts")
-    records.write(facts.FACTS, facts.Facts("uploads", "a", {"a": "1"}, "/brick", "/mounted", {}))
+    records.write(facts.FACTS, facts.VolumeSettings("uploads", "a", {"a": "1"}, "/brick", "/mounted", {}))
     return tmp_path
 
 
@@ -48,13 +48,15 @@ def test_the_client_is_restarted_until_it_has_the_folder(path: Path, monkeypatch
     assert (path / "asked").read_text() == "restart files.service\n" * 2
     fake(path / "mountpoint", "exit 32")
     monkeypatch.setattr(volume, "MOUNT_TIMEOUT_S", 0.1)
-    with pytest.raises(Failed, match="/mounted is not mounted"):
+    with pytest.raises(HostError, match="/mounted is not mounted"):
         volume.mount("files.service")
 
 
 def test_options_for_replicas_wait_for_the_second_brick(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     options = {"cluster.quorum-type": "auto", "client.ssl": "on"}
-    records.write(facts.FACTS, facts.Facts("uploads", "a", {"a": "1", "b": "2"}, "/brick", "/mounted", options))
+    records.write(
+        facts.FACTS, facts.VolumeSettings("uploads", "a", {"a": "1", "b": "2"}, "/brick", "/mounted", options)
+    )
     monkeypatch.setattr(facts, "STATE", path)
     info = path / "vols/uploads/info"
     info.parent.mkdir(parents=True)
@@ -71,5 +73,5 @@ def test_only_a_transient_refusal_is_tried_again(path: Path, monkeypatch: pytest
     assert facts.gluster("volume", "start") == "done\n"
     (path / "gluster.asked").unlink()
     fake(path / "gluster", once.format("it already exists"))
-    with pytest.raises(Failed, match="gluster volume create: it already exists"):
+    with pytest.raises(HostError, match="gluster volume create: it already exists"):
         facts.gluster("volume", "create")

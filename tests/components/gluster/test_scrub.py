@@ -14,9 +14,9 @@ from holdfast.components.gluster.service.comparison import (
     MISSING,
     Mounts,
     Version,
-    children,
     find_differences,
     find_outvoted,
+    list_children,
 )
 from holdfast.host import disks, quarantine
 from holdfast.model.probes import Output, State
@@ -34,7 +34,7 @@ def mounts(tmp_path: Path) -> Mounts:
 
 
 def differing(mounts: Mounts) -> list[str]:
-    return sorted(map(str, find_differences(mounts, children(mounts, Path()))))
+    return sorted(map(str, find_differences(mounts, list_children(mounts, Path()))))
 
 
 def test_equal_copies_do_not_differ_and_no_link_is_followed(mounts: Mounts) -> None:
@@ -151,7 +151,7 @@ def test_what_one_brick_alone_has_is_removed_if_the_quarantine_takes_it(
     os.setxattr(own / "with-id", "user.gfid", uuid.uuid4().bytes)
     removed, left = ([Path(each).name for each in paths] for paths in comparison.scrub(mounts))
     unfinished, outvoted_names = {"file", "folder", "new-link"}, {"elsewhere", "full-folder", "with-id", "written"}
-    kept = {path.name for path in quarantine.beside(mounts.folder).glob("*/*/app/*")}
+    kept = {path.name for path in quarantine.default_path(mounts.folder).glob("*/*/app/*")}
     assert kept == (outvoted_names if has_space else set())
     assert set(removed) == unfinished | kept
     assert set(left) == {"on-two"} | (outvoted_names - kept)

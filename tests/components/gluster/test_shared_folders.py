@@ -13,14 +13,14 @@ import pytest
 
 from holdfast.components.app.service import sharing
 from holdfast.components.gluster.readings import read_folder
-from holdfast.components.gluster.service.healing import INDEX, index_marked
+from holdfast.components.gluster.service.healing import INDEX, index_marked_files
 from holdfast.components.restic.service import restoring
 from holdfast.components.restic.service.settings import Application
 from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.errors import KnownError
-from holdfast.model.folders import application_uid, shared
+from holdfast.model.folders import application_uid, shared_folder_paths
 from holdfast.model.member import Member
 from holdfast.model.parts import File, User
 from holdfast.model.probes import Output, State
@@ -161,7 +161,7 @@ def test_a_file_that_only_a_former_copy_lacked_does_not_wait_for_ever(tmp_path: 
                 os.setxattr(file, mark, counter.to_bytes(12))
             except OSError as error:
                 pytest.skip(f"this file system has no attributes: {error}")
-    index_marked(tmp_path, {new})
+    index_marked_files(tmp_path, {new})
     assert [each.name for each in (tmp_path / INDEX).iterdir()] == ["lacked"]
 
 
@@ -238,7 +238,7 @@ def test_what_stands_in_the_place_of_a_note_fails_nothing(tmp_path: Path) -> Non
 @pytest.mark.slow
 def test_an_sqlite_file_is_never_shared(design: Design, place: Path) -> None:
     write(place / "own/uploads/deep/any-name", "SQLite format 3".ljust(4096, "\0"))
-    with pytest.raises(Failed, match="any-name is an SQLite database"):
+    with pytest.raises(HostError, match="any-name is an SQLite database"):
         sharing.check(place / "own/uploads", place / "shared")
     assert lead(design, place).returncode == 1
     assert not any((place / "shared").iterdir())
@@ -247,13 +247,13 @@ def test_an_sqlite_file_is_never_shared(design: Design, place: Path) -> None:
 def test_a_folder_does_not_leave_its_files_behind(place: Path) -> None:
     """Of two folders that are called like the layer, the first one has the plain name."""
     both = build_spec(TEXT.replace("[uploads, keys]", "[uploads, old/uploads, keys]"))
-    assert list(shared(both, both.layers["app"]).values()) == [
+    assert list(shared_folder_paths(both, both.layers["app"]).values()) == [
         f"/srv/files/uploads/app{end}" for end in ("", "+old+uploads")
     ]
     write(place / "shared/picture", "")
     (place / "own/uploads").symlink_to(place / "shared")
     sharing.check(place / "own/uploads", place / "shared")
-    with pytest.raises(Failed, match="former order"):
+    with pytest.raises(HostError, match="former order"):
         sharing.check(place / "own/uploads", place / "other")
 
 
@@ -271,7 +271,7 @@ def test_an_import_goes_into_the_only_shared_folder(design: Design) -> None:
 
 def test_a_backup_from_before_sharing_brings_missing_files_and_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     made = build_spec(TEXT.replace("[uploads, keys]", "[web/uploads, web/pictures, new, keys]"))
-    folders = tuple(shared(made, made.layers["app"]).values())
+    folders = tuple(shared_folder_paths(made, made.layers["app"]).values())
     paths = tuple(f"/var/lib/some-app/{each}" for each in ("web/uploads", "web/pictures", "pictures"))
     monkeypatch.setattr(restoring, "restic", restic := Mock())
     for name in ("pathlib.Path.mkdir", "holdfast.host.commands.run", f"{restoring.__name__}.lock_option"):

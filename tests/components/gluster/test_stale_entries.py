@@ -7,10 +7,10 @@ import pytest
 from holdfast.components.gluster.build import WITNESS_PORT, WITNESS_TLS
 from holdfast.components.gluster.service import witness
 from holdfast.components.gluster.service.entries import Entry
-from holdfast.components.gluster.service.healing import Pending
+from holdfast.components.gluster.service.healing import PendingCounters
 from holdfast.components.gluster.service.staleness import choose_sources
 from holdfast.components.gluster.service.witness import Witness
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 OLD, NEW, NEWEST = (Entry("file", changed_ns, "644", size_bytes=5) for changed_ns in (1, 2, 3))
 FOLDER = Entry("folder", 1, "755", children={"kept": "1", "deleted": "2"})
@@ -19,14 +19,14 @@ GROWN = Entry(
     2,
     "755",
     children={"kept": "1", "deleted": "2", "added": "3"},
-    marks={"a": Pending(entries=1)},
+    marks={"a": PendingCounters(entries=1)},
     pending_names=frozenset({"added"}),
 )
 CHANGED = replace(GROWN, children={"kept": "1", "added": "3"})
 
 
 def blaming(entry: Entry, bricks: str) -> Entry:
-    return replace(entry, marks=dict.fromkeys(bricks, Pending(data=1)))
+    return replace(entry, marks=dict.fromkeys(bricks, PendingCounters(data=1)))
 
 
 def sources(own: Entry, *others: Entry, serving: bool = True) -> str:
@@ -63,7 +63,7 @@ def test_among_bricks_that_start_together_the_newest_version_wins() -> None:
 
 
 def test_a_brick_whose_old_marks_would_overwrite_a_newer_file_is_held_back() -> None:
-    with pytest.raises(Failed, match="would overwrite a newer version"):
+    with pytest.raises(HostError, match="would overwrite a newer version"):
         sources(blaming(OLD, "b"), NEW)
 
 

@@ -11,7 +11,7 @@ from holdfast.components.hardware.readings import read_report
 from holdfast.components.hardware.service import history, smart, sysfs
 from holdfast.components.hardware.service.device import Device
 from holdfast.components.prometheus.service.members import metrics
-from holdfast.design.cluster_status import Status, judge
+from holdfast.design.cluster_status import Status, derive_status
 from holdfast.model.probes import Output, Reading, State
 from holdfast.views.status import StatusView
 from tests.support.device_samples import Json, ata, nvme, sas, write_sysfs
@@ -63,7 +63,7 @@ def test_a_disk_that_still_passes_its_own_check_warns(days: list[Json], warning:
 )
 def test_no_false_alarm(days: list[Json]) -> None:
     reading = disk_after(*days)
-    assert (reading.word, reading.warning) == ("ok", "")
+    assert (reading.state_label, reading.warning) == ("ok", "")
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_what_the_kernel_tells(tmp_path: Path, file: str, text: str, state: str,
     well, sick = ((DISK, *sysfs.read_devices(write_sysfs(tmp_path, changes))) for changes in ({}, {file: text}))
     assert after(well).reason == after(well).warning == ""
     reading = after(well, sick)
-    assert reading.word == state
+    assert reading.state_label == state
     assert words in reading.reason + reading.warning
 
 
@@ -102,7 +102,7 @@ def test_a_reboot_hides_no_growth() -> None:
 
 def test_what_is_not_seen_is_not_healthy() -> None:
     assert after([DISK], age_s=3600).state is State.UNKNOWN
-    assert disk_after({}).word == "unavailable"
+    assert disk_after({}).state_label == "unavailable"
     assert after([DISK]).reason == "not available here: memory, sensor, network card"
 
 
@@ -117,7 +117,7 @@ def test_values_become_metrics() -> None:
 
 def status_with(reading: Reading) -> Status:
     made = design("data")
-    return judge(
+    return derive_status(
         made, {each: reading if each.component == "hardware" else Reading(State.OK) for each in made.members}
     )
 

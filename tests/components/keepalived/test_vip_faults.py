@@ -14,14 +14,14 @@ import pytest
 from holdfast.components.keepalived.build import (
     ADVERT_INTERVAL_S,
     HOLDER_BONUS,
-    MEMORY_S,
+    PEER_MEMORY_S,
     SILENT_ADVERTS,
     STEP_ADVERTS,
-    announced_every_s,
+    arp_interval_s,
     priority,
 )
 from holdfast.components.keepalived.service.gateway import UPLINK_S, Gateway, RoutedGateway, Uplink
-from holdfast.components.keepalived.service.peers import HOLDING_S, LOOK_S, Peers, Situation
+from holdfast.components.keepalived.service.peers import ADVERT_POLL_S, HOLDER_QUERY_S, Peers, Situation
 
 GATEWAY, VIP = "g", "vip"
 STEP_S, LAN_S = 0.005, 0.001
@@ -40,12 +40,12 @@ class Host:
         self.due_s = self.patience_s
         self.advert_s = self.garp_s = self.look_s = self.asked_s = 0.0
         others = [each for each in world.names if each != name]
-        self.gateway = Gateway(name, VIP, MEMORY_S)
+        self.gateway = Gateway(name, VIP, PEER_MEMORY_S)
         if world.provider_s:
             self.gateway = RoutedGateway(
                 name, VIP, world.provider_s + 3, Uplink(0.0), lambda: self.taken_s is not None
             )
-        self.peers = Peers(name, others, self.held_s, MEMORY_S, self.gateway)
+        self.peers = Peers(name, others, self.held_s, PEER_MEMORY_S, self.gateway)
         self.peers.since_s = 0.0
 
     @property
@@ -67,7 +67,7 @@ class Host:
             self.advert_s += ADVERT_INTERVAL_S
             self.tell(self.points)
         if self.taken_s is not None and now_s >= self.garp_s:
-            self.garp_s += announced_every_s(self.place)
+            self.garp_s += arp_interval_s(self.place)
             self.world.send(self.name, GATEWAY, "garp", lambda: setattr(self.world, "believed", self.name))
         if now_s >= self.look_s:
             self.watch(now_s)
@@ -78,7 +78,7 @@ class Host:
 
     def hear(self, sender: str, points: int) -> None:
         """As keepalived does: more points win, and a farewell is answered at once."""
-        self.peers.hear(sender, points, self.world.now_s)
+        self.peers.record_advert(sender, points, self.world.now_s)
         if points == 0:
             self.due_s = min(self.due_s, self.world.now_s + 0.01 + 0.01 * self.place)
         elif points > self.points:
@@ -92,25 +92,28 @@ class Host:
             if self.yields and self.taken_s is not None:
                 self.taken_s = None
                 self.tell(0)
-        if now_s - self.asked_s >= self.peers.pause_s(now_s):
+        if now_s - self.asked_s >= self.peers.query_interval_s(now_s):
             self.asked_s = now_s
             self.ask()
         self.look_s = now_s + min(
-            LOOK_S if self.peers.situation is Situation.HEARS else HOLDING_S, self.peers.pause_s(now_s)
+            ADVERT_POLL_S if self.peers.situation is Situation.HEARS else HOLDER_QUERY_S,
+            self.peers.query_interval_s(now_s),
         )
 
     def ask(self) -> None:
         for other in self.peers.others:
             self.world.send(self.name, other, "ask", partial(self.world.hosts[other].answer, self))
         silent = self.peers.situation is Situation.SILENT
-        for name, (_, target) in self.gateway.questions(GATEWAY, self.taken_s is not None, silent).items():
-            self.gateway.asked[name] += 1
+        for name, (_, target) in self.gateway.pings_to_send(GATEWAY, self.taken_s is not None, silent).items():
+            self.gateway.pings_sent[name] += 1
             arrive = partial(self.world.answer, name) if target == GATEWAY else partial(self.world.visit, self)
             self.world.send(self.name, GATEWAY, "ping", arrive)
 
     def answer(self, asker: "Host") -> None:
         text = self.peers.answer(self.world.now_s)
-        self.world.send(self.name, asker.name, "ask", lambda: asker.peers.take(self.name, text, self.world.now_s))
+        self.world.send(
+            self.name, asker.name, "ask", lambda: asker.peers.record_answer(self.name, text, self.world.now_s)
+        )
 
 
 class World:
@@ -137,12 +140,12 @@ class World:
         """The gateway answers to whoever it believes to have an address."""
         if target := self.believed if source == VIP else source:
             gateway = self.hosts[target].gateway
-            self.send(GATEWAY, target, "ping", lambda: gateway.take(source, self.now_s))
+            self.send(GATEWAY, target, "ping", lambda: gateway.record_reply(source, self.now_s))
 
     def visit(self, visitor: Host) -> None:
         """A ping to the floating address is answered if it leads to a host that has it."""
         if (host := self.hosts.get(self.believed)) and host.on and host.taken_s is not None:
-            self.send(GATEWAY, visitor.name, "ping", lambda: visitor.gateway.take(VIP, self.now_s))
+            self.send(GATEWAY, visitor.name, "ping", lambda: visitor.gateway.record_reply(VIP, self.now_s))
 
     def run(self, for_s: float) -> list[str]:
         """Let time pass; who held the address at each moment."""
@@ -261,7 +264,7 @@ PROVIDER_S = 5.0
 def test_a_providers_address_moves_once_at_most(names: str, line: Line, holders: list[str]) -> None:
     world = World(names, PROVIDER_S)
     world.line = line
-    seen = world.run(MEMORY_S + 10)
+    seen = world.run(PEER_MEMORY_S + 10)
     world.line = cut()
     seen += world.run(2 * UPLINK_S)
     assert [each for each, _ in groupby(filter(None, seen))] == holders

@@ -7,15 +7,15 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
-from holdfast.components.keepalived.build import MEMORY_S
+from holdfast.components.keepalived.build import PEER_MEMORY_S
 from holdfast.components.keepalived.service.gateway import TAKEOVER_S, Gateway, Witness, parse_default_gateway
 from holdfast.components.keepalived.service.peers import (
-    DOUBT_S,
+    FAST_QUERY_S,
     FRESH_S,
-    HOLDER_S,
+    HOLDER_GRACE_S,
     RESIGN_PRIORITY,
     SILENT_S,
-    STANDBY_S,
+    STANDBY_GRACE_S,
     Peers,
     PeerSockets,
     format_answer,
@@ -92,9 +92,9 @@ class Host:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now_s, self.held_s = 1000.0, None  # type: float, float | None
         monkeypatch.setattr(time, "monotonic", lambda: self.now_s)
-        self.peers = Peers(B, [A, C], lambda: self.held_s, MEMORY_S, Gateway(OWN, VIP, MEMORY_S))
-        self.peers.take(A, "holds", self.now_s)
-        self.peers.take(C, "holds", self.now_s)
+        self.peers = Peers(B, [A, C], lambda: self.held_s, PEER_MEMORY_S, Gateway(OWN, VIP, PEER_MEMORY_S))
+        self.peers.record_answer(A, "holds", self.now_s)
+        self.peers.record_answer(C, "holds", self.now_s)
         self.pass_by(2.0, adverts_of=A)
 
     def pass_by(self, for_s: float, adverts_of: str = "", **answers: str) -> str | None:
@@ -103,9 +103,9 @@ class Host:
         while self.now_s < until_s - 0.001:
             self.now_s += 0.02
             if adverts_of:
-                self.peers.hear(adverts_of, 220, self.now_s)
+                self.peers.record_advert(adverts_of, 220, self.now_s)
             for name, text in answers.items():
-                self.peers.take(name, text, self.now_s)
+                self.peers.record_answer(name, text, self.now_s)
             found = self.peers.judge(self.now_s)
         return found
 
@@ -116,14 +116,14 @@ def host(monkeypatch: pytest.MonkeyPatch) -> Host:
 
 
 def test_the_verdict_is_there_before_a_standby_takes_over(host: Host) -> None:
-    assert SILENT_S + STANDBY_S + DOUBT_S < 0.24
+    assert SILENT_S + STANDBY_GRACE_S + FAST_QUERY_S < 0.24
     assert host.pass_by(SILENT_S - 0.02, c=f"holds {A}=50") == ""
     assert host.pass_by(0.1, c=f"holds {A}=50") not in ("", None)
     assert host.pass_by(0.02, adverts_of=A) == ""
 
 
 def test_answers_of_before_the_silence_say_nothing(host: Host) -> None:
-    host.peers.take(A, f"holds {A}=50", host.now_s)
+    host.peers.record_answer(A, f"holds {A}=50", host.now_s)
     assert host.pass_by(0.24, c="holds") == ""
 
 
@@ -131,20 +131,20 @@ def test_nobody_tells_of_a_holder_that_has_fallen_silent(host: Host) -> None:
     assert host.peers.holders(host.now_s).keys() == {A}
     host.pass_by(FRESH_S + 0.01)
     assert host.peers.holders(host.now_s) == {}
-    host.peers.hear(A, 220, host.now_s)
-    host.peers.hear(A, RESIGN_PRIORITY, host.now_s)
+    host.peers.record_advert(A, 220, host.now_s)
+    host.peers.record_advert(A, RESIGN_PRIORITY, host.now_s)
     assert host.peers.holders(host.now_s) == {}
 
 
 def test_a_holder_that_nobody_answers_gives_up(host: Host) -> None:
     host.held_s = 10.0
-    assert host.pass_by(HOLDER_S + 0.1, c="holds") == ""
-    assert host.pass_by(HOLDER_S - 0.1) == ""
+    assert host.pass_by(HOLDER_GRACE_S + 0.1, c="holds") == ""
+    assert host.pass_by(HOLDER_GRACE_S - 0.1) == ""
     assert "cut off" in (host.pass_by(0.2) or "")
 
 
 def test_who_is_alone_for_long_serves_again(host: Host) -> None:
-    assert "cut off" in (host.pass_by(MEMORY_S - 3) or "")
+    assert "cut off" in (host.pass_by(PEER_MEMORY_S - 3) or "")
     assert host.pass_by(4) == ""
 
 
@@ -152,7 +152,7 @@ def test_a_host_that_stood_still_knows_nothing_yet(host: Host) -> None:
     host.held_s = 10.0
     host.pass_by(1.0, a="holds", c="holds")
     host.now_s += 35
-    host.peers.stood_still(host.now_s)
+    host.peers.reset_after_stall(host.now_s)
     assert host.pass_by(0.1) is None
 
 
@@ -160,11 +160,11 @@ class Alone:
     """A host that has just lost all others, and what the gateway answers to its pings, 50 a second."""
 
     def __init__(self, held_s: float | None) -> None:
-        self.gateway, self.held_s, self.now_s = Gateway(OWN, VIP, MEMORY_S), held_s, 1000.0
-        self.gateway.take(OWN, self.now_s - 1)
+        self.gateway, self.held_s, self.now_s = Gateway(OWN, VIP, PEER_MEMORY_S), held_s, 1000.0
+        self.gateway.record_reply(OWN, self.now_s - 1)
         if held_s:
-            self.gateway.take(VIP, self.now_s - 1)
-        self.gateway.begin(self.now_s)
+            self.gateway.record_reply(VIP, self.now_s - 1)
+        self.gateway.reset(self.now_s)
 
     def ping(self, for_s: float, *answered: str, one_in: int = 1) -> Witness:
         """Ping for some time; each address misses all answers but one in so many, not the same ones."""
@@ -172,10 +172,10 @@ class Alone:
             self.now_s += 0.02
             self.held_s = self.held_s and self.held_s + 0.02
             for place, address in enumerate((OWN, VIP) if self.held_s else (OWN,)):
-                self.gateway.asked[address] += 1
+                self.gateway.pings_sent[address] += 1
                 if address in answered and (number + place) % one_in == 0:
-                    self.gateway.take(address, self.now_s)
-        return self.gateway.says(self.now_s, 1000.0, self.held_s)
+                    self.gateway.record_reply(address, self.now_s)
+        return self.gateway.verdict(self.now_s, 1000.0, self.held_s)
 
 
 def test_the_gateway_leads_to_the_last_living_holder() -> None:
@@ -188,8 +188,8 @@ def test_the_gateway_leads_to_another_holder_as_soon_as_there_is_one() -> None:
     host = Alone(50.0)
     assert host.ping(0.2, OWN) is Witness.ELSEWHERE
     host.held_s = None
-    assert host.ping(MEMORY_S - 1, OWN) is Witness.ELSEWHERE, "what was given up is not taken back at once"
-    host.gateway.begin(host.now_s)
+    assert host.ping(PEER_MEMORY_S - 1, OWN) is Witness.ELSEWHERE, "what was given up is not taken back at once"
+    host.gateway.reset(host.now_s)
     assert host.ping(0.2, OWN) is Witness.WELL
 
 
@@ -203,7 +203,7 @@ def test_who_is_alone_for_longer_keeps_the_address_whatever_the_gateway_does() -
 def test_who_reaches_neither_others_nor_the_gateway_is_cut_off_for_as_long_as_that_lasts() -> None:
     assert Alone(50.0).ping(0.7) is Witness.SILENT
     assert Alone(None).ping(600.0) is Witness.SILENT
-    assert Gateway(OWN, VIP, MEMORY_S).says(1000.0, 999.0, None) is Witness.UNKNOWN, "it never answers pings"
+    assert Gateway(OWN, VIP, PEER_MEMORY_S).verdict(1000.0, 999.0, None) is Witness.UNKNOWN, "it never answers pings"
 
 
 def test_the_gateway_is_that_of_the_default_route() -> None:
@@ -237,7 +237,7 @@ def test_hosts_ask_one_another_by_datagrams() -> None:
 
     def ask(own: str, held_s: float | None, say: Callable[[str], None]) -> Peers:
         others = [each for each in hosts if each != own]
-        peers = Peers(own, others, lambda: held_s, MEMORY_S, Gateway(OWN, VIP, MEMORY_S))
+        peers = Peers(own, others, lambda: held_s, PEER_MEMORY_S, Gateway(OWN, VIP, PEER_MEMORY_S))
         threading.Thread(
             target=poll_peers_forever,
             args=(PeerSockets(peers, hosts, port, 100, None, None), say, lambda _alone: None),
@@ -250,6 +250,6 @@ def test_hosts_ask_one_another_by_datagrams() -> None:
     begun = time.monotonic()
     while not told and time.monotonic() - begun < 5:
         time.sleep(0.01)
-    time.sleep(HOLDER_S + 0.3)
+    time.sleep(HOLDER_GRACE_S + 0.3)
     assert told == [f"{A} holds the address (by its own report), but its adverts do not arrive here"]
-    assert peers.known.keys() == {A, C}
+    assert peers.last_answer_s.keys() == {A, C}

@@ -13,9 +13,9 @@ import pytest
 from holdfast.components.keepalived.service.__main__ import (
     EDGE_FALL,
     EDGE_RISE,
+    HealthStreak,
     HolderState,
-    Streak,
-    edge_answers,
+    is_edge_answering,
     is_local_address,
     make_health_reporter,
     parse_holder_event,
@@ -61,20 +61,20 @@ def closed_port() -> int:
 )
 def test_an_edge_is_well_when_it_answers_a_request(answer: bytes | None, well: bool) -> None:
     with door(answer) as port:
-        assert edge_answers(port, "edge.test", "/live") is well
+        assert is_edge_answering(port, "edge.test", "/live") is well
 
 
 def test_a_closed_edge_does_not_answer() -> None:
-    assert not edge_answers(closed_port(), "edge.test", "/live")
+    assert not is_edge_answering(closed_port(), "edge.test", "/live")
 
 
 def test_a_verdict_takes_several_results_in_a_row() -> None:
-    streak = Streak(EDGE_FALL, EDGE_RISE)
-    changes = [streak.take(well) for well in (False, True, False, False, False, True, True, True, False)]
+    streak = HealthStreak(EDGE_FALL, EDGE_RISE)
+    changes = [streak.record(well) for well in (False, True, False, False, False, True, True, True, False)]
     assert changes == [False, False, False, True, False, False, False, False, False]
-    assert not streak.well
-    assert [streak.take(True) for _ in range(EDGE_RISE)] == [False, False, False, True]
-    assert streak.well
+    assert not streak.is_healthy
+    assert [streak.record(True) for _ in range(EDGE_RISE)] == [False, False, False, True]
+    assert streak.is_healthy
 
 
 def test_only_what_keepalived_says_of_states_counts() -> None:

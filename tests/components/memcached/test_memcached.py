@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.components.memcached.faults import read_flushed
-from holdfast.design.cluster_status import DEGRADED, judge
+from holdfast.design.cluster_status import DEGRADED, derive_status
 from holdfast.design.design import Design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.drills.faults.catalogue import scenarios
@@ -49,7 +49,7 @@ def test_a_cluster_without_it_is_degraded_and_not_down() -> None:
     readings = {
         each: Reading(State.DOWN if each.component == "pages" else State.OK, reason="killed") for each in made.members
     }
-    assert judge(made, readings).health == DEGRADED
+    assert derive_status(made, readings).health == DEGRADED
 
 
 def test_the_drill_empties_every_server_and_no_other_host() -> None:

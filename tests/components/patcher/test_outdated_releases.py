@@ -5,7 +5,7 @@ import pytest
 from holdfast.components.patcher.service.releases import LiveRelease, is_outvoted
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.runner.fleet import with_outdated
+from holdfast.runner.fleet import mark_outdated_members
 
 OLD, NEW, ROLLED_BACK = LiveRelease("", "one", 10), LiveRelease("", "two", 20), LiveRelease("", "one", 30)
 
@@ -30,5 +30,7 @@ def test_who_stays_off(own: LiveRelease, others: tuple[LiveRelease, ...], servin
 @pytest.mark.parametrize(("a_runs_it", "state_of_b"), [(True, State.DEGRADED), (False, State.OK)])
 def test_status_names_the_host_that_lags_behind_another(a_runs_it: bool, state_of_b: State) -> None:
     a, b = Member("app", "a"), Member("app", "b")
-    readings = with_outdated(dict.fromkeys((a, b), Reading(State.OK)), {(a, "two"): a_runs_it, (b, "two"): False})
+    readings = mark_outdated_members(
+        dict.fromkeys((a, b), Reading(State.OK)), {(a, "two"): a_runs_it, (b, "two"): False}
+    )
     assert (readings[a].state, readings[b].state) == (State.OK, state_of_b)

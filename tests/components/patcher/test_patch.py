@@ -8,7 +8,7 @@ import pytest
 from holdfast.components.base.readings import read_host
 from holdfast.components.patcher.readings import DAY_S, read_patching
 from holdfast.components.patcher.service import gate
-from holdfast.components.patcher.service.apt import Installed
+from holdfast.components.patcher.service.apt import InstalledPackage
 from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth
 from holdfast.components.patcher.service.patch_steps import merge_updates
 from holdfast.components.patcher.service.pending import filter_unfixed
@@ -117,7 +117,7 @@ def wiki(states: str) -> ClusterHealth:
 
 
 def begun(view: ClusterHealth) -> Turn:
-    return Turn(updates=(TLS,), excused=gate.find_excused(view, Turn()), ailing=view.ailing)
+    return Turn(updates=(TLS,), excused=gate.find_excused(view, Turn()), ailing=view.unhealthy_applications)
 
 
 @pytest.mark.parametrize("states", ["down down down", "unknown unknown unknown", "ok down ok", "degraded ok ok"])
@@ -128,7 +128,7 @@ def test_an_application_that_was_sick_blocks_nothing(states: str) -> None:
         + gate.objections_to_leave(view)
         + gate.objections_to_finish(view, turn)
     )
-    assert gate.find_excused(view, turn, back=True) == turn.excused
+    assert gate.find_excused(view, turn, is_rollback=True) == turn.excused
     assert gate.with_suspects(view.members, turn) == view.members
 
 
@@ -159,7 +159,9 @@ def test_the_last_server_of_an_application_leaves_only_at_the_operators_word() -
 
 def test_a_vulnerability_of_the_kernel_is_open_until_the_reboot() -> None:
     holes = {"linux": {"version": "6.12.1-amd64"}, "openssl": {"version": "1"}}
-    assert list(filter_unfixed(holes, [Installed("openssl", "2", "libssl3t64", "2")], "6.12.1-amd64")) == ["linux"]
+    assert list(filter_unfixed(holes, [InstalledPackage("openssl", "2", "libssl3t64", "2")], "6.12.1-amd64")) == [
+        "linux"
+    ]
 
 
 def test_status_says_what_is_open_and_that_old_lists_tell_nothing() -> None:

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from holdfast.components.patcher.service import apt, patch_steps, queries, restarts, state
-from holdfast.components.patcher.service.state import Drain, Facts, GivenOrder, LocalMember, Outcome
+from holdfast.components.patcher.service.state import Drain, LocalMember, Outcome, PatcherSettings, SavedOrder
 from holdfast.host import commands, files, peers, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Reading, State
@@ -21,10 +21,10 @@ from tests.support.patching import design
 from tests.support.tls import certified
 
 
-def designed() -> Facts:
+def designed() -> PatcherSettings:
     parts = design("database: {hosts: [a, b, c]}").parts[Member("patcher", "a")]
     (file,) = (each for each in parts if isinstance(each, File) and each.path.endswith("/facts.json"))
-    return records.parse(Facts, file.content)
+    return records.parse(PatcherSettings, file.content)
 
 
 class Host:
@@ -45,7 +45,7 @@ class Host:
         return commands.Result(argv[0], 0, "".join(text for word, text in answers.items() if word in line))
 
     def patch(self) -> Outcome | None:
-        patch_steps.work(self.facts, GivenOrder(Order("today", ("tzdata=2",)), 0.0))
+        patch_steps.run_order(self.facts, SavedOrder(Order("today", ("tzdata=2",)), 0.0))
         return state.load_state(Outcome, "result")
 
 
@@ -60,7 +60,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
         (files, "SYSTEM", ()),
         (commands, "run", made.run),
         (queries, "readings", lambda _, **_how: {"postgres": Reading(State.OK, made.role)}),
-        (apt, "_watch", lambda argv, _: made.run(("INSTALL", *argv), 0).checked()),
+        (apt, "_watch", lambda argv, _: made.run(("INSTALL", *argv), 0).stdout_or_raise()),
         (restarts, "reboot_reason", str),
         (restarts, "restart_outdated", str),
         (patch_steps, "_sshd", lambda _: []),
@@ -105,16 +105,18 @@ def test_after_a_failure_nothing_is_stopped_and_others_keep_off(host: Host, fail
     assert outcome
     assert "no luck" in outcome.failure
     assert not any("systemctl stop" in line for line in host.ran)
-    assert queries.ask(queries.Progress, host.facts, "a", "progress").failed == (phase is Phase.FAILED)
+    assert queries.query_host(queries.PatchStatus, host.facts, "a", "progress").failed == (phase is Phase.FAILED)
 
 
 def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queries, "TLS", certified(tmp_path))
-    server = peers.Server(tmp_path, lambda link: queries._forward_question(host.facts, link), 30)
+    server = peers.TlsServer(tmp_path, lambda link: queries._forward_question(host.facts, link), 30)
     monkeypatch.setattr(queries, "ANSWERS_SOCKET", str(tmp_path / "s"))
     local = socket.create_server(queries.ANSWERS_SOCKET, family=socket.AF_UNIX)
     with local, socket.create_server(("127.0.0.1", 0)) as listener:
-        threads = [Thread(target=lambda: server.answer(listener.accept()[0]), daemon=True) for _ in range(2)]
+        threads = [
+            Thread(target=lambda: server.serve_connection(listener.accept()[0]), daemon=True) for _ in range(2)
+        ]
         threads += [
             Thread(target=lambda: queries.answer_forwarded(host.facts, local.accept()[0]), daemon=True)
             for _ in range(2)
@@ -123,7 +125,7 @@ def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypa
             thread.start()
         other = replace(host.facts, host="b", port=listener.getsockname()[1])
         assert queries.health(other).members == queries.health(host.facts).members != []
-        with pytest.raises(Failed, match="a: unknown query"):
-            queries.ask(queries.Progress, other, "a", "lock")
+        with pytest.raises(HostError, match="a: unknown query"):
+            queries.query_host(queries.PatchStatus, other, "a", "lock")
         for thread in threads:
             thread.join()

@@ -15,10 +15,10 @@ from holdfast.components.pgbackrest.service.backups import INVALID_BACKUP, count
 from holdfast.components.pgbackrest.service.engine import extract_error
 from holdfast.components.pgbackrest.service.listing import unrestorable_periods
 from holdfast.components.pgbackrest.service.restore_test import restored_until
-from holdfast.components.pgbackrest.service.wal import gaps
+from holdfast.components.pgbackrest.service.wal import find_gaps
 from holdfast.design.design import Design, weaknesses
 from holdfast.design.errors import SpecError
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest, least_recently_tested
 from holdfast.model.backup import Backup, Backups, merge_inventories
 from holdfast.model.finding import Severity
@@ -221,7 +221,7 @@ def segment(timeline: int, log: int, number: int) -> str:
     ],
 )
 def test_missing_log_is_found(names: list[str], missing: int) -> None:
-    assert len(gaps(names)) == missing
+    assert len(find_gaps(names)) == missing
 
 
 def test_no_range_ends_before_it_begins() -> None:
@@ -284,7 +284,7 @@ def test_a_new_database_is_made_only_when_every_repository_says_that_it_has_no_b
     def info(_path: object, _stanza: str, number: int) -> list[dict[str, Any]]:
         code = codes[number - 1]
         if code == "silent":
-            raise Failed("no answer")
+            raise HostError("no answer")
         return [{"status": {"code": code, "message": "words"}}]
 
     monkeypatch.setattr(restoring, "info", info)
@@ -292,12 +292,12 @@ def test_a_new_database_is_made_only_when_every_repository_says_that_it_has_no_b
     monkeypatch.setattr(restoring, "stanza_of", lambda _data: "postgres")
     monkeypatch.setattr(restoring, "location_of", lambda number: f"place {number}")
     if found is None:
-        with pytest.raises(Failed, match="place 2"):
+        with pytest.raises(HostError, match="place 2"):
             restoring.is_backed_up("/data")
     else:
         assert restoring.is_backed_up("/data") is found
     if "silent" in codes:
-        with pytest.raises(Failed, match="no answer"):
+        with pytest.raises(HostError, match="no answer"):
             restoring.is_backed_up("/data", require_all=True)
 
 

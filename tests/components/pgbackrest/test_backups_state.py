@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.pgbackrest.build import SENT
+from holdfast.components.pgbackrest.build import UPLOAD_RESULTS
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.service import cluster_state as state
 from holdfast.host import records
@@ -30,7 +30,7 @@ def test_status_tells_why_a_repository_lacks_the_state(notes: object, expected: 
 
 
 def test_the_probe_reads_the_note_that_the_program_writes() -> None:
-    assert str(state.SENT) == SENT
+    assert str(state.SENT) == UPLOAD_RESULTS
 
 
 # With the real engine
@@ -45,7 +45,7 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "repository"
 
 
-def upkeep(repository: Path, key: str, **contents: str) -> state.Upload:
+def upkeep(repository: Path, key: str, **contents: str) -> state.UploadResult:
     """Copy a state as a cluster does that has this key of backups; return the note."""
     options = f"repo1-path={repository}\nrepo1-cipher-type=aes-256-cbc\nrepo1-cipher-pass={key}\n"
     (repository.parent / "OWN").write_text(f"[global]\nlog-level-console=warn\nlog-level-stderr=off\n{options}")
@@ -54,15 +54,15 @@ def upkeep(repository: Path, key: str, **contents: str) -> state.Upload:
     return recorded()
 
 
-def recorded() -> state.Upload:
-    return records.read(dict[int, state.Upload], state.SENT)[1]
+def recorded() -> state.UploadResult:
+    return records.read(dict[int, state.UploadResult], state.SENT)[1]
 
 
 def test_a_vault_replaces_its_own_state_and_no_other(repository: Path) -> None:
     upkeep(repository, "ours", current="first", old="a release")
     rotated = {"current": "sealed with a new recovery key", "new": "the release, sealed anew"}
     assert upkeep(repository, "ours", **rotated).version
-    assert upkeep(repository, "theirs", current="set up without join") == state.Upload(foreign=True)
+    assert upkeep(repository, "theirs", current="set up without join") == state.UploadResult(foreign=True)
     assert read(repository / "state") == rotated
 
 
@@ -71,7 +71,7 @@ def test_a_repository_of_an_older_version_belongs_to_the_key_of_its_backups(repo
     (repository / "backup/postgres").mkdir(parents=True)
     (repository / state.OWNER_FILE).rename(repository / "backup/postgres/backup.info.copy")
     (repository / "backup/postgres/backup.info").write_text("damaged")
-    assert upkeep(repository, "theirs", current="set up without join") == state.Upload(foreign=True)
+    assert upkeep(repository, "theirs", current="set up without join") == state.UploadResult(foreign=True)
     assert read(repository / "state") == {"current": "first", "old": "a release"}
     assert upkeep(repository, "ours", current="second").version
     assert read(repository / "state") == {"current": "second"}

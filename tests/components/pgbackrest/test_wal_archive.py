@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.components.pgbackrest.service.wal import LAST_SEGMENT, history_status_files, segments
 from holdfast.components.pgbackrest.storage import storage_settings
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.storage import Sftp
 from tests.support.lab.storage import USER, sftp_storage
 
@@ -69,5 +69,5 @@ def test_a_repository_needs_the_history_files_of_the_segments_that_are_left(tmp_
 
 def test_a_server_that_hangs_up_is_no_empty_archive(config: Path, silent: Event) -> None:
     silent.set()
-    with pytest.raises(Failed, match="Connection"):
+    with pytest.raises(HostError, match="Connection"):
         segments(config, "postgres", 2, since=LAST_SEGMENT)

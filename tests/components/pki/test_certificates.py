@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import serialization
 from holdfast.components.pki.build import CERTIFICATES
 from holdfast.components.pki.service import renew
 from holdfast.host import certificates as stored
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.files import digest_of
 from holdfast.model.parts import Certificate, File, value
 from holdfast.runner import authority
@@ -232,7 +232,7 @@ def test_each_certificate_is_judged_by_its_own_end(host: Host, tmp_path: Path, d
         own.write_text("junk" if damaged and name == "ended" else pem.key + pem.certificate)
         issuer.write_text("issuer")
         parts.append({"key": name, "name": name, "issuer": digest_of(issuer), "renew_s": 30 * 86400.0})
-    found = certificates.look_certificates(parts)
+    found = certificates.inspect_certificates(parts)
     assert found["good"] == {}
     assert found["due"]["why"].startswith("ends ")
     assert found["ended"]["why"].startswith("cannot be read" if damaged else "expires ")
@@ -260,7 +260,7 @@ def test_a_reload_that_failed_is_told_and_tried_again(host: Host, monkeypatch: p
     good = renew.reload
 
     def refuse(*_: object) -> None:
-        raise Failed("systemctl reload-or-restart engine.service: it does not want to")
+        raise HostError("systemctl reload-or-restart engine.service: it does not want to")
 
     monkeypatch.setattr(renew, "reload", refuse)
     assert renew.main() == 1

@@ -10,8 +10,8 @@ import pytest
 from holdfast.components.postgres.service import recovery_target, restore, roles, start
 from holdfast.components.postgres.service.configtest import quote_value, read_parameters
 from holdfast.components.postgres.service.facts import read_facts
-from holdfast.components.postgres.service.restore_note import RestoreNote
-from holdfast.host.errors import Failed
+from holdfast.components.postgres.service.restore_note import RestoreRecord
+from holdfast.host.errors import HostError
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from tests.support.databases import Keys, facts
@@ -79,7 +79,7 @@ def test_half_of_the_first_data_is_made_anew(tmp_path: Path) -> None:
 
 # The notes of a restore
 
-BEGUN = RestoreNote("latest", ("latest",), host="b", former="a", before=4)
+BEGUN = RestoreRecord("latest", ("latest",), host="b", former="a", before=4)
 ENDED = replace(BEGUN, leads="b", until="2026-12-18T12:00:00+00:00")
 
 
@@ -98,7 +98,7 @@ def test_a_restore_that_has_ended_can_be_gone_on_with_or_done_again() -> None:
     first, second = recovery_target.list_restore_choices(facts(), "latest", None, [ENDED])
     assert first == ENDED
     assert "host" not in second.as_data()
-    with pytest.raises(Failed, match="nothing to undo"):
+    with pytest.raises(HostError, match="nothing to undo"):
         recovery_target.list_restore_choices(facts(), "undo", None, [])
 
 

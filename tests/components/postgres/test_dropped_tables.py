@@ -63,8 +63,8 @@ def found(
     monkeypatch.setattr(dropped_tables, "stream_output_lines", answer)
     drop = find_last_drop(folder, "pg_waldump", lambda _, tables: ["products"] if "16394" in tables else [])
     if drop:
-        assert (drop.at, drop.before) == ("2026-12-18 14:03:00.25", "0/00BE9FC0")
-    return drop.what if drop else ""
+        assert (drop.at, drop.previous_lsn) == ("2026-12-18 14:03:00.25", "0/00BE9FC0")
+    return drop.description if drop else ""
 
 
 FILES = "rels: base/5/16385 base/5/16390"
@@ -115,4 +115,4 @@ def test_only_timelines_that_led_to_the_present_one_count(tmp_path: Path) -> Non
 
 def test_what_lies_behind_the_line_pointers_of_a_page_is_no_row() -> None:
     full = ORDERS[:36] + struct.pack("=I", 0x7FFF | 1 << 15) + ORDERS[40:]
-    assert dropped_tables.Row(4, 1663, 5, 1259, 0).columns_on(full) == b""
+    assert dropped_tables.RowLocation(4, 1663, 5, 1259, 0).columns_on(full) == b""

@@ -12,7 +12,13 @@ from holdfast.components.postgres.dump_extensions import (
     EXTENSION_SCHEMAS_QUERY,
     extension_advice,
 )
-from holdfast.components.postgres.extensions import _PRELOADED, PRELOAD, catalogue, parameters_for, with_required
+from holdfast.components.postgres.extensions import (
+    _PRELOADED,
+    PRELOAD,
+    catalogue,
+    parameters_for,
+    resolve_dependencies,
+)
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.components.postgres.service.extensions import (
     ExtensionStatus,
@@ -44,9 +50,9 @@ def test_the_catalogue_has_all_that_is_required_or_preloaded() -> None:
 
 
 def test_what_is_required_comes_first_and_once() -> None:
-    found = with_required(["pgrouting", "earthdistance", "postgis", "postgis_tiger_geocoder"])
+    found = resolve_dependencies(["pgrouting", "earthdistance", "postgis", "postgis_tiger_geocoder"])
     assert [each.name for each in found][:4] == ["postgis", "pgrouting", "cube", "earthdistance"]
-    assert [each.name for each in found if each.by_owner] == ["cube", "fuzzystrmatch"]
+    assert [each.name for each in found if each.owner_can_create] == ["cube", "fuzzystrmatch"]
 
 
 def test_every_member_has_the_packages_and_creates_extensions_after_its_databases() -> None:
@@ -101,9 +107,9 @@ def test_what_cannot_be_created_is_refused_with_a_hint(name: str, hint: str) -> 
 def test_an_extension_is_created_updated_and_granted(found: ExtensionStatus, begins: str, role: str) -> None:
     change = plan_next_change(RequiredExtension("vector", ("app",)), found, "app")
     assert change
-    assert begins in change.text
+    assert begins in change.sql
     assert change.role == role
-    assert ("CREATE SCHEMA public" in change.text) == (role == "postgres" and not found.lacking)
+    assert ("CREATE SCHEMA public" in change.sql) == (role == "postgres" and not found.lacking)
 
 
 def test_a_leader_with_an_older_package_downgrades_nothing() -> None:

@@ -17,7 +17,7 @@ from holdfast.components.postgres.service.rebuild import (
 )
 from holdfast.components.postgres.service.sizing import slot_limit_mb, temp_limit_mb
 from holdfast.components.postgres.service.start import find_written_lsn
-from holdfast.components.postgres.service.wal import Control
+from holdfast.components.postgres.service.wal import ControlData
 from holdfast.host import disks, quarantine
 from holdfast.host.disks import MIB
 from tests.support.databases import Keys, facts
@@ -131,4 +131,4 @@ def test_how_much_wal_a_returning_member_must_have(
 ) -> None:
     texts = {name: json.dumps(value) for name, value in {"status": {"optime": 900}, **keys}.items()}
     dcs = Keys(texts | {"leader": leader})
-    assert find_written_lsn(facts(name="a"), dcs, Control("7", 2, 200, was_primary)) == lsn
+    assert find_written_lsn(facts(name="a"), dcs, ControlData("7", 2, 200, was_primary)) == lsn

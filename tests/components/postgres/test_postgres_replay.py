@@ -125,6 +125,9 @@ def test_the_operator_is_told_of_gaps_and_dead_repositories() -> None:
 
 @pytest.mark.parametrize(("ends_s", "chosen"), [((10, 15, 20), 10), ((10, 30), 30), ((10, 29), 29)])
 def test_no_backup_is_taken_that_an_earlier_restore_has_abandoned(ends_s: tuple[int, ...], chosen: int) -> None:
-    histories = {1: restoring.History(), 2: restoring.History(3, "1\t0/C\tbefore 2026-12-18\n", until=25)}
+    histories = {
+        1: restoring.TimelineHistory(),
+        2: restoring.TimelineHistory(3, "1\t0/C\tbefore 2026-12-18\n", until=25),
+    }
     found = restoring.candidate_backups({1: repository(*ends_s), 2: repository()}, "latest", "", None, histories)
     assert found[1]["label"] == chosen

@@ -13,18 +13,18 @@ import pytest
 
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.components.postgres.service import former_data, maintenance, partial_restore, restore, sessions, start
-from holdfast.components.postgres.service.facts import Facts
+from holdfast.components.postgres.service.facts import MemberFacts
 from holdfast.components.postgres.service.recovery import Recovery, recovery_limits
 from holdfast.components.postgres.service.recovery_target import plan_restore
 from holdfast.components.postgres.service.replay import ARCHIVE_END, ENDED_TOO_EARLY, increase_prepared_limit
-from holdfast.components.postgres.service.restore_note import RestoreNote
+from holdfast.components.postgres.service.restore_note import RestoreRecord
 from holdfast.host import commands, files, records
 from holdfast.host.dcs import DcsError
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 from holdfast.model.probes import Output
 from tests.support.databases import Keys, facts
 
-NOTE = RestoreNote("latest", ("latest",), host="b", former="a", before=4)
+NOTE = RestoreRecord("latest", ("latest",), host="b", former="a", before=4)
 CONFIG = {"synchronous_mode": "quorum", "synchronous_mode_strict": False}
 
 
@@ -45,7 +45,7 @@ def command(path: Path, text: str) -> str:
 def test_a_note_keeps_the_keys_that_earlier_versions_wrote() -> None:
     found = {"wanted": "latest", "leads": "", "timeline": 0, "what": "", "at": "", "since": "x", "to": ["latest"]}
     for data in (found, found | {"host": "b", "former": "", "before": 0, "until": "y", "given_up": True}):
-        assert records.load(RestoreNote, data).as_data() == data
+        assert records.load(RestoreRecord, data).as_data() == data
 
 
 # The steps
@@ -77,7 +77,7 @@ class Patroni:
 
 
 @pytest.fixture
-def own(tmp_path: Path) -> Facts:
+def own(tmp_path: Path) -> MemberFacts:
     """Member b, whose server does not run."""
     (tmp_path / "data/base").mkdir(parents=True)
     paths = {name: str(tmp_path / name) for name in ("data", "strict", "held")}
@@ -85,11 +85,11 @@ def own(tmp_path: Path) -> Facts:
 
 
 def fail(*_: object) -> None:
-    raise Failed("no room")
+    raise HostError("no room")
 
 
 def test_a_restore_ends_with_a_new_leader_and_the_old_configuration(
-    own: Facts, monkeypatch: pytest.MonkeyPatch
+    own: MemberFacts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     dcs, patroni = Cluster({"config": json.dumps(CONFIG), "sync": "old", "initialize": "7"}), Patroni()
     deeds: list[str] = []
@@ -105,20 +105,22 @@ def test_a_restore_ends_with_a_new_leader_and_the_old_configuration(
     assert deeds == ["recover", "passwords", "passwords"], "run again, it loses nothing that was written since"
 
 
-def test_nothing_is_restored_while_a_leader_renews_its_lease(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nothing_is_restored_while_a_leader_renews_its_lease(
+    own: MemberFacts, monkeypatch: pytest.MonkeyPatch
+) -> None:
     dcs = Keys({"leader": "c"})
     monkeypatch.setattr(restore, "recover", fail)
-    with pytest.raises(Failed, match="c could not be stopped"):
+    with pytest.raises(HostError, match="c could not be stopped"):
         restore.restore(own, dcs, NOTE)
     assert (dcs.keys, Path(own.data).exists()) == ({"leader": "c"}, True)
 
 
 def test_a_failed_recovery_gives_the_lead_back_and_removes_its_data(
-    own: Facts, monkeypatch: pytest.MonkeyPatch
+    own: MemberFacts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     dcs = Cluster({"config": "{}"})
     monkeypatch.setattr(restore, "recover", fail)
-    with pytest.raises(Failed, match="no room; the cluster is as it was before, led by a"):
+    with pytest.raises(HostError, match="no room; the cluster is as it was before, led by a"):
         restore.restore(own, dcs, NOTE)
     assert (dcs.keys, Path(own.data).exists()) == ({"config": "{}", "leader": "a"}, False)
 
@@ -126,7 +128,9 @@ def test_a_failed_recovery_gives_the_lead_back_and_removes_its_data(
 ALONE = replace(NOTE, former="b", since="2026-12-18T14:03:00+00:00")
 
 
-def test_a_restore_of_a_database_that_was_down_can_be_undone(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_restore_of_a_database_that_was_down_can_be_undone(
+    own: MemberFacts, monkeypatch: pytest.MonkeyPatch
+) -> None:
     dcs, note = Cluster({"config": "{}"}), replace(ALONE, former="", before=0)
     segment = Path(own.data, "pg_wal/000000050000000000000009")
     monkeypatch.setattr(restore, "recover", lambda *_: files.replace(segment, ""))
@@ -138,29 +142,29 @@ def test_a_restore_of_a_database_that_was_down_can_be_undone(own: Facts, monkeyp
     assert not restore.is_accepted(dcs, replace(note, since="2027-01-01T00:00:00+00:00"))
 
 
-def test_the_only_member_waits_for_no_replica(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_only_member_waits_for_no_replica(own: MemberFacts, monkeypatch: pytest.MonkeyPatch) -> None:
     dcs = Cluster({"config": json.dumps(CONFIG)})
     monkeypatch.setattr(restore, "recover", lambda *_: files.replace(Path(own.data, "PG_VERSION"), ""))
     monkeypatch.setattr(restore, "set_passwords", lambda *_: None)
     monkeypatch.setattr(restore, "wait_for_replica", fail)
     restore.restore(own, dcs, replace(ALONE, alone=True))
-    assert (json.loads(dcs.texts("config")["config"]), dcs.pending_restore()) == (CONFIG, None)
+    assert (json.loads(dcs.read_keys("config")["config"]), dcs.pending_restore()) == (CONFIG, None)
 
 
-def overwrite(own: Facts, *_: object) -> None:
+def overwrite(own: MemberFacts, *_: object) -> None:
     Path(own.data, "half").mkdir(parents=True)
-    raise Failed("zst error")
+    raise HostError("zst error")
 
 
 @pytest.mark.parametrize(
     ("former", "outcome"), [("b", "the cluster is as it was before"), ("", "the members start again")]
 )
 def test_a_failed_recovery_leaves_the_only_server_its_data(
-    own: Facts, monkeypatch: pytest.MonkeyPatch, former: str, outcome: str
+    own: MemberFacts, monkeypatch: pytest.MonkeyPatch, former: str, outcome: str
 ) -> None:
     monkeypatch.setattr(restore, "recover", overwrite)
     dcs = Cluster({"config": "{}"})
-    with pytest.raises(Failed, match=f"zst error; {outcome}"):
+    with pytest.raises(HostError, match=f"zst error; {outcome}"):
         restore.restore(own, dcs, replace(ALONE, former=former))
     assert start.may_start(own, dcs)
     assert [each.name for each in Path(own.data).iterdir()] == ["base"]
@@ -169,22 +173,22 @@ def test_a_failed_recovery_leaves_the_only_server_its_data(
 @pytest.mark.parametrize("step", ["read_current_limits", "recover", "prepare_acceptance"])
 @pytest.mark.parametrize("error", [DcsError, ValueError])
 def test_any_failure_before_the_acceptance_rolls_back(
-    own: Facts, monkeypatch: pytest.MonkeyPatch, step: str, error: type[Exception]
+    own: MemberFacts, monkeypatch: pytest.MonkeyPatch, step: str, error: type[Exception]
 ) -> None:
     monkeypatch.setattr(restore, "recover", lambda *_: None)
     monkeypatch.setattr(restore, step, Mock(side_effect=error("why")))
-    with pytest.raises(Failed, match="why; the cluster is as it was before"):
+    with pytest.raises(HostError, match="why; the cluster is as it was before"):
         restore.restore(own, Cluster({"config": "{}"}), ALONE)
     assert Path(own.data, "base").exists()
 
 
-def test_a_rollback_without_the_dcs_says_what_to_do(own: Facts) -> None:
+def test_a_rollback_without_the_dcs_says_what_to_do(own: MemberFacts) -> None:
     assert "restore --undo" in restore.try_roll_back(own, Keys(None), ALONE)
 
 
 @pytest.mark.parametrize(("past", "left"), [([], "base"), ([NOTE], "base"), ([ALONE], "restored")])
 def test_after_a_crash_the_restored_data_counts_only_if_it_was_accepted(
-    own: Facts, past: list[RestoreNote], left: str
+    own: MemberFacts, past: list[RestoreRecord], left: str
 ) -> None:
     data = Path(own.data)
     former_data.set_aside(data, ALONE)
@@ -194,52 +198,56 @@ def test_after_a_crash_the_restored_data_counts_only_if_it_was_accepted(
 
 
 def test_without_room_the_only_data_is_overwritten_only_on_request(
-    own: Facts, monkeypatch: pytest.MonkeyPatch
+    own: MemberFacts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(former_data, "require_room", fail)
     monkeypatch.setattr(restore, "recover", overwrite)
-    with pytest.raises(Failed, match=r"no room.*--without-undo.*as it was before"):
+    with pytest.raises(HostError, match=r"no room.*--without-undo.*as it was before"):
         restore.restore(own, Cluster({"config": "{}"}), ALONE)
     assert not Path(own.data, "half").exists()
-    with pytest.raises(Failed, match="zst error; no member can lead with the former data"):
+    with pytest.raises(HostError, match="zst error; no member can lead with the former data"):
         restore.restore(own, Cluster({"config": "{}"}), replace(ALONE, without_undo=True))
 
 
-def test_a_leader_whose_last_wal_is_not_archived_leads_again(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_leader_whose_last_wal_is_not_archived_leads_again(
+    own: MemberFacts, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def stop_and_hold(*_: str) -> commands.Result:
         Path(own.held).touch()
         return commands.Result("systemctl", 0)
 
     monkeypatch.setattr(commands, "systemctl", stop_and_hold)
     monkeypatch.setattr(restore, "prepare_recovery", fail)
-    with pytest.raises(Failed, match="add --without-undo; the cluster is as it was before"):
+    with pytest.raises(HostError, match="add --without-undo; the cluster is as it was before"):
         restore.hold(own, Cluster({}), ALONE)
     restore.hold(own, Cluster({}), replace(ALONE, without_undo=True))
-    assert own.archived.read_text() == "no room"
+    assert own.archived_marker.read_text() == "no room"
 
 
-def test_all_others_stay_held_until_the_former_leader_is_back(own: Facts) -> None:
+def test_all_others_stay_held_until_the_former_leader_is_back(own: MemberFacts) -> None:
     dcs = Keys({})
     assert "does not lead yet" in restore.roll_back(own, dcs, NOTE)
     assert dcs.pending_restore() == replace(NOTE, leads="a")
 
 
-def test_a_rollback_on_another_member_removes_no_data(own: Facts) -> None:
+def test_a_rollback_on_another_member_removes_no_data(own: MemberFacts) -> None:
     restore.undo(replace(own, name="a"), Cluster({"restore": NOTE.as_text()}), NOTE)
     assert Path(own.data).exists()
 
 
-def test_a_member_that_does_not_stop_is_not_called_archived(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_member_that_does_not_stop_is_not_called_archived(
+    own: MemberFacts, monkeypatch: pytest.MonkeyPatch
+) -> None:
     dcs = Keys({})
     monkeypatch.setattr(commands, "systemctl", lambda *_: commands.Result("systemctl", 0))
-    with pytest.raises(TimedOut, match="this member to stop"):
+    with pytest.raises(TimedOutError, match="this member to stop"):
         restore.hold(own, dcs, NOTE)
-    assert (dcs.pending_restore(), own.archived.exists()) == (NOTE, False)
+    assert (dcs.pending_restore(), own.archived_marker.exists()) == (NOTE, False)
 
 
 @pytest.mark.parametrize(("waiting", "fact"), [(False, "all WAL"), (True, "not all WAL")])
 def test_a_held_leader_claims_all_wal_only_if_none_waits_for_the_archive(
-    own: Facts, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, waiting: bool, fact: str
+    own: MemberFacts, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, waiting: bool, fact: str
 ) -> None:
     for name in ("global/pg_control", f"pg_wal/archive_status/0007.{'ready' if waiting else 'done'}"):
         Path(own.data, name).parent.mkdir(parents=True)
@@ -258,7 +266,7 @@ def test_a_held_leader_claims_all_wal_only_if_none_waits_for_the_archive(
     assert (found.facts["archived"], "no repository has accepted 0007" in found.reason) == (fact, waiting)
 
 
-def test_the_marker_of_strict_mode_stays_until_patroni_has_taken_the_change(own: Facts) -> None:
+def test_the_marker_of_strict_mode_stays_until_patroni_has_taken_the_change(own: MemberFacts) -> None:
     Path(own.strict).write_text('{"synchronous_mode_strict": false}')
     with pytest.raises(ConnectionRefusedError):
         maintenance.leave_strict_mode(own, Patroni(refuses=True))  # type: ignore[arg-type]
@@ -332,14 +340,14 @@ def test_a_target_after_the_last_write_replays_all_wal(tmp_path: Path, capsys: p
     ],
 )
 def test_a_recovery_that_may_be_incomplete_fails(log: str, archive: str, words: str, tmp_path: Path) -> None:
-    with pytest.raises(Failed, match=words):
+    with pytest.raises(HostError, match=words):
         recovery(tmp_path, log, archive).run("latest")
 
 
 def test_a_recovery_fails_rather_than_reuse_a_timeline_of_the_other_site(tmp_path: Path) -> None:
     archive = f"""echo '{{"segment": "000000030000000000000009"}}' > $2/{ARCHIVE_END}"""
-    with pytest.raises(Failed, match="would reuse timeline 2"):
-        recovery(tmp_path, "LOG:  recovery stopping before commit", archive).run("time", "2026-12-18", note=NOTE)
+    with pytest.raises(HostError, match="would reuse timeline 2"):
+        recovery(tmp_path, "LOG:  recovery stopping before commit", archive).run("time", "2026-12-18", record=NOTE)
 
 
 def test_the_data_that_were_set_aside_tell_which_timelines_are_used(tmp_path: Path) -> None:
@@ -361,7 +369,7 @@ def test_a_table_is_committed_only_if_all_of_its_dump_has_arrived(
     partial_restore.load(tmp_path, "app", "app", [("echo", "one"), ("echo", "two")])
     assert got.read_text() == "BEGIN;\none\ntwo\nCOMMIT;\n"
     got.write_text("")
-    with pytest.raises(Failed, match="nothing was restored: lost"):
+    with pytest.raises(HostError, match="nothing was restored: lost"):
         partial_restore.load(tmp_path, "app", "app", [("sh", "-c", "echo half; echo lost >&2; exit 1")])
     assert "COMMIT" not in got.read_text()
 

@@ -11,7 +11,7 @@ import pytest
 from holdfast.components.postgres.service import remote_archive, site
 from holdfast.host import sites
 from holdfast.host.dcs import DcsError
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model import site_state
 from holdfast.model.site_state import Message, Report, SiteView, Term
 from tests.support.databases import Keys, facts
@@ -124,7 +124,7 @@ def test_a_standby_follows_the_writer_or_is_rebuilt(
 
 def test_data_is_never_given_up_for_a_different_database(north: North) -> None:
     north.has(STANDBY)
-    with pytest.raises(Failed, match="different database"):
+    with pytest.raises(HostError, match="different database"):
         north.step(THEIRS, REPLICA, replace(WRITER, details=HISTORY | {"system": "8", "oldest": 900}))
     assert (north.deeds, north.follows) == ([], "nobody")
 

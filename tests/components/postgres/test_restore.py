@@ -12,9 +12,9 @@ from holdfast.cli.common import parse_time
 from holdfast.components.postgres.operations import read_recovery_targets
 from holdfast.components.postgres.service import recovery_target, start
 from holdfast.components.postgres.service.partial_restore import resolve_table_name
-from holdfast.components.postgres.service.restore_note import RestoreNote
+from holdfast.components.postgres.service.restore_note import RestoreRecord
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup import Backup, Backups
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
@@ -30,7 +30,7 @@ from holdfast.runner.operation import (
     plan_restored_copy,
     refuse_changed_leader,
 )
-from holdfast.workflows.restore import refuse_irreversible, refuse_unreachable
+from holdfast.workflows.restore import refuse_irreversible, refuse_target_outside_backups
 from tests.support.cluster_files import build_design
 from tests.support.databases import Keys, facts
 
@@ -72,14 +72,14 @@ def test_nothing_stops_while_the_backups_lack_the_present() -> None:
 def test_nothing_stops_when_no_backup_reaches_back_so_far() -> None:
     made = datetime(2026, 12, 1, 2, 30, tzinfo=UTC)
     kept = Backups("database", "b", (Backup("x", "full", made, made, 1, 1),), NOW)
-    refuse_unreachable("2026-12-01T02:31:00+00:00", [kept])
-    refuse_unreachable("latest", [kept])
+    refuse_target_outside_backups("2026-12-01T02:31:00+00:00", [kept])
+    refuse_target_outside_backups("latest", [kept])
     with pytest.raises(KnownError, match="the oldest backup is from 2026-12-01"):
-        refuse_unreachable("2026-12-01T02:29:00+00:00", [kept])
+        refuse_target_outside_backups("2026-12-01T02:29:00+00:00", [kept])
     with pytest.raises(KnownError, match="add backup"):
-        refuse_unreachable("latest", [])
+        refuse_target_outside_backups("latest", [])
     with pytest.raises(KnownError, match="b has no backup: no answer within 15 s"):
-        refuse_unreachable("latest", [Backups("database", "b", problem="no answer within 15 s")])
+        refuse_target_outside_backups("latest", [Backups("database", "b", problem="no answer within 15 s")])
 
 
 # Who may start
@@ -106,7 +106,7 @@ def test_nobody_starts_before_the_restored_member_leads(
 # The note of a restore
 
 
-def note_of(wanted: str, past: list[RestoreNote]) -> RestoreNote:
+def note_of(wanted: str, past: list[RestoreRecord]) -> RestoreRecord:
     return recovery_target.plan_restore(facts(), wanted, past)
 
 
@@ -117,11 +117,11 @@ def test_after_a_site_switch_a_time_is_refused_without_heartbeats(
     records.write(tmp_path / "term.json", Term(term, "north"))
     monkeypatch.setattr(recovery_target, "KEPT", str(tmp_path / "term.json"))
     assert note_of("latest", []).to == ("latest",)
-    with pytest.raises(Failed, match="--latest first") if term > 1 else nullcontext():
+    with pytest.raises(HostError, match="--latest first") if term > 1 else nullcontext():
         note_of("2026-12-18T11:00:00+00:00", [])
 
 
-PAST = [RestoreNote(until=f"2026-12-18T{hour}:00:00+00:00", before=before) for hour, before in ((12, 3), (14, 6))]
+PAST = [RestoreRecord(until=f"2026-12-18T{hour}:00:00+00:00", before=before) for hour, before in ((12, 3), (14, 6))]
 
 
 @pytest.mark.parametrize(
@@ -280,7 +280,7 @@ def test_a_copy_is_made_where_nobody_leads() -> None:
     copy = plan_restored_copy(build_design(CLUSTER), "postgres", wanted, NOW, BEFORE, frozenset({"b"}))
     assert copy.task.member == Member("pgbackrest", "c")
     assert copy.task.argv[1:] == ("open", "postgres", "time", "2026-12-18 14:00:00+00")
-    assert copy.enter[-1] == "/var/run/postgresql/shop-copy"
+    assert copy.open_argv[-1] == "/var/run/postgresql/shop-copy"
     assert tuple(copy.task.pending(readings()))
     opened = Reading(State.OK, facts={"copy of postgres": f"{NOW.timestamp() + 1:.0f}"})
     assert not tuple(copy.task.pending({copy.task.member: opened}))

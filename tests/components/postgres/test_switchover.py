@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.postgres.service.facts import Facts
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.components.postgres.service.facts import MemberFacts
+from holdfast.host.errors import HostError, TimedOutError
 from tests.support.databases import facts, script
 
 
@@ -74,7 +74,7 @@ def test_a_leader_is_stopped_by_its_own_number_only(tmp_path: Path) -> None:
     file = tmp_path / "postmaster.pid"
     with subprocess.Popen(("sleep", "60"), cwd=tmp_path) as postmaster, subprocess.Popen(("sleep", "60")) as other:
         file.write_text(notes(other.pid, tmp_path))
-        with pytest.raises(Failed, match="does not belong to the database"):
+        with pytest.raises(HostError, match="does not belong to the database"):
             stop(tmp_path)
         assert other.poll() is None
         assert rules == []
@@ -173,7 +173,7 @@ def switch(patroni: Patroni, candidate: str | None = None) -> list[str]:
     """Run the script's switchover with a database made of words; return what it did, in order."""
     main = script("postgres", "switchover")["switchover"]
 
-    def sql(_: Facts, text: str, **values: str) -> str:
+    def sql(_: MemberFacts, text: str, **values: str) -> str:
         if "CHECKPOINT" in text:
             patroni.deeds.append("checkpoint")
             return ""
@@ -225,7 +225,7 @@ def test_a_leader_that_hangs_is_stopped_immediately_or_the_switchover_fails(tmp_
             postmaster.stdout.readline()
             (tmp_path / "postmaster.pid").write_text(notes(postmaster.pid, tmp_path))
             if "QUIT" in ignored:
-                with pytest.raises(TimedOut, match="does not stop"):
+                with pytest.raises(TimedOutError, match="does not stop"):
                     stop(tmp_path)
                 postmaster.kill()
             else:
@@ -238,7 +238,7 @@ def test_patroni_is_given_a_synchronous_replica_that_streams() -> None:
     best = script("postgres", "switchover")["choose_candidate"]
     members = cluster_of(b={"role": "replica"}, c={"lag": 9}, d={"state": "stopped"})["members"]
     assert best(Patroni("b", members=members), "a") == "c"
-    with pytest.raises(Failed, match="nobody can take over"):
+    with pytest.raises(HostError, match="nobody can take over"):
         best(Patroni("b", members=members[-1:]), "a")
 
 

@@ -23,6 +23,6 @@ def uploads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     records.write(tmp_path / "SETTINGS", settings.ResticSettings("a", 7, (place,), {"app": own}))
     repository.restic(place, "init")
     write(folder, old="1")
-    assert back_up("app", [place], wait=repository.SHORT_LOCK_WAIT) == {}
+    assert back_up("app", [place], lock_wait=repository.SHORT_LOCK_WAIT) == {}
     write(folder, new="2")
     return folder

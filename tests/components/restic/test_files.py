@@ -12,7 +12,7 @@ from holdfast.components.restic.service.settings import Repository, ResticSettin
 from holdfast.design.design import weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.host.commands import Result
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup import Backups
 from holdfast.model.member import Member
 from holdfast.model.parts import File
@@ -102,7 +102,10 @@ def test_an_empty_repository_falls_short() -> None:
     places = [
         {"place": name, "error": "", "proven": 0, "backups": made} for name, made in (("b", [saved]), ("c", []))
     ]
-    assert [each.shortfall for each in read_inventory(Output(0, json.dumps(places)))] == ["", "no backup yet"]
+    assert [each.unrestorable_reason for each in read_inventory(Output(0, json.dumps(places)))] == [
+        "",
+        "no backup yet",
+    ]
 
 
 @pytest.mark.parametrize("engine", ["postgres", "galera, mutual_trust: true"])
@@ -137,5 +140,5 @@ def test_the_newest_backup_before_a_moment_is_taken_wherever_it_is(monkeypatch: 
 def test_an_error_is_told_without_its_stack_trace(monkeypatch: pytest.MonkeyPatch) -> None:
     said = "unexpected EOF\nmain.runBackup\n\tcmd_backup.go:560\nruntime.goexit\n\truntime/asm_amd64.s:1700\n"
     monkeypatch.setattr(repository, "run", lambda *_, **__: Result("restic", 1, "", said))
-    with pytest.raises(Failed, match=r"^b: unexpected EOF$"):
+    with pytest.raises(HostError, match=r"^b: unexpected EOF$"):
         repository.restic(Repository("b", ""), "backup")

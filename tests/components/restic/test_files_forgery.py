@@ -10,9 +10,9 @@ import pytest
 
 from holdfast.components.restic.inventory import read_inventory
 from holdfast.components.restic.service import backups, receipts, repository, restoring, retention, settings, streams
-from holdfast.components.restic.service.repository import SHORT_LOCK_WAIT, restic, snapshots
+from holdfast.components.restic.service.repository import SHORT_LOCK_WAIT, list_snapshots, restic
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.model.probes import Output
 from tests.support.file_backups import WITH_RESTIC, read, write
@@ -35,7 +35,7 @@ def place(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> settings.Repository
 
 def files_of_new_server(uploads: Path, may_be_empty: bool = False) -> dict[str, str]:
     write(uploads)
-    restoring.first("app", may_be_empty)
+    restoring.restore_initial_files("app", may_be_empty)
     return read(uploads)
 
 
@@ -48,16 +48,16 @@ def test_a_forged_backup_is_not_restored_and_displaces_nothing(uploads: Path, pl
         backups.add_receipt(place, SHORT_LOCK_WAIT, tags)
     retention.expire(place)
     assert files_of_new_server(uploads) == {"old": "1"}
-    assert backups.back_up("app", [place], wait=SHORT_LOCK_WAIT) == {}
+    assert backups.back_up("app", [place], lock_wait=SHORT_LOCK_WAIT) == {}
     assert f'"parent":"{genuine_id}"' in restic(place, "snapshots", "--json", "latest")
     retention.expire(place)
     assert len(list(Path(place.repository, "snapshots").iterdir())) == 2, "the new backup and its receipt"
 
 
 def test_an_unsigned_backup_is_restored_once_it_is_accepted(uploads: Path, place: settings.Repository) -> None:
-    (backup,) = snapshots(place)
+    (backup,) = list_snapshots(place)
     restic(place, "forget", *backup.attachments)
-    with pytest.raises(Failed, match=f"not signed.*touch {uploads.parent}/accept-{backup.id}"):
+    with pytest.raises(HostError, match=f"not signed.*touch {uploads.parent}/accept-{backup.id}"):
         files_of_new_server(uploads, may_be_empty=True)
     (uploads.parent / f"accept-{backup.id}").touch()
     assert files_of_new_server(uploads) == {"old": "1"}
@@ -67,13 +67,13 @@ def test_an_incomplete_backup_is_flagged_and_replaces_no_complete_one(
     uploads: Path, place: settings.Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write(uploads, old="1", edited="before")
-    assert backups.back_up("app", [place], wait=SHORT_LOCK_WAIT) == {}
+    assert backups.back_up("app", [place], lock_wait=SHORT_LOCK_WAIT) == {}
     write(uploads, old="unreadable", edited="after", new="2")
     (uploads / "old").chmod(0)
     with monkeypatch.context() as patch:
         patch.setattr(backups, "no_symlinks_wrapper", lambda _: ("setpriv", "--bounding-set=-all"))
-        assert "uploads/old: permission denied" in backups.back_up("app", [place], wait=SHORT_LOCK_WAIT)["b"]
-    (listed,) = read_inventory(Output(0, records.text(backups.list_backups())))
+        assert "uploads/old: permission denied" in backups.back_up("app", [place], lock_wait=SHORT_LOCK_WAIT)["b"]
+    (listed,) = read_inventory(Output(0, records.to_json(backups.list_backups())))
     assert receipts.INCOMPLETE in listed.fault
     retention.expire(place)
     assert files_of_new_server(uploads) == {"old": "1", "edited": "after", "new": "2"}
@@ -82,7 +82,7 @@ def test_an_incomplete_backup_is_flagged_and_replaces_no_complete_one(
 def test_a_new_server_waits_for_a_repository_that_may_be_newer(uploads: Path, place: settings.Repository) -> None:
     silent = settings.Repository("far", "rest:https://127.0.0.1:1/", address=("127.0.0.1", 1))
     records.write(settings.SETTINGS, replace(settings.read_settings(), places=(place, silent)))
-    with pytest.raises(Failed, match="far does not answer"):
+    with pytest.raises(HostError, match="far does not answer"):
         files_of_new_server(uploads)
     assert files_of_new_server(uploads, may_be_empty=True) == {"old": "1"}
 
@@ -95,10 +95,10 @@ def test_a_new_server_whose_clock_is_behind_gets_its_files(uploads: Path, monkey
 
 def test_backups_go_on_into_a_repository_that_went_back_in_time(uploads: Path, place: settings.Repository) -> None:
     earlier = shutil.copytree(place.repository, uploads.parent / "earlier")
-    assert backups.back_up("app", [place], wait=SHORT_LOCK_WAIT) == {}
+    assert backups.back_up("app", [place], lock_wait=SHORT_LOCK_WAIT) == {}
     shutil.rmtree(place.repository)
     earlier.rename(place.repository)
-    assert backups.back_up("app", [place], wait=SHORT_LOCK_WAIT) == {}
+    assert backups.back_up("app", [place], lock_wait=SHORT_LOCK_WAIT) == {}
     shutil.rmtree(repository.CACHE)
     assert files_of_new_server(uploads) == {"new": "2"}
 
@@ -111,8 +111,8 @@ def test_no_stream_expires_while_the_last_restore_test_has_failed(
     records.write(settings.SETTINGS, replace(settings.read_settings(), stores=(store,)))
     for _ in range(3):
         streams.upload("b", "galera", streams.FULL, "all", (), ("echo",))
-    *_, second, third = snapshots(store)
+    *_, second, third = list_snapshots(store)
     for backup, passed, faults in ((second, "no", ["", FAILED_TEST, ""]), (third, "yes", [""])):
         streams.upload("b", "galera", "test", backup.id, (f"passed={passed}",), ("echo",))
         retention.expire(store)
-        assert [stream.fault for stream in snapshots(store) if stream.of] == faults
+        assert [stream.fault for stream in list_snapshots(store) if stream.of] == faults

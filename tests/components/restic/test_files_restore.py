@@ -26,8 +26,8 @@ from holdfast.components.restic.service.backups import back_up
 from holdfast.components.restic.service.retention import expired_files
 from holdfast.components.restic.service.rounds import back_up_all
 from holdfast.host import commands, disks, locks, records
-from holdfast.host.errors import Failed
-from holdfast.host.peers import background
+from holdfast.host.errors import HostError
+from holdfast.host.peers import run_in_background
 from holdfast.host.waiting import wait_until
 from holdfast.model.backup_schedule import DAY_S
 from holdfast.model.probes import Output, Reading, State
@@ -38,14 +38,14 @@ pytestmark = pytest.mark.slow
 
 
 def fail(*_: object) -> None:
-    raise Failed("the disk is full")
+    raise HostError("the disk is full")
 
 
 def cut_off(target: str) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(restoring, "restore_folders", fail)
-        with pytest.raises(Failed, match="full"):
-            restoring.restore("app", target, missing=False)
+        with pytest.raises(HostError, match="full"):
+            restoring.restore("app", target, only_missing=False)
 
 
 @WITH_RESTIC
@@ -54,9 +54,9 @@ def test_uploads_since_a_restore_that_was_cut_off_are_saved(
 ) -> None:
     cut_off("latest")
     (uploads / "since").write_text("3")
-    restoring.restore("app", "latest", missing=False)
+    restoring.restore("app", "latest", only_missing=False)
     assert read(uploads) == {"old": "1"}
-    restoring.restore("app", capsys.readouterr().out.split()[-1], missing=True)
+    restoring.restore("app", capsys.readouterr().out.split()[-1], only_missing=True)
     assert read(uploads) == {"old": "1", "new": "2", "since": "3"}
 
 
@@ -64,20 +64,20 @@ def test_uploads_since_a_restore_that_was_cut_off_are_saved(
 def test_uploads_between_two_restores_from_the_other_site_come_back_by_undo(uploads: Path, tmp_path: Path) -> None:
     theirs = shutil.copytree(tmp_path / "repository", tmp_path.with_suffix(".site2") / "repository")
     target = f"latest@{theirs.parent.name}"
-    restoring.restore("app", target, missing=True)
+    restoring.restore("app", target, only_missing=True)
     (uploads / "since").write_text("3")
     for _ in range(2):
-        restoring.restore("app", target, missing=False)
+        restoring.restore("app", target, only_missing=False)
     assert read(uploads) == {"old": "1"}
-    restoring.restore("app", repository.UNDO, missing=False)
+    restoring.restore("app", repository.UNDO, only_missing=False)
     assert read(uploads) == {"old": "1", "new": "2", "since": "3"}
 
 
 @WITH_RESTIC
 def test_an_undo_that_was_cut_off_is_completed_by_the_next(uploads: Path) -> None:
-    restoring.restore("app", "latest", missing=False)
+    restoring.restore("app", "latest", only_missing=False)
     cut_off(repository.UNDO)
-    restoring.restore("app", repository.UNDO, missing=False)
+    restoring.restore("app", repository.UNDO, only_missing=False)
     assert read(uploads) == {"new": "2"}
 
 
@@ -85,7 +85,7 @@ def test_an_undo_that_was_cut_off_is_completed_by_the_next(uploads: Path) -> Non
 def test_an_undo_does_not_return_to_a_restore_of_long_ago(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restoring, "REPEATED_WITHIN_S", 0)
     for target in ("latest", "latest", repository.UNDO):
-        restoring.restore("app", target, missing=False)
+        restoring.restore("app", target, only_missing=False)
     assert read(uploads) == {"old": "1"}
 
 
@@ -94,9 +94,9 @@ def test_a_restore_can_be_undone_also_after_it_was_cut_off_and_given_twice_more(
     cut_off("latest")
     write(uploads, old="")
     for _ in range(2):
-        restoring.restore("app", "latest", missing=False)
+        restoring.restore("app", "latest", only_missing=False)
         assert read(uploads) == {"old": "1"}
-    restoring.restore("app", repository.UNDO, missing=False)
+    restoring.restore("app", repository.UNDO, only_missing=False)
     assert read(uploads) == {"new": "2"}
 
 
@@ -105,10 +105,10 @@ def test_only_what_is_missing_is_restored_if_the_present_files_cannot_be_saved(
     uploads: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restoring, "back_up", lambda *_, **__: {"b": "the disk is full"})
-    with pytest.raises(Failed, match="nothing was changed: the disk is full"):
-        restoring.restore("app", "latest", missing=False)
+    with pytest.raises(HostError, match="nothing was changed: the disk is full"):
+        restoring.restore("app", "latest", only_missing=False)
     assert read(uploads) == {"new": "2"}
-    restoring.restore("app", "latest", missing=True)
+    restoring.restore("app", "latest", only_missing=True)
     assert read(uploads) == {"old": "1", "new": "2"}
 
 
@@ -120,11 +120,11 @@ def test_without_a_fitting_backup_nothing_is_changed(uploads: Path, tmp_path: Pa
         ("app", "2020-01-01T00:00:00+00:00"): "is that old",
     }
     for (name, target), why in refused.items():
-        with pytest.raises(Failed, match=why):
-            restoring.restore(name, target, missing=False)
+        with pytest.raises(HostError, match=why):
+            restoring.restore(name, target, only_missing=False)
     (tmp_path / "KEY").write_text("another key")
-    with pytest.raises(Failed, match=r"that old; b: .*wrong password"):
-        restoring.restore("app", "latest", missing=False)
+    with pytest.raises(HostError, match=r"that old; b: .*wrong password"):
+        restoring.restore("app", "latest", only_missing=False)
     assert read(uploads) == {"new": "2"}
 
 
@@ -136,7 +136,7 @@ def test_the_second_host_backs_up_a_shared_folder_while_the_first_one_does_not(u
 
     def hosts_after_a_backup(late_s: float) -> list[str]:
         assert back_up_all(second.places, late_s) == {}
-        return [each.host for each in repository.snapshots(second.places[0])]
+        return [each.host for each in repository.list_snapshots(second.places[0])]
 
     records.write(settings.SETTINGS, second)
     progress.set_restore_status("app")
@@ -152,7 +152,7 @@ def test_the_second_host_backs_up_a_shared_folder_while_the_first_one_does_not(u
     uploads.mkdir()
     assert hosts_after_a_backup(0.001) == ["a", "a", "b (shared)"]
     records.write(settings.SETTINGS, first)
-    restoring.restore("app", "latest", missing=False)
+    restoring.restore("app", "latest", only_missing=False)
     assert read(uploads) == {"new": "2", "later": "3"}
 
 
@@ -177,8 +177,8 @@ def test_a_new_server_follows_no_link_that_another_host_puts_into_a_shared_folde
     (uploads / "link").symlink_to("a")
     with (uploads / "holes").open("w") as file:
         file.truncate(20_000_000)
-    assert back_up("app", [place], wait=repository.SHORT_LOCK_WAIT) == {}
-    backup = repository.snapshots(place)[-1]
+    assert back_up("app", [place], lock_wait=repository.SHORT_LOCK_WAIT) == {}
+    backup = repository.list_snapshots(place)[-1]
     write(uploads)
 
     def swap() -> None:
@@ -186,11 +186,11 @@ def test_a_new_server_follows_no_link_that_another_host_puts_into_a_shared_folde
         (uploads / "z").rename(uploads / "y")
         (uploads / "z").symlink_to(tmp_path / "programs")
 
-    background(swap)
-    with suppress(Failed):
-        restoring.restore_folders(place, backup, own, missing=False)
+    run_in_background(swap)
+    with suppress(HostError):
+        restoring.restore_folders(place, backup, own, only_missing=False)
     assert read(tmp_path / "programs") == {"program": "genuine"}
-    restoring.restore_folders(place, backup, own, missing=False)
+    restoring.restore_folders(place, backup, own, only_missing=False)
     assert (read(uploads / "z"), (uploads / "link").readlink()) == ({"program": "of the application"}, Path("a"))
     assert (uploads / "holes").stat().st_blocks < 1000
 
@@ -214,8 +214,8 @@ def test_a_backup_that_outlasts_its_turn_holds_up_no_other_one_and_still_ends(
     with (uploads / "holes").open("w") as file:
         file.truncate(2 * shutil.disk_usage(uploads).total)
     monkeypatch.setattr(rounds, "TURN_S", 0)
-    running = dict[str, rounds.Backup]()
-    with locks.locked(progress.application_lock("a-slow-one"), 0):
+    running = dict[str, rounds.RunningBackup]()
+    with locks.hold_lock(progress.application_lock("a-slow-one"), 0):
         assert rounds.run_round(running, known.places) == {}
         wait_until("the other backup", lambda: "app" not in running or running["app"].outcome.done(), 600)
         assert rounds.run_round(running, ()) == {}
@@ -227,7 +227,7 @@ def test_a_backup_that_outlasts_its_turn_holds_up_no_other_one_and_still_ends(
     running["a-slow-one"].outcome.result(600)
     assert rounds.run_round(running, ()) == {}
     assert Code.BACKUP_OVERDUE not in reading().warnings
-    made = [(each.application, each.files) for each in repository.snapshots(known.places[0])]
+    made = [(each.application, each.files) for each in repository.list_snapshots(known.places[0])]
     assert made == [("app", 1), ("app", 1), ("a-slow-one", 1)]
 
 
@@ -239,14 +239,14 @@ def test_forged_duplicates_make_prune_delete_no_real_data(uploads: Path, tmp_pat
     twins = [shutil.copytree(root, tmp_path / f"twin{number}") for number in range(5)]
     (uploads / "new").write_text(text := os.urandom(50_000).hex())
     for each in (root, *twins):
-        back_up("app", [replace(place, repository=str(each))], wait=repository.SHORT_LOCK_WAIT)
+        back_up("app", [replace(place, repository=str(each))], lock_wait=repository.SHORT_LOCK_WAIT)
     for twin in twins:
         with max(twin.glob("data/*/*"), key=lambda each: each.stat().st_size).open("r+b") as pack:
             pack.write(bytes(1000))
         for part in ("data", "index"):
             shutil.copytree(twin / part, root / part, dirs_exist_ok=True)
     # One time in six restic keeps the real one by chance.
-    with suppress(Failed):
+    with suppress(HostError):
         pruning.prune(place)
     assert repository.restic(place, "dump", "latest", str(uploads / "new")) == text
 
@@ -262,7 +262,7 @@ def test_the_backups_of_a_host_that_stood_in_expire_behind_those_of_the_first_on
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as a folder's owner")
 def test_files_are_not_called_restored_when_the_process_that_moves_them_is_killed(tmp_path: Path) -> None:
-    with pytest.raises(Failed, match="was killed"):
+    with pytest.raises(HostError, match="was killed"):
         placing.run_as_owner(tmp_path.stat(), tmp_path, lambda: os.kill(os.getpid(), signal.SIGKILL))
 
 
@@ -272,7 +272,7 @@ def test_files_that_do_not_fit_are_refused(uploads: Path, tmp_path: Path, monkey
     write(tmp_path / "restoring-killed", half="1")
     monkeypatch.setattr(placing, "ROOT", tmp_path)
     monkeypatch.setattr(disks, "ROOM_MIB", shutil.disk_usage(uploads).total // disks.MIB)
-    with pytest.raises(Failed, match="free disk space, and run it again"):
+    with pytest.raises(HostError, match="free disk space, and run it again"):
         placing.restore_via_staging(place, ("restore", f"latest:{uploads}"), uploads, ("--delete",), uploads.stat())
     assert (read(uploads), (tmp_path / "restoring-killed").exists()) == ({"new": "2"}, False)
 
@@ -280,7 +280,7 @@ def test_files_that_do_not_fit_are_refused(uploads: Path, tmp_path: Path, monkey
 @WITH_RESTIC
 def test_a_restore_of_missing_files_says_how_many_came(uploads: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for words in (f"restored in {uploads}: 1", "nothing was restored"):
-        restoring.restore("app", "latest", missing=True)
+        restoring.restore("app", "latest", only_missing=True)
         assert words in capsys.readouterr().out
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.components.restic.service import repository
 from holdfast.components.restic.service.settings import Repository
-from holdfast.host.errors import TimedOut
+from holdfast.host.errors import TimedOutError
 
 ONE, OTHER = "a" * 64, "b" * 64
 
@@ -24,7 +24,7 @@ def test_a_listing_goes_on_while_snapshots_arrive(
         if not left:
             return "[]"
         (folder / left.pop(0)).touch()
-        raise TimedOut(f"no answer in {timeout_s} s")
+        raise TimedOutError(f"no answer in {timeout_s} s")
 
     monkeypatch.setattr(repository, "CACHE", str(tmp_path))
     monkeypatch.setattr(repository, "restic", slow)

@@ -7,49 +7,61 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.rsync.service import copying
-from holdfast.components.rsync.service.steps import State, Step, next_step
+from holdfast.components.rsync.service.steps import FolderState, Step, next_step
 from holdfast.host import disks, quarantine
 from holdfast.model.site_state import Term
 
-FOLLOWING = State(1, is_open=False, follows=True)
+FOLLOWING = FolderState(1, is_open=False, follows=True)
 
 
 @pytest.mark.parametrize(
     ("term", "own", "far", "step"),
     [
-        pytest.param(Term(1, "there"), State(), State(1, opened=1), Step.CLOSE, id="a new standby"),
-        pytest.param(Term(1, "there"), FOLLOWING, State(1, opened=1), Step.COPY, id="following"),
-        pytest.param(Term(2, "here"), FOLLOWING, State(1, opened=1), Step.WAIT, id="the old site is still open"),
-        pytest.param(Term(2, "here"), FOLLOWING, State(2, False, opened=1), Step.COPY_AND_OPEN, id="it has closed"),
-        pytest.param(Term(2, "there"), State(2, False, opened=1), FOLLOWING, Step.WAIT, id="handing over"),
-        pytest.param(Term(3, "here"), State(2, False, opened=1), State(3, False), Step.OPEN, id="taken back"),
-        pytest.param(Term(2, "here", True), FOLLOWING, State(1, opened=1), Step.OPEN, id="the other site is lost"),
-        pytest.param(Term(1, "there"), State(2, opened=2), State(1, opened=1), Step.WAIT, id="this host is late"),
-        pytest.param(Term(2, "here"), State(2, opened=2), State(2, False, opened=1), Step.WAIT, id="in charge"),
+        pytest.param(Term(1, "there"), FolderState(), FolderState(1, opened=1), Step.CLOSE, id="a new standby"),
+        pytest.param(Term(1, "there"), FOLLOWING, FolderState(1, opened=1), Step.COPY, id="following"),
+        pytest.param(
+            Term(2, "here"), FOLLOWING, FolderState(1, opened=1), Step.WAIT, id="the old site is still open"
+        ),
+        pytest.param(
+            Term(2, "here"), FOLLOWING, FolderState(2, False, opened=1), Step.COPY_AND_OPEN, id="it has closed"
+        ),
+        pytest.param(Term(2, "there"), FolderState(2, False, opened=1), FOLLOWING, Step.WAIT, id="handing over"),
+        pytest.param(
+            Term(3, "here"), FolderState(2, False, opened=1), FolderState(3, False), Step.OPEN, id="taken back"
+        ),
+        pytest.param(
+            Term(2, "here", True), FOLLOWING, FolderState(1, opened=1), Step.OPEN, id="the other site is lost"
+        ),
+        pytest.param(
+            Term(1, "there"), FolderState(2, opened=2), FolderState(1, opened=1), Step.WAIT, id="this host is late"
+        ),
+        pytest.param(
+            Term(2, "here"), FolderState(2, opened=2), FolderState(2, False, opened=1), Step.WAIT, id="in charge"
+        ),
     ],
 )
-def test_the_next_step(term: Term, own: State, far: State, step: Step) -> None:
+def test_the_next_step(term: Term, own: FolderState, far: FolderState, step: Step) -> None:
     assert next_step("here", term, own, {"z": far.report()})[0] is step
 
 
 @pytest.mark.parametrize(
     ("own", "origin", "may"),
     [
-        pytest.param(State(origin="new"), "first", True, id="a new standby"),
-        pytest.param(State(until=5, origin="first"), "first", True, id="following"),
-        pytest.param(State(until=5, origin="first"), "new", False, id="the other folder was made again"),
-        pytest.param(State(opened=1, origin="first"), "new", False, id="the same, after a switch"),
-        pytest.param(State(until=5), "new", False, id="the same, after an upgrade"),
+        pytest.param(FolderState(origin="new"), "first", True, id="a new standby"),
+        pytest.param(FolderState(until=5, origin="first"), "first", True, id="following"),
+        pytest.param(FolderState(until=5, origin="first"), "new", False, id="the other folder was made again"),
+        pytest.param(FolderState(opened=1, origin="first"), "new", False, id="the same, after a switch"),
+        pytest.param(FolderState(until=5), "new", False, id="the same, after an upgrade"),
     ],
 )
-def test_files_are_replaced_only_from_their_own_origin(own: State, origin: str, may: bool) -> None:
-    assert own.may_copy(State(origin=origin).report()) is may
+def test_files_are_replaced_only_from_their_own_origin(own: FolderState, origin: str, may: bool) -> None:
+    assert own.may_copy(FolderState(origin=origin).report()) is may
 
 
 @pytest.mark.parametrize(("copied", "counts_on"), [(6, False), (7, True), (8, False)])
 def test_a_source_that_went_back_in_time_never_catches_up(copied: int, counts_on: bool) -> None:
     standby = [replace(FOLLOWING, generation=(0, passes)).report() for passes in (copied, copied - 1)]
-    assert State(1, opened=1, generation=(0, 7)).is_copied(standby) is counts_on
+    assert FolderState(1, opened=1, generation=(0, 7)).is_copied(standby) is counts_on
 
 
 @pytest.mark.parametrize(
@@ -70,7 +82,7 @@ def test_the_oldest_replaced_files_give_way(
 
 
 def test_a_new_folder_is_no_second_writer() -> None:
-    new = State().report()
+    new = FolderState().report()
     assert not new.writes
     assert not new.fenced
-    assert State(term=1).report().writes
+    assert FolderState(term=1).report().writes

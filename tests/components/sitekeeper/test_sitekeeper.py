@@ -9,7 +9,7 @@ import pytest
 from holdfast.components.sitekeeper.readings import read_site
 from holdfast.components.sitekeeper.service import __main__ as keeper
 from holdfast.host import records, sites
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.probes import Output
 from holdfast.model.site_state import FRESH_S, WRITING, Message, Report, SiteView, Term
 
@@ -71,7 +71,7 @@ def test_a_term_of_an_unknown_site_is_ignored() -> None:
 
 def test_a_damaged_term_is_not_taken_for_the_first() -> None:
     keeper.KEPT.write_text('{"number": 2')
-    with pytest.raises(records.Malformed):
+    with pytest.raises(records.MalformedError):
         keeper.read_term(keeper.KEPT)
 
 
@@ -80,9 +80,9 @@ def test_a_report_is_passed_on_until_it_expires_or_is_withdrawn(tmp_path: Path) 
     sites.report("database", REPORT)
     assert keeper.reconcile(SETTINGS, NORTH, {}).reports == {"database": REPORT}
     os.utime(path, (0, time.time() - FRESH_S))
-    assert sites.fresh_report("database") is None
+    assert sites.read_fresh_report("database") is None
     path.write_text("{}")
-    assert sites.fresh_report("database") is None
+    assert sites.read_fresh_report("database") is None
     sites.report("database", None)
     assert not path.exists()
 
@@ -92,10 +92,10 @@ def test_programs_refuse_a_view_that_is_missing_damaged_or_old(tmp_path: Path) -
         tmp_path / "view.json",
         SiteView(time.time(), NORTH, True, {"a": Message(NORTH, True, {"db": REPORT})}),
     )
-    for text in (None, "{", records.text(SiteView(time.time() - FRESH_S - 1, NORTH, True, {}))):
+    for text in (None, "{", records.to_json(SiteView(time.time() - FRESH_S - 1, NORTH, True, {}))):
         if text:
             path.write_text(text)
-        with pytest.raises(Failed, match="does not report which site is in charge"):
+        with pytest.raises(HostError, match="does not report which site is in charge"):
             sites.view()
     records.write(path, view)
     assert sites.view() == view
@@ -105,5 +105,5 @@ def test_programs_refuse_a_view_that_is_missing_damaged_or_old(tmp_path: Path) -
 def test_the_open_folder_of_a_lost_site_is_no_second_writer(lost: bool, writing: str) -> None:
     term, near = Term(2, "south", lost), {"database": "a", "files": "a"}
     view = SiteView(1.0, term, False, {"a": Message(term, False, dict.fromkeys(near, REPORT))})
-    output = Output(0, f"1\n{records.text(view)}", "")
+    output = Output(0, f"1\n{records.to_json(view)}", "")
     assert read_site(output, "north", near, {}, ["files"]).facts[WRITING] == writing

@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.components.valkey.service import sentinel, server, switchover
 from holdfast.components.valkey.service.cache import Cache, CacheSettings
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 FACTS = CacheSettings(
     group="cache",
@@ -43,7 +43,7 @@ class Tool(Cache):
         self.sentinels: dict[str, dict[str, str]] = {}
         self.servers: dict[str, dict[str, str]] = {"10.5.0.2": {"role": "slave"}}
 
-    def put(self, path: Path, text: str) -> None:
+    def write_file(self, path: Path, text: str) -> None:
         path.write_text(text)
 
     def sentinel_fields(self, address: str) -> dict[str, str]:
@@ -132,7 +132,7 @@ def test_an_empty_server_does_not_lead_while_another_may_have_data(
     monkeypatch.setattr(server, "PEERS_TIMEOUT_S", 0.1)
     tool.manifest.unlink()
     tool.servers = dict(zip(FACTS.data[1:], others, strict=True))
-    with pytest.raises(Failed, match="this server is empty"):
+    with pytest.raises(HostError, match="this server is empty"):
         tool.follows()
     tool.servers = {"10.5.0.2": EMPTY_REPLICA}
     assert tool.follows() == ""
@@ -146,16 +146,16 @@ def test_a_reverted_primary_does_not_lead(tool: Tool, monkeypatch: pytest.Monkey
     monkeypatch.setattr(server, "PEERS_TIMEOUT_S", 0.1)
     os.utime(tool.manifest, (1000, 1000))
     tool.servers = {}
-    with pytest.raises(Failed, match="may have newer data"):
+    with pytest.raises(HostError, match="may have newer data"):
         tool.follows()
     tool.servers = {"10.5.0.2": restarted_replica(2000)}
     empty = {"role": "slave", "master_link_down_since_seconds": "-1"}
     for third in (restarted_replica(2001), restarted_replica(500), empty, {}):
         tool.servers["10.5.0.3"] = third
-        with pytest.raises(Failed, match="older than a replica's"):
+        with pytest.raises(HostError, match="older than a replica's"):
             tool.follows()
     tool.servers["10.5.0.3"] = {"role": "master"}
-    with pytest.raises(Failed, match="promoted meanwhile"):
+    with pytest.raises(HostError, match="promoted meanwhile"):
         server.require_current_copy(tool)
     tool.servers["10.5.0.3"] = restarted_replica(1001)
     assert tool.follows() == "", "one replica agrees with it"

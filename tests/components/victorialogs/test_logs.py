@@ -11,7 +11,7 @@ import pytest
 from holdfast.cli.logs import _parse_time_or_age, units_of
 from holdfast.components.victorialogs.search import read_lines, to_logsql
 from holdfast.components.victorialogs.service.upkeep import (
-    Server,
+    LogServerClient,
     archive_hours,
     find_missing,
     parse_timestamp,
@@ -90,14 +90,14 @@ def test_two_hosts_keep_what_every_host_sends() -> None:
 
 def test_the_image_of_a_lab_has_the_server_built() -> None:
     made = build_design(TEXT)
-    (command,) = made.commands_ahead()
+    (command,) = made.package_only_commands()
     steps = [part for part in made.parts[Member("victorialogs", "b")] if isinstance(part, Step)]
     assert [step.argv for step in steps] == [command]
 
 
 def test_lines_are_found_by_layer_component_or_not_at_all() -> None:
     made = build_design(TEXT)
-    assert units_of(made, "shop") == units_of(made, made.serving("shop")) == ("app-shop.service",)
+    assert units_of(made, "shop") == units_of(made, made.member_name_for("shop")) == ("app-shop.service",)
     assert "patroni.service" in units_of(made, "database")
     with pytest.raises(UsageError, match="--app shoop: no layer or component has that name"):
         units_of(made, "shoop")
@@ -169,5 +169,5 @@ def test_an_archived_hour_never_shrinks(tmp_path: Path, lines: int, kept: int) -
     (day := tmp_path / "1970-01-01").mkdir()
     (day / "00.10.jsonl.gz").touch()
     server = SimpleNamespace(counts=lambda *_: {(("a", ""), 0): lines}, lines=lambda _: ())
-    archive_hours(cast(Server, server), tmp_path, 7200)
+    archive_hours(cast(LogServerClient, server), tmp_path, 7200)
     assert [each.name for each in day.iterdir()] == [f"00.{kept}.jsonl.gz"]

@@ -21,7 +21,7 @@ from holdfast.components.watcher.service.values import (
     HostIdentity,
     LeaderKey,
     MemberKey,
-    Observed,
+    Observations,
     Snapshot,
     SyncKey,
     Txn,
@@ -40,17 +40,17 @@ LEAD = LeaderKey("a", 40)
 SYNC = SyncKey("a", ("b", "c"), 1, 50, '{"leader":"a","quorum":1,"sync_standby":"b,c"}')
 DOUBTS = {name: WatcherKey("a", 40, 60) for name in ("b", "c")}
 VIEW = Snapshot(LEAD, SYNC, {}, DOUBTS)
-GONE = Observed(frozenset("a"), frozenset("a"), waited=True)
+GONE = Observations(frozenset("a"), frozenset("a"), waited=True)
 FENCE = Fence("a", 40)
 
 
 def test_a_leader_that_is_heard_is_left_alone() -> None:
-    assert decide(ME, replace(VIEW, doubts={}), None, Observed()).act == "rest"
+    assert decide(ME, replace(VIEW, doubts={}), None, Observations()).action == "rest"
 
 
 def test_a_silent_leader_is_doubted_first_and_only_under_its_present_revision() -> None:
     decision = decide(ME, replace(VIEW, doubts={"b": WatcherKey("a", 39, 9)}), None, GONE)
-    assert decision.act == "doubt"
+    assert decision.action == "doubt"
     assert decision.txn
     assert decision.txn.leased, "the doubt of a host that falls silent itself must end"
     assert decision.txn.guards == (Compare("db:leader", 40),)
@@ -71,15 +71,17 @@ def test_a_silent_leader_is_doubted_first_and_only_under_its_present_revision() 
 )
 def test_it_stays_out_and_says_why(me: HostIdentity, view: Snapshot, why: str) -> None:
     decision = decide(me, view, None, GONE)
-    assert decision.act == "rest"
-    assert why in decision.why
+    assert decision.action == "rest"
+    assert why in decision.reason
 
 
 def test_a_doubted_leader_that_is_alive_answers_once() -> None:
     accused = replace(ME, name="a")
-    decision = decide(accused, VIEW, None, Observed())
-    assert decision.act == "answer"
-    assert decide(accused, replace(VIEW, answers={"a": WatcherKey("a", 40, 61)}), None, Observed()).act == "rest"
+    decision = decide(accused, VIEW, None, Observations())
+    assert decision.action == "answer"
+    assert (
+        decide(accused, replace(VIEW, answers={"a": WatcherKey("a", 40, 61)}), None, Observations()).action == "rest"
+    )
 
 
 ANSWERED = replace(VIEW, answers={"a": WatcherKey("a", 40, 61)})
@@ -114,28 +116,28 @@ def test_a_leader_that_only_the_dcs_reaches_gives_the_lead_up_when_commits_are_s
     me: HostIdentity, view: Snapshot, act: str
 ) -> None:
     accused = replace(me, name="a")
-    assert decide(accused, view, None, Observed(isolated=True)).act == act
-    assert decide(accused, view, None, Observed()).act in ("rest", "answer"), "not at once"
+    assert decide(accused, view, None, Observations(isolated=True)).action == act
+    assert decide(accused, view, None, Observations()).action in ("rest", "answer"), "not at once"
 
 
 def test_an_answer_that_was_taken_back_keeps_nobody_from_deposing() -> None:
     accused = replace(ME, name="a")
-    given_up = decide(accused, ANSWERED, None, Observed(isolated=True)).txn
+    given_up = decide(accused, ANSWERED, None, Observations(isolated=True)).txn
     assert given_up == Txn((Compare("our:answer/a", 61),), (), ("our:answer/a",))
-    assert decide(ME, ANSWERED, None, GONE).act == "rest"
-    assert decide(ME, replace(ANSWERED, answers={}), None, GONE).act == "fence"
+    assert decide(ME, ANSWERED, None, GONE).action == "rest"
+    assert decide(ME, replace(ANSWERED, answers={}), None, GONE).action == "fence"
 
 
 def test_it_fences_then_promises_then_deposes() -> None:
-    assert decide(ME, VIEW, None, GONE).act == "fence"
-    assert decide(ME, VIEW, FENCE, GONE).act == "fence", "the rules are not seen in force yet"
+    assert decide(ME, VIEW, None, GONE).action == "fence"
+    assert decide(ME, VIEW, FENCE, GONE).action == "fence", "the rules are not seen in force yet"
     asked = decide(ME, VIEW, FENCE, replace(GONE, secured=True))
-    assert asked.act == "promise"
+    assert asked.action == "promise"
     alone = replace(VIEW, promises={"b": WatcherKey("a", 40, 70)})
-    assert decide(ME, alone, FENCE, GONE).why == "1 of 2 needed voters have fenced a"
+    assert decide(ME, alone, FENCE, GONE).reason == "1 of 2 needed voters have fenced a"
     both = replace(VIEW, promises={"b": WatcherKey("a", 40, 70), "c": WatcherKey("a", 40, 71)})
     decision = decide(ME, both, FENCE, GONE)
-    assert decision.act == "depose"
+    assert decision.action == "depose"
     assert decision.txn
     assert decision.txn.deletes == ("db:leader",)
     assert set(decision.txn.guards) == {
@@ -149,24 +151,24 @@ def test_it_fences_then_promises_then_deposes() -> None:
 
 def test_a_promise_of_another_revision_does_not_count() -> None:
     old = replace(VIEW, promises={"b": WatcherKey("a", 40, 70), "c": WatcherKey("a", 39, 71)})
-    assert decide(ME, old, FENCE, GONE).act == "rest"
+    assert decide(ME, old, FENCE, GONE).action == "rest"
 
 
 def test_the_promise_goes_before_the_fence() -> None:
-    heard = Observed()
+    heard = Observations()
     promised = replace(VIEW, promises={"b": WatcherKey("a", 40, 70)})
     taken = decide(ME, promised, FENCE, heard)
-    assert taken.act == "retract"
+    assert taken.action == "retract"
     assert taken.txn
     assert Compare("db:leader", 40) in taken.txn.guards, "not after it helped to depose"
-    assert decide(ME, VIEW, replace(FENCE, asked=0), heard).act == "retract", "a request may be under way"
+    assert decide(ME, VIEW, replace(FENCE, asked=0), heard).action == "retract", "a request may be under way"
     written = replace(VIEW, promises={"b": WatcherKey("", 0, 72)})
-    assert decide(ME, written, replace(FENCE, asked=0), heard).act == "unfence"
-    assert decide(ME, written, replace(FENCE, asked=900_000), heard).act == "unfence", "the dcs was emptied"
+    assert decide(ME, written, replace(FENCE, asked=0), heard).action == "unfence"
+    assert decide(ME, written, replace(FENCE, asked=900_000), heard).action == "unfence", "the dcs was emptied"
 
 
 def test_an_unused_fence_ends_in_time() -> None:
-    assert decide(ME, VIEW, FENCE, replace(GONE, expired=True)).act == "unfence"
+    assert decide(ME, VIEW, FENCE, replace(GONE, expired=True)).action == "unfence"
 
 
 @pytest.mark.parametrize(
@@ -184,18 +186,18 @@ def test_an_unused_fence_ends_in_time() -> None:
 def test_a_fence_that_deposed_stands_until_the_old_host_is_a_replica(there: MemberKey | None, act: str) -> None:
     standings = {"b": MemberKey("replica", "streaming", 2, 85), "c": MemberKey("primary", "running", 2, 85)}
     view = Snapshot(LeaderKey("c", 80), replace(SYNC, leader="c"), standings | ({"a": there} if there else {}))
-    assert decide(ME, view, FENCE, Observed()).act == act
+    assert decide(ME, view, FENCE, Observations()).action == act
 
 
 @pytest.mark.parametrize(("own", "act"), [(1, "unfence"), (2, "rest")])
 def test_a_leader_that_took_its_key_again_is_believed_unless_a_later_timeline_is_known(own: int, act: str) -> None:
     standings = {"b": MemberKey("replica", "streaming", own, 85), "a": MemberKey("primary", "running", 1, 85)}
-    assert decide(ME, Snapshot(LeaderKey("a", 80), SYNC, standings), FENCE, Observed()).act == act
+    assert decide(ME, Snapshot(LeaderKey("a", 80), SYNC, standings), FENCE, Observations()).action == act
 
 
 def test_a_promise_without_a_fence_is_kept() -> None:
     view = replace(VIEW, promises={"b": WatcherKey("a", 40, 70)})
-    assert decide(ME, view, None, Observed()).act == "fence"
+    assert decide(ME, view, None, Observations()).action == "fence"
 
 
 # The gateway's JSON
@@ -272,14 +274,14 @@ def test_the_fence_cuts_one_direction_only() -> None:
 
 def test_a_stop_of_this_host_is_not_held_against_the_others() -> None:
     found = heartbeats.Heartbeats(settings_of("b"))
-    found.heard["a"] -= 5.0
-    assert found.silent(4.0) == {"a"}
-    found.forgive(4.5)
-    assert not found.silent(1.0)
-    assert found.stops == 1
-    found.heard["a"] -= 5.0
-    found.beaten -= 1.0
-    assert not found.silent(4.0), "it has not even sent its own beats"
+    found.alive_at["a"] -= 5.0
+    assert found.silent_peers(4.0) == {"a"}
+    found.discount_pause(4.5)
+    assert not found.silent_peers(1.0)
+    assert found.pause_count == 1
+    found.alive_at["a"] -= 5.0
+    found.last_loop_at -= 1.0
+    assert not found.silent_peers(4.0), "it has not even sent its own beats"
 
 
 def test_a_refused_connection_is_a_sign_of_life() -> None:

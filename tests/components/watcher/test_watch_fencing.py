@@ -12,7 +12,15 @@ from holdfast.components.watcher.service.dcs import Dcs
 from holdfast.components.watcher.service.heartbeats import Heartbeats
 from holdfast.components.watcher.service.local import LocalDatabase
 from holdfast.components.watcher.service.self_fencing import SelfFencing
-from holdfast.components.watcher.service.values import Fence, LeaderKey, Observed, Snapshot, SyncKey, Txn, WatcherKey
+from holdfast.components.watcher.service.values import (
+    Fence,
+    LeaderKey,
+    Observations,
+    Snapshot,
+    SyncKey,
+    Txn,
+    WatcherKey,
+)
 from holdfast.host import commands
 from holdfast.host.dcs import DcsError
 from tests.support.watcher import HOSTS, settings_of
@@ -20,7 +28,7 @@ from tests.support.watcher import HOSTS, settings_of
 DOUBTED = Snapshot(
     LeaderKey("a", 40), SyncKey("a", ("b", "c"), 1, 50), doubts=dict.fromkeys("bc", WatcherKey("a", 40, 60))
 )
-GONE = Observed(frozenset("a"), frozenset("a"), waited=True)
+GONE = Observations(frozenset("a"), frozenset("a"), waited=True)
 
 
 class Voter(Dcs):
@@ -36,7 +44,7 @@ class Voter(Dcs):
             settings, self, heartbeats, local, SelfFencing(settings, heartbeats, local, print)
         )
 
-    def look(self) -> Snapshot:
+    def read_snapshot(self) -> Snapshot:
         if "look" in self.silent:
             raise DcsError("silent")
         return self.snapshot
@@ -58,7 +66,7 @@ class Voter(Dcs):
         return f"ip daddr {HOSTS['a']} " in self.rules
 
     def step(self) -> str:
-        return self.watcher._step(replace(GONE, secured=self.watcher.secured)).act
+        return self.watcher._step(replace(GONE, secured=self.watcher.secured)).action
 
 
 @pytest.fixture
@@ -109,21 +117,21 @@ def test_without_the_dcs_a_fence_is_neither_set_nor_lifted(voter: Voter) -> None
     voter.silent = set()
     voter.step()
     voter.silent = {"look"}
-    assert (voter.watcher._step(Observed()).act, voter.fences) == ("rest", True)
+    assert (voter.watcher._step(Observations()).action, voter.fences) == ("rest", True)
 
 
 def test_a_fence_that_cannot_be_lifted_stays_on_disk(voter: Voter) -> None:
     voter.step()
     voter.failing = {"-f": 1}
-    assert (voter.watcher._step(Observed()).act, saved()) == ("rest", Fence("a", 40))
+    assert (voter.watcher._step(Observations()).action, saved()) == ("rest", Fence("a", 40))
     voter.failing = {}
-    assert (voter.watcher._step(Observed()).act, saved(), voter.fences) == ("unfence", None, False)
+    assert (voter.watcher._step(Observations()).action, saved(), voter.fences) == ("unfence", None, False)
 
 
 def test_a_removal_that_timed_out_may_have_worked_so_the_fence_is_set_again(voter: Voter) -> None:
     voter.step()
     voter.failing = {"-f": commands.TIMED_OUT}
-    voter.watcher._step(Observed())
+    voter.watcher._step(Observations())
     voter.failing, voter.rules = {}, ""
     assert (voter.step(), voter.fences, voter.written) == ("fence", True, [])
 
@@ -139,11 +147,11 @@ def test_a_promise_brings_back_a_fence_whose_file_is_damaged(voter: Voter) -> No
     fencing.FENCE_FILE.write_text('{"target": "a"')
     voter.watcher.restore()
     voter.snapshot = replace(DOUBTED, doubts={}, promises={"b": WatcherKey("a", 40, 61)})
-    assert (voter.watcher._step(Observed()).act, voter.fences) == ("fence", True)
+    assert (voter.watcher._step(Observations()).action, voter.fences) == ("fence", True)
 
 
 def test_rules_that_somebody_has_flushed_are_loaded_again(voter: Voter) -> None:
     voter.step()
     voter.rules = ""
-    voter.watcher._recheck(voter.watcher.checked + watcher.RECHECK_S + 1)
+    voter.watcher._verify_fence_rules(voter.watcher.fence_checked_at + watcher.RECHECK_S + 1)
     assert voter.fences

@@ -18,7 +18,7 @@ from holdfast.components.watcher.readings import read_watch
 from holdfast.components.watcher.service import hangs
 from holdfast.components.watcher.service.crashes import REAP_TIMEOUT_S, wait_until_reaped
 from holdfast.components.watcher.service.local import LocalDatabase
-from holdfast.components.watcher.service.protocol import role_of
+from holdfast.components.watcher.service.protocol import determine_role
 from holdfast.components.watcher.service.values import DatabaseRole, HostIdentity, LeaderKey, Snapshot, SyncKey
 from holdfast.host import killing
 from holdfast.model.probes import Output, State
@@ -62,15 +62,15 @@ def test_it_is_killed_only_when_somebody_can_take_over(role: DatabaseRole, why: 
 
 def test_it_is_killed_at_most_once_in_five_minutes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hangs, "KILL_FILE", tmp_path / "killed.json")
-    assert not hangs.reason_to_spare(LEADER, NOW, hangs.killed_ago_s())
+    assert not hangs.reason_to_spare(LEADER, NOW, hangs.seconds_since_last_kill())
     (tmp_path / "killed.json").write_text(f'{{"at": {time.time() - 200}, "why": "it hung"}}')
-    assert "at most once" in hangs.reason_to_spare(LEADER, NOW, hangs.killed_ago_s()), (
+    assert "at most once" in hangs.reason_to_spare(LEADER, NOW, hangs.seconds_since_last_kill()), (
         "also by a service that was restarted"
     )
     (tmp_path / "killed.json").write_text(f'{{"at": {time.time() - 301}, "why": "it hung"}}')
-    assert not hangs.reason_to_spare(LEADER, NOW, hangs.killed_ago_s())
+    assert not hangs.reason_to_spare(LEADER, NOW, hangs.seconds_since_last_kill())
     (tmp_path / "killed.json").write_text("{")
-    assert not hangs.reason_to_spare(LEADER, NOW, hangs.killed_ago_s())
+    assert not hangs.reason_to_spare(LEADER, NOW, hangs.seconds_since_last_kill())
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_what_a_database_is_to_the_cluster(
     me: str, voters: tuple[str, ...], quorum: int, leads: bool, spare: bool
 ) -> None:
     view = Snapshot(LeaderKey("a", 4), SyncKey("a", voters, quorum, 5))
-    assert role_of(HostIdentity(me, ("a", "b", "c")), view, NOW) == DatabaseRole("a", leads, spare, at=NOW)
+    assert determine_role(HostIdentity(me, ("a", "b", "c")), view, NOW) == DatabaseRole("a", leads, spare, at=NOW)
 
 
 # Greetings
@@ -222,15 +222,15 @@ def test_a_process_that_is_not_the_databases_is_not_killed(
 ) -> None:
     chief, _ = family
     (tmp_path / "elsewhere").mkdir()
-    assert "nothing was killed" in killing.end(chief.pid, tmp_path / "elsewhere" / "pid")
+    assert "nothing was killed" in killing.kill_with_children(chief.pid, tmp_path / "elsewhere" / "pid")
     assert alive(chief.pid)
     chief.kill()
     chief.wait()
-    assert "had already exited" in killing.end(chief.pid, tmp_path / "pid")
+    assert "had already exited" in killing.kill_with_children(chief.pid, tmp_path / "pid")
 
 
 def test_nobody_holds_a_process_without_a_debugger() -> None:
-    assert killing.held(os.getpid()) == ""
+    assert killing.describe_debugger(os.getpid()) == ""
 
 
 # What is told

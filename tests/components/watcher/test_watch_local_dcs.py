@@ -18,7 +18,7 @@ from holdfast.components.watcher.service.local_dcs import (
 )
 from holdfast.components.watcher.service.settings import DcsSettings
 from holdfast.components.watcher.service.values import DatabaseRole
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from tests.support.watcher import settings_of
 
 B, C = ("10.78.3.12", 2379), ("10.78.3.13", 2379)
@@ -106,7 +106,7 @@ def test_it_is_turned_back_once_and_the_rules_are_gone_afterwards(
     assert [text.count("reject") for text in host.loaded] == [1, 0]
     assert len(host.said) == 1
     assert "uses the dcs on 10.78.3.12, though the local member is healthy" in host.said[0]
-    assert host.local.turns == 1
+    assert host.local.manager_redirects == 1
 
 
 def test_one_that_strays_again_is_turned_back_again_and_one_that_cannot_be_is_left_alone_for_long(
@@ -115,7 +115,7 @@ def test_one_that_strays_again_is_turned_back_again_and_one_that_cannot_be_is_le
     host = Host(monkeypatch, tmp_path)
     # After two looks and the refusal it has come back; then its own member fails once more.
     host.strays_at = {4}
-    assert host.watched().local.turns == 2
+    assert host.watched().local.manager_redirects == 2
     assert local_dcs.BACKOFF_S not in host.slept
     host = Host(monkeypatch, tmp_path)
     host.stubborn = True
@@ -148,7 +148,7 @@ def test_rules_that_cannot_be_loaded_are_told_and_end_nothing(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     def fails(_text: str) -> None:
-        raise Failed("no such table")
+        raise HostError("no such table")
 
     host = Host(monkeypatch, tmp_path)
     monkeypatch.setattr(local_dcs, "load_rules", fails)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from holdfast.components.watcher.service import protocol
 from holdfast.components.watcher.service.protocol import decide
-from holdfast.components.watcher.service.values import Decision, Fence, HostIdentity, Observed, Snapshot
+from holdfast.components.watcher.service.values import Decision, Fence, HostIdentity, Observations, Snapshot
 from tests.support.effort import tries
 from tests.support.watcher_model import Bounds, along, explore, walk
 
@@ -33,13 +33,13 @@ def test_without_the_fence_the_old_leader_can_still_acknowledge() -> None:
 
 def all_may_vote(view: Snapshot, decision: Decision) -> Decision:
     """Return the decision with all voters left in the sync key."""
-    if decision.act != "depose" or decision.txn is None or view.sync is None:
+    if decision.action != "depose" or decision.txn is None or view.sync is None:
         return decision
     puts = tuple((key, view.sync.text if key == "db:sync" else text) for key, text in decision.txn.puts)
     return replace(decision, txn=replace(decision.txn, puts=puts))
 
 
-def one_too_few(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
+def one_too_few(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observations) -> Decision:
     """Decide as if one voter less had to fence, and all could vote."""
     assert view.sync is not None
     fewer = replace(view, sync=replace(view.sync, quorum=max(0, view.sync.quorum - 1)))
@@ -52,7 +52,7 @@ def test_a_threshold_that_is_wrong_by_one_is_found() -> None:
     assert sum(step.endswith("does promise") for step in path) == 1
 
 
-def not_narrowed(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
+def not_narrowed(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observations) -> Decision:
     """Decide as the protocol does, but leave all voters their vote."""
     return all_may_vote(view, decide(me, view, fence, observed))
 
@@ -73,10 +73,10 @@ def test_the_vote_of_a_voter_that_has_not_fenced_must_not_count() -> None:
         along(FOUR, LATE_VOTER)
 
 
-def not_sealed(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
+def not_sealed(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observations) -> Decision:
     """Decide as the protocol does, but do not touch the sync key."""
     decision = decide(me, view, fence, observed)
-    if decision.act != "depose" or decision.txn is None:
+    if decision.action != "depose" or decision.txn is None:
         return decision
     puts = tuple(each for each in decision.txn.puts if each[0] != "db:sync")
     return replace(decision, txn=replace(decision.txn, puts=puts))
@@ -89,11 +89,11 @@ def test_a_deposed_leader_must_not_be_able_to_give_the_waiting_up() -> None:
     assert any("writes alone" in step for step in path)
 
 
-def hasty(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
+def hasty(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observations) -> Decision:
     """Decide as the protocol does, but lift a fence while a request to promise it may still be on its way."""
     decision = decide(me, view, fence, observed)
-    if decision.act == "retract" and fence and not view.promises[me.name].about:
-        return Decision("unfence", "hasty", None, fence.target, fence.under)
+    if decision.action == "retract" and fence and not view.promises[me.name].about:
+        return Decision("unfence", "hasty", None, fence.target, fence.leader_revision)
     return decision
 
 

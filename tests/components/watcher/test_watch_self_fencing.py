@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.components.watcher.service import self_fencing
 from holdfast.components.watcher.service.fencing import removal_rules
-from holdfast.components.watcher.service.heartbeats import GONE_S, NAMED_S, SUSPECT_S, Heartbeats
+from holdfast.components.watcher.service.heartbeats import GONE_S, LISTED_WITHIN_S, SUSPECT_S, Heartbeats
 from holdfast.components.watcher.service.self_fencing import ALONE_S, TABLE, SelfFencing, self_fence_rules
 from tests.support.watcher import settings_of
 
@@ -52,7 +52,7 @@ class Place:
 
     def leads(self) -> None:
         """See in the dcs that this host leads."""
-        self.own.looked(self.clock.now, leader="a", acts=True)
+        self.own.record_dcs_read(self.clock.now, leader="a", is_enabled=True)
 
     def passes(self, for_s: float) -> None:
         """Let time pass, looked at as often as the service looks."""
@@ -70,37 +70,37 @@ def place(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Place:
 def test_a_leader_that_reaches_nobody_keeps_clients_waiting_before_another_can_lead(place: Place) -> None:
     place.leads()
     place.passes(ALONE_S - 0.1)
-    assert not place.own.since
+    assert not place.own.blocked_since
     place.passes(0.2)
-    assert place.own.since
-    assert place.own.since - NOW < GONE_S, "others may act after this"
+    assert place.own.blocked_since
+    assert place.own.blocked_since - NOW < GONE_S, "others may act after this"
     assert place.loaded == [self_fence_rules(5432)]
-    assert place.heartbeats.alone, "it must be given up by those who hear it"
+    assert place.heartbeats.is_isolated, "it must be given up by those who hear it"
 
 
 def test_one_other_host_of_three_is_enough(place: Place) -> None:
     place.leads()
     for _ in range(30):
-        place.heartbeats.hears("b", "holdfast-watch well a c", late=False)
+        place.heartbeats.record_datagram("b", "holdfast-watch well a c", late=False)
         place.passes(0.1)
-    assert not place.own.since
+    assert not place.own.blocked_since
 
 
 @pytest.mark.parametrize(("text", "late"), [("holdfast-watch well c", False), ("holdfast-watch well a c", True)])
 def test_who_is_heard_but_does_not_hear_us_is_not_reached(place: Place, text: str, late: bool) -> None:
     place.leads()
     for _ in range(12):
-        place.heartbeats.hears("b", text, late)
+        place.heartbeats.record_datagram("b", text, late)
         place.passes(0.1)
-    assert place.own.since, "mute, or stopped until now: what waited in the meantime is old"
+    assert place.own.blocked_since, "mute, or stopped until now: what waited in the meantime is old"
 
 
 @pytest.mark.parametrize("text", ["", "holdfast-watch", "holdfast-watch "])
 def test_a_truncated_datagram_is_no_sign_of_life(place: Place, text: str) -> None:
-    heard_at = place.heartbeats.heard["b"]
+    heard_at = place.heartbeats.alive_at["b"]
     place.passes(0.1)
-    place.heartbeats.hears("b", text, late=False)
-    assert place.heartbeats.heard["b"] == heard_at
+    place.heartbeats.record_datagram("b", text, late=False)
+    assert place.heartbeats.alive_at["b"] == heard_at
 
 
 def test_the_dcs_is_enough_too(place: Place) -> None:
@@ -108,7 +108,7 @@ def test_the_dcs_is_enough_too(place: Place) -> None:
     for _ in range(30):
         place.leads()
         place.passes(0.1)
-    assert not place.own.since
+    assert not place.own.blocked_since
 
 
 def test_a_leader_that_only_the_dcs_reaches_is_shunned_after_a_while_of_its_own_running_time(place: Place) -> None:
@@ -117,17 +117,17 @@ def test_a_leader_that_only_the_dcs_reaches_is_shunned_after_a_while_of_its_own_
         while place.clock.now < until:
             place.leads()
             place.passes(self_fencing.STEP_S / 2)
-        return place.own.isolated(place.clock.now)
+        return place.own.is_isolated(place.clock.now)
 
     assert not goes_on(self_fencing.ISOLATED_S - 0.2)
-    place.heartbeats.forgive(5.0)
+    place.heartbeats.discount_pause(5.0)
     assert not goes_on(self_fencing.ISOLATED_S - 0.2), "while it was stopped it could reach nobody"
-    place.heartbeats.answers("b")
+    place.heartbeats.record_reply("b")
     assert not goes_on(self_fencing.ISOLATED_S + ALONE_S - 0.2)
     assert goes_on(0.4)
-    place.heartbeats.answers("b")
+    place.heartbeats.record_reply("b")
     place.passes(0.1)
-    assert not place.own.isolated(place.clock.now)
+    assert not place.own.is_isolated(place.clock.now)
 
 
 def test_a_look_that_shows_another_leader_takes_effect_at_once(place: Place) -> None:
@@ -135,22 +135,26 @@ def test_a_look_that_shows_another_leader_takes_effect_at_once(place: Place) -> 
     place.passes(0.5)
     place.leads()
     place.passes(0.4)
-    assert not place.own.since
-    place.own.looked(place.clock.now, leader="b", acts=True)
+    assert not place.own.blocked_since
+    place.own.record_dcs_read(place.clock.now, leader="b", is_enabled=True)
     place.passes(self_fencing.STEP_S)
-    assert place.own.since
+    assert place.own.blocked_since
 
 
 def test_it_ends_when_the_dcs_says_that_this_host_leads_on(place: Place) -> None:
     place.leads()
     place.passes(5.0)
-    assert place.own.since
-    place.heartbeats.answers("b")
+    assert place.own.blocked_since
+    place.heartbeats.record_reply("b")
     place.passes(0.1)
-    assert place.own.since, "being reached again says nothing about who leads"
+    assert place.own.blocked_since, "being reached again says nothing about who leads"
     place.leads()
     place.passes(0.1)
-    assert (place.own.since, place.heartbeats.alone, place.loaded[-1]) == (0.0, False, removal_rules(TABLE))
+    assert (place.own.blocked_since, place.heartbeats.is_isolated, place.loaded[-1]) == (
+        0.0,
+        False,
+        removal_rules(TABLE),
+    )
 
 
 def test_it_ends_when_the_database_follows_another_leader(place: Place) -> None:
@@ -158,20 +162,20 @@ def test_it_ends_when_the_database_follows_another_leader(place: Place) -> None:
     place.passes(5.0)
     place.database.standing = {"role": "replica"}
     place.passes(1.0)
-    assert place.own.since, "it still has commits that nobody else has"
+    assert place.own.blocked_since, "it still has commits that nobody else has"
     place.database.standing = {"role": "replica", "replication_state": "streaming"}
     place.passes(1.0)
-    assert not place.own.since
+    assert not place.own.blocked_since
     place.passes(5.0)
     assert place.loaded == [self_fence_rules(5432), removal_rules(TABLE)], "and a replica does not begin again"
 
 
 def test_a_planned_handing_over_keeps_nobody_waiting(place: Place) -> None:
     place.leads()
-    place.own.looked(place.clock.now, leader="b", acts=True)
+    place.own.record_dcs_read(place.clock.now, leader="b", is_enabled=True)
     place.database.standing = {"role": "replica", "replication_state": "streaming"}
     for _ in range(30):
-        place.heartbeats.answers("b")
+        place.heartbeats.record_reply("b")
         place.passes(0.1)
     assert place.loaded == []
 
@@ -185,7 +189,7 @@ def test_a_database_that_nobody_stops_though_it_was_deposed_is_stopped(
     try:
         place.database.pid = process.pid
         place.leads()
-        place.own.looked(place.clock.now, leader="b", acts=True)
+        place.own.record_dcs_read(place.clock.now, leader="b", is_enabled=True)
         place.passes(self_fencing.DEPOSED_S - 0.1)
         assert process.poll() is None, "its manager is given the time to do it"
         place.passes(0.2)
@@ -207,8 +211,8 @@ def test_a_leader_that_slept_while_another_was_elected_is_stopped_at_once(
     place.leads()
     place.clock.now += 40.0
     if noted:
-        place.heartbeats.forgive(40.0)
-    place.own.looked(place.clock.now, leader=leader, acts=True)
+        place.heartbeats.discount_pause(40.0)
+    place.own.record_dcs_read(place.clock.now, leader=leader, is_enabled=True)
     place.passes(self_fencing.STEP_S)
     assert len(stopped) == at_once, "its manager slept as well, and needs a second or more"
     place.passes(self_fencing.DEPOSED_S)
@@ -223,11 +227,11 @@ def test_a_leader_that_nobody_answers_stops_its_database_before_another_is_elect
     monkeypatch.setattr(SelfFencing, "_stop", lambda _self, why: stopped.append(why))
     place.leads()
     place.passes(ALONE_S + 0.1)
-    assert place.own.since
+    assert place.own.blocked_since
     if hindrance == "stopped itself":
-        place.heartbeats.forgive(1.0)
+        place.heartbeats.discount_pause(1.0)
     elif hindrance == "reached":
-        place.heartbeats.hears("b", "holdfast-watch well a", late=False)
+        place.heartbeats.record_datagram("b", "holdfast-watch well a", late=False)
     elif hindrance == "led on":
         place.leads()
     place.passes(self_fencing.STOP_AFTER_S)
@@ -243,29 +247,29 @@ def test_a_mute_leader_stops_its_database_as_early_as_one_that_is_cut_off(
     monkeypatch.setattr(SelfFencing, "_stop", lambda _self, _why: stopped.append(place.clock.now))
     place.leads()
     while place.clock.now < NOW + 3:
-        named = "a c" if place.clock.now <= NOW + NAMED_S else "c"
-        place.heartbeats.hears("b", f"holdfast-watch well {named}", late=False)
+        named = "a c" if place.clock.now <= NOW + LISTED_WITHIN_S else "c"
+        place.heartbeats.record_datagram("b", f"holdfast-watch well {named}", late=False)
         place.passes(0.01)
     assert stopped[0] - NOW <= ALONE_S + self_fencing.STOP_AFTER_S + 2 * self_fencing.STEP_S
 
 
 def test_it_stays_out_where_early_failover_does(place: Place) -> None:
-    place.own.looked(place.clock.now, leader="a", acts=False)
+    place.own.record_dcs_read(place.clock.now, leader="a", is_enabled=False)
     place.passes(10.0)
     assert place.loaded == []
 
 
 def test_a_host_that_is_alone_is_heard_as_silence(place: Place) -> None:
-    place.heartbeats.beaten = place.clock.now + 100
+    place.heartbeats.last_loop_at = place.clock.now + 100
     for _ in range(20):
         place.clock.now += 0.1
-        place.heartbeats.hears("b", "holdfast-watch alone a", late=False)
-    assert "b" in place.heartbeats.silent(GONE_S)
-    assert place.heartbeats.says() == "holdfast-watch well b", (
+        place.heartbeats.record_datagram("b", "holdfast-watch alone a", late=False)
+    assert "b" in place.heartbeats.silent_peers(GONE_S)
+    assert place.heartbeats.build_datagram() == "holdfast-watch well b", (
         "it hears of it all the same, so both find together again"
     )
-    place.clock.now += SUSPECT_S + NAMED_S
-    assert place.heartbeats.says() == "holdfast-watch well"
+    place.clock.now += SUSPECT_S + LISTED_WITHIN_S
+    assert place.heartbeats.build_datagram() == "holdfast-watch well"
 
 
 def test_only_the_database_is_closed() -> None:

@@ -54,7 +54,7 @@ def guarded(port: int, lines: list[ApiConnection]) -> tuple[LocalDatabase, list[
         lines.append(http.client.HTTPConnection("127.0.0.1", port, timeout=5))
         return lines[-1]
 
-    local.line = line  # type: ignore[method-assign]
+    local.create_connection = line  # type: ignore[method-assign]
     return local, said
 
 

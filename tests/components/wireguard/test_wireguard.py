@@ -65,10 +65,13 @@ def test_an_audit_tries_public_addresses_and_expects_there_what_everybody_gets()
 def test_an_address_goes_to_a_new_key_once_that_is_heard(
     keys: str, heard: tuple[str, ...], wanted: dict[str, str]
 ) -> None:
-    own, peer = tunnel.Host("a", "10.0.0.1", "203.0.113.2", "own"), tunnel.Host("b", "10.0.0.2", "203.0.113.3", keys)
-    settings = tunnel.Settings("wg", 51820, 1340, 24, (), own, (peer,))
-    assert tunnel.allowed(settings, dict.fromkeys(heard, 1)) == wanted
-    text = tunnel.configuration(settings, "private", dict.fromkeys(heard, 1))
+    own, peer = (
+        tunnel.TunnelHost("a", "10.0.0.1", "203.0.113.2", "own"),
+        tunnel.TunnelHost("b", "10.0.0.2", "203.0.113.3", keys),
+    )
+    settings = tunnel.TunnelSettings("wg", 51820, 1340, 24, (), own, (peer,))
+    assert tunnel.allowed_addresses(settings, dict.fromkeys(heard, 1)) == wanted
+    text = tunnel.render_configuration(settings, "private", dict.fromkeys(heard, 1))
     # wg refuses an empty list, and a call to a key that is not in use could cross that key's first handshake.
     assert text.count("AllowedIPs") == text.count("PersistentKeepalive = 25") == bool(keys)
 
@@ -115,7 +118,7 @@ def test_a_new_host_does_not_wait_for_those_that_are_left_out(
     for name in ("SETTINGS", "FOLDER", "LEFT_OUT", "GREETED"):
         monkeypatch.setattr(tunnel, name, tmp_path / name)
     tunnel.SETTINGS.write_text(mesh.keyed["b"].files[SETTINGS])
-    tunnel.make(mesh.keyed["b"].left_out)
+    tunnel.generate_keys(mesh.keyed["b"].left_out)
     tunnel.greet()
     assert tunnel.GREETED.exists()
 
@@ -182,4 +185,4 @@ def test_a_running_cluster_cannot_get_a_tunnel() -> None:
 @pytest.mark.parametrize(("passes_bytes", "refuses"), [(1400, False), (1380, True)])
 def test_the_preflight_refuses_only_a_way_too_narrow_for_the_tunnel(passes_bytes: int, refuses: bool) -> None:
     reaches = {"a": Reach((), (Route("z", 1500, passes_bytes, 0.02, 30, 0),))}
-    assert [each.refuses for each in check_mtu_black_holes(build_design(SITES).spec, reaches)] == [refuses]
+    assert [each.fails_preflight for each in check_mtu_black_holes(build_design(SITES).spec, reaches)] == [refuses]

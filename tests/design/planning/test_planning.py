@@ -97,7 +97,7 @@ def follow_remedies(desk: Desk, printed: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_any_answers_give_a_sound_file_or_remedies_that_work(desk: Desk, seed: int) -> None:
-    dice, kinds = random.Random(seed), [str(each) for each in SOFTWARE if not each.unfit]
+    dice, kinds = random.Random(seed), [str(each) for each in SOFTWARE if not each.unsupported_reason]
     offered = {
         "hosting": "Hetzner DigitalOcean VPS AWS own shared",
         "extras": "queue cache queue,cache,staging",
@@ -182,7 +182,7 @@ def test_with_an_agency_the_bakery_gets_the_example_that_runs_and_backups_of_its
 @pytest.mark.parametrize(
     "answers",
     [
-        *(f"software={each}" for each in SOFTWARE if not each.unfit),
+        *(f"software={each}" for each in SOFTWARE if not each.unsupported_reason),
         *(f"software={each},servers={count}" for each in ("wordpress", "php", "django") for count in (4, 5, 7)),
         "database=none,uploads=none",
         "database=external,servers=6",

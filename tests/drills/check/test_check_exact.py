@@ -72,7 +72,7 @@ def test_the_local_rules_for_registers_find_most_of_it_without_a_search() -> Non
 
 def test_a_register_that_is_too_large_is_not_searched_and_that_is_said() -> None:
     history = histories.register_run(1)
-    found = {each.rule: each for each in check_register(history, searched=10)}
+    found = {each.rule: each for each in check_register(history, max_operations=10)}
     assert found[SEARCH].verdict is Verdict.UNKNOWN
     assert "Too large" in found[SEARCH].text
     assert {each.verdict for rule, each in found.items() if rule != SEARCH} == {Verdict.KEPT}

@@ -41,7 +41,7 @@ def test_a_multiset_of_keys_keeps_all_that_matters(keys: list[str]) -> None:
     made = encode_keys(keys, {key: place for place, key in enumerate("abcd")})
     assert {"abcd"[place] for place in bit_positions(made.bits)} | set(made.unexpected) == set(keys)
     assert set(made.unexpected) <= set("yz")
-    assert set(made.doubled) == {key for key in keys if keys.count(key) > 1}
+    assert set(made.duplicates) == {key for key in keys if keys.count(key) > 1}
 
 
 # Registers
@@ -155,15 +155,15 @@ def test_a_search_gives_up_rather_than_guess() -> None:
     there = [swap(None, "o", f"v{number}", 0, 1) for number in range(20)]
     back = [swap(None, f"v{number}", "o", 0, 1) for number in range(20)]
     answer = find_linearization(("o", 0), there + back, (), ("o", 41))
-    assert answer.explained is None, "all subsets of 20 doubtful pairs are too many"
+    assert answer.linearizable is None, "all subsets of 20 doubtful pairs are too many"
     history = register(*there, *back, final=("o", 38))
     assert "register linearizable" not in histories.broken(check_register(history))
 
 
 def test_doubtful_writes_that_do_the_same_are_no_riddle() -> None:
     same = [swap(None, *pair, 0, 1) for pair in [("o", "a"), ("a", "o")] * 100]
-    assert find_linearization(("o", 0), same, (), ("o", 200)).explained is True
-    assert find_linearization(("o", 0), same, (), ("o", 201)).explained is False
+    assert find_linearization(("o", 0), same, (), ("o", 200)).linearizable is True
+    assert find_linearization(("o", 0), same, (), ("o", 201)).linearizable is False
 
 
 # Bank

@@ -74,7 +74,7 @@ class FakeDoor(CacheConnector):
 def load_on(store: Store, for_s: float = 0.3) -> CacheLoad:
     async def play() -> CacheLoad:
         load = CacheLoad(FakeDoor(store), PACE, "run", asyncio.get_running_loop().time)
-        await load.fill()
+        await load.prepare()
         await load.start(asyncio.get_running_loop().time())
         await asyncio.sleep(for_s)
         await load.stop()
@@ -125,7 +125,7 @@ def test_errors_are_judged_by_what_they_say_about_the_effect(error: Exception, o
 def test_without_a_connection_nothing_was_set() -> None:
     load = load_on(Store(down=True))
     assert {each.outcome for each in load.histories[WRITE]} == {Outcome.FAIL}
-    assert load.present == {WRITE: frozenset()}
+    assert load.final_keys == {WRITE: frozenset()}
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ PACE = LoadPace(
 def visited(site: Site, for_s: float = 0.3, pace: LoadPace = PACE, page: str = "/") -> CustomerLoad:
     async def play() -> CustomerLoad:
         front = CustomerLoad(site, pace, "run-1", asyncio.get_running_loop().time, page)
-        await front.fill()
+        await front.prepare()
         await front.start(asyncio.get_running_loop().time())
         await asyncio.sleep(for_s)
         async with asyncio.timeout(10):
@@ -42,7 +42,7 @@ def test_orders_become_a_ledger_that_was_read_while_it_grew() -> None:
     sizes = [len(each.keys) for each in history.reads]
     assert sizes == sorted(sizes)
     assert len(set(sizes)) > 1
-    assert front.present == {WRITE: frozenset(history.final[EDGE])}
+    assert front.final_keys == {WRITE: frozenset(history.final[EDGE])}
 
 
 def test_the_paths_have_names() -> None:
@@ -55,7 +55,7 @@ def test_without_a_shop_only_the_first_page_is_read() -> None:
     site = Site(shop=False)
     front = visited(site)
     assert front.history is None
-    assert front.present == {}
+    assert front.final_keys == {}
     assert set(front.histories) == {READ}
     assert set(site.asked) == {"GET /api/orders", "GET /"}
 
@@ -85,7 +85,7 @@ def test_orders_in_doubt_stay_in_doubt() -> None:
     async def play() -> CustomerLoad:
         site = Site()
         front = CustomerLoad(site, PACE, "run-1", asyncio.get_running_loop().time)
-        await front.fill()
+        await front.prepare()
         site.dead = True
         await front.start(asyncio.get_running_loop().time())
         await asyncio.sleep(0.1)

@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
-from holdfast.drills.clients.endpoints import Server, Tunnels, cache_endpoints, sql_endpoints
+from holdfast.drills.clients.endpoints import MemberEndpoint, Tunnels, cache_endpoints, sql_endpoints
 from holdfast.drills.clients.loads import Loads
 from holdfast.model.probes import Output
 from holdfast.wire.base import Wire, WireError
@@ -25,9 +25,9 @@ def test_the_routes_and_the_members_come_from_the_design(design: Design) -> None
     assert found is not None
     assert found.clients == ("a", "b", "c")
     assert (found.port, found.replica_port) == (5000, 5001)
-    assert found.servers[0] == Server("postgres@a", "a", "10.77.0.11", 5432)
+    assert found.servers[0] == MemberEndpoint("postgres@a", "a", "10.77.0.11", 5432)
     assert (found.database, found.user, found.secret) == ("app", "app", "database/app")
-    assert found.node("10.77.0.12") == "b"
+    assert found.host_name("10.77.0.12") == "b"
     cache = cache_endpoints(design)
     assert cache is not None
     assert (cache.clients, cache.port, cache.user, cache.secret) == (("a", "b", "c"), 5002, "app", "cache/app")
@@ -91,7 +91,7 @@ def test_many_clients_share_one_connection() -> None:
     async def play() -> tuple[list[int], int]:
         machine = Machine()
         tunnels = Tunnels(machine.connect)
-        ports = await asyncio.gather(*(tunnels.port("a", 5000) for _ in range(20)))
+        ports = await asyncio.gather(*(tunnels.forward_port("a", 5000) for _ in range(20)))
         await tunnels.close()
         return ports, len(machine.wires)
 
@@ -102,14 +102,14 @@ def test_a_lost_connection_is_made_anew_and_a_dead_host_is_tried_again() -> None
     async def play() -> list[object]:
         machine = Machine()
         tunnels = Tunnels(machine.connect)
-        seen: list[object] = [await tunnels.port("a", 5000)]
+        seen: list[object] = [await tunnels.forward_port("a", 5000)]
         machine.wires[0].down = machine.dead = True
         with pytest.raises(WireError):
-            await tunnels.port("a", 5000)
+            await tunnels.forward_port("a", 5000)
         with pytest.raises(WireError):
-            await tunnels.port("a", 5000)
+            await tunnels.forward_port("a", 5000)
         machine.dead = False
-        seen += await asyncio.gather(tunnels.port("a", 5000), tunnels.port("a", 5000))
+        seen += await asyncio.gather(tunnels.forward_port("a", 5000), tunnels.forward_port("a", 5000))
         seen.append(len(machine.wires))
         await tunnels.close()
         return seen
@@ -121,8 +121,8 @@ def test_one_who_gives_up_does_not_take_the_way_from_the_others() -> None:
     async def play() -> int:
         machine = Machine()
         tunnels = Tunnels(machine.connect)
-        impatient = asyncio.create_task(tunnels.port("a", 5000))
-        patient = asyncio.create_task(tunnels.port("a", 5000))
+        impatient = asyncio.create_task(tunnels.forward_port("a", 5000))
+        patient = asyncio.create_task(tunnels.forward_port("a", 5000))
         await asyncio.sleep(0)
         impatient.cancel()
         return await patient

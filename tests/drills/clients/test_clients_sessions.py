@@ -69,7 +69,7 @@ def used(
 def test_lines_are_open_before_the_first_operation_and_stay_open() -> None:
     host = Host()
     found = pool(host, each=2)
-    asyncio.run(found.fill())
+    asyncio.run(found.open_all())
     assert len(host.lines) == 4
     names = set()
     for _ in range(4):
@@ -88,7 +88,7 @@ def test_a_busy_session_is_joined_by_another_up_to_the_limit() -> None:
     assert first.session.startswith("a.")
     assert found.take("a") is None
     assert found.take("b") is not None
-    assert found.refused == 1
+    assert found.skipped == 1
 
 
 def test_nobody_begins_another_login_while_enough_are_under_way() -> None:
@@ -98,7 +98,7 @@ def test_nobody_begins_another_login_while_enough_are_under_way() -> None:
         first = asyncio.create_task(found.use(taken(found), fine))
         await asyncio.sleep(0.01)
         assert found.take("a") is None
-        refused = found.refused
+        refused = found.skipped
         await first
         host.dead = False
         await found.use(taken(found), fine)
@@ -112,11 +112,11 @@ def test_a_session_in_doubt_ends_and_the_next_has_another_name() -> None:
     host = Host()
     found = pool(host)
     slot = taken(found)
-    before, slot.asked = slot.session, 7
+    before, slot.write_count = slot.session, 7
     done = used(found, slot, fails(UnansweredError("reset by peer")))
     assert (done.outcome, done.reason) == (Outcome.INDETERMINATE, "reset by peer")
     assert slot.session != before
-    assert (slot.asked, slot.busy, slot.connection) == (0, False, None)
+    assert (slot.write_count, slot.busy, slot.connection) == (0, False, None)
     assert host.lines[0].broken
     assert host.lines[0].closed
 
@@ -157,7 +157,7 @@ def test_without_a_connection_nothing_was_sent() -> None:
 def test_closing_breaks_only_busy_lines_first_and_closes_all() -> None:
     host = Host()
     found = pool(host)
-    asyncio.run(found.fill())
+    asyncio.run(found.open_all())
     taken(found)
     found.hang_up()
     assert [line.broken for line in host.lines] == [True, False]
@@ -170,7 +170,7 @@ def test_logins_by_one_way_take_turns_and_those_by_another_do_not_wait() -> None
         turns, said = LoginQueue(turn_s=5), list[str]()
 
         async def login(way: str, name: str) -> None:
-            async with turns.one(way):
+            async with turns.take_turn(way):
                 said.append(f"{name} in")
                 await asyncio.sleep(0.02)
                 said.append(f"{name} out")
@@ -189,7 +189,7 @@ def test_a_login_that_fails_or_is_given_up_makes_room_once() -> None:
 
         async def login(*, fail: bool) -> None:
             nonlocal inside, most
-            async with turns.one("a"):
+            async with turns.take_turn("a"):
                 inside, most = inside + 1, max(most, inside + 1)
                 try:
                     await asyncio.sleep(0.01)
@@ -219,7 +219,7 @@ def test_a_login_that_is_not_answered_keeps_its_turn_for_a_while_only() -> None:
 
         async def login(until: asyncio.Event | None) -> None:
             nonlocal done
-            async with turns.one("a"):
+            async with turns.take_turn("a"):
                 if until:
                     await until.wait()
             done += 1

@@ -13,7 +13,7 @@ from holdfast.drills.check.values import PRIMARY, REPLICA
 from holdfast.drills.clients import bank, ledger, register
 from holdfast.drills.clients.bank import Bank, transfer_changes
 from holdfast.drills.clients.base import LoadError, LoadPace
-from holdfast.drills.clients.endpoints import Server, SqlEndpoints, Tunnels
+from holdfast.drills.clients.endpoints import MemberEndpoint, SqlEndpoints, Tunnels
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
 from holdfast.drills.clients.sql import SqlConnector, SqlLoad, read_all_members, run_on_leader
@@ -22,7 +22,7 @@ from holdfast.wire.base import NotSentError, RefusedError, UnansweredError, Wire
 from holdfast.wire.sql import Rows, SqlSession
 
 Rule = Callable[[str], Awaitable[str]]
-SERVERS = (Server("db@a", "a", "10.0.0.1", 5432), Server("db@b", "b", "10.0.0.2", 5432))
+SERVERS = (MemberEndpoint("db@a", "a", "10.0.0.1", 5432), MemberEndpoint("db@b", "b", "10.0.0.2", 5432))
 PLACES = SqlEndpoints(("a", "b"), 5000, SERVERS, "app", "database/app", 5001, "app", DIALECT)
 
 
@@ -126,7 +126,7 @@ class FakeDoor(SqlConnector):
     async def replica(self, host: str) -> SqlSession:
         return self._session(1)
 
-    async def member(self, server: Server) -> SqlSession:
+    async def member(self, server: MemberEndpoint) -> SqlSession:
         return self._session(SERVERS.index(server))
 
 
@@ -144,7 +144,7 @@ PACE = LoadPace(
 
 
 async def played(load: SqlLoad, start: Callable[[float], Awaitable[None]], for_s: float) -> None:
-    await load.fill()
+    await load.prepare()
     await start(asyncio.get_running_loop().time())
     await asyncio.sleep(for_s)
     await load.stop()
@@ -189,9 +189,9 @@ def test_the_ledger_writes_down_keys_leaders_and_reads() -> None:
     assert {each.endpoint for each in history.reads} == {PRIMARY, REPLICA}
     writers = {each.session for each in history.writes}
     primary = {each.session for each in history.reads if each.endpoint == PRIMARY}
-    kept = {each for each in primary if each.endswith(ledger.READ_KEPT)}
+    kept = {each for each in primary if each.endswith(ledger.READ_LONG_LIVED)}
     assert primary - kept <= writers
-    assert kept == {f"{host}.{number} of {ledger.READ_KEPT}" for host, number in (("a", 1), ("b", 2))}
+    assert kept == {f"{host}.{number} of {ledger.READ_LONG_LIVED}" for host, number in (("a", 1), ("b", 2))}
     assert {each.session in writers for each in history.reads if each.endpoint == REPLICA} == {False}
 
 
@@ -201,7 +201,7 @@ def test_the_final_read_asks_every_member_and_says_which_did_not_answer() -> Non
     assert set(history.final) == {"db@a", "db@b"}
     # In this fake the second member is no replica of the first, and that must show.
     assert history.final["db@b"] == ()
-    assert load.present == {ledger.WRITE: frozenset()}
+    assert load.final_keys == {ledger.WRITE: frozenset()}
 
 
 def test_an_acknowledgement_with_a_warning_is_in_doubt_and_ends_the_session() -> None:
@@ -246,9 +246,9 @@ def test_a_hanging_database_is_joined_by_more_sessions_until_the_limit_refuses()
         return ""
 
     # 20 are inside at any time, where 6 may be: the limit is met on the slowest computer too.
-    load = ledger_on(Database(rule=hang), for_s=0.4, pace=replace(PACE, sessions_max=2))
+    load = ledger_on(Database(rule=hang), for_s=0.4, pace=replace(PACE, max_sessions_per_host=2))
     assert {each.outcome for each in load.history.writes} == {Outcome.INDETERMINATE}
-    assert load.refused > 0
+    assert load.skipped > 0
     latencies = [each.ended_s - each.intended_s for each in load.histories[ledger.WRITE]]
     assert min(latencies) >= 0.19
 
@@ -259,8 +259,8 @@ def test_a_session_that_only_reads_outlives_writes_that_hang() -> None:
         return ""
 
     load = ledger_on(Database(rule=hang), for_s=0.4)
-    assert len({each.session for each in load.history.reads if each.session.endswith(ledger.READ_KEPT)}) == 2
-    assert {each.outcome for each in load.histories[ledger.READ_KEPT]} == {Outcome.OK}
+    assert len({each.session for each in load.history.reads if each.session.endswith(ledger.READ_LONG_LIVED)}) == 2
+    assert {each.outcome for each in load.histories[ledger.READ_LONG_LIVED]} == {Outcome.OK}
 
 
 def test_a_replica_is_read_when_it_has_replayed_everything() -> None:

@@ -13,7 +13,7 @@ import pytest
 from holdfast.drills.clients.base import CustomerPace, LoadError, LoadPace
 from holdfast.drills.clients.customers import MAX_CONCURRENT_RETRIES, READ, WRITE, CustomerLoad
 from holdfast.drills.clients.shop import all_orders, judge_order, judge_read, judge_visit
-from holdfast.drills.history import Kind, Outcome, Request
+from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpResponse
 
@@ -126,7 +126,7 @@ async def shop_while(door: FakeShop, waiting: Awaitable[object], pace: CustomerP
 
 
 def writes_of(history: tuple[Request, ...]) -> list[Request]:
-    return [each for each in history if each.kind is Kind.WRITE]
+    return [each for each in history if each.kind is RequestKind.WRITE]
 
 
 def test_customers_write_down_what_they_were_told() -> None:

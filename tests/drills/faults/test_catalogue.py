@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from holdfast.drills.faults.catalogue import scenarios, unsupported
-from holdfast.drills.faults.targets import words
+from holdfast.drills.faults.catalogue import scenarios, unsupported_faults
+from holdfast.drills.faults.targets import target_descriptions
 from holdfast.drills.monitoring.journals import component_milestones
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
 from scripts.pages import DISASTERS
@@ -19,7 +19,7 @@ PHASES = {"detect", "elect", "promote", "route"}
 def test_every_known_disaster_is_played_or_says_why_not(layout: str) -> None:
     codes = {code for scenario in scenarios(design(layout)) for code in scenario.codes}
     assert codes >= DISASTERS.keys()
-    assert not codes & {each.name for each in unsupported(design(layout))}
+    assert not codes & {each.name for each in unsupported_faults(design(layout))}
 
 
 @pytest.mark.parametrize("layout", list(LAYOUTS))
@@ -33,7 +33,7 @@ def test_drills_strike_faults_that_are_there(layout: str) -> None:
         assert "{" not in scenario.title
         for planned in scenario.faults:
             assert planned.fault in names
-            assert all(word in words() for word in planned.target.split("+"))
+            assert all(word in target_descriptions() for word in planned.target.split("+"))
 
 
 def test_the_fast_suite_is_what_fits_ten_minutes() -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from holdfast.drills.faults.catalogue import faults_of
-from holdfast.drills.faults.targets import words
+from holdfast.drills.faults.targets import target_descriptions
 from holdfast.model.fault import HYPERVISOR, Evidence, Fault, Injection, Targets
 from holdfast.model.probes import Output
 from tests.support.cluster_files import build_design
@@ -99,7 +99,7 @@ def test_a_fault_is_complete(name: str) -> None:
     assert "{" not in fault.diagnosis.format(hosts="a"), "nothing is left to fill in"
     assert fault.promise
     assert fault.hold_s > 0
-    assert all(word in words() for word in fault.target.split("+"))
+    assert all(word in target_descriptions() for word in fault.target.split("+"))
 
 
 @pytest.mark.parametrize("name", NAMES)

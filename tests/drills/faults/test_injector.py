@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from holdfast.drills.faults.injector import InjectionError, Injector
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
 from holdfast.runner import agent
@@ -54,7 +54,12 @@ def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 def a_request(broken: Path, undo_after_s: float = 60.0, **more: object) -> Data:
     """A fault that makes a file, and is undone by removing it."""
-    request = {"do": "inject", "id": "one", "undo_after_s": undo_after_s, "switch": agent.source("switch")}
+    request = {
+        "do": "inject",
+        "id": "one",
+        "undo_after_s": undo_after_s,
+        "switch": agent.read_helper_source("switch"),
+    }
     return request | {"inject": [["touch", str(broken)]], "heal": [["rm", "-f", str(broken)]]} | more
 
 
@@ -126,17 +131,17 @@ def command_line(process: int) -> bytes:
 def test_a_fault_that_comes_about_in_part_is_undone_at_once(state: Path, tmp_path: Path) -> None:
     broken = tmp_path / "broken"
     commands = [["touch", str(broken)], ["ls", "/does/not/exist"], ["touch", str(tmp_path / "never")]]
-    with pytest.raises(Failed, match=r"exit code 2: .*No such file"):
+    with pytest.raises(HostError, match=r"exit code 2: .*No such file"):
         fault.answer(a_request(broken, inject=commands))
     assert (broken.exists(), (tmp_path / "never").exists(), (state / "one").exists()) == (False, False, False)
 
 
 def test_what_cannot_be_undone_stays_armed_and_is_told(state: Path, tmp_path: Path) -> None:
     fault.answer(a_request(tmp_path / "broken", heal=[["ls", "/does/not/exist"]]))
-    with pytest.raises(Failed, match="No such file"):
+    with pytest.raises(HostError, match="No such file"):
         fault.heal({"id": "one", "heal": []})
     assert fault.is_alive(state / "one")
-    with pytest.raises(Failed, match="false: exit code 1; undoing it failed too: ls /does/not/exist"):
+    with pytest.raises(HostError, match="false: exit code 1; undoing it failed too: ls /does/not/exist"):
         fault.answer(a_request(tmp_path / "x", id="two", inject=[["false"]], heal=[["ls", "/does/not/exist"]]))
     assert fault.is_alive(state / "two")
 
@@ -150,7 +155,7 @@ def test_a_healing_command_that_fails_is_tried_again(state: Path, tmp_path: Path
 
 def test_the_switch_itself_insists_and_goes_on_after_a_failure(state: Path, tmp_path: Path) -> None:
     broken = tmp_path / "broken"
-    text = agent.source("switch").replace("PAUSES_S = (", "PAUSES_S = () or (0.0,) or (")
+    text = agent.read_helper_source("switch").replace("PAUSES_S = (", "PAUSES_S = () or (0.0,) or (")
     heal = [["ls", "/does/not/exist"], ["rm", str(broken)]]
     fault.answer(a_request(broken, undo_after_s=0.2, heal=heal, switch=text))
     assert eventually(lambda: has_fired(state))
@@ -160,7 +165,7 @@ def test_the_switch_itself_insists_and_goes_on_after_a_failure(state: Path, tmp_
 
 def test_nothing_is_broken_without_a_switch(state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fault, "READY_TIMEOUT_S", 0.3)
-    with pytest.raises(Failed, match="no fault was injected"):
+    with pytest.raises(HostError, match="no fault was injected"):
         fault.answer(a_request(tmp_path / "broken", switch="raise SystemExit(1)\n"))
     assert not (tmp_path / "broken").exists()
     assert not (state / "one").exists()
@@ -168,11 +173,11 @@ def test_nothing_is_broken_without_a_switch(state: Path, tmp_path: Path, monkeyp
 
 def test_one_name_is_one_fault(state: Path, tmp_path: Path) -> None:
     fault.answer(a_request(tmp_path / "broken"))
-    with pytest.raises(Failed, match="already armed"):
+    with pytest.raises(HostError, match="already armed"):
         fault.answer(a_request(tmp_path / "other"))
     assert not (tmp_path / "other").exists()
     for wrong in ("../one", "", ".hidden", "a b"):
-        with pytest.raises(Failed, match="not a valid fault name"):
+        with pytest.raises(HostError, match="not a valid fault name"):
             fault.answer(a_request(tmp_path / "other", id=wrong))
 
 
@@ -198,7 +203,7 @@ def test_what_an_earlier_drill_left_and_cannot_be_undone_stops_the_next(state: P
     fault.answer(a_request(tmp_path / "first", heal=heal))
     os.kill(int((state / "one" / "pid").read_text()), signal.SIGKILL)
     assert eventually(lambda: not fault.is_alive(state / "one"))
-    with pytest.raises(Failed, match="No such file"):
+    with pytest.raises(HostError, match="No such file"):
         fault.answer(a_request(tmp_path / "broken"))
     assert not (tmp_path / "broken").exists()
 
@@ -303,7 +308,7 @@ def test_an_injection_has_evidence_and_is_undone() -> None:
         assert await injector.evidence(an_injection("a", shown("broken"), shown("other"))) == ()
         assert await injector.heal(injection, "x") is False
         assert await injector.heal(injection, "x") is True
-        assert injector.in_force == ()
+        assert injector.active == ()
         await injector.close()
 
     asyncio.run(story())
@@ -343,7 +348,7 @@ def test_healing_gives_up_after_the_limit_and_say_where() -> None:
         places["a"].refuses = "heal"
         with pytest.raises(InjectionError, match="a: x not undone after 20 s: it is stuck"):
             await injector.heal(an_injection("a"), "x")
-        assert injector.in_force == (("a", "x"),)
+        assert injector.active == (("a", "x"),)
 
     asyncio.run(story())
 
@@ -360,7 +365,7 @@ def test_the_hypervisor_is_healed_before_the_hosts() -> None:
         places["b"].refuses = "heal"
         with pytest.raises(InjectionError, match=r"^b: x not undone"):
             await injector.heal_all()
-        assert injector.in_force == (("b", "x"),)
+        assert injector.active == (("b", "x"),)
         places["b"].refuses = ""
         await injector.heal_all()
 

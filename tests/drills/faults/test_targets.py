@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from holdfast.design.cluster_status import Status, judge
+from holdfast.design.cluster_status import Status, derive_status
 from holdfast.design.design import Design
-from holdfast.drills.faults.targets import TargetError, is_target_possible, resolve, words
+from holdfast.drills.faults.targets import TargetError, is_target_possible, resolve_target, target_descriptions
 from holdfast.model.probes import Reading, State
 from tests.support.cluster_files import build_design
 from tests.support.layouts import LAYOUTS
@@ -35,7 +35,7 @@ def status(made: Design, roles: Mapping[str, Sequence[str]]) -> Status:
     for component, own in roles.items():
         for member, role in zip(made.of(component), own, strict=True):
             readings[member] = Reading(State.OK, role)
-    return judge(made, readings)
+    return derive_status(made, readings)
 
 
 def first(names: Sequence[str]) -> str:
@@ -47,7 +47,7 @@ def last(names: Sequence[str]) -> str:
 
 
 def meant(word: str, made: Design = THREE, **roles: Sequence[str]) -> tuple[str, ...]:
-    return resolve(word, made, status(made, ROLES | roles), first)
+    return resolve_target(word, made, status(made, ROLES | roles), first)
 
 
 @pytest.mark.parametrize(
@@ -82,15 +82,15 @@ def test_a_word_means_what_it_says(word: str, hosts: tuple[str, ...]) -> None:
 
 
 def test_one_of_several_is_drawn() -> None:
-    assert resolve("replica", THREE, status(THREE, ROLES), last) == ("c",)
-    assert resolve("app", THREE, status(THREE, ROLES), last) == ("c",)
+    assert resolve_target("replica", THREE, status(THREE, ROLES), last) == ("c",)
+    assert resolve_target("app", THREE, status(THREE, ROLES), last) == ("c",)
 
 
 def test_every_word_is_explained_and_known() -> None:
-    plain = [word for word in words() if ":" not in word and "+" not in word]
+    plain = [word for word in target_descriptions() if ":" not in word and "+" not in word]
     assert len(plain) >= 15
     assert all(meant(word) for word in plain if is_target_possible(word, THREE))
-    assert all(words().values())
+    assert all(target_descriptions().values())
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_every_word_is_explained_and_known() -> None:
 )
 def test_a_word_that_means_nobody_says_why(word: str, roles: dict[str, Sequence[str]], why: str) -> None:
     with pytest.raises(TargetError) as refused:
-        resolve(word, THREE, status(THREE, ROLES | roles), first)
+        resolve_target(word, THREE, status(THREE, ROLES | roles), first)
     assert why in str(refused.value)
 
 
@@ -135,7 +135,7 @@ def test_words_of_layers_that_are_not_there() -> None:
         ("app", "no host is an application host"),
     ):
         with pytest.raises(TargetError, match=why):
-            resolve(word, data, status(data, roles), first)
+            resolve_target(word, data, status(data, roles), first)
 
 
 @pytest.mark.parametrize("leader", range(5))
@@ -145,7 +145,7 @@ def test_the_minority_has_the_leader_and_the_majority_the_quorum(leader: int) ->
     sql[leader] = "leader"
     dcs = ["leader", *["follower"] * 4]
     now = status(made, {"postgres": sql, "etcd": dcs})
-    few, many = resolve("minority", made, now, last), resolve("majority", made, now, last)
+    few, many = resolve_target("minority", made, now, last), resolve_target("majority", made, now, last)
     voters = {member.host for member in made.of("etcd")}
     assert "vwxyz"[leader] in few
     assert len(few) == (len(voters) - 1) // 2
@@ -160,15 +160,15 @@ def test_without_the_database_the_leader_of_the_dcs_is_in_the_minority() -> None
 def test_a_dcs_of_one_has_no_minority() -> None:
     made = build_design("name: one\nhosts: {x: 10.84.0.1}\nlayers:\n  database: {hosts: [x]}\n")
     with pytest.raises(TargetError, match="the dcs has 1 members: it cannot tolerate any failure"):
-        resolve("minority", made, status(made, {"postgres": ("leader",), "etcd": ("leader",)}), first)
+        resolve_target("minority", made, status(made, {"postgres": ("leader",), "etcd": ("leader",)}), first)
 
 
 def test_apart_layers_the_leaders_side_has_an_application_host() -> None:
     roles = ROLES | {"keepalived": ("holder", "standby")}
     now = status(NINE, roles)
-    assert resolve("leader", NINE, now, first) == ("db1",)
-    assert resolve("leader_side", NINE, now, first) == ("db1", "app1")
-    assert sorted(resolve("leader_zone", NINE, now, first)) == ["app1", "db1", "edge1", "mem1"]
+    assert resolve_target("leader", NINE, now, first) == ("db1",)
+    assert resolve_target("leader_side", NINE, now, first) == ("db1", "app1")
+    assert sorted(resolve_target("leader_zone", NINE, now, first)) == ["app1", "db1", "edge1", "mem1"]
 
 
 def test_the_other_has_the_fewest_roles_and_never_leads_the_database() -> None:

@@ -12,7 +12,7 @@ import asyncssh
 import pytest
 from ruamel.yaml import YAML
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.runner.onhost.canary import answer
 from holdfast.runner.onhost.protocol import Data
 from tests.support.lab.storage import LIMITED, USER, s3_storage, sftp_storage
@@ -73,7 +73,7 @@ def test_a_bucket(s3: Data, bucket: str, key: str, verdict: str, why: str) -> No
 
 
 def test_a_wrong_key_is_no_protection(s3: Data) -> None:
-    with pytest.raises(Failed, match="403"):
+    with pytest.raises(HostError, match="403"):
         answer(s3 | {"storage": s3["storage"] | {"access_key": "nobody"}})
 
 
@@ -102,6 +102,6 @@ def test_a_directory(server: type[asyncssh.SFTPServer], tmp_path: Path) -> None:
         request = request_for(place, tmp_path)
         assert answer(request)["verdict"] == ("protected" if server is WriteOnce else "deletable")
         silent.set()
-        with pytest.raises(Failed):
+        with pytest.raises(HostError):
             answer(request)
     assert backup.read_text() == "precious"

@@ -15,7 +15,7 @@ import pytest
 
 from holdfast.drills.priority import AUTOGROUP
 from holdfast.host.commands import Result
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.ledger import read_ledger, write_ledger
 from holdfast.runner import agent
 from holdfast.runner.onhost import act, look, processes, unpack
@@ -93,7 +93,7 @@ def test_a_refused_configuration_leaves_everything_as_it_was(tmp_path: Path, led
     unit["loads_data"] = False
     unit["verify"] = ["sh", "-c", "echo no such directive >&2; exit 1"]
     for parts in ((bad, fresh), (fresh | {"kind": "link", "target": "/"},)):
-        with pytest.raises(Failed, match="no such directive"):
+        with pytest.raises(HostError, match="no such directive"):
             acted(*parts, unit)
     assert Path(old["path"]).read_text() == "good"
     assert Path(old["path"]).stat().st_mode & 0o777 == 0o640
@@ -103,7 +103,7 @@ def test_a_refused_configuration_leaves_everything_as_it_was(tmp_path: Path, led
 
 def test_debts_are_written_down_before_anything_changes(tmp_path: Path, ledger: Path) -> None:
     part = a_file(tmp_path / "x.conf", "1", unit="x.service", effect="restart", owner="no-such-user")
-    with pytest.raises(Failed, match="no user no-such-user"):
+    with pytest.raises(HostError, match="no user no-such-user"):
         acted(part)
     assert json.loads(ledger.read_text())["owed"] == {"x.service": "restart"}
 
@@ -141,7 +141,7 @@ def archive(*members: tarfile.TarInfo, text: bytes = b"") -> bytes:
 
 def test_an_archive_is_there_whole_or_not_at_all(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path, packed = tmp_path / "releases" / "1", archive(entry("app/main.py"), text=b"ok")
-    with pytest.raises(Failed, match=f"only {len(packed) - 9} of {len(packed)} bytes arrived"):
+    with pytest.raises(HostError, match=f"only {len(packed) - 9} of {len(packed)} bytes arrived"):
         unpacked(monkeypatch, path, packed, missing=9)
     with pytest.raises((EOFError, tarfile.TarError)):
         unpacked(monkeypatch, path, packed[:40])
@@ -174,7 +174,7 @@ def entry(name: str, link: str = "", kind: bytes = tarfile.SYMTYPE) -> tarfile.T
 def test_an_archive_cannot_write_outside_its_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, strange: tarfile.TarInfo
 ) -> None:
-    with pytest.raises(Failed, match="is not allowed"):
+    with pytest.raises(HostError, match="is not allowed"):
         unpacked(monkeypatch, tmp_path / "in" / "1", archive(strange))
     assert not (tmp_path / "in" / "evil").exists()
     assert not (tmp_path / "in" / "1").exists()
@@ -214,7 +214,7 @@ def test_releases_share_their_large_files(tmp_path: Path, monkeypatch: pytest.Mo
     # What no release has any more is gone with the next one.
     unpacked(monkeypatch, tmp_path / "releases/3", names(f'{{"film": "{film}"}}'), keep=2)
     assert [each.name for each in kept.iterdir()] == [film]
-    with pytest.raises(Failed, match="is not allowed"):
+    with pytest.raises(HostError, match="is not allowed"):
         unpacked(monkeypatch, tmp_path / "releases/4", names(f'{{"../film": "{film}"}}'))
 
 
@@ -222,7 +222,7 @@ def test_what_is_done_once_for_all_hosts_is_marked_on_each(tmp_path: Path) -> No
     mark = tmp_path / "mark"
     part = {"kind": "once", "key": "once:m", "name": "m", "unless": ["test", "-e", str(mark)], "timeout_s": 9.0}
     assert state(part) == "differs"
-    with pytest.raises(Failed, match="false: exit code 1"):
+    with pytest.raises(HostError, match="false: exit code 1"):
         acted(part | {"mark": ["false"]})
     # Another host has done it.
     acted(part | {"argv": ["false"], "mark": ["touch", str(mark)]})
@@ -254,7 +254,7 @@ def test_a_step_runs_once_and_must_bring_its_state_about(tmp_path: Path) -> None
     flag = tmp_path / "flag"
     part = a_step(flag)
     assert state(part | {"argv": []}) == "differs"
-    with pytest.raises(Failed, match="its check still fails"):
+    with pytest.raises(HostError, match="its check still fails"):
         acted(part | {"argv": ["true"]})
     acted(part | {"argv": ["touch", str(flag)]})
     assert state(part | {"argv": []}) == "same"

@@ -24,7 +24,7 @@ from typing import Any, cast
 import pytest
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.ledger import Ledger
 from holdfast.runner.onhost import act, archives, build, look, unpack
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECES
@@ -69,9 +69,9 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "move away": lambda place: files.move(place, place.parent.parent / "moved"),
     "discard": files.discard,
     "scratch": lambda place: entered(files.scratch(place)),
-    "give": lambda place: archives.give(place, ME + 1 if ME == 0 else ME),
+    "give": lambda place: archives.chown_tree(place, ME + 1 if ME == 0 else ME),
     "locking": lambda place: entered(files.locking(place)),
-    "received": lambda place: entered(archives.received(place, 0)),
+    "received": lambda place: entered(archives.receive_stdin(place, 0)),
     "extract": extracted,
 }
 
@@ -153,7 +153,7 @@ def attempt(writer: str, place: Path) -> bool:
     """Return whether it was refused."""
     try:
         WRITERS[writer](place)
-    except (Failed, OSError):
+    except (HostError, OSError):
         return True
     return False
 
@@ -227,7 +227,7 @@ def test_links_of_root_itself_are_followed(tmp_path: Path) -> None:
     assert found
     assert stat.S_ISDIR(found.st_mode)
     (tmp_path / "own").symlink_to("/etc")
-    with pytest.raises(Failed, match=rf"{tmp_path}/own is a link to /etc .*remove it \(rm {tmp_path}/own\)"):
+    with pytest.raises(HostError, match=rf"{tmp_path}/own is a link to /etc .*remove it \(rm {tmp_path}/own\)"):
         files.status(tmp_path / "own" / "passwd")
 
 
@@ -243,7 +243,7 @@ def test_links_of_root_itself_are_followed(tmp_path: Path) -> None:
     ids=("through a link", "a link through a link", "two links", "with a newline"),
 )
 def test_no_archive_leads_out_of_its_folder(members: tuple[tuple[str, str], ...], tmp_path: Path) -> None:
-    with pytest.raises((Failed, OSError)), tarfile.open(fileobj=packed(*members)) as tar:
+    with pytest.raises((HostError, OSError)), tarfile.open(fileobj=packed(*members)) as tar:
         archives.extract(tar, tmp_path)
     assert not Path("/usr/lib/evil").is_symlink()
     assert not Path("/usr/lib/evil").exists()
@@ -265,7 +265,7 @@ def test_an_archive_that_does_not_fit_is_refused_before_it_fills_the_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=3))
-    with tarfile.open(fileobj=packed(("film", "large"))) as tar, pytest.raises(Failed, match="GB are free"):
+    with tarfile.open(fileobj=packed(("film", "large"))) as tar, pytest.raises(HostError, match="GB are free"):
         archives.extract(tar, tmp_path)
     assert not list(tmp_path.iterdir())
 
@@ -298,7 +298,7 @@ def test_no_large_file_of_a_release_lies_outside_or_is_another_one(names: str, t
     (tmp_path / "secret").write_text("secret")
     (tmp_path / "outside").mkdir()
     members = (("x", ">/usr/lib/python3/dist-packages"), ("inner", ">deep"), ("deep/file", "x"))
-    with pytest.raises(Failed):
+    with pytest.raises(HostError):
         unpacked(tmp_path, names, *members)
     assert [each.name for each in (tmp_path / "releases").iterdir()] == [PIECES]
     assert unpacked(tmp_path, f'{{"deep/film": "{PIECE}"}}', *members).joinpath("deep/film").read_text() == "large"
@@ -306,7 +306,7 @@ def test_no_large_file_of_a_release_lies_outside_or_is_another_one(names: str, t
 
 def test_a_piece_is_what_its_name_says(tmp_path: Path) -> None:
     for name, text in ((PIECE, "another"), ("film", "large"), (PIECE, ">/etc/passwd")):
-        with pytest.raises(Failed):
+        with pytest.raises(HostError):
             unpack.store_piece(tmp_path / PIECES / name, packed((name, text)))
     assert not list((tmp_path / PIECES).glob("*"))
 
@@ -316,16 +316,16 @@ def test_a_build_that_leaves_our_own_list_ends_there(tmp_path: Path) -> None:
     (tmp_path / "film").write_bytes(b"x" * LARGE_BYTES)
     assert list(build.split_into_pieces(tmp_path, tmp_path)) == ["film"]
     (tmp_path / PIECES).symlink_to(tmp_path / "taken")
-    with pytest.raises(Failed, match=rf"build created {PIECES} in .*rm -r {PIECES}"):
+    with pytest.raises(HostError, match=rf"build created {PIECES} in .*rm -r {PIECES}"):
         build.split_into_pieces(tmp_path, tmp_path)
     (tmp_path / PIECES).unlink()
     os.mkfifo(tmp_path / "pipe")
-    with pytest.raises(Failed, match="'pipe', which is a pipe"):
+    with pytest.raises(HostError, match="'pipe', which is a pipe"):
         build.split_into_pieces(tmp_path, tmp_path)
     (tmp_path / "pipe").unlink()
     with (tmp_path / "holes").open("wb") as file:
         file.truncate(2**43)
-    with pytest.raises(Failed, match="the largest file is 'holes'"):
+    with pytest.raises(HostError, match="the largest file is 'holes'"):
         build.split_into_pieces(tmp_path, tmp_path)
 
 
@@ -351,7 +351,7 @@ def test_foreign_code_of_a_build_writes_nothing_as_root(
             "source": str(tmp_path / "source"),
             "pieces": {},
         }
-        build.finish(tmp_path, None, request, packed(("page", "text")))
+        build.build_release(tmp_path, None, request, packed(("page", "text")))
         events = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
         return b"".join(base64.b64decode(each["data"]) for each in events if each["part"] == "release")
 
@@ -361,7 +361,7 @@ def test_foreign_code_of_a_build_writes_nothing_as_root(
     with tarfile.open(fileobj=io.BytesIO(data)) as tar:
         assert tar.getnames()[0].endswith(PIECES)
         assert sorted(tar.getnames()) == [".", "./.pieces", "./link", "./page"]
-    with pytest.raises(Failed, match="name is reserved"):
+    with pytest.raises(HostError, match="name is reserved"):
         built(f"ln -s {tmp_path}/taken .pieces")
     assert not (tmp_path / "taken").exists()
     assert not list((tmp_path / "releases").iterdir())
@@ -373,6 +373,6 @@ def test_a_folder_that_its_service_made_a_link_is_no_way_to_another(tmp_path: Pa
     part = {"kind": "directory", "key": "directory:u", "path": str(tmp_path / "uploads"), "mode": 0o750}
     part |= {"owner": "nobody", "group": "nogroup"}
     with untouched(victim):
-        assert "uploads is a link to" in look.look_part(part, {})["why"]
-        with pytest.raises(Failed, match=r"uploads is a link to .* \(made by "):
+        assert "uploads is a link to" in look.inspect_part(part, {})["why"]
+        with pytest.raises(HostError, match=r"uploads is a link to .* \(made by "):
             act.make_directory(part)

@@ -6,7 +6,7 @@ from types import ModuleType
 
 import pytest
 
-from holdfast.host.locks import Busy
+from holdfast.host.locks import LockBusyError
 from holdfast.runner.onhost import act, retire, turn
 
 
@@ -19,7 +19,7 @@ def lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("module", [act, retire])
 def test_it_does_not_begin_beside_another(module: ModuleType) -> None:
-    with turn.exclusive_change(), pytest.raises(Busy):
+    with turn.exclusive_change(), pytest.raises(LockBusyError):
         module.answer({})
 
 

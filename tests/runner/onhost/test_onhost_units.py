@@ -10,7 +10,7 @@ from typing import Any, cast
 import pytest
 
 from holdfast.host.commands import Result
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.ledger import Ledger, read_ledger, write_ledger
 from holdfast.model.templates import render
 from holdfast.runner.onhost import packages, units
@@ -186,14 +186,14 @@ def test_apts_locks_are_waited_for_and_their_holder_is_named(
     assert f"(pid {holder.pid})" in told
     with held(tmp_path / "lists", 60) as holder:
         monkeypatch.setattr(packages, "LOCK_TIMEOUT_S", 0.1)
-        with pytest.raises(Failed, match=rf"in use by .*python.*\(pid {holder.pid}\)"):
+        with pytest.raises(HostError, match=rf"in use by .*python.*\(pid {holder.pid}\)"):
             packages.run_apt(["echo", "done"], 5)
         holder.kill()
 
 
 def test_a_failure_that_is_no_lock_is_told_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(packages, "LOCKS", ())
-    with pytest.raises(Failed, match="no such package"):
+    with pytest.raises(HostError, match="no such package"):
         packages.run_apt(["sh", "-c", "echo E: no such package >&2; exit 100"], 5)
 
 

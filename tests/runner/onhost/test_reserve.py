@@ -18,7 +18,7 @@ from holdfast.components.base.service.reserve import (
     largest_leaves,
     mounted_below,
     reserve_paths,
-    size_mib,
+    reserve_size_mib,
 )
 from holdfast.host.mounts import mount_points
 from holdfast.model.probes import Output, State
@@ -55,12 +55,12 @@ def test_a_reserve_goes_when_the_disk_is_full_and_comes_back_with_room(free_mib:
 
 @pytest.mark.parametrize("total_mib", [2_000, 8_000, 20_000, 4_000_000])
 def test_making_or_releasing_a_reserve_asks_for_nothing_more(total_mib: int) -> None:
-    size = size_mib(total_mib)
+    size = reserve_size_mib(total_mib)
     for free in range(0, 5 * size, max(size // 50, 1)):
-        if due_action(total_mib, free, there=False) == "make":
-            assert due_action(total_mib, free - size, there=True) == ""
-        if due_action(total_mib, free, there=True) == "release":
-            assert due_action(total_mib, free + size, there=False) == ""
+        if due_action(total_mib, free, has_reserve=False) == "make":
+            assert due_action(total_mib, free - size, has_reserve=True) == ""
+        if due_action(total_mib, free, has_reserve=True) == "release":
+            assert due_action(total_mib, free + size, has_reserve=False) == ""
 
 
 def test_who_fills_a_disk_is_named_as_deep_as_it_goes() -> None:

@@ -13,7 +13,7 @@ from holdfast.design.load import load
 from holdfast.drills.faults.injector import Injector
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan
-from holdfast.lab.plan import plan_of
+from holdfast.lab.plan import parse_plan
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
 from holdfast.wire.base import Address, Wire
@@ -69,7 +69,7 @@ class Site:
     @staticmethod
     def restored(plan: str, key: str) -> "Site":
         """The same site in another process."""
-        return Site(Lab(plan_of(plan), print), Path(key))
+        return Site(Lab(parse_plan(plan), print), Path(key))
 
     @property
     def hypervisor(self) -> LabHypervisor:

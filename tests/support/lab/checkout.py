@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 
-from holdfast.wire.http import HttpDoor
+from holdfast.wire.http import HttpClient
 from scripts.soak.receipts import (
     CREATE_TABLES,
     NOT_ACKNOWLEDGED,
@@ -98,8 +98,8 @@ class Record:
         return ", ".join(f"{len(found)} {path}" for path, found in self.receipts.items())
 
 
-def _door(cluster: LabCluster, till: Till, connect_timeout_s: float = HASTY_S) -> HttpDoor:
-    return HttpDoor(f"https://{cluster.vip}", cluster.authority, connect_timeout_s, name=till.domain)
+def _door(cluster: LabCluster, till: Till, connect_timeout_s: float = HASTY_S) -> HttpClient:
+    return HttpClient(f"https://{cluster.vip}", cluster.authority, connect_timeout_s, name=till.domain)
 
 
 def sql(cluster: LabCluster, till: Till, *statements: str) -> list[str]:
@@ -121,7 +121,7 @@ def open_tills(cluster: LabCluster) -> None:
         sql(cluster, till, *CREATE_TABLES)
 
 
-async def _client(door: HttpDoor, request: Request, path: str, record: Record, over: threading.Event) -> None:
+async def _client(door: HttpClient, request: Request, path: str, record: Record, over: threading.Event) -> None:
     """Send one request after the other; none is ever repeated."""
     visit = secrets.token_hex(4)
     try:
@@ -142,7 +142,7 @@ async def _client(door: HttpDoor, request: Request, path: str, record: Record, o
 
 def clients(cluster: LabCluster, connect_timeout_s: float = HASTY_S) -> AbstractContextManager[Record]:
     """Order from both tills and upload while the block runs; it begins when all three are served."""
-    work: dict[str, tuple[HttpDoor, Request]] = {
+    work: dict[str, tuple[HttpClient, Request]] = {
         till.engine: (_door(cluster, till, connect_timeout_s), place_order) for till in TILLS
     }
     work[UPLOADS] = (_door(cluster, POSTGRES, connect_timeout_s), upload_file)
@@ -150,7 +150,7 @@ def clients(cluster: LabCluster, connect_timeout_s: float = HASTY_S) -> Abstract
 
 
 @contextmanager
-def requests(work: Mapping[str, tuple[HttpDoor, Request]]) -> Iterator[Record]:
+def requests(work: Mapping[str, tuple[HttpClient, Request]]) -> Iterator[Record]:
     """Send requests on each path while the block runs; it begins when all are served."""
     record, over = Record({path: [] for path in work}), threading.Event()
 

@@ -22,7 +22,7 @@ from holdfast.design.load import load
 from holdfast.lab import partitions
 from holdfast.lab.lab import Lab
 from holdfast.lab.processes import machine_directory
-from holdfast.model.warnings import GRAVE
+from holdfast.model.warnings import DATA_AT_RISK_CODES
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.views.symbols import LEADING_ROLES
 from holdfast.workflows.lab import lab_of
@@ -90,7 +90,7 @@ class LabCluster:
 
     def secrets(self) -> list[str]:
         """Every value that must never be seen: passwords, and each line of a private key by itself."""
-        lines = [line for text in Vault.beside(self.file).hidden() for line in text.splitlines()]
+        lines = [line for text in Vault.beside(self.file).secret_names() for line in text.splitlines()]
         return [line for line in lines if len(line) >= 16 and not line.startswith("-----")]
 
     def holdfast(self, *words: str, expect: int | None = 0, timeout_s: float = 240.0, stdin: str = "") -> Done:
@@ -283,7 +283,7 @@ def describe(status: Status) -> str:
         for each in members
         if each["state"] not in ("ok", "unavailable")
     ]
-    grave = {code.name for code in GRAVE}
+    grave = {code.name for code in DATA_AT_RISK_CODES}
     sick += [
         f"  {each['name']}: {text}" for each in members for code, text in each["warnings"].items() if code in grave
     ]

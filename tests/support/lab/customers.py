@@ -14,10 +14,10 @@ from typing import Any, Self, TypeVar
 from holdfast.drills.clients.base import CustomerPace, LoadPace
 from holdfast.drills.clients.customers import CustomerLoad
 from holdfast.drills.clients.shop import Orders
-from holdfast.drills.history import History, Kind, Outcome, of_kind
+from holdfast.drills.history import History, Outcome, RequestKind, requests_of_kind
 from holdfast.drills.priority import raise_priority
 from holdfast.drills.statistics import Gap, is_steady, longest_gap, success_times
-from holdfast.wire.http import HttpDoor
+from holdfast.wire.http import HttpClient
 from tests.support.cpu_steal import LateError, LossError
 
 T = TypeVar("T")
@@ -83,7 +83,7 @@ class Customers:
     @property
     def orders(self) -> Orders:
         """Key and number of all orders of the shop, as they were read back."""
-        assert self._front.orders is not None, self._front.missing
+        assert self._front.orders is not None, self._front.read_errors
         return self._front.orders
 
     def seconds(self) -> float:
@@ -98,30 +98,30 @@ class Customers:
                 raise LateError(f"customers were not content within {within_s:g} s: {self._complaints()}")
             time.sleep(0.05)
 
-    def gap(self, kind: Kind) -> Gap:
+    def gap(self, kind: RequestKind) -> Gap:
         """Return the longest time without success, from the first success until the customers left."""
         moments = success_times(self.history, kind)
         assert moments, f"not one {kind} succeeded"
         return longest_gap(moments, moments[0], self._left_s or time.monotonic())
 
-    def gap_between(self, kind: Kind, from_s: float, to_s: float) -> float:
+    def gap_between(self, kind: RequestKind, from_s: float, to_s: float) -> float:
         """Return the longest time (s) without success between two moments of the monotonic clock."""
         return longest_gap(success_times(self.history, kind), from_s, to_s).length_s
 
     def reads_gap_s(self) -> float:
         """Return the longest time without a successful read."""
-        return self.gap(Kind.READ).length_s
+        return self.gap(RequestKind.READ).length_s
 
     def writes_gap_s(self) -> float:
         """Return the longest time without an acknowledged order."""
-        return self.gap(Kind.WRITE).length_s
+        return self.gap(RequestKind.WRITE).length_s
 
     def write_pauses_s(self, longer_than_s: float) -> list[float]:
         """Return every time without an acknowledged order that was longer."""
-        moments = success_times(self.history, Kind.WRITE)
+        moments = success_times(self.history, RequestKind.WRITE)
         return [after - before for before, after in pairwise(moments) if after - before > longer_than_s]
 
-    def troubles(self, kind: Kind) -> str:
+    def troubles(self, kind: RequestKind) -> str:
         """Say when the longest gap was and what customers were told around it: for the message of a failure."""
         gap, origin_s = self.gap(kind), self._begun_s
         told = Counter(
@@ -152,8 +152,8 @@ class Customers:
 
     def assert_gaps(self, reads_s: float, writes_s: float) -> None:
         """The longest gaps are within their bounds (s); a failure says what customers saw meanwhile."""
-        assert self.reads_gap_s() <= reads_s, self.troubles(Kind.READ)
-        assert self.writes_gap_s() <= writes_s, self.troubles(Kind.WRITE)
+        assert self.reads_gap_s() <= reads_s, self.troubles(RequestKind.READ)
+        assert self.writes_gap_s() <= writes_s, self.troubles(RequestKind.WRITE)
 
     def assert_nothing_lost(self, orders: Orders = ()) -> int:
         """No acknowledged order is lost, none is there twice, none was made against its word; return their number.
@@ -161,7 +161,7 @@ class Customers:
         ``orders``: all that are there, if others have read them back later.
         """
         there = orders or self.orders
-        keys, writes = Counter(key for key, _ in there), of_kind(self.history, Kind.WRITE)
+        keys, writes = Counter(key for key, _ in there), requests_of_kind(self.history, RequestKind.WRITE)
         acknowledged = {(each.key, each.order) for each in writes if each.ok}
         wrong = {
             "lost": acknowledged - set(there),
@@ -175,7 +175,7 @@ class Customers:
 
     async def _open(self) -> None:
         raise_priority()
-        self._door = HttpDoor(self._url, self._authority, self._connect_timeout_s, name=self._domain)
+        self._door = HttpClient(self._url, self._authority, self._connect_timeout_s, name=self._domain)
         self._front = CustomerLoad(self._door, self._pace, "test")
         self._front.is_shop = True
         self._begun_s = time.monotonic()
@@ -197,7 +197,7 @@ class Customers:
         if now - begun_s < for_s:
             return False
         history = self.history
-        return all(is_steady(success_times(history, kind), now, for_s, CALM_GAP_S) for kind in Kind)
+        return all(is_steady(success_times(history, kind), now, for_s, CALM_GAP_S) for kind in RequestKind)
 
     def _complaints(self) -> str:
         return ", ".join(f"{count} × {reason}" for reason, count in self.failed_requests().items()) or "they wait"

@@ -16,7 +16,7 @@ from holdfast.drills.clients.base import LoadPace
 from holdfast.drills.clients.endpoints import Tunnels, sql_endpoints
 from holdfast.drills.clients.sessions import Result
 from holdfast.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, create_tables, read_all_members
-from holdfast.drills.history import Kind, Outcome
+from holdfast.drills.history import Outcome, RequestKind
 from holdfast.drills.record import Verdict
 from holdfast.runner import authority
 from holdfast.wire.base import RefusedError
@@ -70,9 +70,9 @@ class Lists(SqlLoad):
     """Writes through each host's router; after every acknowledgement the next host reads that row."""
 
     def __init__(self, connector: SqlConnector, seed: int) -> None:
-        super().__init__(connector, LoadPace(sessions_max=3), "lists")
+        super().__init__(connector, LoadPace(max_sessions_per_host=3), "lists")
         # Their own sessions: writers hang on a member that is cut off, where reads may still be answered.
-        self._readers = self._made(connector.leader, 1, 2)
+        self._readers = self._add_pool(connector.leader, 1, 2)
         self._dice = random.Random(seed)
         self._final: dict[str, dict[int, tuple[str, ...]]] = {}
         self.reads: defaultdict[int, list[SetRead]] = defaultdict(list)
@@ -80,22 +80,22 @@ class Lists(SqlLoad):
 
     async def start(self, begun_s: float) -> None:
         for host in range(len(self._hosts)):
-            self._issuer.begin(TURNS_PER_S, partial(self._write, host), begun_s)
+            self._scheduler.begin(TURNS_PER_S, partial(self._write, host), begun_s)
 
     async def _write(self, host: int, turn: int, intended_s: float) -> None:
         await asyncio.sleep(self._dice.uniform(0, SPREAD_S))
-        if (slot := self.taken(host)) is None:
+        if (slot := self.take_slot(host)) is None:
             return
         row, key, session, started_s = turn // TURNS_PER_ROW % ROWS, f"{slot.host}{turn}", slot.session, self._clock()
         used = await self._pool.use(slot, partial(_add, row, key))
         done = used.value or Result(used.outcome, reason=used.reason)
-        self.ended(Kind.WRITE, str(row), intended_s, started_s, done, key, session=session)
+        self.record_result(RequestKind.WRITE, str(row), intended_s, started_s, done, key, session=session)
         if done.outcome is Outcome.OK:
             self.acknowledged[style_of(row)] += 1
             await self._read(host + 1, row)
 
     async def _read(self, host: int, row: int) -> None:
-        if (slot := self.taken(host, self._readers)) is None:
+        if (slot := self.take_slot(host, self._readers)) is None:
             return
         name, started_s = f"reader {slot.session}", self._clock()
         done = await self._readers.use(slot, lambda session: session.ask(READ, (row,), timeout_s=READ_TIMEOUT_S))
@@ -132,7 +132,7 @@ async def appended(cluster: LabCluster, seed: int, meanwhile: Callable[[Lists], 
         await create_tables(connector, TABLES)
         # No member may lack the rows when its first client comes.
         await lists.read_back()
-        await lists.fill()
+        await lists.prepare()
         await lists.start(asyncio.get_running_loop().time())
         await asyncio.to_thread(meanwhile, lists)
         await lists.stop()

@@ -4,7 +4,7 @@ import re
 import time
 from datetime import UTC, datetime
 
-from holdfast.drills.history import Kind, of_kind
+from holdfast.drills.history import RequestKind, requests_of_kind
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.customers import Customers
 from tests.support.lab.measurements import Measured
@@ -31,7 +31,7 @@ def follow_and_take_over(cluster: LabCluster, measured: Measured) -> None:
 
 def assert_loss_as_announced(customers: Customers, said: str, begun: float, measured: Measured) -> float:
     """Only orders after the moment that a switch named are lost. Return the time until the first new order (s)."""
-    made = [each for each in of_kind(customers.history, Kind.WRITE) if each.ok]
+    made = [each for each in requests_of_kind(customers.history, RequestKind.WRITE) if each.ok]
     back_s = min(each.ended_s for each in made if each.ended_s > begun + 1) - begun
     lost = [each.ended_s for each in made if (each.key, each.order) not in customers.orders]
     announced = datetime.fromisoformat(re.findall(r"until (\S+ \S+) UTC", said)[0]).replace(tzinfo=UTC)

@@ -41,7 +41,7 @@ def lab_for(file: SoakFile, tmp_path: Path) -> Iterator[LabCluster]:
     operator_of(cluster).edit(lambda document: with_tills(document, file.spec))
     try:
         cluster.holdfast("lab", "up", "--network", file.network, timeout_s=1800)
-        address = OUTSIDE_ADDRESS if cluster.lab.plan.plays_provider else gateway(cluster.lab.plan)
+        address = OUTSIDE_ADDRESS if cluster.lab.plan.simulates_provider else gateway(cluster.lab.plan)
         storage = STORAGES[file.storage](address, folder / "storage", folder) if file.storage else nullcontext("")
         with cluster.lab.outside(), storage as place:
             cluster.file.write_text(file.text(place))

@@ -19,7 +19,7 @@ nft list ruleset | grep staging; ps -eo args | grep '[s]taging_'
 
 def password(cluster: LabCluster, application: str = "app") -> str:
     """Return what `staging login` prints; the cluster of a test would take that for a leak."""
-    hidden = Vault.beside(cluster.file).hidden()
+    hidden = Vault.beside(cluster.file).secret_names()
     return next(text for text, name in hidden.items() if name == f"app-staging_{application}/visitor-password")
 
 
@@ -41,5 +41,5 @@ def remove(cluster: LabCluster, *app: str) -> None:
     assert {
         host: cluster.inside(host, "sh", "-s", stdin=LEFT, check=False) for host in cluster.hosts
     } == dict.fromkeys(cluster.hosts, "")
-    assert not [name for name in Vault.beside(cluster.file).hidden().values() if "staging" in name]
+    assert not [name for name in Vault.beside(cluster.file).secret_names().values() if "staging" in name]
     cluster.holdfast("plan", "--exit-code")

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from urllib.request import urlopen
 from uuid import uuid4
 
-from holdfast.drills.history import Kind, of_kind
+from holdfast.drills.history import RequestKind, requests_of_kind
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.customers import Customers
 from tests.support.lab.edges import seconds_until
@@ -105,7 +105,7 @@ class Orders(Workload):
     customers: Customers
 
     def writes(self) -> list[Write]:
-        made = of_kind(self.customers.history, Kind.WRITE)
+        made = requests_of_kind(self.customers.history, RequestKind.WRITE)
         return [Write(each.key, each.started_s, each.ended_s) for each in made if each.ok]
 
     def stored(self) -> set[str]:

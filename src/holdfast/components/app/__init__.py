@@ -1,6 +1,6 @@
 """The user's web application under systemd."""
 
-from holdfast.components.app.before_release import prepared
+from holdfast.components.app.before_release import prepared_releases_query
 from holdfast.components.app.build import build, command, declare, host_command
 from holdfast.components.app.check import check
 from holdfast.components.app.faults import faults
@@ -8,7 +8,7 @@ from holdfast.components.app.php import purge_cache
 from holdfast.components.app.probes import probes
 from holdfast.components.app.recipes import recipe
 from holdfast.components.app.source_check import source_weaknesses
-from holdfast.components.app.spec import AppOptions, files, source, state
+from holdfast.components.app.spec import AppOptions, app_data_dir, files, source
 from holdfast.components.app.weaknesses import outage, weaknesses
 from holdfast.model.contract import Component, Drills, Membership, Releases, Rules
 
@@ -17,18 +17,18 @@ component = Component(
     purpose="your application",
     kind="app",
     default=True,
-    several=True,
+    allows_several_layers=True,
     options=AppOptions,
     two_sites=True,
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=lambda context: (state(context.layer),)),
+    membership=Membership(data=lambda context: (app_data_dir(context.layer),)),
     rules=Rules(check=check, weaknesses=weaknesses, files=files, outage=outage),
     releases=Releases(
         source=source,
         recipe=recipe,
-        prepared=prepared,
+        prepared=prepared_releases_query,
         command=command,
         host_command=host_command,
         weaknesses=source_weaknesses,

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from hashlib import sha256
 
-from holdfast.components.app.environment import variables
-from holdfast.components.app.spec import AppOptions, app_name, folders, home, state
+from holdfast.components.app.environment import environment_variables
+from holdfast.components.app.spec import AppOptions, app_data_dir, app_name, install_dir, local_data_folders
 from holdfast.model.component import Context
 from holdfast.model.fields import duration_seconds
 from holdfast.model.parts import Directory, File, Once, Package, Part
@@ -18,14 +18,14 @@ from holdfast.model.templates import program_source, render
 from holdfast.model.terms import LocalSqlTerms
 
 
-def before_package_parts(context: Context, runner: str) -> Iterator[Part]:
+def before_release_package_parts(context: Context, runner: str) -> Iterator[Part]:
     """Yield the parts of `before_release` for a package. A design has no package version, so the command counts."""
     layer, options = context.layer, AppOptions.of(context.layer)
     if options.package and options.before_release:
         digest = sha256(f"{options.package}\n{options.before_release}".encode()).hexdigest()
         # For the state file, in case the database does not record releases.
-        yield Directory(home(layer))
-        yield from before_release(context, digest, state(layer), runner)
+        yield Directory(install_dir(layer))
+        yield from before_release(context, digest, app_data_dir(layer), runner)
 
 
 def before_release(context: Context, digest: str, folder: str, runner: str) -> Iterator[Part]:
@@ -50,7 +50,7 @@ def before_release(context: Context, digest: str, folder: str, runner: str) -> I
         yield File(_database_program(layer), migrations.program, mode=0o755)
     yield File(_program(layer), program_source(__package__, "before_release"), mode=0o755)
     yield File(settings_file, json.dumps(settings, indent=1) + "\n")
-    content = render(__package__, "app.env.j2", variables=variables(context))
+    content = render(__package__, "app.env.j2", variables=environment_variables(context))
     yield File(environment, content, mode=0o600, sensitive=True)
     yield Once(
         f"before release {digest[:12] if options.package else folder.rpartition('/')[2]}",
@@ -61,7 +61,7 @@ def before_release(context: Context, digest: str, folder: str, runner: str) -> I
     )
 
 
-def prepared(context: Context) -> PreparedReleasesQuery | None:
+def prepared_releases_query(context: Context) -> PreparedReleasesQuery | None:
     """Return how to list the releases whose command has run, or None if there is no such command."""
     layer = context.layer
     if not AppOptions.of(layer).before_release or layer.name not in context.spec.sources:
@@ -101,5 +101,5 @@ def _state_file(context: Context) -> str:
     """Return the file that records releases without a database: in the first folder, if any, which is restorable."""
     # The image decides who owns a container's folders.
     layer = context.layer
-    local_folders = () if AppOptions.of(layer).image else folders(context.spec, layer)
-    return f"{next(iter(local_folders), home(layer))}/.released"
+    local_folders = () if AppOptions.of(layer).image else local_data_folders(context.spec, layer)
+    return f"{next(iter(local_folders), install_dir(layer))}/.released"

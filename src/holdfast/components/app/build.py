@@ -3,35 +3,51 @@
 import shlex
 from collections.abc import Iterator
 
-from holdfast.components.app.before_release import before_package_parts, before_release
+from holdfast.components.app.before_release import before_release, before_release_package_parts
 from holdfast.components.app.containers import PACKAGES as CONTAINER_PACKAGES
-from holdfast.components.app.containers import as_volume_owner, image_check, volume_check, volume_checker
-from holdfast.components.app.environment import given_names, secret, settings_file_variables, variables
+from holdfast.components.app.containers import (
+    as_volume_owner,
+    image_check_unit_file,
+    volume_check_command,
+    volume_check_program,
+)
+from holdfast.components.app.environment import (
+    environment_variables,
+    generated_secret_name,
+    operator_variable_names,
+    settings_file_variables,
+)
 from holdfast.components.app.php import PACKAGES, mount_point_check, php_command, php_parts
 from holdfast.components.app.recipes import interpreter_packages
 from holdfast.components.app.shared_folders import MERGE_STALL_S, shared_parts, sharing_check_command
 from holdfast.components.app.spec import (
     AppOptions,
+    app_data_dir,
     app_name,
-    directory,
+    app_unit,
+    container_id_range,
     environment_file,
-    folders,
     health_check_host,
-    home,
-    ids_of,
-    is_closed,
+    install_dir,
+    is_awaiting_import,
+    local_data_folders,
     port_of,
-    shards,
-    state,
-    unit,
+    shard_layers_by_variable,
+    working_dir,
 )
-from holdfast.components.app.units import ended_program, pins_file, ports_file, run_file, unit_file
-from holdfast.components.app.workers import needs, restart_s, worker_parts
+from holdfast.components.app.units import (
+    exit_hook_path,
+    pin_program_parts,
+    ports_drop_in,
+    render_app_unit,
+    render_runner_script,
+)
+from holdfast.components.app.workers import lock_needs, restart_timeout_s, worker_parts
 from holdfast.components.app.writable import scratch_folders
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.egress import UntrustedUser
-from holdfast.model.folders import application_uid, shared
-from holdfast.model.mailing import barred_ports, mail_mode_of
+from holdfast.model.folders import application_uid, shared_folder_paths
+from holdfast.model.mailing import blocked_mail_ports, mail_mode_of
 from holdfast.model.parts import (
     Archive,
     Directory,
@@ -64,23 +80,23 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     # Of the servers behind the routes only the names and passwords are needed.
     database_needs = (
         Need("local-sql", options.database, scope="here", optional=True),
-        Need("sql", options.database, optional=True, flow=False, account=account(layer)),
+        Need("sql", options.database, optional=True, flow=False, account=database_account(layer)),
     )
     cache_needs = tuple(
         need
         for cache_layer in spec.caches_of(layer)
         for need in (Need("local-cache", cache_layer.name, scope="here"), Need("cache", cache_layer.name, flow=False))
     )
-    health_host, closed = health_check_host(spec, layer, host), is_closed(spec, layer)
+    health_host, closed = health_check_host(spec, layer, host), is_awaiting_import(spec, layer)
     terms = HttpTerms(options.health, health_host, options.domains, options.path, closed, options.page_cache_s)
-    shard_needs = tuple(Need("cache-shard", layer=name) for name in shards(spec, layer).values())
+    shard_needs = tuple(Need("cache-shard", layer=name) for name in shard_layers_by_variable(spec, layer).values())
     # On a new server the application's files are restored before it starts.
     file_needs = (Need("saved-files", scope="here", optional=True, flow=False),) if options.files else ()
     shared_layers = sorted({*options.shared_files(spec).values()})
     shared_needs = tuple(Need("shared-folder", name, scope="here", flow=False) for name in shared_layers)
     # The application trusts what the edge reports about visitors.
-    offers = (Offer(terms, port_of(layer), trusting=True), *_backup_offers(spec, layer, host))
-    worker_needs = needs(layer)
+    offers = (Offer(terms, port_of(layer), unauthenticated=True), *_backup_offers(spec, layer, host))
+    worker_needs = lock_needs(layer)
     mail_needs = (Need("mail", scope="here"),) if mail_mode_of(spec, layer) else ()
     return Declaration(
         offers,
@@ -92,26 +108,28 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 
 def _untrusted_user(spec: Spec, layer: Layer) -> UntrustedUser:
-    ids = ids_of(layer) if AppOptions.of(layer).image else None
+    ids = container_id_range(layer) if AppOptions.of(layer).image else None
     uses = ("local-sql", "local-cache", "cache-shard", *(("mail",) if mail_mode_of(spec, layer) else ()))
-    return UntrustedUser(user(layer), uses, ids, layer.name, barred_ports(spec, layer))
+    return UntrustedUser(application_user(layer), uses, ids, layer.name, blocked_mail_ports(spec, layer))
 
 
-def user(layer: Layer) -> User:
+def application_user(layer: Layer) -> User:
     """Return the system user that an application runs as."""
-    return User(app_name(layer), home=state(layer), number=application_uid(layer))
+    return User(app_name(layer), home=app_data_dir(layer), number=application_uid(layer))
 
 
 def _backup_offers(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFilesTerms], ...]:
     """Offer the folders to back up. The first host backs up the shared ones, and the second host stands by."""
-    shared_folders = tuple(shared(spec, layer).values())
+    shared_folders = tuple(shared_folder_paths(spec, layer).values())
     primary = shared_folders if host.name in layer.hosts[:1] else ()
     standby = shared_folders if host.name in layer.hosts[1:2] else ()
-    terms = KeptFilesTerms(layer.name, (*folders(spec, layer), *primary), app_name(layer), primary, standby)
+    terms = KeptFilesTerms(
+        layer.name, (*local_data_folders(spec, layer), *primary), app_name(layer), primary, standby
+    )
     return (Offer(terms, port_of(layer)),) if terms.folders or standby else ()
 
 
-def account(layer: Layer) -> str:
+def database_account(layer: Layer) -> str:
     """Return the name of an application's own database, and of the user that owns it."""
     return app_name(layer).replace("-", "_")
 
@@ -119,34 +137,44 @@ def account(layer: Layer) -> str:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one application host."""
     layer, options = context.layer, AppOptions.of(context.layer)
-    content = render(__package__, "app.env.j2", variables=variables(context)) + context.spec.rotation.comment
-    web_unit_text = unit_file(context, unit(layer), options.command or ("" if options.image else php_command(layer)))
+    content = (
+        render(__package__, "app.env.j2", variables=environment_variables(context)) + context.spec.rotation.comment
+    )
+    web_unit_text = render_app_unit(
+        context, app_unit(layer), options.command or ("" if options.image else php_command(layer))
+    )
     return (
-        *(Package(name, unit(layer), masked=True) for name in _packages(options)),
+        *(Package(name, app_unit(layer), masked=True) for name in _packages(options)),
         # For `holdfast app import`.
         *((Package("rsync"),) if options.files else ()),
         *(_generated_secret(layer, name) for name in options.secrets),
-        *(given(layer.name, name) for name in given_names(context)),
-        user(layer),
+        *(given(layer.name, name) for name in operator_variable_names(context)),
+        application_user(layer),
         # Releases contain files that other users must not read, such as settings with passwords.
-        *((Directory(home(layer), group=app_name(layer), mode=0o750),) if directory(layer) != state(layer) else ()),
+        *(
+            (Directory(install_dir(layer), group=app_name(layer), mode=0o750),)
+            if working_dir(layer) != app_data_dir(layer)
+            else ()
+        ),
         *(
             Directory(folder, owner=app_name(layer), group=app_name(layer), mode=0o750)
-            for folder in (*folders(context.spec, layer), *scratch_folders(layer))
+            for folder in (*local_data_folders(context.spec, layer), *scratch_folders(layer))
             # The unit creates the state folder and chowns its contents. For a container it creates all folders.
-            if folder != state(layer) and not options.image
+            if folder != app_data_dir(layer) and not options.image
         ),
-        File(environment_file(layer), content, mode=0o600, sensitive=True, unit=unit(layer), effect=Effect.RESTART),
-        *((image_check(), volume_checker(layer)) if options.image else ()),
-        File(runner(layer), run_file(context), mode=0o755),
+        File(
+            environment_file(layer), content, mode=0o600, sensitive=True, unit=app_unit(layer), effect=Effect.RESTART
+        ),
+        *((image_check_unit_file(), volume_check_program(layer)) if options.image else ()),
+        File(runner_path(layer), render_runner_script(context), mode=0o755),
         *_settings_parts(context),
         *shared_parts(context),
-        *pins_file(context),
+        *pin_program_parts(context),
         *php_parts(context),
         *_release_parts(context),
-        systemd_unit(unit(layer), web_unit_text),
-        ports_file(context, unit(layer)),
-        File(ended_program(layer), render(__package__, "ended.sh.j2", name=app_name(layer)), mode=0o755),
+        systemd_unit(app_unit(layer), web_unit_text),
+        ports_drop_in(context, app_unit(layer)),
+        File(exit_hook_path(layer), render(__package__, "ended.sh.j2", name=app_name(layer)), mode=0o755),
         _web_unit(context),
         *worker_parts(context),
     )
@@ -156,17 +184,17 @@ def _web_unit(context: Context) -> Unit:
     layer, sharing_check = context.layer, sharing_check_command(context)
     checks = [shlex.join(argv) for argv in (mount_point_check(context.spec, layer), sharing_check) if argv]
     if AppOptions.of(layer).image:
-        image = release_directories(home(layer), context.spec.sources[layer.name].digest)[0]
-        checks.append(shlex.join((*volume_check(layer), image)))
+        image = release_directories(install_dir(layer), context.spec.sources[layer.name].digest)[0]
+        checks.append(shlex.join((*volume_check_command(layer), image)))
     verify = ("sh", "-c", " && ".join(checks)) if checks else ()
-    timeout_s = restart_s(layer) + (MERGE_STALL_S if sharing_check else 0)
-    return Unit(unit(layer), verify=verify, timeout_s=timeout_s, loads_data=bool(sharing_check))
+    timeout_s = restart_timeout_s(layer) + (MERGE_STALL_S if sharing_check else 0)
+    return Unit(app_unit(layer), verify=verify, timeout_s=timeout_s, loads_data=bool(sharing_check))
 
 
 def _generated_secret(layer: Layer, variable: str) -> Secret:
     command = f"holdfast secret set {variable} --app {layer.name}"
     reason = f"the application may have stored it, or encrypted data with it. If it can use a new value: {command}"
-    return Secret(secret(layer, variable), kept=reason)
+    return Secret(generated_secret_name(layer, variable), kept=reason)
 
 
 def _settings_parts(context: Context) -> Iterator[Part]:
@@ -180,7 +208,7 @@ def _settings_parts(context: Context) -> Iterator[Part]:
             value(name),
             group=app_name(layer),
             mode=0o640,
-            unit=unit(layer),
+            unit=app_unit(layer),
             effect=Effect.RESTART,
             sensitive=True,
         )
@@ -198,31 +226,31 @@ def _packages(options: AppOptions) -> list[str]:
 def _release_parts(context: Context) -> tuple[Part, ...]:
     source = context.spec.sources.get(context.layer.name)
     if source is None:
-        return tuple(before_package_parts(context, runner(context.layer)))
+        return tuple(before_release_package_parts(context, runner_path(context.layer)))
     # One folder for each release, so that a rollback only switches the link back.
-    root = home(context.layer)
+    root = install_dir(context.layer)
     source_digest, dependencies_digest = split_release_name(source.digest)
     folder, dependencies_folder = release_directories(root, source.digest)
     return (
         *(
-            (Archive(dependencies_folder, source.name, dependencies_digest, unit=unit(context.layer)),)
+            (Archive(dependencies_folder, source.name, dependencies_digest, unit=app_unit(context.layer)),)
             if dependencies_digest
             else ()
         ),
-        Archive(folder, source.name, source_digest, dependencies_folder, unit(context.layer)),
-        *before_release(context, source.digest, folder, runner(context.layer)),
-        Link(f"{root}/current", folder, unit=unit(context.layer), effect=Effect.RESTART),
+        Archive(folder, source.name, source_digest, dependencies_folder, app_unit(context.layer)),
+        *before_release(context, source.digest, folder, runner_path(context.layer)),
+        Link(f"{root}/current", folder, unit=app_unit(context.layer), effect=Effect.RESTART),
     )
 
 
-def runner(layer: Layer) -> str:
+def runner_path(layer: Layer) -> str:
     """Return the path of the program that runs a command as the application. Its first argument is a directory."""
     return f"/usr/local/lib/holdfast/{app_name(layer)}-run"
 
 
 def command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Wrap a command so that it runs with the application's files, environment and user."""
-    return (runner(context.layer), directory(context.layer), *argv)
+    return (runner_path(context.layer), working_dir(context.layer), *argv)
 
 
 def host_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:

@@ -4,10 +4,18 @@ import re
 from collections.abc import Iterator
 from itertools import permutations
 
-from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches, ids_of, port_of, shards, source
-from holdfast.components.app.writable import problems
+from holdfast.components.app.spec import (
+    NO_DATABASE,
+    AppOptions,
+    cache_layers_by_variable,
+    container_id_range,
+    port_of,
+    shard_layers_by_variable,
+    source,
+)
+from holdfast.components.app.writable import check_writable_paths
 from holdfast.model.fields import quote_input
-from holdfast.model.folders import SharedFolderOptions, shared
+from holdfast.model.folders import SharedFolderOptions, shared_folder_paths
 from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
 
 # Options that apply only to an application with a source directory.
@@ -29,7 +37,7 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         *_check_environment(spec, layer),
         *_check_database(spec, layer),
     )
-    errors += (*problems(spec, layer), *_check_write_behind(spec, layer))
+    errors += (*check_writable_paths(spec, layer), *_check_write_behind(spec, layer))
     return (
         *errors,
         *_check_cache(spec, layer),
@@ -82,13 +90,13 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 def _check_ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse applications whose containers would have the same users."""
-    id_range = AppOptions.of(layer).image and ids_of(layer)
+    id_range = AppOptions.of(layer).image and container_id_range(layer)
     others = [other for other in spec.of_kind(layer.kind) if other.name < layer.name and AppOptions.of(other).image]
     message = "the containers of layers {} and {} would have the same user IDs, which are derived from their names"
     return tuple(
         Problem(("layers", layer.name), message.format(other.name, layer.name), "choose another name", on_key=True)
         for other in others
-        if ids_of(other) == id_range
+        if container_id_range(other) == id_range
     )
 
 
@@ -132,7 +140,7 @@ def _check_origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 
 def _check_image(spec: Spec, layer: Layer) -> Iterator[Problem]:
     options = AppOptions.of(layer)
-    if folder := next(iter(shared(spec, layer)), ""):
+    if folder := next(iter(shared_folder_paths(spec, layer)), ""):
         hint = f"add local: [{folder}], and keep uploads in the database or an object storage"
         yield _problem_at(layer, "files", f"a container cannot use the shared folder {folder}", hint)
     for key in NON_IMAGE_OPTIONS:
@@ -164,7 +172,10 @@ def _check_port(layer: Layer) -> tuple[Problem, ...]:
 
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse variables that would get two values, or make root load a library of the application."""
-    options, reserved = AppOptions.of(layer), (*RESERVED_VARIABLES, *shards(spec, layer), *caches(spec, layer))
+    options, reserved = (
+        AppOptions.of(layer),
+        (*RESERVED_VARIABLES, *shard_layers_by_variable(spec, layer), *cache_layers_by_variable(spec, layer)),
+    )
     for name, text in options.environment.items():
         path = ("layers", layer.name, "environment", name)
         if name in reserved:
@@ -202,7 +213,7 @@ def _check_database(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _check_cache(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    known = sorted({cache.written for cache in spec.of_kind("cache")})
+    known = sorted({cache.name_in_file for cache in spec.of_kind("cache")})
     chosen = AppOptions.of(layer).cache
     if chosen and chosen not in (*known, NO_CACHE):
         hint = f"write {' or '.join(known)}" if known else "add one under layers, or remove this"

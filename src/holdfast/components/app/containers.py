@@ -7,16 +7,16 @@ the unpacked layers. Losing that cache costs only seconds.
 import shlex
 from collections.abc import Callable, Iterator
 
-from holdfast.components.app.environment import AUTHORITY, container_only_variables, variables
+from holdfast.components.app.environment import CA_FILE, container_only_variables, environment_variables
 from holdfast.components.app.spec import (
     IDS_PER_APP,
-    PINNED,
+    PINNED_ROOT,
     REGISTRY_PASSWORD,
     AppOptions,
+    app_data_dir,
     app_name,
-    home,
-    ids_of,
-    state,
+    container_id_range,
+    install_dir,
 )
 from holdfast.model.component import Context
 from holdfast.model.parts import File
@@ -28,9 +28,9 @@ from holdfast.model.templates import program_source, render
 
 PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
-IMAGE_CHECK = "holdfast-image-check.service"
+IMAGE_CHECK_UNIT = "holdfast-image-check.service"
 # These suffixes distinguish an image archive from a Containerfile.
-ARCHIVES = (".tar", ".tar.gz", ".tgz")
+ARCHIVE_SUFFIXES = (".tar", ".tar.gz", ".tgz")
 CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
 _IMAGE_TAG = "holdfast/built"
 # On an ID-mapped mount, root is unmapped, and COPY of a folder fails with EOVERFLOW.
@@ -44,7 +44,7 @@ _LOADED_NAME_FILTER = "sed -n 's/^Loaded image[^:]*: //p'"
 def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
     """Return the recipe that obtains an application's image. Raises ValueError if its Containerfile is missing."""
     options = AppOptions.of(layer)
-    if options.source and not options.image.endswith(ARCHIVES) and not read(options.image):
+    if options.source and not options.image.endswith(ARCHIVE_SUFFIXES) and not read(options.image):
         raise ValueError(f"it has no {options.image}")
     # Layers are saved uncompressed, so that those that a server already has need not be sent again.
     save = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_IMAGE_TAG}"
@@ -54,7 +54,13 @@ def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
     # By default podman would keep the password, for any later root session to use.
     auth_env = {"REGISTRY_AUTH_FILE": f"{BUILD_RUNTIME_DIR}/registry.json"} if options.registry else {}
     return Recipe(
-        home(layer), PACKAGES, finish=finish, environment=auth_env, secrets=secrets, on_server=True, what=description
+        install_dir(layer),
+        PACKAGES,
+        finish=finish,
+        environment=auth_env,
+        secrets=secrets,
+        on_server=True,
+        what=description,
     )
 
 
@@ -71,39 +77,41 @@ def _fetch_command(layer: Layer) -> str:
     image = quote_shell(options.image)
     if not options.source:
         return f"podman pull --quiet {image} && podman tag {image} {_IMAGE_TAG}"
-    if options.image.endswith(ARCHIVES):
+    if options.image.endswith(ARCHIVE_SUFFIXES):
         return f'podman tag "$(podman load --quiet --input={image} | {_LOADED_NAME_FILTER} | head -n 1)" {_IMAGE_TAG}'
     # RUN lines get the user IDs of the application's containers, because root may connect to anything on this host.
-    users = " ".join(f"--userns-{kind}-map=0:{ids_of(layer)[0]}:{IDS_PER_APP}" for kind in ("uid", "gid"))
+    users = " ".join(f"--userns-{kind}-map=0:{container_id_range(layer)[0]}:{IDS_PER_APP}" for kind in ("uid", "gid"))
     # If the registry is unreachable, the cached base image is good enough.
     return f"{_NO_IDMAP} podman build --network=host {users} --pull=newer --tag={_IMAGE_TAG} --file={image} ."
 
 
-def image_check() -> File:
+def image_check_unit_file() -> File:
     """Return the unit that all containers of a host wait for after a boot."""
-    return File(f"/etc/systemd/system/{IMAGE_CHECK}", render(__package__, "image-check.service.j2", check=_CHECK))
+    return File(
+        f"/etc/systemd/system/{IMAGE_CHECK_UNIT}", render(__package__, "image-check.service.j2", check=_CHECK)
+    )
 
 
-def volume_checker(layer: Layer) -> File:
+def volume_check_program(layer: Layer) -> File:
     """Return the program that refuses an image whose volumes would lose data."""
     return File(f"{LIBRARY}/{app_name(layer)}-volumes", program_source(__package__, "volumes"), mode=0o755)
 
 
-def volume_check(layer: Layer) -> tuple[str, ...]:
-    """Return the command that runs `volume_checker`. The caller appends the directory of the image."""
-    return (volume_checker(layer).path, app_name(layer), *AppOptions.of(layer).discard_volumes)
+def volume_check_command(layer: Layer) -> tuple[str, ...]:
+    """Return the command that runs `volume_check_program`. The caller appends the directory of the image."""
+    return (volume_check_program(layer).path, app_name(layer), *AppOptions.of(layer).discard_volumes)
 
 
 def container_command(context: Context, name: str, command: str) -> str:
     """Return the command line that runs ``command`` ("" for the image's default) in a container called ``name``."""
-    directory = f"{home(context.layer)}/current"
+    directory = f"{install_dir(context.layer)}/current"
     arguments = (f"--name={name}", "--replace", "--log-driver=passthrough", f"oci:{directory}", *shlex.split(command))
     return " ".join((PODMAN, "run", *container_options(context), *map(quote_shell, arguments)))
 
 
 def nosymfollow_mount(layer: Layer) -> str:
     """Return the path at which an application's state folder is mounted with ``nosymfollow``."""
-    return f"{PINNED}/{app_name(layer)}/volume"
+    return f"{PINNED_ROOT}/{app_name(layer)}/volume"
 
 
 def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
@@ -111,7 +119,7 @@ def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
 
     That user is the owner of the application's folder. The command fails while the host's root still owns it.
     """
-    first_id, _ = ids_of(layer)
+    first_id, _ = container_id_range(layer)
     script = f"""cd "$0" || exit
 uid=$(($(stat --format=%u .) - {first_id})) gid=$(($(stat --format=%g .) - {first_id}))
 [ "$uid" -ge 0 ] || {{ echo "the application has not started on this host yet" >&2; exit 1; }}
@@ -119,22 +127,22 @@ exec setpriv --clear-groups --no-new-privs unshare \
 --map-users=0:{first_id}:{IDS_PER_APP} --map-groups=0:{first_id}:{IDS_PER_APP} \\
     --setuid="$uid" --setgid="$gid" env STATE_DIRECTORY="$0" "$@"
 """
-    return ("sh", "-c", script, state(layer), *argv)
+    return ("sh", "-c", script, app_data_dir(layer), *argv)
 
 
 def container_options(context: Context) -> Iterator[str]:
     """Yield the podman options for all containers of an application. Variables take their values from the unit."""
-    state_dir = state(context.layer)
+    state_dir = app_data_dir(context.layer)
     # The processes stay in the unit's cgroup, so limiting, freezing or stopping the unit applies to them.
     yield from ("--rm", "--quiet", "--init", "--network=host", "--cgroups=disabled")
-    first_id, _ = ids_of(context.layer)
+    first_id, _ = container_id_range(context.layer)
     yield from (f"--{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("uidmap", "gidmap"))
     # Enough for images that start as root, prepare their files and then switch to another user.
     yield from ("--cap-drop=all", f"--cap-add={','.join(CAPABILITIES)}", "--security-opt=no-new-privileges")
-    yield from (f"--volume={state_dir}:{state_dir}", f"--volume={AUTHORITY}:{AUTHORITY}:ro")
+    yield from (f"--volume={state_dir}:{state_dir}", f"--volume={CA_FILE}:{CA_FILE}:ro")
     # The same folder again, only so that podman chowns it to the image's user.
     yield f"--volume={nosymfollow_mount(context.layer)}:/run/holdfast-owned:U"
-    yield from (f"--env={name}" for name in variables(context))
+    yield from (f"--env={name}" for name in environment_variables(context))
     yield from (
         quote_shell(f"--env={name}={text}") for name, text in sorted(container_only_variables(context.layer).items())
     )

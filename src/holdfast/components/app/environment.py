@@ -3,7 +3,14 @@
 import re
 from dataclasses import replace
 
-from holdfast.components.app.spec import REGISTRY_PASSWORD, AppOptions, app_name, caches, port_of, shards
+from holdfast.components.app.spec import (
+    REGISTRY_PASSWORD,
+    AppOptions,
+    app_name,
+    cache_layers_by_variable,
+    port_of,
+    shard_layers_by_variable,
+)
 from holdfast.model.component import Context
 from holdfast.model.parts import given, literal, value
 from holdfast.model.quoting import systemd_value
@@ -12,12 +19,12 @@ from holdfast.model.spec import Layer
 from holdfast.model.sql import SqlLogin, SqlTerms
 from holdfast.model.terms import CacheShardTerms, CacheTerms, LocalCacheTerms, LocalSqlTerms
 
-AUTHORITY = "/etc/holdfast/ca.crt"
+CA_FILE = "/etc/holdfast/ca.crt"
 # Variables that control where podman, which runs as root, looks for programs and settings.
 _PODMAN_VARIABLES = re.compile(r"HOME|PATH|TMPDIR|(LD|XDG|CONTAINERS)_\w*")
 
 
-def secret(layer: Layer, variable: str) -> str:
+def generated_secret_name(layer: Layer, variable: str) -> str:
     """Return the name of the generated password behind a variable."""
     return f"{app_name(layer)}/{variable.lower()}"
 
@@ -32,13 +39,16 @@ def container_only_variables(layer: Layer) -> dict[str, str]:
     }
 
 
-def variables(context: Context) -> dict[str, str]:
+def environment_variables(context: Context) -> dict[str, str]:
     """Return the environment, quoted as systemd reads an ``EnvironmentFile``."""
     provided = {
         "HOST": context.host.address,
         "PORT": str(port_of(context.layer)),
         **_cache_variables(context),
-        **{name: _shard_addresses(context, layer) for name, layer in shards(context.spec, context.layer).items()},
+        **{
+            name: _shard_addresses(context, layer)
+            for name, layer in shard_layers_by_variable(context.spec, context.layer).items()
+        },
     }
     quoted = {name: systemd_value(text) for name, text in {**_common_variables(context), **provided}.items()}
     return dict(sorted((quoted | _operator_variables(context)).items()))
@@ -52,16 +62,16 @@ def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
 def _common_variables(context: Context) -> dict[str, str]:
     options, container_only = AppOptions.of(context.layer), container_only_variables(context.layer)
     configured = {name: literal(text) for name, text in options.environment.items() if name not in container_only}
-    configured |= {name: value(secret(context.layer, name)) for name in options.secrets}
+    configured |= {name: value(generated_secret_name(context.layer, name)) for name in options.secrets}
     # An engine may set further variables for its address. The user's own values take precedence.
     return _database_variables(context) | configured
 
 
 def _operator_variables(context: Context) -> dict[str, str]:
-    return {name: value(given(context.layer.name, name).name) for name in given_names(context)}
+    return {name: value(given(context.layer.name, name).name) for name in operator_variable_names(context)}
 
 
-def given_names(context: Context) -> tuple[str, ...]:
+def operator_variable_names(context: Context) -> tuple[str, ...]:
     """Return the variables whose values an operator has set, with `holdfast secret`."""
     return tuple(name for name in context.spec.given.get(context.layer.name, ()) if name != REGISTRY_PASSWORD)
 
@@ -72,7 +82,7 @@ def _database_variables(context: Context) -> dict[str, str]:
     if not servers or not routes:
         return {}
     account, terms, route = servers[0].need.account, servers[0].offer.terms, routes[0].offer
-    login = SqlLogin(account, value(terms.secret(account)), route.port, route.terms.replica_port, AUTHORITY)
+    login = SqlLogin(account, value(terms.secret(account)), route.port, route.terms.replica_port, CA_FILE)
     if not AppOptions.of(context.layer).database_tls:
         leader_port, replica_port = route.terms.plain_ports
         login = replace(login, leader_port=leader_port, replica_port=replica_port, authority="")
@@ -86,14 +96,14 @@ def _database_variables(context: Context) -> dict[str, str]:
 
 def _cache_variables(context: Context) -> dict[str, str]:
     urls = {}
-    for name, layer in caches(context.spec, context.layer).items():
-        terms, port = cache(context, layer)
+    for name, layer in cache_layers_by_variable(context.spec, context.layer).items():
+        terms, port = cache_terms_and_port(context, layer)
         login = f"{terms.user}:{value(terms.secret)}"
-        urls[name] = f"{terms.scheme}://{login}@127.0.0.1:{port}/0?ssl_ca_certs={AUTHORITY}"
+        urls[name] = f"{terms.scheme}://{login}@127.0.0.1:{port}/0?ssl_ca_certs={CA_FILE}"
     return urls
 
 
-def cache(context: Context, layer: str) -> tuple[CacheTerms, int]:
+def cache_terms_and_port(context: Context, layer: str) -> tuple[CacheTerms, int]:
     """Return the terms of one of the application's caches, and the local port that routes to it."""
     server = next(binding for binding in context.bound(CacheTerms) if binding.need.layer == layer)
     route = next(binding for binding in context.bound(LocalCacheTerms) if binding.need.layer == layer)

@@ -1,6 +1,6 @@
 """The fault that is specific to applications: running out of memory."""
 
-from holdfast.components.app.spec import AppOptions, app_name, unit
+from holdfast.components.app.spec import AppOptions, app_name, app_unit
 from holdfast.components.injections import on_each_host
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
@@ -49,7 +49,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 def _starve(host: str, layer: Layer) -> Injection:
     starve, undo, limit = (
-        shell_argv(script, unit(layer), app_name(layer)) for script in (_STARVE, _UNDO_STARVE, _SHOW_LIMIT)
+        shell_argv(script, app_unit(layer), app_name(layer)) for script in (_STARVE, _UNDO_STARVE, _SHOW_LIMIT)
     )
     return Injection(host, (starve,), (undo,), (Evidence(limit, read_limit),))
 

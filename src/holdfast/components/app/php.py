@@ -7,13 +7,22 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from holdfast.components.app.environment import AUTHORITY, cache
-from holdfast.components.app.spec import HEALTH, AppOptions, app_name, caches, home, port_of, state, unit
+from holdfast.components.app.environment import CA_FILE, cache_terms_and_port
+from holdfast.components.app.spec import (
+    DEFAULT_HEALTH_PATH,
+    AppOptions,
+    app_data_dir,
+    app_name,
+    app_unit,
+    cache_layers_by_variable,
+    install_dir,
+    port_of,
+)
 from holdfast.components.app.writable import folders_in_code
 from holdfast.components.app.written import PAGE_CACHE
 from holdfast.model import memory_budget, programs
 from holdfast.model.component import Context
-from holdfast.model.folders import shared
+from holdfast.model.folders import shared_folder_paths
 from holdfast.model.logs import SENSITIVE_PATH
 from holdfast.model.parts import Effect, File, Package, Part, value
 from holdfast.model.recipe import release_directories
@@ -27,7 +36,7 @@ EXTENSIONS = tuple(
 # Only Apache's binaries: its main package would bring its own service and configuration.
 PACKAGES = ("apache2-bin", "media-types", "php-cli", "php-fpm", *EXTENSIONS)
 # The sockets of the web server and of PHP. Each site sees a private folder at this path.
-RUN = "/run/holdfast-php"
+SOCKET_DIR = "/run/holdfast-php"
 # The modules that `.htaccess` files of common applications use. Compression is left to the edge.
 MODULES = (
     *("mpm_event", "authz_core", "authz_host", "authz_user", "authz_groupfile", "access_compat"),
@@ -36,7 +45,7 @@ MODULES = (
     *("setenvif", "remoteip", "proxy", "proxy_fcgi"),
 )
 # The configuration that is generated from `.htaccess` files at each start.
-HTACCESS_OUTPUT = f"{RUN}/htaccess"
+HTACCESS_OUTPUT = f"{SOCKET_DIR}/htaccess"
 _REFUSE_LINKS = """for path; do
     [ ! -L "$0/$path" ] || { echo "$path is a symbolic link in this release: files must name real folders"; exit 1; }
 done"""
@@ -52,18 +61,20 @@ def php_parts(context: Context) -> Iterator[Part]:
     layer, options = context.layer, AppOptions.of(context.layer)
     if not options.php:
         return
-    release = f"{home(layer)}/current"
+    release = f"{install_dir(layer)}/current"
     # The option is relative to the release; for a package it is absolute.
     root = posixpath.normpath(posixpath.join(release, options.php))
     # A staging copy may run files that it has written, except in the upload folders of its original.
     original = context.spec.layers.get(layer.owner, layer)
-    uploads = [mount_point for _, mount_point in mounts(context.spec, original, f"{home(original)}/current")]
+    uploads = [
+        mount_point for _, mount_point in php_mounts(context.spec, original, f"{install_dir(original)}/current")
+    ]
     uploads += options.writable
     template_vars = {
         "name": app_name(layer),
         "folder": _config_folder(layer),
-        "ping": HEALTH,
-        "run": RUN,
+        "ping": DEFAULT_HEALTH_PATH,
+        "run": SOCKET_DIR,
         "translated": HTACCESS_OUTPUT,
     }
     template_vars |= {"author": "nobody" if layer.owner else app_name(layer), "staged": layer.owner}
@@ -75,22 +86,24 @@ def php_parts(context: Context) -> Iterator[Part]:
         root=root,
         root_pattern=re.escape(root),
         uploads=uploads,
-        mirrored=list(shared(context.spec, layer).values()) if context.spec.sites else [],
+        mirrored=list(shared_folder_paths(context.spec, layer).values()) if context.spec.sites else [],
         modules=MODULES,
         sensitive_path=SENSITIVE_PATH,
         **template_vars,
     )
     yield _config_file(layer, "apache.conf", apache_conf)
     # One for the first page, which may run a migration. A custom health path is requested four times a second.
-    checks = 1 if options.health == HEALTH else 4
+    checks = 1 if options.health == DEFAULT_HEALTH_PATH else 4
     yield _config_file(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **template_vars))
     yield from _ini_parts(context)
     translator = f"{programs.LIBRARY}/{app_name(layer)}-htaccess"
     yield from programs.shared_modules("holdfast.model.htaccess")
     yield File(
-        translator, program_source(__package__, "htaccess"), mode=0o755, unit=unit(layer), effect=Effect.RESTART
+        translator, program_source(__package__, "htaccess"), mode=0o755, unit=app_unit(layer), effect=Effect.RESTART
     )
-    template_vars["preload"] = f"{_config_folder(layer)}/uploads.php" if shared(context.spec, layer) else ""
+    template_vars["preload"] = (
+        f"{_config_folder(layer)}/uploads.php" if shared_folder_paths(context.spec, layer) else ""
+    )
     if template_vars["preload"]:
         yield _config_file(layer, "uploads.php", render(__package__, "uploads.php.j2"))
     template_vars["memory"] = f"{memory_budget.PROGRAM} {layer.name}"
@@ -104,7 +117,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         translator=translator,
         **template_vars,
     )
-    yield File(php_command(layer), start_script, mode=0o755, unit=unit(layer), effect=Effect.RESTART)
+    yield File(php_command(layer), start_script, mode=0o755, unit=app_unit(layer), effect=Effect.RESTART)
 
 
 def _ini_parts(context: Context) -> Iterator[Part]:
@@ -112,18 +125,18 @@ def _ini_parts(context: Context) -> Iterator[Part]:
     layer, body_max = context.layer, context.spec.entry.max_body_size.upper()
     handler, path = _session_storage(context)
     if path:
-        yield Package(f"php-{handler}", unit(layer), masked=True)
-    ini = render(__package__, "php.ini.j2", handler=handler, path=path or state(layer), body_max=body_max)
+        yield Package(f"php-{handler}", app_unit(layer), masked=True)
+    ini = render(__package__, "php.ini.j2", handler=handler, path=path or app_data_dir(layer), body_max=body_max)
     yield _config_file(layer, "php/holdfast.ini", ini)
 
 
-def mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...]:
+def php_mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...]:
     """Return a PHP site's data folders, each with its mount point in the release or package."""
     options = AppOptions.of(layer)
     code_root = options.php if options.package else release
-    shared_folders = shared(spec, layer)
+    shared_folders = shared_folder_paths(spec, layer)
     return tuple(
-        (shared_folders.get(folder, f"{state(layer)}/{folder}"), f"{code_root}/{folder}")
+        (shared_folders.get(folder, f"{app_data_dir(layer)}/{folder}"), f"{code_root}/{folder}")
         for folder in folders_in_code(layer)
     )
 
@@ -135,11 +148,11 @@ def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
     so a check in the unit would come too late.
     """
     source = spec.sources.get(layer.name)
-    paths = [mount_point.removeprefix("/").split("/") for _, mount_point in mounts(spec, layer, "")]
+    paths = [mount_point.removeprefix("/").split("/") for _, mount_point in php_mounts(spec, layer, "")]
     if source is None or not paths:
         return ()
     prefixes = sorted({"/".join(path[: depth + 1]) for path in paths for depth in range(len(path))})
-    return ("sh", "-c", _REFUSE_LINKS, release_directories(home(layer), source.digest)[0], *prefixes)
+    return ("sh", "-c", _REFUSE_LINKS, release_directories(install_dir(layer), source.digest)[0], *prefixes)
 
 
 def purge_cache(layer: Layer) -> tuple[str, ...]:
@@ -147,7 +160,9 @@ def purge_cache(layer: Layer) -> tuple[str, ...]:
 
     Plugins also keep rules, scripts and fonts there, and an empty index.html against listings. Those stay.
     """
-    folders = [f"{state(layer)}/{folder}/" for folder in AppOptions.of(layer).files if folder.endswith(PAGE_CACHE)]
+    folders = [
+        f"{app_data_dir(layer)}/{folder}/" for folder in AppOptions.of(layer).files if folder.endswith(PAGE_CACHE)
+    ]
     pages = ("-type", "f", "(", "-name", "*.html*", "-o", "-name", "*wp-cache-*", ")", "!", "-empty")
     return ("find", *folders, "-ignore_readdir_race", *pages, "-delete") if folders else ()
 
@@ -155,7 +170,7 @@ def purge_cache(layer: Layer) -> tuple[str, ...]:
 def _config_file(layer: Layer, name: str, text: str) -> File:
     """Return a configuration file that only the application's user may read: one of them contains a password."""
     path, group = f"{_config_folder(layer)}/{name}", app_name(layer)
-    return File(path, text, group=group, mode=0o640, unit=unit(layer), effect=Effect.RESTART, sensitive=True)
+    return File(path, text, group=group, mode=0o640, unit=app_unit(layer), effect=Effect.RESTART, sensitive=True)
 
 
 def _config_folder(layer: Layer) -> str:
@@ -164,11 +179,11 @@ def _config_folder(layer: Layer) -> str:
 
 def _session_storage(context: Context) -> tuple[str, str]:
     """Return PHP's session handler and save path for the cache, or ``("files", "")`` without a cache."""
-    cache_layers = caches(context.spec, context.layer)
+    cache_layers = cache_layers_by_variable(context.spec, context.layer)
     if not cache_layers:
         return "files", ""
-    terms, port = cache(context, cache_layers["CACHE_URL"])
-    query = f"auth[]={terms.user}&auth[]={value(terms.secret)}&stream[cafile]={AUTHORITY}"
+    terms, port = cache_terms_and_port(context, cache_layers["CACHE_URL"])
+    query = f"auth[]={terms.user}&auth[]={value(terms.secret)}&stream[cafile]={CA_FILE}"
     path = f"tls://127.0.0.1:{port}?{query}&prefix={app_name(context.layer)}:"
     # The extension is named after the URL scheme, without the trailing "s" for TLS.
     return terms.scheme.removesuffix("s"), path

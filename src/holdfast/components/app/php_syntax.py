@@ -25,25 +25,25 @@ _NO_CALL = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
+class SyntaxRule:
     """Syntax that PHP refuses: its ``description``, and the ``remedy`` for it.
 
     Each ``pattern`` begins with literal characters, which makes the search fast.
     """
 
     pattern: str
-    what: str
-    cure: str
+    description: str
+    remedy: str
 
 
 REMOVED_SYNTAX = (
-    Rule(
+    SyntaxRule(
         r"\{(?<=[\w\]]\{)(?:\$\w++|\d++|strlen\(\$\w++\))(?: ?[-+] ?\$?\w++)?\}", "an index in braces", "write $s[0]"
     ),
-    Rule(r"&(?:(?<==&)|(?<== &)) ?new\b", "=& new", "drop the &"),
-    Rule(r"\((?:real|unset)\) ?\$", "the casts (real) and (unset)", "write (float), or null"),
-    Rule(r"function __autoload\b", "__autoload()", "use spl_autoload_register()"),
-    Rule(r"class (?:Match|Mixed|Never|Object|String)\b", "this name for a class", "rename the class"),
+    SyntaxRule(r"&(?:(?<==&)|(?<== &)) ?new\b", "=& new", "drop the &"),
+    SyntaxRule(r"\((?:real|unset)\) ?\$", "the casts (real) and (unset)", "write (float), or null"),
+    SyntaxRule(r"function __autoload\b", "__autoload()", "use spl_autoload_register()"),
+    SyntaxRule(r"class (?:Match|Mixed|Never|Object|String)\b", "this name for a class", "rename the class"),
 )
 REMOVED_FUNCTIONS = {
     "create_function": "write a closure",
@@ -58,11 +58,11 @@ REMOVED_FUNCTIONS = {
 
 
 @lru_cache(maxsize=4)
-def mask_non_code(text: str, strings: bool = False) -> str:
-    """Blank out all but the code of a PHP file, preserving offsets. With ``strings``, string literals stay."""
+def mask_non_code(text: str, keep_strings: bool = False) -> str:
+    """Blank out all but the code of a PHP file, preserving offsets. With ``keep_strings``, string literals stay."""
 
     def blank(match: re.Match[str]) -> str:
-        return match[0] if strings and match.lastgroup not in ("comment", "text") else " " * len(match[0])
+        return match[0] if keep_strings and match.lastgroup not in ("comment", "text") else " " * len(match[0])
 
     return _NO_CODE.sub(blank, text)
 
@@ -86,7 +86,7 @@ def find_obsolete_code(scripts: Mapping[str, str]) -> Iterator[tuple[str, int, s
         for rule in REMOVED_SYNTAX:
             starts = (match.start() for match in re.finditer(rule.pattern, text))
             if position := next((start for start in starts if _is_refused(text, start)), 0):
-                yield name, line_at(text, position), f"PHP {VERSION} refuses {rule.what}", rule.cure
+                yield name, line_at(text, position), f"PHP {VERSION} refuses {rule.description}", rule.remedy
         for pattern, remedy in REMOVED_FUNCTIONS.items():
             call = next(find_calls(text, pattern), None)
             if call and not _is_guarded(text, call) and not _has_polyfill(call[0], scripts):

@@ -4,10 +4,16 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from holdfast.components.app.readings import read_health, read_page, read_single, read_workers
-from holdfast.components.app.spec import HEALTH, AppOptions, health_check_host, port_of, unit
-from holdfast.components.app.workers import guard, guard_program, per_host_workers, settings_file, single_programs
+from holdfast.components.app.spec import DEFAULT_HEALTH_PATH, AppOptions, app_unit, health_check_host, port_of
+from holdfast.components.app.workers import (
+    guard_program,
+    guard_settings_path,
+    guard_unit_name,
+    per_host_workers,
+    single_programs,
+)
 from holdfast.model.component import Context
-from holdfast.model.probes import REQUEST_S, Probe, Reading
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading
 from holdfast.model.spec import Layer
 
 
@@ -17,7 +23,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     health = _http_probe(context, "health", options.health, read_health)
     pages = (
         (_http_probe(context, "page", f"{options.path}/", read_page),)
-        if options.php and options.health == HEALTH
+        if options.php and options.health == DEFAULT_HEALTH_PATH
         else ()
     )
     return (health, *pages, *_worker_probes(context.layer))
@@ -31,7 +37,11 @@ def _http_probe(context: Context, probe: str, path: str, reader: Callable[..., R
     url = f"http://{context.host.address}:{port_of(context.layer)}{path}"
     read = partial(reader, name=host_header, path=path)
     return Probe(
-        probe, ("curl", *output_options, *headers, "--globoff", url), read, (unit(context.layer),), REQUEST_S
+        probe,
+        ("curl", *output_options, *headers, "--globoff", url),
+        read,
+        (app_unit(context.layer),),
+        LOCAL_REQUEST_TIMEOUT_S,
     )
 
 
@@ -41,5 +51,5 @@ def _worker_probes(layer: Layer) -> Iterator[Probe]:
         argv = ("systemctl", "show", "--property=Id,ActiveState,SubState,NRestarts,ExecMainStatus", *units)
         yield Probe("workers", argv, read_workers, units=units)
     if any(single_programs(layer)):
-        argv = (guard_program(layer), settings_file(layer), "status")
-        yield Probe("single", argv, read_single, units=(guard(layer),))
+        argv = (guard_program(layer), guard_settings_path(layer), "status")
+        yield Probe("single", argv, read_single, units=(guard_unit_name(layer),))

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.warnings import Code, Warned, by_code
+from holdfast.model.warnings import Code, CodedWarning, by_code
 
 _LINE_MAX = 200
 # A job that starts this long after its scheduled time is late.
@@ -95,7 +95,7 @@ def _stopped_workers(units: list[dict[str, str]]) -> Iterator[str]:
             yield f"{unit['Id']} does not run ({unit['SubState']})"
 
 
-def _job_warnings(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[Warned]:
+def _job_warnings(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[CodedWarning]:
     """Yield warnings about the last run of each job."""
     for name, last_run in jobs.items():
         if last_run.get("result") == "cut off":

@@ -9,21 +9,21 @@ from typing import Any
 
 from holdfast.components.app.containers import container_recipe
 from holdfast.components.app.php import EXTENSIONS
-from holdfast.components.app.spec import AppOptions, home
+from holdfast.components.app.spec import AppOptions, install_dir
 from holdfast.model.recipe import Recipe
 from holdfast.model.spec import Layer
 
 # The folders that hold the programs of the application's dependencies.
 DEPENDENCY_BIN_DIRS = (".venv/bin", "node_modules/.bin")
 # Returns the text of a file in the directory, or "" if it does not exist.
-Read = Callable[[str], str]
+FileReader = Callable[[str], str]
 # Lines of a requirements file that include another one.
 _INCLUDE = re.compile(r"^\s*(?:-r|-c|--requirement|--constraint)[ =]\s*(\S+)", re.MULTILINE)
 _PIP = ".venv/bin/pip install --no-input --disable-pip-version-check -r requirements.txt"
 _COMPOSER = "composer install --no-dev --no-interaction --no-progress --optimize-autoloader"
 
 
-def recipe(layer: Layer, read: Read) -> Recipe | None:
+def recipe(layer: Layer, read: FileReader) -> Recipe | None:
     """Return the recipe that builds a release, or None if the directory needs no build.
 
     Raises ValueError for a file that cannot be parsed; the message begins with the file's name.
@@ -40,7 +40,7 @@ def recipe(layer: Layer, read: Read) -> Recipe | None:
     if not languages and not commands:
         return None
     return Recipe(
-        home=home(layer),
+        home=install_dir(layer),
         # Composer refuses dependencies that need an extension that the servers lack.
         packages=tuple(
             sorted({*options.packages, *options.build_packages, *tools, *(EXTENSIONS if options.php else ())})
@@ -54,7 +54,7 @@ def recipe(layer: Layer, read: Read) -> Recipe | None:
     )
 
 
-def _python_recipe(read: Read) -> Recipe | None:
+def _python_recipe(read: FileReader) -> Recipe | None:
     """Return the recipe for Python, if any. Debian's packages stay visible, so that nothing is installed twice."""
     if text := read("requirements.txt"):
         manifest, inputs = "requirements.txt", _read_requirements(text, read)
@@ -67,7 +67,7 @@ def _python_recipe(read: Read) -> Recipe | None:
     return Recipe("", ("python3-venv",), install, inputs, what=manifest)
 
 
-def _read_requirements(text: str, read: Read) -> dict[str, str]:
+def _read_requirements(text: str, read: FileReader) -> dict[str, str]:
     """Return requirements.txt and the files that it includes, recursively, if they are within the directory."""
     contents, pending = {"requirements.txt": text}, _INCLUDE.findall(text)
     while pending:
@@ -92,7 +92,7 @@ def _project_dependencies(text: str) -> list[str]:
     return dependencies
 
 
-def _node_recipe(read: Read) -> Recipe | None:
+def _node_recipe(read: FileReader) -> Recipe | None:
     text = read("package.json")
     if not text:
         return None
@@ -109,7 +109,7 @@ def _node_recipe(read: Read) -> Recipe | None:
     return Recipe("", ("npm",), (f"{install} --omit=dev",), inputs, finish, what="package.json")
 
 
-def _composer_recipe(read: Read) -> Recipe | None:
+def _composer_recipe(read: FileReader) -> Recipe | None:
     """Return the recipe for Composer, if any. A shipped vendor/ without a lock stays: Composer would upgrade it."""
     if read("vendor/autoload.php") and not read("composer.lock"):
         return None

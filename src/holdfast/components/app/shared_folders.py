@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from itertools import chain
 
-from holdfast.components.app.spec import app_name, state
+from holdfast.components.app.spec import app_data_dir, app_name
 from holdfast.model.component import Context
-from holdfast.model.folders import shared
+from holdfast.model.folders import shared_folder_paths
 from holdfast.model.parts import File, Part, Step
 from holdfast.model.programs import LIBRARY
 from holdfast.model.templates import program_source, render
@@ -20,7 +20,7 @@ _NO_REPORT_PENDING = (
 )
 
 
-def shared_program(context: Context) -> str:
+def folder_wait_program(context: Context) -> str:
     """Return the program that waits for an application's shared folders, or "" if it has none."""
     return f"{LIBRARY}/{app_name(context.layer)}-folders" if _shared_links(context) else ""
 
@@ -34,7 +34,7 @@ def shared_parts(context: Context) -> Iterator[Part]:
     text = render(__package__, "folders.sh.j2", folders=links.items(), **template_vars)
     yield File(_sharing_program(context), program_source(__package__, "sharing"), mode=0o755)
     # It belongs to no unit: `before_release` needs it before any unit changes.
-    yield File(shared_program(context), text, mode=0o755)
+    yield File(folder_wait_program(context), text, mode=0o755)
     mark = f"/run/holdfast-{app_name(layer)}.told"
     report_command = ("sh", "-c", _PRINT_REPORT, mark, *_as_user(context, "tell", *links))
     unless = ("sh", "-c", _NO_REPORT_PENDING, mark, *links)
@@ -55,8 +55,8 @@ def merge_command(context: Context) -> str:
 def _shared_links(context: Context) -> dict[str, str]:
     """Map the path at which the application expects each shared folder to the folder's real path."""
     return {
-        f"{state(context.layer)}/{name}": shared_path
-        for name, shared_path in shared(context.spec, context.layer).items()
+        f"{app_data_dir(context.layer)}/{name}": shared_path
+        for name, shared_path in shared_folder_paths(context.spec, context.layer).items()
     }
 
 

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 
 from holdfast.components.app.php_syntax import find_calls, find_obsolete_code, line_at, mask_non_code
-from holdfast.components.app.spec import AppOptions, home
+from holdfast.components.app.spec import AppOptions, install_dir
 from holdfast.components.app.weaknesses import LOCAL_SESSIONS, session_remedy
 from holdfast.components.app.written import PAGE_CACHE, written_folders
 from holdfast.model import htaccess
@@ -35,7 +35,7 @@ _PRIVATE_FOLDER = re.compile(
 _NO_LOG_FILE = "remove the line: holdfast logs shows PHP's errors"
 _UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 # File, line, problem and remedy.
-Fault = tuple[str, int, str, str]
+SourceProblem = tuple[str, int, str, str]
 
 
 def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
@@ -59,9 +59,9 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
     yield from _find_sqlite_files(spec, layer, tree)
 
 
-def _group_findings(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
+def _group_findings(source: str, faults: Iterable[SourceProblem]) -> Iterator[Finding]:
     """Merge equal faults within one plugin, one library or the rest into one finding: old code has dozens."""
-    groups: dict[tuple[str, ...], list[Fault]] = {}
+    groups: dict[tuple[str, ...], list[SourceProblem]] = {}
     for fault in faults:
         groups.setdefault((*_THIRD_PARTY_FOLDER.findall(fault[0])[:1], fault[2]), []).append(fault)
     for (name, line, message, fault_remedy), *duplicates in groups.values():
@@ -73,7 +73,7 @@ def _group_findings(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
         yield Finding(message + (f" (and in {len(duplicates)} more)" if duplicates else ""), location, remedy)
 
 
-def _find_old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str, str]) -> Iterator[Fault]:
+def _find_old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str, str]) -> Iterator[SourceProblem]:
     message = "{} is a path of the old server"
     for name, text in scripts.items():
         if "vendor/" in name:
@@ -88,10 +88,10 @@ def _find_old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str
                 remedy = _NO_LOG_FILE if match[0].endswith("log") else "build it from __DIR__"
                 yield name, line_at(text, position), message.format(quote_input(match[0])), remedy
     for name, text in rules.items():
-        for line in htaccess.lines(text):
-            rule_match = not htaccess.SETS_OURS.match(line.text) and _OLD_PATH.search(line.text)
+        for line in htaccess.parse_directives(text):
+            rule_match = not htaccess.SETS_MANAGED_SETTING.match(line.text) and _OLD_PATH.search(line.text)
             if rule_match and line.text[0] != ";" and line.text[rule_match.start() - 1] in " \t'\"=:":
-                remedy = f"the site is in {home(layer)}/current now; or remove the line"
+                remedy = f"the site is in {install_dir(layer)}/current now; or remove the line"
                 yield name, line.number, message.format(quote_input(rule_match[0])), remedy
 
 
@@ -100,22 +100,22 @@ def _is_only_mentioned(text: str, position: int) -> bool:
     return bool(re.search(r"(\.|==|!=|/.,|strpos\([^()]*,)\s*.\Z", text[max(position - 60, 0) : position]))
 
 
-def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[Fault]:
+def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[SourceProblem]:
     """Yield the directives for PHP or Apache in a file that are ignored or harmful."""
     limit = spec.entry.max_body_size
     is_writable = any(name.startswith(f"{folder}/") for folder in AppOptions.of(layer).files)
     if is_writable:
-        for line in htaccess.lines(text):
+        for line in htaccess.parse_directives(text):
             if htaccess.HTTPS.search(line.text):
                 remedy = "remove the rule: the edge sends everybody to HTTPS"
                 yield name, line.number, "%{HTTPS} is always off in a folder under files", remedy
     if name.endswith(".user.ini"):
-        for match in htaccess.SETS_OURS.finditer(text):
+        for match in htaccess.SETS_MANAGED_SETTING.finditer(text):
             yield name, line_at(text, match.start()), f"this overrides the cluster's {match[1]}", "remove the line"
     if is_writable:
         return
-    for setting in htaccess.settings(text):
-        if setting.name in htaccess.OURS:
+    for setting in htaccess.parse_php_settings(text):
+        if setting.name in htaccess.MANAGED_SETTINGS:
             yield (
                 name,
                 setting.number,
@@ -142,12 +142,12 @@ def _first_call(scripts: Mapping[str, str], function: str) -> Iterator[tuple[str
             return
 
 
-def _check_sessions(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
+def _check_sessions(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[SourceProblem]:
     if remedy := session_remedy(spec, layer):
         yield from ((*location, LOCAL_SESSIONS, remedy) for location in _first_call(scripts, "session_start"))
 
 
-def _check_mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
+def _check_mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[SourceProblem]:
     if not spec.mail and AppOptions.of(layer).mail == "send":
         remedy = "name your mail service in the cluster file: mail: {server, user, password, sender}"
         wordpress = ((name, 1) for name in scripts if posixpath.basename(name) == "wp-config.php")

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from holdfast.model.domains import visited
+from holdfast.model.domains import requestable_names
 from holdfast.model.fields import (
     Command,
     Duration,
@@ -17,7 +17,7 @@ from holdfast.model.fields import (
     Variable,
     matching,
 )
-from holdfast.model.folders import shared
+from holdfast.model.folders import shared_folder_paths
 from holdfast.model.spec import Host, Layer, ShardedOptions, SiteOptions, Spec
 
 PathPrefix = Annotated[
@@ -33,14 +33,14 @@ PackageFolder = Annotated[str, matching(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+", "a f
 VolumePath = Annotated[str, matching(r"(/[^/@\x00-\x1f]+)+", "a path such as /data, without a / at its end")]
 
 # The default health path.
-HEALTH = "/healthz"
+DEFAULT_HEALTH_PATH = "/healthz"
 
 
 # The secret for the image's registry. The application never receives it.
 REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (its name)
 
 # An application that is not called app listens on a port in this range, derived from its name.
-FIRST_PORT, PORTS = 8100, 900
+FIRST_PORT, PORT_COUNT = 8100, 900
 # A container's users, root included, are unprivileged on the host: each application has its own range of IDs. The
 # ranges begin where systemd and Debian use none (systemd's UIDS-GIDS page).
 FIRST_ID, IDS_PER_APP, ID_RANGES = 0x70000000, 0x10000, 4095
@@ -55,7 +55,7 @@ Calendar = Annotated[str, matching(r"[A-Za-z0-9*:/,.~ -]+", "a time such as 03:0
 # The value of ``database`` for an application that needs none.
 NO_DATABASE = "none"
 # Where root pins the folders of applications, out of their reach.
-PINNED = "/run/app-folders"
+PINNED_ROOT = "/run/app-folders"
 
 
 class Worker(Section):
@@ -140,7 +140,7 @@ class AppOptions(SiteOptions):
         "from their name, between 8100 and 8999.",
     )
     health: UrlPath = Field(
-        default=HEALTH,
+        default=DEFAULT_HEALTH_PATH,
         description="Path that answers 2xx or 3xx when all is well. For a PHP site PHP itself answers /healthz.",
     )
     page_cache_s: int = Field(
@@ -214,7 +214,7 @@ class AppOptions(SiteOptions):
         return bool(self.schedule) or any(worker.single for worker in self.workers.values())
 
     @property
-    def keeps_jobs(self) -> bool:
+    def queues_jobs(self) -> bool:
         """Whether the application has workers."""
         return bool(self.workers)
 
@@ -224,17 +224,17 @@ def app_name(layer: Layer) -> str:
     return "app" if layer.name == "app" else f"app-{layer.name}"
 
 
-def home(layer: Layer) -> str:
+def install_dir(layer: Layer) -> str:
     """Return the directory that holds an application's releases."""
     return f"/opt/holdfast/{app_name(layer)}"
 
 
-def unit(layer: Layer) -> str:
+def app_unit(layer: Layer) -> str:
     """Return the systemd unit of an application."""
     return f"{app_name(layer)}.service"
 
 
-def state(layer: Layer) -> str:
+def app_data_dir(layer: Layer) -> str:
     """Return the directory that an application may write to."""
     return f"/var/lib/{app_name(layer)}"
 
@@ -244,51 +244,51 @@ def environment_file(layer: Layer) -> str:
     return f"/etc/holdfast/{app_name(layer)}.env"
 
 
-def directory(layer: Layer) -> str:
+def working_dir(layer: Layer) -> str:
     """Return the directory in which an application runs."""
-    return f"{home(layer)}/current" if source(layer) else state(layer)
+    return f"{install_dir(layer)}/current" if source(layer) else app_data_dir(layer)
 
 
-def folders(spec: Spec, layer: Layer) -> tuple[str, ...]:
+def local_data_folders(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the application's data folders that are on each host's own disk, not shared."""
-    local = (folder for folder in AppOptions.of(layer).files if folder not in shared(spec, layer))
-    return tuple(state(layer) if folder == "." else f"{state(layer)}/{folder}" for folder in local)
+    local = (folder for folder in AppOptions.of(layer).files if folder not in shared_folder_paths(spec, layer))
+    return tuple(app_data_dir(layer) if folder == "." else f"{app_data_dir(layer)}/{folder}" for folder in local)
 
 
 def port_of(layer: Layer) -> int:
     """Return the port that an application listens on. Adding or removing other layers never changes it."""
-    default_port = 8000 if layer.name == "app" else FIRST_PORT + layer.number_below(PORTS)
+    default_port = 8000 if layer.name == "app" else FIRST_PORT + layer.name_hash(PORT_COUNT)
     return AppOptions.of(layer).port or default_port
 
 
-def ids_of(layer: Layer) -> tuple[int, int]:
+def container_id_range(layer: Layer) -> tuple[int, int]:
     """Return the first and last host ID for the users and groups of an application's containers."""
-    first = FIRST_ID + IDS_PER_APP * layer.number_below(ID_RANGES)
+    first = FIRST_ID + IDS_PER_APP * layer.name_hash(ID_RANGES)
     return first, first + IDS_PER_APP - 1
 
 
-def is_closed(spec: Spec, layer: Layer) -> bool:
+def is_awaiting_import(spec: Spec, layer: Layer) -> bool:
     """Return whether an application still waits for its import."""
     return AppOptions.of(layer).closed_until_import and layer.name not in spec.imported
 
 
 def health_check_host(spec: Spec, layer: Layer, host: Host) -> str:
     """Return the ``Host`` header for health checks: a visitor's if known, as some applications refuse others."""
-    names = visited(AppOptions.of(layer).domains)
-    return next(iter(names), "") or spec.entry.visited_as or f"{host.address}:{port_of(layer)}"
+    names = requestable_names(AppOptions.of(layer).domains)
+    return next(iter(names), "") or spec.entry.visitor_host_header or f"{host.address}:{port_of(layer)}"
 
 
-def shards(spec: Spec, site: Layer) -> dict[str, str]:
+def shard_layers_by_variable(spec: Spec, site: Layer) -> dict[str, str]:
     """Map each variable that lists the servers of a sharded cache to that cache's layer."""
     sharded = (layer.name for layer in spec.of_kind("cache") if isinstance(layer.options, ShardedOptions))
     used = (name for name in sharded if AppOptions.of(site).uses(name))
     return {f"{name.upper().replace('-', '_')}_SERVERS": name for name in used}
 
 
-def caches(spec: Spec, layer: Layer) -> dict[str, str]:
+def cache_layers_by_variable(spec: Spec, layer: Layer) -> dict[str, str]:
     """Map the URL variable of each of an application's caches to its layer. The first is also CACHE_URL."""
     cache_layers = spec.caches_of(layer)
-    variables = {f"{cache.written.upper().replace('-', '_')}_URL": cache.name for cache in cache_layers}
+    variables = {f"{cache.name_in_file.upper().replace('-', '_')}_URL": cache.name for cache in cache_layers}
     return {"CACHE_URL": cache_layers[0].name, **variables} if cache_layers else {}
 
 

@@ -3,27 +3,27 @@
 import shlex
 
 from holdfast.components.app.containers import (
-    IMAGE_CHECK,
+    IMAGE_CHECK_UNIT,
     container_command,
     container_options,
     nosymfollow_mount,
-    volume_check,
+    volume_check_command,
 )
-from holdfast.components.app.php import RUN, mounts
+from holdfast.components.app.php import SOCKET_DIR, php_mounts
 from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
-from holdfast.components.app.shared_folders import merge_command, shared_program
+from holdfast.components.app.shared_folders import folder_wait_program, merge_command
 from holdfast.components.app.spec import (
-    PINNED,
+    PINNED_ROOT,
     AppOptions,
+    app_data_dir,
     app_name,
-    directory,
     environment_file,
-    folders,
-    home,
+    install_dir,
+    local_data_folders,
     port_of,
-    state,
+    working_dir,
 )
-from holdfast.components.app.writable import scratch_folders, writable
+from holdfast.components.app.writable import scratch_folders, writable_mounts
 from holdfast.model.component import Context
 from holdfast.model.folders import ROOT
 from holdfast.model.parts import File, literal
@@ -64,7 +64,7 @@ SANDBOX = (
 )
 
 
-def unit_file(context: Context, name: str, command: str, **overrides: object) -> str:
+def render_app_unit(context: Context, name: str, command: str, **overrides: object) -> str:
     """Return the unit for one of the application's programs. ``overrides`` are its differences from the web unit."""
     layer, source = context.layer, context.spec.sources.get(context.layer.name)
     has_dependencies = source is not None and split_release_name(source.digest)[1]
@@ -76,35 +76,37 @@ def unit_file(context: Context, name: str, command: str, **overrides: object) ->
         command = f"{GATE} {stop_s + SWITCH_NOTICE_S if 'single' in overrides else 0:g} {stop_s:g} {command}"
     title = f"The application{'' if layer.name == 'app' else f' {layer.name}'} (by Holdfast)"
     # The web server may exit while its database is down, and visitors are waiting for its restart.
-    defaults = {"title": title, "stop_s": 10, "pause_max": "10s", "ended": ended_program(layer)}
+    defaults = {"title": title, "stop_s": 10, "pause_max": "10s", "ended": exit_hook_path(layer)}
     return render(
         __package__,
         "app.service.j2",
         in_charge=IN_CHARGE if context.spec.sites else "",
         container=container,
         sandbox=SANDBOX,
-        image_check=IMAGE_CHECK,
-        mounts=_mounts(context, f"{home(layer)}/current"),
+        image_check=IMAGE_CHECK_UNIT,
+        mounts=_mounts(context, f"{install_dir(layer)}/current"),
         scratch=scratch_folders(layer),
-        sockets=RUN if AppOptions.of(layer).php else "",
+        sockets=SOCKET_DIR if AppOptions.of(layer).php else "",
         pins=_pins(context),
         pin=_pin_program(layer),
-        shared=shared_program(context),
+        shared=folder_wait_program(context),
         shared_by=[binding.offer.terms.unit for binding in context.bound(SharedFolderTerms)],
         shared_root=ROOT,
         sites=bool(context.spec.sites),
         merge=merge_command(context),
         command=literal(quote_for_systemd(command)),
-        directory=directory(layer),
-        release=directory(layer) if source else "",
+        directory=working_dir(layer),
+        release=working_dir(layer) if source else "",
         environment=environment_file(layer),
         user=app_name(layer),
-        programs=[f"{home(layer)}/current/{bin_dir}" for bin_dir in DEPENDENCY_BIN_DIRS] if has_dependencies else [],
+        programs=[f"{install_dir(layer)}/current/{bin_dir}" for bin_dir in DEPENDENCY_BIN_DIRS]
+        if has_dependencies
+        else [],
         **defaults | overrides,
     )
 
 
-def ports_file(context: Context, name: str) -> File:
+def ports_drop_in(context: Context, name: str) -> File:
     """Return a drop-in that keeps a program from taking the ports of other services while those restart.
 
     It is a separate file that applies from the next start, so adding a layer does not restart all applications.
@@ -113,21 +115,23 @@ def ports_file(context: Context, name: str) -> File:
     return File(f"/etc/systemd/system/{name}.d/ports.conf", render(__package__, "ports.conf.j2", ports=foreign))
 
 
-def ended_program(layer: Layer) -> str:
+def exit_hook_path(layer: Layer) -> str:
     """Return the path of the program that runs when one of an application's units has stopped."""
     return f"/usr/local/lib/holdfast/{app_name(layer)}-ended"
 
 
-def run_file(context: Context) -> str:
+def render_runner_script(context: Context) -> str:
     """Return the program that runs one command with the application's user, environment and programs."""
     layer = context.layer
     template_vars: dict[str, object] = {"user": app_name(layer), "environment": environment_file(layer)}
     template_vars |= {"pin": _pin_program(layer)}
     if AppOptions.of(layer).image:
-        template_vars["volume_check"] = shlex.join(volume_check(layer))
+        template_vars["volume_check"] = shlex.join(volume_check_command(layer))
         options = literal(" ".join(container_options(context)))
-        return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **template_vars)
-    template_vars |= {"shared": shared_program(context), "shared_root": ROOT, "sandbox": SANDBOX}
+        return render(
+            __package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK_UNIT, **template_vars
+        )
+    template_vars |= {"shared": folder_wait_program(context), "shared_root": ROOT, "sandbox": SANDBOX}
     mount_pairs = _mounts(context, "$directory")
     return render(
         __package__,
@@ -140,15 +144,15 @@ def run_file(context: Context) -> str:
 
 
 def _mounts(context: Context, release: str) -> tuple[tuple[str, str], ...]:
-    return (*mounts(context.spec, context.layer, release), *writable(context.spec, context.layer))
+    return (*php_mounts(context.spec, context.layer, release), *writable_mounts(context.spec, context.layer))
 
 
 def _pins(context: Context) -> dict[str, str]:
     """Map each mounted folder inside the application's state folder to the path at which root pins it."""
     layer = context.layer
-    inner_folders = (folder for folder, _ in _mounts(context, "") if folder.startswith(f"{state(layer)}/"))
+    inner_folders = (folder for folder, _ in _mounts(context, "") if folder.startswith(f"{app_data_dir(layer)}/"))
     return {
-        folder: f"{PINNED}/{app_name(layer)}/{folder.removeprefix(f'{state(layer)}/').replace('/', '+')}.d"
+        folder: f"{PINNED_ROOT}/{app_name(layer)}/{folder.removeprefix(f'{app_data_dir(layer)}/').replace('/', '+')}.d"
         for folder in inner_folders
     }
 
@@ -157,12 +161,16 @@ def _pin_program(layer: Layer) -> str:
     return f"/usr/local/lib/holdfast/{app_name(layer)}-mounts"
 
 
-def pins_file(context: Context) -> tuple[File, ...]:
+def pin_program_parts(context: Context) -> tuple[File, ...]:
     """Return the program that pins the application's mounted folders, if there are any."""
     layer, pins = context.layer, _pins(context)
-    template_vars = {"name": app_name(layer), "pinned": f"{PINNED}/{app_name(layer)}"}
+    template_vars = {"name": app_name(layer), "pinned": f"{PINNED_ROOT}/{app_name(layer)}"}
     if AppOptions.of(layer).image:
-        volume_vars = {"own": state(layer), "view": nosymfollow_mount(layer), "folders": folders(context.spec, layer)}
+        volume_vars = {
+            "own": app_data_dir(layer),
+            "view": nosymfollow_mount(layer),
+            "folders": local_data_folders(context.spec, layer),
+        }
         return (
             File(
                 _pin_program(layer), render(__package__, "volume.sh.j2", **template_vars, **volume_vars), mode=0o755

@@ -3,9 +3,9 @@
 import re
 from collections.abc import Iterator
 
-from holdfast.components.app.build import account
+from holdfast.components.app.build import database_account
 from holdfast.components.app.command_check import command_weaknesses
-from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches
+from holdfast.components.app.spec import NO_DATABASE, AppOptions, cache_layers_by_variable
 from holdfast.model.component import Context
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding, Severity
@@ -88,7 +88,7 @@ def is_for_development(name: str, text: str) -> bool:
 
 def session_remedy(spec: Spec, layer: Layer) -> str:
     """Return the steps that make all hosts of a PHP site share its sessions, or "" if they already do."""
-    if len(layer.hosts) < 2 or caches(spec, layer):
+    if len(layer.hosts) < 2 or cache_layers_by_variable(spec, layer):
         return ""
     chosen, known = AppOptions.of(layer).cache, spec.of_kind("cache")
     steps = [f"remove cache: {chosen}"] if chosen else []
@@ -102,9 +102,11 @@ def session_remedy(spec: Spec, layer: Layer) -> str:
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the cost of losing members. Any survivor can serve, but unshared files are lost with their host."""
     options = AppOptions.of(context.layer)
-    if not loss.left:
+    if not loss.surviving_hosts:
         return Outage(UNTIL_REPAIRED, "no application answers")
-    if len(loss.left) < len(context.peers) and len(options.shared_files(context.spec)) < len(options.files):
+    if len(loss.surviving_hosts) < len(context.peers) and len(options.shared_files(context.spec)) < len(
+        options.files
+    ):
         return Outage(
             UNTIL_REPAIRED, "files that are not shared are missing", "files in no backup yet", Impact.UPLOADS
         )
@@ -189,7 +191,7 @@ def _check_sharing(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     if not folders or len(layer.hosts) < 2 or spec.of_kind("files"):
         return ()
     message = f"files that one host writes to {folders} are missing on the others"
-    three_hosts = spec.spread((), (host.name for host in spec.hosts), 3)
+    three_hosts = spec.spread_over_zones((), (host.name for host in spec.hosts), 3)
     hosts = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
     first_step = "a third host, and " if len(three_hosts) < 3 else ""
     share = f"add {first_step}uploads: {{kind: files{hosts}}} under layers"
@@ -201,7 +203,7 @@ def _check_sharing(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 
 def _check_restore_queries(spec: Spec) -> tuple[Finding, ...]:
     """Report restore-test queries for a database that no application has: the test would skip them."""
-    known = sorted(map(account, spec.of_kind("app")))
+    known = sorted(map(database_account, spec.of_kind("app")))
     return tuple(
         Finding(
             f"no application has a database called {quote_input(name)}: the restore test may never run this query",

@@ -6,8 +6,8 @@ Single workers and jobs belong to one target, which the guard of one host starts
 import json
 from collections.abc import Iterator
 
-from holdfast.components.app.spec import AppOptions, Job, Worker, app_name, directory, is_closed, unit
-from holdfast.components.app.units import ports_file, unit_file
+from holdfast.components.app.spec import AppOptions, Job, Worker, app_name, app_unit, is_awaiting_import, working_dir
+from holdfast.components.app.units import ports_drop_in, render_app_unit
 from holdfast.model.component import Binding, Context, Need
 from holdfast.model.fields import duration_seconds
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value
@@ -16,12 +16,12 @@ from holdfast.model.spec import Layer
 from holdfast.model.templates import program_source, render
 from holdfast.model.terms import LockTerms
 
-UNITS = "/etc/systemd/system"
+SYSTEMD_DIR = "/etc/systemd/system"
 # How long a job that outlasted the wait may take to stop and record its result, even on a busy host; and how long a
 # restart may take when it has no worker to wait for.
 JOB_STOP_S, RESTART_S = 30, 120
 # The longest delay before a worker that keeps exiting is restarted.
-PAUSE_MAX = "1min"
+RESTART_DELAY_MAX = "1min"
 
 
 def single_programs(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
@@ -30,7 +30,7 @@ def single_programs(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
     return {name: worker for name, worker in options.workers.items() if worker.single}, options.schedule
 
 
-def needs(layer: Layer) -> tuple[Need, ...]:
+def lock_needs(layer: Layer) -> tuple[Need, ...]:
     """Return the need for the lock by which the guards elect one host, if the application requires it."""
     return (Need("lock"),) if AppOptions.of(layer).needs_dcs else ()
 
@@ -38,22 +38,24 @@ def needs(layer: Layer) -> tuple[Need, ...]:
 def per_host_workers(layer: Layer) -> dict[str, Worker]:
     """Return the workers that run on every host, keyed by their unit."""
     options = AppOptions.of(layer)
-    return {service(layer, "worker", name): worker for name, worker in options.workers.items() if not worker.single}
+    return {
+        service_name(layer, "worker", name): worker for name, worker in options.workers.items() if not worker.single
+    }
 
 
-def service(layer: Layer, kind: str, name: str) -> str:
+def service_name(layer: Layer, kind: str, name: str) -> str:
     """Return the service of a worker or a job."""
     return f"{app_name(layer)}-{kind}-{name}.service"
 
 
-def guard(layer: Layer) -> str:
+def guard_unit_name(layer: Layer) -> str:
     """Return the name of the service that decides whether this host runs the single workers and jobs."""
     return f"{app_name(layer)}-single.service"
 
 
-def target(layer: Layer) -> str:
+def target_name(layer: Layer) -> str:
     """Return the name of the target that groups the single workers and jobs."""
-    return guard(layer).replace(".service", ".target")
+    return guard_unit_name(layer).replace(".service", ".target")
 
 
 def guard_program(layer: Layer) -> str:
@@ -61,12 +63,12 @@ def guard_program(layer: Layer) -> str:
     return f"/usr/local/lib/holdfast/{app_name(layer)}-single"
 
 
-def settings_file(layer: Layer) -> str:
+def guard_settings_path(layer: Layer) -> str:
     """Return the path of the guard's settings."""
     return f"/etc/holdfast/{app_name(layer)}-single/settings.json"
 
 
-def restart_s(layer: Layer) -> float:
+def restart_timeout_s(layer: Layer) -> float:
     """Return how long a restart of the application may take, including the wait for its slowest worker."""
     return RESTART_S + max(
         (duration_seconds(worker.stop_within) for worker in AppOptions.of(layer).workers.values()), default=0
@@ -78,26 +80,32 @@ def worker_parts(context: Context) -> Iterator[Part]:
     layer, (single_workers, jobs) = context.layer, single_programs(context.layer)
     for name, worker in per_host_workers(layer).items():
         title = f"A worker of {app_name(layer)} (by Holdfast)"
-        overrides: dict[str, object] = {"title": title, "owner": unit(layer), "pause_max": PAUSE_MAX}
+        overrides: dict[str, object] = {"title": title, "owner": app_unit(layer), "pause_max": RESTART_DELAY_MAX}
         overrides["stop_s"] = duration_seconds(worker.stop_within)
-        text = unit_file(context, name, worker.command, **overrides)
+        text = render_app_unit(context, name, worker.command, **overrides)
         yield systemd_unit(name, text)
-        yield ports_file(context, name)
-        yield Unit(name, timeout_s=restart_s(layer))
-    owner = target(layer)
+        yield ports_drop_in(context, name)
+        yield Unit(name, timeout_s=restart_timeout_s(layer))
+    owner = target_name(layer)
     for kind, programs in (("worker", single_workers), ("job", jobs)):
         for short_name, definition in programs.items():
-            name = service(layer, kind, short_name)
+            name = service_name(layer, kind, short_name)
             title = f"A {kind} of {app_name(layer)} (by Holdfast)"
             stop_s = duration_seconds(definition.stop_within) if kind == "worker" else JOB_STOP_S
-            overrides = {"title": title, "owner": owner, "stop_s": stop_s, "single": True, "pause_max": PAUSE_MAX}
+            overrides = {
+                "title": title,
+                "owner": owner,
+                "stop_s": stop_s,
+                "single": True,
+                "pause_max": RESTART_DELAY_MAX,
+            }
             if kind == "job":
-                overrides |= {"job": short_name, "record": f"{guard_program(layer)} {settings_file(layer)}"}
+                overrides |= {"job": short_name, "record": f"{guard_program(layer)} {guard_settings_path(layer)}"}
             # A job must not act on partly imported data.
-            is_paused = kind == "job" and is_closed(context.spec, layer)
-            text = unit_file(context, name, "true" if is_paused else definition.command, **overrides)
-            yield File(f"{UNITS}/{name}", text, unit=guard(layer), effect=Effect.RESTART)
-            yield ports_file(context, name)
+            is_paused = kind == "job" and is_awaiting_import(context.spec, layer)
+            text = render_app_unit(context, name, "true" if is_paused else definition.command, **overrides)
+            yield File(f"{SYSTEMD_DIR}/{name}", text, unit=guard_unit_name(layer), effect=Effect.RESTART)
+            yield ports_drop_in(context, name)
     yield from guard_parts(context)
 
 
@@ -106,9 +114,9 @@ def guard_parts(context: Context) -> Iterator[Part]:
     layer, (workers, jobs) = context.layer, single_programs(context.layer)
     if not workers and not jobs:
         return
-    guard_unit, folder = guard(layer), settings_file(layer).rpartition("/")[0]
+    guard_unit, folder = guard_unit_name(layer), guard_settings_path(layer).rpartition("/")[0]
     timers = {name: _timer(layer, name) for name in jobs}
-    units = [service(layer, "worker", name) for name in workers]
+    units = [service_name(layer, "worker", name) for name in workers]
     guard_file = File(
         guard_program(layer),
         program_source(__package__, "single"),
@@ -127,25 +135,27 @@ def guard_parts(context: Context) -> Iterator[Part]:
         "host": context.host.name,
         "tls": tls,
         "endpoints": [f"{broker.host.address}:{broker.offer.port}" for broker in _brokers_local_first(context)],
-        "target": target(layer),
+        "target": target_name(layer),
         # The guard restarts when a module that it imports changes.
         "program": digest((guard_file,)),
-        "units": [*units, *(service(layer, "job", name) for name in jobs)],
+        "units": [*units, *(service_name(layer, "job", name) for name in jobs)],
         "jobs": {name: _job_settings(layer, name, job) for name, job in jobs.items()},
     }
-    yield File(settings_file(layer), json.dumps(settings, indent=1) + "\n", unit=guard_unit, effect=Effect.RESTART)
+    yield File(
+        guard_settings_path(layer), json.dumps(settings, indent=1) + "\n", unit=guard_unit, effect=Effect.RESTART
+    )
     target_units = [*units, *timers.values()]
     texts = {
-        target(layer): render(
+        target_name(layer): render(
             __package__, "single.target.j2", name=app_name(layer), guard=guard_unit, units=target_units
         )
     }
     texts |= {
-        timers[name]: render(__package__, "job.timer.j2", name=name, at=job.at, target=target(layer))
+        timers[name]: render(__package__, "job.timer.j2", name=name, at=job.at, target=target_name(layer))
         for name, job in jobs.items()
     }
-    command = f"{guard_program(layer)} {settings_file(layer)}"
-    release = directory(layer) if layer.name in context.spec.sources else ""
+    command = f"{guard_program(layer)} {guard_settings_path(layer)}"
+    release = working_dir(layer) if layer.name in context.spec.sources else ""
     texts[guard_unit] = render(
         __package__,
         "single.service.j2",
@@ -155,17 +165,21 @@ def guard_parts(context: Context) -> Iterator[Part]:
         units=settings["units"],
     )
     for name, text in texts.items():
-        yield File(f"{UNITS}/{name}", text, unit=guard_unit, effect=Effect.RESTART)
+        yield File(f"{SYSTEMD_DIR}/{name}", text, unit=guard_unit, effect=Effect.RESTART)
     verify = ("systemd-analyze", "calendar", *(job.at for job in jobs.values())) if jobs else ()
-    yield Unit(guard_unit, verify=verify, timeout_s=restart_s(layer))
+    yield Unit(guard_unit, verify=verify, timeout_s=restart_timeout_s(layer))
 
 
 def _job_settings(layer: Layer, name: str, job: Job) -> dict[str, object]:
-    return {"at": job.at, "unit": service(layer, "job", name), "stop_within_s": duration_seconds(job.stop_within)}
+    return {
+        "at": job.at,
+        "unit": service_name(layer, "job", name),
+        "stop_within_s": duration_seconds(job.stop_within),
+    }
 
 
 def _timer(layer: Layer, name: str) -> str:
-    return service(layer, "job", name).replace(".service", ".timer")
+    return service_name(layer, "job", name).replace(".service", ".timer")
 
 
 def _certificates(host: str, folder: str) -> Iterator[Part]:

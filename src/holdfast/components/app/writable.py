@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator
 from itertools import permutations
 
-from holdfast.components.app.spec import AppOptions, state
-from holdfast.model.folders import shared
+from holdfast.components.app.spec import AppOptions, app_data_dir
+from holdfast.model.folders import shared_folder_paths
 from holdfast.model.spec import Layer, Problem, Spec
 
 # Root's commands in the application's units also see the mounts, so allow only trees without system programs or
@@ -14,15 +14,15 @@ ROOTS = ("/usr/share", "/var/cache", "/var/lib", "/var/log", "/var/spool")
 _SYSTEM = re.compile(r"(apt|dbus|debconf|dpkg|holdfast.*|journal|pam|private|python3?|systemd)")
 
 
-def writable(spec: Spec, layer: Layer) -> tuple[tuple[str, str], ...]:
+def writable_mounts(spec: Spec, layer: Layer) -> tuple[tuple[str, str], ...]:
     """Return the application's folders, each with its mount point in the package.
 
     A path that ends in an entry of ``files`` gets that folder; any other gets a scratch folder.
     """
-    shared_folders = shared(spec, layer)
+    shared_folders = shared_folder_paths(spec, layer)
     entries = {path: _files_entry(layer, path) for path in AppOptions.of(layer).writable}
     data_mounts = (
-        (shared_folders.get(name, f"{state(layer)}/{name}"), path) for path, name in entries.items() if name
+        (shared_folders.get(name, f"{app_data_dir(layer)}/{name}"), path) for path, name in entries.items() if name
     )
     return (*data_mounts, *scratch_folders(layer).items())
 
@@ -30,7 +30,7 @@ def writable(spec: Spec, layer: Layer) -> tuple[tuple[str, str], ...]:
 def scratch_folders(layer: Layer) -> dict[str, str]:
     """Map the writable folders that are neither shared nor backed up to their mount points."""
     paths = (path for path in AppOptions.of(layer).writable if not _files_entry(layer, path))
-    return {f"{state(layer)}/writable/{path[1:].replace('/', '+')}": path for path in paths}
+    return {f"{app_data_dir(layer)}/writable/{path[1:].replace('/', '+')}": path for path in paths}
 
 
 def folders_in_code(layer: Layer) -> tuple[str, ...]:
@@ -55,14 +55,14 @@ def _folder_below_root(path: str) -> str:
     return ""
 
 
-def problems(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def check_writable_paths(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse writable paths that do not belong to the package alone, or that overlap."""
     options, option_path = AppOptions.of(layer), ("layers", layer.name, "writable")
     if options.writable and not options.package:
         yield Problem(
             option_path,
             "writable applies only to a package",
-            f"other applications write to {state(layer)}, and to folders under files",
+            f"other applications write to {app_data_dir(layer)}, and to folders under files",
         )
         return
     engines = tuple(other.engine for other in spec.layers.values() if other.kind != layer.kind)

@@ -2,7 +2,7 @@
 
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
-from holdfast.model.warnings import KEYS_ONLY, PASSWORD_LOGIN, Code, by_code
+from holdfast.model.warnings import KEYS_ONLY_REMEDY, PASSWORD_LOGIN, Code, by_code
 
 # With less free space than this, engines soon stop. Releasing the reserve frees more than this.
 DISK_FULL_MB = 100
@@ -10,7 +10,7 @@ CLOCK_OFFSET_MAX_S = 0.5
 _FULL_DISK_REMEDY = (
     "holdfast apply shows what fills the disk, and releases reserved space to give you time to clean up"
 )
-PASSWORD_LOGIN_WARNING = f"{PASSWORD_LOGIN}: {KEYS_ONLY}"
+PASSWORD_LOGIN_WARNING = f"{PASSWORD_LOGIN}: {KEYS_ONLY_REMEDY}"
 # chronyd does not correct the clock of a container: the container's host does.
 _CONTAINER_CLOCK = "the clock is managed by this container's host"
 

@@ -36,7 +36,7 @@ STATIC = ("index.html", "login.html", "page.css", "page.js")
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that can have the floating address, and those that keep metrics."""
     edges = (host for edge in spec.of_kind("edge") for host in edge.hosts)
-    return tuple(sorted({*spec.pair(layer.hosts), *edges})) if layer.hosts else ()
+    return tuple(sorted({*spec.choose_pair(layer.hosts), *edges})) if layer.hosts else ()
 
 
 def page_of(layer: Layer) -> Page:
@@ -44,14 +44,14 @@ def page_of(layer: Layer) -> Page:
     return MonitoringOptions.of(layer).page
 
 
-def password(user: str) -> str:
+def password_secret_name(user: str) -> str:
     """Return the name of a user's password."""
     return f"{NAME}/user/{user}"
 
 
 def web_console(context: Context) -> WebConsole:
     """Return the port and the logins for access to the page through SSH."""
-    return WebConsole(LOCAL_PORT, {user: password(user) for user in page_of(context.layer).users})
+    return WebConsole(LOCAL_PORT, {user: password_secret_name(user) for user in page_of(context.layer).users})
 
 
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
@@ -78,7 +78,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _private_file("client.pem", f"{value(f'pki/metrics/{host}.crt')}\n{value(f'pki/metrics/{host}.key')}\n"),
         *(_certificate_parts(context) if page.public else ()),
         Secret(SESSIONS, length=48),
-        *(Secret(password(user), length=24) for user in page.users),
+        *(Secret(password_secret_name(user), length=24) for user in page.users),
         _private_file("settings.json", _settings_json(context, page)),
         # These are not secret, but their diffs are not worth showing.
         _private_file("topology.svg", value(PICTURE)),
@@ -127,7 +127,7 @@ def _settings_json(context: Context, page: Page) -> str:
         "log_password": value(stores[0].offer.terms.secret) if stores else "",
         "charts": [[chart.title, chart.unit, chart.expression] for terms in metrics for chart in terms.charts],
         "limits": [[limit.what, limit.used] for terms in metrics for limit in terms.limits],
-        "users": {user: value(password(user)) for user in page.users},
+        "users": {user: value(password_secret_name(user)) for user in page.users},
         "sessions": value(SESSIONS),
     }
     return json.dumps(settings, indent=1, ensure_ascii=False) + "\n"

@@ -28,7 +28,7 @@ from holdfast.model.terms import EntryTerms, PublicCertificateTerms
 FOLDER = "/etc/holdfast/public"
 CERTIFICATE, KEY = f"{FOLDER}/edge.crt", f"{FOLDER}/edge.key"
 STATE = "/var/lib/dehydrated"
-CHALLENGES, FAILURE = f"{STATE}/challenges", f"{STATE}/failure"
+CHALLENGES, FAILURE_FILE = f"{STATE}/challenges", f"{STATE}/failure"
 CONFIG = "/etc/dehydrated/holdfast.sh"
 ACME_FOLDER = "/etc/holdfast/acme"
 SETTINGS, DNS_KEY = f"{ACME_FOLDER}/settings.json", f"{ACME_FOLDER}/dns.key"

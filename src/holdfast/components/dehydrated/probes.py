@@ -1,12 +1,12 @@
 """The probe for whether visitors get a publicly trusted certificate."""
 
-from holdfast.components.dehydrated.build import CERTIFICATE, FAILURE, SERVICE
+from holdfast.components.dehydrated.build import CERTIFICATE, FAILURE_FILE, SERVICE
 from holdfast.components.dehydrated.readings import read_public
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
 # The public certificate is linked by a bare file name, the one from the cluster's own CA by a path.
-_PROBE_SCRIPT = f"readlink {CERTIFICATE} | grep -q / && echo own; cat {FAILURE} 2>/dev/null; true"
+_PROBE_SCRIPT = f"readlink {CERTIFICATE} | grep -q / && echo own; cat {FAILURE_FILE} 2>/dev/null; true"
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:

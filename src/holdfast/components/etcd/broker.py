@@ -19,7 +19,7 @@ def client_layers(spec: Spec) -> tuple[Layer, ...]:
     return tuple(layer for layer in spec.of_kind("app") if layer.options.needs_dcs)
 
 
-def parts(context: Context, member: str, member_tls: str) -> Iterator[Part]:
+def broker_parts(context: Context, member: str, member_tls: str) -> Iterator[Part]:
     """Yield the broker's parts for one host; none of them restarts etcd. ``member``: the local etcd endpoint."""
     spec, certificate_secret = context.spec, f"pki/{PURPOSE}/{context.host.name}"
     if not client_layers(spec):

@@ -46,7 +46,7 @@ def build(context: Context) -> tuple[Part, ...]:
         systemd_drop_in(UNIT, _render_drop_in(context)),
         File("/etc/profile.d/holdfast-etcd.sh", render(__package__, "operator.sh.j2", port=CLIENT_PORT, tls=TLS)),
         Unit(UNIT),
-        *broker.parts(context, f"127.0.0.1:{CLIENT_PORT}", TLS),
+        *broker.broker_parts(context, f"127.0.0.1:{CLIENT_PORT}", TLS),
     )
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.model.probes import Output, Reading, State, object_in
+from holdfast.model.probes import Output, Reading, State, parse_json_object
 from holdfast.model.warnings import Code
 
 QUOTA_BYTES = 2 * 1024**3
@@ -12,9 +12,9 @@ _DEFRAG_REMEDY = "on that host, as root: etcdctl defrag --cluster, then etcdctl 
 
 def read_etcd(output: Output) -> Reading:
     """Parse the health and status responses, one JSON object per line."""
-    answers = [object_in(line) for line in output.stdout.splitlines() if line.strip()]
+    answers = [parse_json_object(line) for line in output.stdout.splitlines() if line.strip()]
     if not answers:
-        return Reading(State.DOWN, reason=output.silence)
+        return Reading(State.DOWN, reason=output.no_answer_message)
     health, status = answers[0], answers[1] if len(answers) > 1 else {}
     role = _role(status)
     facts = _facts(status)

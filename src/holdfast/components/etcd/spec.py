@@ -19,7 +19,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     client_hosts = sorted({host for client in _client_layers(spec) for host in client.hosts})
     if len(client_hosts) == 2:
         # A third member breaks ties.
-        return spec.spread(client_hosts, (host.name for host in spec.hosts), _SMALL_CLUSTER_SIZE)
+        return spec.spread_over_zones(client_hosts, (host.name for host in spec.hosts), _SMALL_CLUSTER_SIZE)
     # Four hosts would give an even number of members.
     size = _SMALL_CLUSTER_SIZE if len(client_hosts) == _SMALL_CLUSTER_SIZE + 1 else _LARGE_CLUSTER_SIZE
     return _spread_over_zones(spec, client_hosts, size)
@@ -78,7 +78,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that losing members causes: without a majority, failover is impossible."""
-    if len(loss.left) > len(context.peers) // 2:
+    if len(loss.surviving_hosts) > len(context.peers) // 2:
         return NO_OUTAGE
     return Outage(UNTIL_REPAIRED, f"{_describe_clients(context.spec)} cannot fail over", impact=Impact.NOBODY)
 

@@ -124,7 +124,7 @@ def _render_sender_table(spec: Spec) -> str:
 
 def _render_admission_script(context: Context) -> str:
     """Return the script that identifies the application behind a connection."""
-    users = (reach.untrusted for reach in context.outgoing.reaches if MailTerms.kind in reach.untrusted.uses)
+    users = (reach.untrusted for reach in context.outgoing.allowed if MailTerms.kind in reach.untrusted.uses)
     modes = {name: mail_mode_of(context.spec, layer) for name, layer in context.spec.layers.items()}
     # A staging copy is not a layer in the cluster file; its mail is caught.
     senders = [(user, modes.get(user.layer, "catch")) for user in users]

@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.warnings import Code, Warned, by_code
+from holdfast.model.warnings import Code, CodedWarning, by_code
 
 # Mail that has waited this long has failed several delivery attempts.
 STUCK_AFTER_S = 300
@@ -23,7 +23,7 @@ def read_relay(output: Output) -> Reading:
     return Reading(State.OK, warnings=warnings, remedy="holdfast mail list shows them" if warnings else "")
 
 
-def _warning(group: dict[str, Any]) -> Warned:
+def _warning(group: dict[str, Any]) -> CodedWarning:
     """Return the warning about one application's mail in one state; age and reason are those of the oldest."""
     noun = "mail" if group["count"] == 1 else "mails"
     mails = f"{group['count']} {noun} of {group['application']}"

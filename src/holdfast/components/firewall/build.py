@@ -12,9 +12,9 @@ from holdfast.model.templates import render
 
 UNIT = "holdfast-firewall.service"
 RULES, DUPLICATION_RULES = "/etc/holdfast/firewall.nft", "/etc/holdfast/twice.nft"
-OUTGOING, OUTGOING_TABLE = "/etc/holdfast/outgoing.nft", "holdfast_outgoing"
+OUTGOING_RULES, OUTGOING_TABLE = "/etc/holdfast/outgoing.nft", "holdfast_outgoing"
 NFT = "/usr/sbin/nft"
-IN_FORCE = "/usr/local/lib/holdfast/firewall-in-force"
+RULES_CHECK_SCRIPT = "/usr/local/lib/holdfast/firewall-in-force"
 REPAIR, REPAIR_UNIT = "/usr/local/lib/holdfast/firewall-repair", "holdfast-firewall-repair"
 COMMENT_MAX_BYTES = 127
 # Enough for a heartbeat, a vote or a log entry, but not for a snapshot.
@@ -27,15 +27,20 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("nftables"),
         # The rules name these users, so they must exist first.
-        *(reach.untrusted.user for reach in context.outgoing.reaches),
+        *(reach.untrusted.user for reach in context.outgoing.allowed),
         *_trusted_users(context),
         File(RULES, render_incoming_table(context), unit=UNIT, effect=Effect.RELOAD),
         File(DUPLICATION_RULES, render_duplication_table(context), unit=UNIT, effect=Effect.RELOAD),
-        File(OUTGOING, render_outgoing_table(context), unit=UNIT, effect=Effect.RELOAD),
+        File(OUTGOING_RULES, render_outgoing_table(context), unit=UNIT, effect=Effect.RELOAD),
         File(
             f"/etc/systemd/system/{UNIT}",
             render(
-                __package__, "firewall.service.j2", nft=NFT, rules=RULES, twice=DUPLICATION_RULES, outgoing=OUTGOING
+                __package__,
+                "firewall.service.j2",
+                nft=NFT,
+                rules=RULES,
+                twice=DUPLICATION_RULES,
+                outgoing=OUTGOING_RULES,
             ),
             unit=UNIT,
             # A reload has the same result as a restart, but never leaves the host unprotected.
@@ -43,13 +48,13 @@ def build(context: Context) -> tuple[Part, ...]:
         ),
         File(
             "/etc/systemd/system/nftables.service.d/holdfast.conf",
-            render(__package__, "nftables.conf.j2", nft=NFT, rules=RULES, outgoing=OUTGOING),
+            render(__package__, "nftables.conf.j2", nft=NFT, rules=RULES, outgoing=OUTGOING_RULES),
         ),
         Unit(UNIT, verify=(NFT, "--check", "--file", RULES)),
         *_outgoing_load_steps(context),
-        File(IN_FORCE, render(__package__, "in_force.sh.j2", nft=NFT, rules=RULES), mode=0o755),
+        File(RULES_CHECK_SCRIPT, render(__package__, "in_force.sh.j2", nft=NFT, rules=RULES), mode=0o755),
         # The unit stays "active" if someone flushes all tables or adds a rule, so check the kernel.
-        Step("load the table", ("systemctl", "restart", UNIT), unless=(IN_FORCE,)),
+        Step("load the table", ("systemctl", "restart", UNIT), unless=(RULES_CHECK_SCRIPT,)),
         *_repair_parts(),
         *lockout_parts(context),
     )
@@ -60,7 +65,7 @@ def _repair_parts() -> tuple[Part, ...]:
     paths = {
         "rules": RULES,
         "twice": DUPLICATION_RULES,
-        "outgoing": OUTGOING,
+        "outgoing": OUTGOING_RULES,
         "more": FIREWALL_TABLES,
         "reloaded": RELOADED,
     }
@@ -75,8 +80,8 @@ def _repair_parts() -> tuple[Part, ...]:
 
 def _trusted_users(context: Context) -> tuple[User, ...]:
     """Return the users that may connect to unauthenticated ports. The rules need them before their engines exist."""
-    untrusted = {reach.untrusted.user.name for reach in context.outgoing.reaches}
-    trusted = {name for trusting_port in context.outgoing.trusting for name in trusting_port.users}
+    untrusted = {reach.untrusted.user.name for reach in context.outgoing.allowed}
+    trusted = {name for trusting_port in context.outgoing.unauthenticated for name in trusting_port.users}
     return tuple(User(name) for name in sorted(trusted - untrusted))
 
 
@@ -122,7 +127,7 @@ def render_outgoing_table(context: Context) -> str:
         rules=rules,
         members=_trusted_addresses(context.spec),
         # The mark for each untrusted user's connections. A checksum of the name is stable when the file changes.
-        marks={reach.untrusted.user.name: crc32(reach.untrusted.user.name.encode()) for reach in rules.reaches},
+        marks={reach.untrusted.user.name: crc32(reach.untrusted.user.name.encode()) for reach in rules.allowed},
     )
 
 
@@ -138,7 +143,7 @@ def _trusted_addresses(spec: Spec) -> list[str]:
 def _outgoing_load_steps(context: Context) -> tuple[Part, ...]:
     loaded_check = (NFT, "list", "table", "inet", OUTGOING_TABLE)
     load_step = Step("keep applications apart", ("systemctl", "reload", UNIT), unless=loaded_check)
-    return (load_step,) if context.outgoing.reaches else ()
+    return (load_step,) if context.outgoing.allowed else ()
 
 
 def _is_ssh(spec: Spec, flow: Flow) -> bool:

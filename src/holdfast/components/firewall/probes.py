@@ -18,4 +18,4 @@ def probes(context: Context) -> tuple[Probe, ...]:
         "table", ("sh", "-c", script, RELOADED, *list_chain, "holdfast", "input"), read_table, units=(UNIT,)
     )
     outgoing = Probe("outgoing", (*list_chain, OUTGOING_TABLE, "output"), read_outgoing, units=(UNIT,))
-    return (table, outgoing) if context.outgoing.reaches else (table,)
+    return (table, outgoing) if context.outgoing.allowed else (table,)

@@ -29,7 +29,7 @@ component = Component(
         data=lambda _context: (DATA,), replicated=True, rebuild=rebuild, survive=survive, forget_sites=forget_sites
     ),
     rules=database_rules(
-        guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage, not_alone=("arbitrator",))
+        guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage, dropped_on_survivor=("arbitrator",))
     ),
     leading=Leading(
         roles=("writer",),
@@ -41,7 +41,7 @@ component = Component(
     backups=BackupTasks(
         inventory=inventory,
         back_up=back_up,
-        prove=prove,
+        test_restore=prove,
         start_due=start_due,
         open_copy=open_copy,
         restore_part=restore_part,

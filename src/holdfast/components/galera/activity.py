@@ -30,11 +30,13 @@ def activity(_context: Context, seconds: float) -> ActivityProbe:
     return ActivityProbe(argv, lambda output: read_activity(output, sample_count))
 
 
-def read_activity(output: Output, looks: int) -> tuple[Activity, ...]:
+def read_activity(output: Output, sample_count: int) -> tuple[Activity, ...]:
     """Return the average number of sessions for each statement and wait, the most frequent first."""
     sessions = [json.loads(line) for line in output.stdout.split("\n") if line.startswith("[")]
     counts = Counter((redact_statement(statement, _VALUE), _describe_wait(state)) for statement, state in sessions)
-    return tuple(Activity(*statement_and_wait, count / looks) for statement_and_wait, count in counts.most_common())
+    return tuple(
+        Activity(*statement_and_wait, count / sample_count) for statement_and_wait, count in counts.most_common()
+    )
 
 
 def _describe_wait(state: str) -> str:

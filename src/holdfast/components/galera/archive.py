@@ -11,16 +11,23 @@ from holdfast.components.galera.names import (
     ARCHIVE_UNIT,
     BACKUP_UNIT,
     COPY_SOCKET,
-    PROOF_TIMER,
-    PROOF_UNIT,
+    RESTORE_TEST_TIMER,
+    RESTORE_TEST_UNIT,
     SEED_PATH,
     SEED_UNIT,
     SEED_WANTED,
     SEEDED,
     USER,
-    tool,
+    tool_argv,
 )
-from holdfast.model.backup import Backups, Copy, Inventory, from_unix_time, listing_options, parse_full_backup
+from holdfast.model.backup import (
+    Backups,
+    InspectableCopy,
+    Inventory,
+    from_unix_time,
+    listing_options,
+    parse_full_backup,
+)
 from holdfast.model.backup_schedule import restore_test_calendar
 from holdfast.model.backup_tasks import backup_task, open_copy_task, partial_restore_task, restore_test_task
 from holdfast.model.component import Context
@@ -35,27 +42,27 @@ from holdfast.model.terms import StoreTerms
 UNITS = "/etc/systemd/system"
 
 
-def store_of(context: Context) -> StoreTerms | None:
+def find_store_terms(context: Context) -> StoreTerms | None:
     """Return the terms of this host's backup store, or None if it has none."""
     return next((binding.offer.terms for binding in context.bound(StoreTerms)), None)
 
 
 def archive_units(context: Context) -> Iterable[Part]:
     """Yield the units that archive the binlog, make backups and run restore tests."""
-    for unit, verb in ((ARCHIVE_UNIT, "upkeep"), (BACKUP_UNIT, "due"), (PROOF_UNIT, "prove")):
-        program = tool("restore_test", "weekly") if unit == PROOF_UNIT else tool("archive", verb)
+    for unit, verb in ((ARCHIVE_UNIT, "upkeep"), (BACKUP_UNIT, "due"), (RESTORE_TEST_UNIT, "prove")):
+        program = tool_argv("restore_test", "weekly") if unit == RESTORE_TEST_UNIT else tool_argv("archive", verb)
         yield File(f"{UNITS}/{unit}", render(__package__, "archive.service.j2", program=program, verb=verb))
     schedule = BackupOptions.of(context.spec.of_kind("backup")[0]).schedule
     calendar = restore_test_calendar(schedule, [peer.name for peer in context.peers], context.host.name)
-    for timer in (ARCHIVE_TIMER, PROOF_TIMER):
-        text = render(__package__, "archive.timer.j2", when=calendar if timer == PROOF_TIMER else "")
+    for timer in (ARCHIVE_TIMER, RESTORE_TEST_TIMER):
+        text = render(__package__, "archive.timer.j2", when=calendar if timer == RESTORE_TEST_TIMER else "")
         yield from running_unit(timer, text)
 
 
 def seed_parts(context: Context) -> Iterable[Part]:
     """Yield the parts that seed an empty database from its backups, and report that to the operator once."""
     site_arguments = (STANDBY, folder_of(context.spec.other)) if context.spec.sites else ()
-    program = tool("seed", *filter(None, site_arguments))
+    program = tool_argv("seed", *filter(None, site_arguments))
     yield File(f"{UNITS}/{SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
     text = render(__package__, "seed.path.j2", wanted=SEED_WANTED)
     yield from running_unit(SEED_PATH, text)
@@ -69,8 +76,8 @@ def seed_parts(context: Context) -> Iterable[Part]:
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
     """Return the command that lists the backups in all repositories, with its parser."""
     read = partial(read_inventory, context.member.component)
-    expected = frozenset([context.member.component] if store_of(context) else [])
-    return Inventory(tool("archive", "list", *listing_options(thorough, folder)), read, expected)
+    expected = frozenset([context.member.component] if find_store_terms(context) else [])
+    return Inventory(tool_argv("archive", "list", *listing_options(thorough, folder)), read, expected)
 
 
 def read_inventory(database: str, output: Output) -> tuple[Backups, ...]:
@@ -100,51 +107,59 @@ def _parse_backups(database: str, listing: dict[str, Any]) -> Backups:
 
 def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task, ...]:
     """Return the task in which one member makes a backup to every repository."""
-    candidates = [context for context in contexts if store_of(context)]
+    candidates = [context for context in contexts if find_store_terms(context)]
     if not candidates:
         return ()
     # Take the last: corrupt members come first, then the writer, whose commits a backup would block while a slow
     # repository receives the last files.
     chosen = candidates[-1]
-    store = store_of(chosen)
+    store = find_store_terms(chosen)
     description = f"backup of all data of {chosen.layer.name} to {' and '.join(store.places if store else ())}"
     explanation = (
         f"{chosen.host.name} copies its data while it keeps serving; repositories store unchanged data only once"
     )
-    return (backup_task(chosen.member, tool("archive", "run"), description, explanation, requested_at),)
+    return (backup_task(chosen.member, tool_argv("archive", "run"), description, explanation, requested_at),)
 
 
 def start_due(context: Context) -> tuple[str, ...] | None:
     """Return the command that starts the archive unit now, if this host has it. The unit starts any due backup."""
-    return ("systemctl", "start", "--no-block", ARCHIVE_UNIT) if store_of(context) else None
+    return ("systemctl", "start", "--no-block", ARCHIVE_UNIT) if find_store_terms(context) else None
 
 
 def prove(context: Context, requested_at: datetime) -> Task | None:
     """Return the task that restores a backup beside this host's database and reads all of it."""
-    if not store_of(context):
+    if not find_store_terms(context):
         return None
-    return restore_test_task(context.member, tool("restore_test", "now"), context.layer.name, requested_at)
+    return restore_test_task(context.member, tool_argv("restore_test", "now"), context.layer.name, requested_at)
 
 
 def restore_part(
     context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], requested_at: datetime
 ) -> Task | None:
     """Return the task that restores one table or database into the running cluster."""
-    if database != context.member.component or not store_of(context):
+    if database != context.member.component or not find_store_terms(context):
         return None
     names = (*part, "") if len(part) == 1 else part
-    argv = tool("partial_restore", *target, *names)
+    argv = tool_argv("partial_restore", *target, *names)
     return partial_restore_task(context.member, argv, part, context.layer.name, "given", requested_at)
 
 
-def open_copy(context: Context, database: str, target: tuple[str, ...], requested_at: datetime) -> Copy | None:
+def open_copy(
+    context: Context, database: str, target: tuple[str, ...], requested_at: datetime
+) -> InspectableCopy | None:
     """Return the task that restores and starts a copy beside this host's database, and the client command for it."""
-    if database != context.member.component or not store_of(context):
+    if database != context.member.component or not find_store_terms(context):
         return None
-    task = open_copy_task(context.member, tool("restored_copy", *target), context.layer.name, "opened", requested_at)
-    return Copy(task, ("runuser", "-u", USER, "--", "mariadb", f"--socket={COPY_SOCKET}"))
+    task = open_copy_task(
+        context.member, tool_argv("restored_copy", *target), context.layer.name, "opened", requested_at
+    )
+    return InspectableCopy(task, ("runuser", "-u", USER, "--", "mariadb", f"--socket={COPY_SOCKET}"))
 
 
 def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
     """Return the command that dumps one database from the backups."""
-    return tool("dump", *target, name) if database == context.member.component and store_of(context) else None
+    return (
+        tool_argv("dump", *target, name)
+        if database == context.member.component and find_store_terms(context)
+        else None
+    )

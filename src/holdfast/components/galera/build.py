@@ -4,42 +4,42 @@ import json
 from collections.abc import Iterable, Mapping
 
 from holdfast.components.galera.alerts import ALERTS, CHARTS, LIMITS
-from holdfast.components.galera.archive import archive_units, seed_parts, store_of
+from holdfast.components.galera.archive import archive_units, find_store_terms, seed_parts
 from holdfast.components.galera.names import (
     ACCOUNT,
-    ACCOUNTS,
+    ACCOUNTS_FILE,
     ARBITRATOR_FOLDER,
     ARBITRATOR_UNIT,
     ARCHIVE_STATE_FOLDER,
     CONFIGURATION,
     DATA,
     FACTS,
-    FLAGS,
+    FLAGS_SCRIPT,
     GROUP_PORT,
     HINTS,
     INIT_FILE,
     IST_PORT,
-    LEAVING,
+    LEAVING_FILE,
     PAM_TOOL_FOLDER,
-    PARAMETERS,
+    PARAMETERS_FILE,
     PORT,
     REPLICATOR,
-    SEEN_FOLDER,
-    SETTINGS,
+    SETTINGS_FILE,
     SST_PORT,
-    STARTING,
+    STARTING_FILE,
     STATUS_PORT,
+    STATUS_STATE_FOLDER,
     STATUS_UNIT,
     TLS,
     UNIT,
     USER,
     VOTE,
-    secret,
-    tool,
+    password_secret_name,
+    tool_argv,
 )
 from holdfast.components.galera.offers import build_sql_terms
-from holdfast.components.galera.settings import copy_options, parameters
-from holdfast.components.galera.sites import SITE_MODULES, domain_of, report_of, site_parts
+from holdfast.components.galera.settings import copy_options, split_parameters
+from holdfast.components.galera.sites import SITE_MODULES, site_gtid_domain, site_parts, site_report_path
 from holdfast.components.galera.spec import GaleraOptions, is_arbitrator
 from holdfast.model.alert import alerts_for_two_sites
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
@@ -73,7 +73,7 @@ SWITCHOVER = "handover"
 # `service/run.py` makes the server search this folder for programs first.
 SST_PROGRAMS = f"{LIBRARY}/galera-sst"
 # With these options the server reads its option files, reports errors in them, and exits.
-VERIFY = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
+VERIFY_COMMAND = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
@@ -121,7 +121,7 @@ def _arbitrator_parts(context: Context, tools: Iterable[Part], version: str) -> 
         "arbitrator.service.j2",
         user=USER,
         digest=version,
-        arbitrate=tool("arbitrate", VOTE),
+        arbitrate=tool_argv("arbitrate", VOTE),
         folder=ARBITRATOR_FOLDER,
         server_unit=UNIT,
     )
@@ -146,22 +146,24 @@ def _arbitrator_parts(context: Context, tools: Iterable[Part], version: str) -> 
 
 
 def _server_parts(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
-    passwords = {name: context.spec.rotation.accepted(secret(name)) for name in account_names(context)}
-    startup_parameters, dynamic_parameters = parameters(GaleraOptions.of(context.layer))
+    passwords = {
+        name: context.spec.rotation.accepted_passwords(password_secret_name(name)) for name in account_names(context)
+    }
+    startup_parameters, dynamic_parameters = split_parameters(GaleraOptions.of(context.layer))
     return (
         *(Package(name, UNIT) for name in ("mariadb-server", "galera-4")),
         *(Package(name) for name in ("mariadb-backup", "mariadb-client", "socat", "iproute2", "curl")),
         *(Package(name) for name in ("python3", "python3-pymysql")),
-        *(Secret(secret(name)) for name in account_names(context)),
+        *(Secret(password_secret_name(name)) for name in account_names(context)),
         Directory(CONFIGURATION),
         *certificate_parts(context.host.name, UNIT, Effect.RELOAD),
         *tools,
-        *_wrapper_parts(),
-        File.private(ACCOUNTS, json.dumps(passwords) + "\n", USER),
-        File(INIT_FILE, f"SET GLOBAL wsrep_gtid_domain_id = {domain_of(context.spec)};\n"),
-        File(SETTINGS, _render_settings(context, startup_parameters), unit=UNIT, effect=Effect.RESTART),
+        *_wrapper_script_parts(),
+        File.private(ACCOUNTS_FILE, json.dumps(passwords) + "\n", USER),
+        File(INIT_FILE, f"SET GLOBAL wsrep_gtid_domain_id = {site_gtid_domain(context.spec)};\n"),
+        File(SETTINGS_FILE, _render_settings(context, startup_parameters), unit=UNIT, effect=Effect.RESTART),
         File(
-            PARAMETERS,
+            PARAMETERS_FILE,
             render(__package__, "parameters.cnf.j2", parameters=dynamic_parameters),
             unit=UNIT,
             effect=Effect.RELOAD,
@@ -174,8 +176,8 @@ def _server_parts(context: Context, tools: Iterable[Part], version: str) -> tupl
                 user=USER,
                 digest=version,
                 servers=_data_member_addresses(context),
-                status=tool("status"),
-                folder=SEEN_FOLDER,
+                status=tool_argv("status"),
+                folder=STATUS_STATE_FOLDER,
             ),
         ),
         systemd_drop_in(
@@ -185,30 +187,32 @@ def _server_parts(context: Context, tools: Iterable[Part], version: str) -> tupl
                 "mariadb.service.j2",
                 status_unit=STATUS_UNIT,
                 folders=(DATA, PAM_TOOL_FOLDER),
-                run=tool("run"),
-                reload=tool("reload"),
+                run=tool_argv("run"),
+                reload=tool_argv("reload"),
             ),
         ),
         # Replaces Debian's file, with which every update would open the socket's folder to all users.
         File("/etc/tmpfiles.d/mariadb.conf", f"d /run/mysqld 0750 {USER} {USER} -\n"),
-        File(FLAGS, render(__package__, "flags.sh.j2", data=DATA), mode=0o755),
-        File("/etc/apt/apt.conf.d/91holdfast-mariadb", render(__package__, "apt.conf.j2", script=FLAGS)),
-        Unit(UNIT, verify=VERIFY),
+        File(FLAGS_SCRIPT, render(__package__, "flags.sh.j2", data=DATA), mode=0o755),
+        File("/etc/apt/apt.conf.d/91holdfast-mariadb", render(__package__, "apt.conf.j2", script=FLAGS_SCRIPT)),
+        Unit(UNIT, verify=VERIFY_COMMAND),
         Unit(STATUS_UNIT),
-        Step("global variables", tool("drift", "reset"), tool("drift", "check")),
-        Step("accounts and databases", tool("accounts", "apply"), tool("accounts", "check"), timeout_s=120.0),
+        Step("global variables", tool_argv("drift", "reset"), tool_argv("drift", "check")),
+        Step(
+            "accounts and databases", tool_argv("accounts", "apply"), tool_argv("accounts", "check"), timeout_s=120.0
+        ),
         *site_parts(context, version),
         *(
             (Directory(ARCHIVE_STATE_FOLDER), *archive_units(context), *seed_parts(context))
-            if store_of(context)
+            if find_store_terms(context)
             else ()
         ),
     )
 
 
-def _wrapper_parts() -> Iterable[Part]:
+def _wrapper_script_parts() -> Iterable[Part]:
     """Yield the wrapper scripts for MariaDB's own programs."""
-    values = {"programs": SST_PROGRAMS, "hints": HINTS, "clear": tool("datadir", "transfer")}
+    values = {"programs": SST_PROGRAMS, "hints": HINTS, "clear": tool_argv("datadir", "transfer")}
     yield Directory(SST_PROGRAMS)
     yield File(f"{SST_PROGRAMS}/mariadb-backup", render(__package__, "mariadb-backup.sh.j2", **values), mode=0o755)
     yield File(f"{SST_PROGRAMS}/environment", render(__package__, "sst-environment.sh.j2", **values))
@@ -265,7 +269,7 @@ def _group_options(host: Host) -> str:
 
 def _render_facts(context: Context) -> str:
     """Return the settings for a member's programs as JSON; `service/facts.py` documents the fields."""
-    store = store_of(context)
+    store = find_store_terms(context)
     options = BackupOptions.of(next(iter(context.spec.of_kind("backup")), context.layer))
     facts = {
         "own": context.host.name,
@@ -274,14 +278,14 @@ def _render_facts(context: Context) -> str:
         "port": PORT,
         "status_port": STATUS_PORT,
         "tls": TLS,
-        "starting": STARTING,
-        "leaving": LEAVING,
-        "seen": f"/var/lib/{SEEN_FOLDER}/seen.json",
-        "ended": f"/var/lib/{SEEN_FOLDER}/ended.json",
-        "accounts": ACCOUNTS,
-        "parameters": PARAMETERS,
-        "domain": domain_of(context.spec),
-        "report": report_of(context),
+        "starting": STARTING_FILE,
+        "leaving": LEAVING_FILE,
+        "seen": f"/var/lib/{STATUS_STATE_FOLDER}/seen.json",
+        "ended": f"/var/lib/{STATUS_STATE_FOLDER}/ended.json",
+        "accounts": ACCOUNTS_FILE,
+        "parameters": PARAMETERS_FILE,
+        "domain": site_gtid_domain(context.spec),
+        "report": site_report_path(context),
         "store": store.program if store else "",
         "places": store.places if store else (),
         "schedule": options.schedule,
@@ -308,21 +312,23 @@ def _render_settings(context: Context, startup_parameters: Mapping[str, str]) ->
         one_writer=GaleraOptions.of(context.layer).writers == "one",
         init_file=INIT_FILE,
         sites=bool(context.spec.sites),
-        domain=domain_of(context.spec),
-        own_domain=domain_of(context.spec) + 1 + [peer.name for peer in context.peers].index(context.host.name),
+        domain=site_gtid_domain(context.spec),
+        own_domain=site_gtid_domain(context.spec)
+        + 1
+        + [peer.name for peer in context.peers].index(context.host.name),
     )
 
 
 def rebuild(context: Context) -> tuple[str, ...]:
     """Return the command that gives a member a new copy of the data; none for an arbitrator."""
-    return () if is_arbitrator(context) else tool("rebuild")
+    return () if is_arbitrator(context) else tool_argv("rebuild")
 
 
 def switchover(context: Context, to_host: str) -> Task:
     """Return the task that makes ``to_host`` the writer; "" means any member that has all changes."""
     return Task(
         context.member,
-        tool(SWITCHOVER, *((to_host,) if to_host else ())),
+        tool_argv(SWITCHOVER, *((to_host,) if to_host else ())),
         what=f"switchover: {context.member.name} hands the writer role to {to_host or 'another member'}",
         why="every member has all changes, so routers only redirect clients to the new writer",
         interrupts="sessions are closed after their current work, within 2.5 s, and are reopened",

@@ -10,7 +10,7 @@ from functools import partial
 from holdfast.components.galera.dump_export import make_portable
 from holdfast.components.galera.dump_rules import (
     CODE_OBJECT_TYPES,
-    Translation,
+    DumpTranslator,
     classify_statement,
     extract_table_strings,
     format_default_collation,
@@ -53,8 +53,8 @@ def is_mysql_dump(head: bytes) -> bool:
 
 def read_contents(chunks: Iterable[bytes]) -> DumpContents:
     """Return a summary of a dump's contents. Raises DumpError."""
-    translation = Translation()
-    for _ in translation.steps(chunks):
+    translation = DumpTranslator()
+    for _ in translation.translate(chunks):
         pass
     return translation.contents
 
@@ -89,7 +89,7 @@ def load_into_database(
     chunks: Iterable[bytes], target: str, replace: bool, edit: Edit | None = None
 ) -> SqlScript[SqlScript[tuple[str, ...]]]:
     """Load a dump for the database ``target``. Returns the script that swaps it in for the application's data."""
-    deferred, translation = list[Statement](), Translation(counts=False, edit=edit)
+    deferred, translation = list[Statement](), DumpTranslator(counts=False, edit=edit)
     database = target.partition("-")[0]
     import_database = target if target.endswith(TRIAL_SUFFIX) else import_database_name(database)
     if target.endswith(TRIAL_SUFFIX):
@@ -97,7 +97,7 @@ def load_into_database(
     yield _make_query(f"DROP DATABASE {_quote_name(import_database)}")
     yield _make_query(f"CREATE DATABASE {_quote_name(import_database)}")
     yield _make_query(f"USE {_quote_name(import_database)}")
-    for batch in batch_inserts(translation.steps(chunks), b"START TRANSACTION", b"COMMIT"):
+    for batch in batch_inserts(translation.translate(chunks), b"START TRANSACTION", b"COMMIT"):
         verb, object_type = classify_statement(batch.text)
         answer = yield Query(batch.text, batch.line, may_fail=verb == "SET")
         if (verb == "SET" or object_type in CODE_OBJECT_TYPES) and not isinstance(answer, Refusal):
@@ -165,18 +165,18 @@ def _quote_name(identifier: str) -> str:
 
 
 DUMPS = Dumps(
-    known=is_mysql_dump,
-    takes="SQL dumps from mysqldump, mariadb-dump, phpMyAdmin and Adminer",
+    recognizes=is_mysql_dump,
+    format_description="SQL dumps from mysqldump, mariadb-dump, phpMyAdmin and Adminer",
     export="mysqldump --single-transaction --routines --triggers NAME",
     import_bytes_per_s=2.5e6,
     read=read_contents,
     portable=make_portable,
     server_address=b"SELECT @@wsrep_node_address",
-    beside=import_database_name,
-    present=list_existing_tables,
+    load_target=import_database_name,
+    existing_tables=list_existing_tables,
     load=load_into_database,
     count=count_rows,
     clean=drop_temporary_databases,
     texts=extract_table_strings,
-    editing=lambda edit: partial(load_into_database, edit=edit),
+    load_with_edits=lambda edit: partial(load_into_database, edit=edit),
 )

@@ -34,7 +34,7 @@ _INLINE_KEY_COLUMN = re.compile(rb"`([^`]+)`[^`,]*?\b(?:PRIMARY\s+KEY|UNIQUE)\b"
 _COLUMN = re.compile(rb"(?:^|,)\s*`([^`]+)`\s+(\w+)(?:\((\d+))?")
 _COLUMN_LIST = re.compile(rb"\s*\(([^)]+)\)")
 _TYPE_BYTES = {b"tinytext": 255, b"tinyblob": 255, b"text": 65535, b"blob": 65535}
-_KEYS = re.compile(rb"\b(?:DISABLE|ENABLE)\s+KEYS\b", re.IGNORECASE)
+_TOGGLE_KEYS = re.compile(rb"\b(?:DISABLE|ENABLE)\s+KEYS\b", re.IGNORECASE)
 
 # Clauses that are removed before a statement is classified by its first two words.
 _ACCOUNT_PART = rb"(?:`[^`]*`|'[^']*'|[\w.%-]+)"
@@ -95,7 +95,7 @@ def count_insert_rows(insert: bytes) -> int:
     return len(_BETWEEN_ROWS.findall(_STRING.sub(b"", insert))) + 1
 
 
-def _fits(column_type: bytes, width: bytes, text: bytes) -> bool:
+def _fits_column(column_type: bytes, width: bytes, text: bytes) -> bool:
     size = len(text.decode(errors="surrogateescape")) if column_type.endswith(b"char") else len(text)
     return size <= int(width or _TYPE_BYTES.get(column_type, size))
 
@@ -116,15 +116,15 @@ def _reject_disputed_comment(statement: Statement) -> Statement:
     return Statement(text, statement.line)
 
 
-class Translation:
+class DumpTranslator:
     """Rewrites a dump's statements in order, and records its contents. ``counts``: also count rows, which is slow."""
 
     def __init__(self, *, counts: bool = True, edit: Edit | None = None) -> None:
-        self._counts, self._edit = counts, edit
+        self._count_rows, self._edit = counts, edit
         self.contents = DumpContents()
         self._database = ""
-        self._without_key: set[str] = set()
-        self._leading: dict[str, set[bytes]] = {}
+        self._tables_without_key: set[str] = set()
+        self._first_key_columns: dict[str, set[bytes]] = {}
         self._columns: dict[str, dict[bytes, Fits]] = {}
         self._collations = Counter[str]()
 
@@ -133,48 +133,50 @@ class Translation:
         """The most common table collation so far, or "" if no table names one."""
         return next((name for name, _ in self._collations.most_common(1)), "")
 
-    def steps(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
+    def translate(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
         """Yield the statements to run. Raises DumpError if the dump is incomplete or has more than one database."""
         end_check = EndCheck()
         for statement in split_statements(chunks):
             end_check.feed(statement)
-            if not statement.text.startswith((b"--", b"#")) and (text := self._translated(statement)):
+            if not statement.text.startswith((b"--", b"#")) and (text := self._translate_statement(statement)):
                 yield _reject_disputed_comment(Statement(text, statement.line))
         end_check.require_end()
         if self.collation not in ("", "binary", SERVER_COLLATION):
             parameter = f'parameters: {{character_set_collations: "{format_default_collation(self.collation)}"}}'
             message = f"the database's collation (new tables that name only a character set get it with {parameter})"
-            self.contents.note(message, self.collation)
-        for table in sorted(self._without_key):
-            self.contents.note(f"had no primary key, so one was added: the invisible column {ROW_ID_COLUMN}", table)
+            self.contents.record_change(message, self.collation)
+        for table in sorted(self._tables_without_key):
+            self.contents.record_change(
+                f"had no primary key, so one was added: the invisible column {ROW_ID_COLUMN}", table
+            )
 
-    def _translated(self, statement: Statement) -> bytes:
+    def _translate_statement(self, statement: Statement) -> bytes:
         """Return a statement as it should be run, or b"" to skip it."""
         text = statement.text
         if match := _INSERT.match(text):
-            self.contents.add(matched_name(match), count_insert_rows(text) if self._counts else 0)
-            return self._edited(match, self._edit) if self._edit else text
+            self.contents.add_rows(matched_name(match), count_insert_rows(text) if self._count_rows else 0)
+            return self._edit_insert(match, self._edit) if self._edit else text
         verb, object_type = classify_statement(text)
         if verb in ("USE", "CREATE", "DROP") and (verb == "USE" or object_type in ("DATABASE", "SCHEMA")):
-            self._choose(statement)
+            self._select_database(statement)
             return b""
         if verb in _SESSION_VERBS or (verb, object_type) in (("START", "TRANSACTION"), ("ALTER", "DATABASE")):
             return b""
         if verb in _SERVER_VERBS or object_type in ("USER", "ROLE", "SERVER", "TABLESPACE"):
-            self.contents.note("left out, as the application has its own user", f"{verb} {object_type}")
+            self.contents.record_change("left out, as the application has its own user", f"{verb} {object_type}")
             return b""
         if (verb, object_type) == ("CREATE", "EVENT"):
-            self.contents.note(
+            self.contents.record_change(
                 "loaded, but no scheduler runs them: give the application a job with schedule", "events"
             )
         if (verb, object_type) == ("CREATE", "VIEW") and (view := _VIEW.search(text)):
             self.contents.views.add(matched_name(view))
         if verb == "SET":
-            return b"" if _SERVER_SETTING.search(text) or _AUTOCOMMIT.search(text) else self._sorted(text)
-        text = self._sorted(_DEFINER.sub(b"", text) if object_type in CODE_OBJECT_TYPES else text)
-        return self._table(verb, text) if object_type == "TABLE" else text
+            return b"" if _SERVER_SETTING.search(text) or _AUTOCOMMIT.search(text) else self._replace_collations(text)
+        text = self._replace_collations(_DEFINER.sub(b"", text) if object_type in CODE_OBJECT_TYPES else text)
+        return self._rewrite_table_statement(verb, text) if object_type == "TABLE" else text
 
-    def _edited(self, insert: re.Match[bytes], edit: Edit) -> bytes:
+    def _edit_insert(self, insert: re.Match[bytes], edit: Edit) -> bytes:
         table, column_list = matched_name(insert), _COLUMN_LIST.match(insert.string, insert.end())
         column_checks = self._columns.get(table, {})
         names = (
@@ -185,7 +187,7 @@ class Translation:
             insert.string, lambda text, position: edit(table, text, fits.get(position, lambda _: True))
         )
 
-    def _choose(self, statement: Statement) -> None:
+    def _select_database(self, statement: Statement) -> None:
         match = _USE.search(_MODIFIERS.sub(b" ", statement.text))
         name = matched_name(match) if match else self._database
         if self._database and name != self._database:
@@ -193,64 +195,64 @@ class Translation:
             raise DumpError(f"{problem}: dump only the application's database")
         self._database = name
 
-    def _sorted(self, text: bytes) -> bytes:
+    def _replace_collations(self, text: bytes) -> bytes:
         """Return ``text`` with unsupported collations replaced by ones that MariaDB has."""
-        return _COLLATION.sub(self._collation, text)
+        return _COLLATION.sub(self._substitute_collation, text)
 
-    def _collation(self, match: re.Match[bytes]) -> bytes:
+    def _substitute_collation(self, match: re.Match[bytes]) -> bytes:
         replacement = b"utf8mb4_0900_" + match[1]
-        self.contents.note(
+        self.contents.record_change(
             "collations that MariaDB lacks, and their replacements", f"{_decode(match[0])} → {_decode(replacement)}"
         )
         return replacement
 
-    def _table(self, verb: str, text: bytes) -> bytes:
+    def _rewrite_table_statement(self, verb: str, text: bytes) -> bytes:
         """Rewrite a statement that creates, alters or drops a table."""
         if verb == "DROP":
             if match := _DROP.search(text):
                 self.contents.rows.pop(matched_name(match), None)
-                self._without_key.discard(matched_name(match))
+                self._tables_without_key.discard(matched_name(match))
             return text
         if verb == "ALTER":
-            if _KEYS.search(text):
+            if _TOGGLE_KEYS.search(text):
                 return b""
             match = _ALTER.search(text)
-            return self._altered(text, match) if match else text
+            return self._rewrite_alter_table(text, match) if match else text
         if not (match := _CREATE.search(text)):
             return text
         name = matched_name(match)
-        self.contents.add(name, 0)
+        self.contents.add_rows(name, 0)
         self._collations.update(map(_decode, _TABLE_COLLATION.findall(_STRING.sub(b"", text))))
-        head, text = text[: match.end()], _TABLE_OPTIONS.sub(self._setting(name), text[match.end() :])
-        self._leading[name], self._columns[name] = set(), {}
+        head, text = text[: match.end()], _TABLE_OPTIONS.sub(self._make_option_rewriter(name), text[match.end() :])
+        self._first_key_columns[name], self._columns[name] = set(), {}
         for column, column_type, width in _COLUMN.findall(_STRING.sub(b"", text)):
-            self._columns[name].setdefault(column, partial(_fits, column_type.lower(), width))
-        text = self._key(name, text) + text
-        return head + self._counter_key(name, text, b"KEY") + text
+            self._columns[name].setdefault(column, partial(_fits_column, column_type.lower(), width))
+        text = self._primary_key_clause(name, text) + text
+        return head + self._auto_increment_key_clause(name, text, b"KEY") + text
 
-    def _setting(self, table: str) -> Callable[[re.Match[bytes]], bytes]:
+    def _make_option_rewriter(self, table: str) -> Callable[[re.Match[bytes]], bytes]:
         def change(match: re.Match[bytes]) -> bytes:
             if match["kept"]:
                 return match[0]
             if match["engine"] and match["engine"].lower() != b"innodb":
-                self.contents.note("became InnoDB, the only engine that is replicated", table)
+                self.contents.record_change("became InnoDB, the only engine that is replicated", table)
             return b"ENGINE=InnoDB" if match["engine"] else b""
 
         return change
 
-    def _key(self, table: str, columns: bytes) -> bytes:
+    def _primary_key_clause(self, table: str, columns: bytes) -> bytes:
         """Return a primary key clause for a new table without one. Some dumps add the key only after the rows."""
         without_strings = _STRING.sub(b"", columns)
         if _PRIMARY.search(without_strings):
             return b""
         if match := _AUTO_INCREMENT_COLUMN.search(without_strings):
             return b"PRIMARY KEY (`" + match[1] + b"`), "
-        self._without_key.add(table)
+        self._tables_without_key.add(table)
         return _ROW_ID_DEFINITION
 
-    def _counter_key(self, table: str, clauses: bytes, verb: bytes) -> bytes:
+    def _auto_increment_key_clause(self, table: str, clauses: bytes, verb: bytes) -> bytes:
         """Return the key that InnoDB needs for an AUTO_INCREMENT column, if the table has none yet."""
-        without_strings, leading = _STRING.sub(b"", clauses), self._leading.setdefault(table, set())
+        without_strings, leading = _STRING.sub(b"", clauses), self._first_key_columns.setdefault(table, set())
         leading.update(
             column.lower()
             for column in (*_FIRST_KEY_COLUMN.findall(without_strings), *_INLINE_KEY_COLUMN.findall(without_strings))
@@ -258,18 +260,20 @@ class Translation:
         if not (match := _AUTO_INCREMENT_COLUMN.search(without_strings)) or match[1].lower() in leading:
             return b""
         leading.add(match[1].lower())
-        self.contents.note("got a key on its AUTO_INCREMENT column, which now counts per table, not per group", table)
+        self.contents.record_change(
+            "got a key on its AUTO_INCREMENT column, which now counts per table, not per group", table
+        )
         return verb + b" (`" + match[1] + b"`), "
 
-    def _altered(self, text: bytes, match: re.Match[bytes]) -> bytes:
+    def _rewrite_alter_table(self, text: bytes, match: re.Match[bytes]) -> bytes:
         """Return an ALTER TABLE statement with the key changes that it needs."""
         name = matched_name(match)
-        clauses = self._instead_of_ours(name, text[match.end() :])
-        return text[: match.end()] + self._counter_key(name, clauses, b"ADD KEY") + clauses
+        clauses = self._replace_row_id_key(name, text[match.end() :])
+        return text[: match.end()] + self._auto_increment_key_clause(name, clauses, b"ADD KEY") + clauses
 
-    def _instead_of_ours(self, name: str, clauses: bytes) -> bytes:
+    def _replace_row_id_key(self, name: str, clauses: bytes) -> bytes:
         """Return the clauses of an ALTER TABLE, dropping the added `ROW_ID_COLUMN` if they supply a primary key."""
-        if name not in self._without_key:
+        if name not in self._tables_without_key:
             return clauses
         without_strings = _STRING.sub(b"", clauses)
         if _PRIMARY.search(without_strings):
@@ -278,7 +282,7 @@ class Translation:
             key_clause = b"ADD PRIMARY KEY (`" + auto_increment[1] + b"`), "
         else:
             return clauses
-        self._without_key.discard(name)
+        self._tables_without_key.discard(name)
         return _DROP_ROW_ID + key_clause + clauses
 
 

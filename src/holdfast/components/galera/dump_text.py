@@ -43,7 +43,7 @@ def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
     text, delimiter = DumpBuffer(chunks), b";"
     while True:
         text.skip_blanks()
-        while len(text) < len(SANDBOX) and text.more():
+        while len(text) < len(SANDBOX) and text.read_more():
             pass
         if not len(text):
             return
@@ -56,7 +56,7 @@ def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
         elif text.buffer.startswith(_SANDBOXES, text.at) or (
             head.startswith(b"/*") and not head.startswith(_VERSIONED_COMMENT_STARTS)
         ):
-            text.take_to(text.behind(b"*/", 2))
+            text.take_to(text.find_end(b"*/", 2))
         else:
             statement = text.take_to(_find_statement_end(text, delimiter))
             text.take(len(delimiter))
@@ -92,16 +92,16 @@ def _find_statement_end(text: DumpBuffer, delimiter: bytes) -> int:
     """Return the length of the first statement in ``text``, or -1 if it is not terminated."""
     skip_pattern, offset = _compile_skip_pattern(delimiter[:1]), 0
     while True:
-        offset = text.pass_over(skip_pattern, offset)
-        if len(text) - offset < _LOOKAHEAD_BYTES and text.more():
+        offset = text.skip_matches(skip_pattern, offset)
+        if len(text) - offset < _LOOKAHEAD_BYTES and text.read_more():
             continue
         lookahead = text.buffer[text.at + offset : text.at + offset + max(_LOOKAHEAD_BYTES, len(delimiter))]
         if lookahead.startswith(delimiter):
             return offset
-        if not lookahead or (lookahead[:1] in b"'\"`" and not text.more()):
+        if not lookahead or (lookahead[:1] in b"'\"`" and not text.read_more()):
             return -1
         if lookahead.startswith(b"/*") and not lookahead.startswith(_VERSIONED_COMMENT_STARTS):
-            offset = text.behind(b"*/", offset + 2)
+            offset = text.find_end(b"*/", offset + 2)
         elif lookahead.startswith(b"#") or _is_comment(lookahead):
             offset = text.find(b"\n", offset)
         elif lookahead[:1] not in b"'\"`":

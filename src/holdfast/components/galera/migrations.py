@@ -14,10 +14,12 @@ def migration_stall(database: str) -> Probe:
     """Return a probe for a database's largest tables. It uses file sizes, because statistics lag behind."""
     query = f"""SELECT SUBSTRING_INDEX(NAME, '/', -1), FILE_SIZE FROM information_schema.INNODB_SYS_TABLESPACES
         WHERE SUBSTRING_INDEX(NAME, '/', 1) = '{database}' ORDER BY FILE_SIZE DESC LIMIT {MAX_LISTED_TABLES}"""  # noqa: S608
-    return Probe("largest tables", ("mariadb", "--batch", "--skip-column-names", "--execute", query), read_stall)
+    return Probe(
+        "largest tables", ("mariadb", "--batch", "--skip-column-names", "--execute", query), read_stall_estimate
+    )
 
 
-def read_stall(output: Output) -> Reading:
+def read_stall_estimate(output: Output) -> Reading:
     """Parse lines of table name and size in bytes. The reading's reason estimates the time to alter each table."""
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=f"{_STALL_WARNING}. The sizes of the tables are unknown")

@@ -14,21 +14,21 @@ ACCOUNT = "holdfast_drill"
 REPLICATOR, SITE_UNIT = "holdfast_site", "galera-site.service"
 SECRETS = "galera"
 CONFIGURATION = "/etc/mysql"
-SETTINGS = f"{CONFIGURATION}/mariadb.conf.d/90-holdfast.cnf"
+SETTINGS_FILE = f"{CONFIGURATION}/mariadb.conf.d/90-holdfast.cnf"
 # The parameters that can also be changed on a running server.
-PARAMETERS = f"{CONFIGURATION}/mariadb.conf.d/91-holdfast.cnf"
+PARAMETERS_FILE = f"{CONFIGURATION}/mariadb.conf.d/91-holdfast.cnf"
 INIT_FILE = f"{CONFIGURATION}/holdfast-init.sql"
 TLS = f"{CONFIGURATION}/tls"
-ACCOUNTS = f"{CONFIGURATION}/accounts.json"
+ACCOUNTS_FILE = f"{CONFIGURATION}/accounts.json"
 FACTS = "/etc/holdfast/galera.json"
-STARTING = "/run/mysqld/starting.json"
-LEAVING = "/run/mysqld/leaving.json"
+STARTING_FILE = "/run/mysqld/starting.json"
+LEAVING_FILE = "/run/mysqld/leaving.json"
 # Log lines about damage, for `service/corruption.py`.
 HINTS = "/run/mysqld/hints"
-SEEN_FOLDER = "galera"
+STATUS_STATE_FOLDER = "galera"
 # The units that make backups and archive the binlog between them. Their state belongs to root, like the store.
 ARCHIVE_TIMER, ARCHIVE_UNIT, BACKUP_UNIT = "galera-archive.timer", "galera-archive.service", "galera-backup.service"
-PROOF_TIMER, PROOF_UNIT = "galera-proof.timer", "galera-proof.service"
+RESTORE_TEST_TIMER, RESTORE_TEST_UNIT = "galera-proof.timer", "galera-proof.service"
 # The units that seed an empty database from its backups; `service/facts.py` explains the files.
 SEED_PATH, SEED_UNIT, SEED_WANTED = "galera-seed.path", "galera-seed.service", "/run/mysqld/seed"
 ARCHIVE_STATE_FOLDER = "/var/lib/galera-archive"
@@ -40,15 +40,15 @@ COPY_SOCKET = f"{DATA}/.copies/open/socket"
 DOMAIN = 1
 TOOL = f"{LIBRARY}/galera-tool"
 # The script that removes forged version flags from the data before an update.
-FLAGS = f"{LIBRARY}/galera-flags"
+FLAGS_SCRIPT = f"{LIBRARY}/galera-flags"
 
 
-def secret(account: str) -> str:
+def password_secret_name(account: str) -> str:
     """Return the name of the secret that holds an account's password."""
     return f"{SECRETS}/{account}"
 
 
-def tool(name: str, *arguments: str) -> tuple[str, ...]:
+def tool_argv(name: str, *arguments: str) -> tuple[str, ...]:
     """Return the command line that runs one of the programs in `service/`."""
     return (TOOL, name, FACTS, *arguments)
 

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from holdfast.components.galera.dialect import DIALECT
 from holdfast.components.galera.dump_export import DUMP_COMMAND
 from holdfast.components.galera.dump_loading import DUMPS
-from holdfast.components.galera.names import ACCOUNT, SECRETS, STATUS_PORT, tool
-from holdfast.components.galera.settings import copy_options, parameters
+from holdfast.components.galera.names import ACCOUNT, SECRETS, STATUS_PORT, tool_argv
+from holdfast.components.galera.settings import copy_options, split_parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.sql import HttpCheck, SqlLogin, SqlTerms
 from holdfast.model.templates import program_source, render
@@ -15,13 +15,13 @@ from holdfast.model.templates import program_source, render
 def environment(login: SqlLogin) -> Mapping[str, str]:
     """Return an application's environment variables for its database: as URLs, and as separate values for PHP."""
     return {
-        "DATABASE_URL": _url(login, login.leader_port),
-        "DATABASE_REPLICA_URL": _url(login, login.replica_port),
-        **login.pieces,
+        "DATABASE_URL": _format_url(login, login.leader_port),
+        "DATABASE_REPLICA_URL": _format_url(login, login.replica_port),
+        **login.connection_variables,
     }
 
 
-def _url(login: SqlLogin, port: int) -> str:
+def _format_url(login: SqlLogin, port: int) -> str:
     tls = f"?ssl-ca={login.authority}" if login.authority else ""
     return f"mysql://{login.account}:{login.password}@{login.host}:{port}/{login.account}{tls}"
 
@@ -39,8 +39,8 @@ def build_sql_terms(options: GaleraOptions) -> SqlTerms:
         relay=program_source(__package__, "relay"),
         dumps=DUMPS,
         dump_command=DUMP_COMMAND,
-        import_account=tool("import_account"),
-        max_sessions=int(parameters(options)[1]["max_connections"]),
+        import_account=tool_argv("import_account"),
+        max_sessions=int(split_parameters(options)[1]["max_connections"]),
         all_write=all_write,
         standalone=_render_standalone_script(options),
     )
@@ -48,7 +48,7 @@ def build_sql_terms(options: GaleraOptions) -> SqlTerms:
 
 def _render_standalone_script(options: GaleraOptions) -> str:
     """Return the script that runs a staging copy's server, with the parameters that affect SQL semantics."""
-    configured = {name: text.strip("'") for group in parameters(options) for name, text in group.items()}
+    configured = {name: text.strip("'") for group in split_parameters(options) for name, text in group.items()}
     semantic_prefixes = (
         "sql_mode",
         "character_set_",

@@ -84,18 +84,18 @@ _ALLOWED_WSREP_VARIABLES = {
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """A catalogue entry. ``values``: the choices of an enum or set. ``least``, ``most``: a number's range."""
+    """A catalogue entry. ``values``: the choices of an enum or set. ``minimum``, ``maximum``: a number's range."""
 
     name: str
     kind: str
-    at_start: bool
+    needs_restart: bool
     values: tuple[str, ...] = ()
-    least: float = 0
-    most: float = 0
+    minimum: float = 0
+    maximum: float = 0
 
 
 @cache
-def catalogue() -> Mapping[str, Parameter]:
+def load_catalogue() -> Mapping[str, Parameter]:
     """Return every MariaDB variable that an option file can set, by name."""
     return {
         parameter.name: parameter
@@ -117,11 +117,11 @@ def normalize_name(name: str) -> str:
 
 def validate_parameter(name: str, value: Scalar) -> ParameterProblem | None:
     """Return the error if MariaDB would refuse a parameter or Holdfast manages it, otherwise None."""
-    parameter = catalogue().get(normalize_name(name))
+    parameter = load_catalogue().get(normalize_name(name))
     if parameter is None:
         return ParameterProblem(
             f"MariaDB 11.8 has no configurable variable {name[:60]!r}",
-            suggest_spelling(name, catalogue()),
+            suggest_spelling(name, load_catalogue()),
             on_key=True,
         )
     if parameter.name.startswith("wsrep_") and parameter.name not in _ALLOWED_WSREP_VARIABLES:
@@ -137,7 +137,7 @@ def validate_parameter(name: str, value: Scalar) -> ParameterProblem | None:
 
 def format_value(name: str, value: Scalar) -> str | None:
     """Format a value for option files and SQL statements. Returns None if MariaDB would refuse it."""
-    parameter = catalogue()[normalize_name(name)]
+    parameter = load_catalogue()[normalize_name(name)]
     text = str(value)
     if isinstance(value, bool):
         text = "ON" if value else "OFF"
@@ -162,20 +162,20 @@ def _find_unknown_items(parameter: Parameter, text: str) -> list[str]:
 def _format_number(parameter: Parameter, text: str) -> str | None:
     """Return a number with its suffix expanded, as SQL has no suffixes. None if it is invalid or out of range."""
     if parameter.kind == "real":
-        return text if _REAL.fullmatch(text) and parameter.least <= float(text) <= parameter.most else None
+        return text if _REAL.fullmatch(text) and parameter.minimum <= float(text) <= parameter.maximum else None
     match = _INTEGER.fullmatch(text)
     if not match:
         return None
     number = int(match[1]) * 1024 ** " KMGTPE".index(match[2].upper() or " ")
-    return str(number) if parameter.least <= number <= parameter.most else None
+    return str(number) if parameter.minimum <= number <= parameter.maximum else None
 
 
 def _describe_invalid_value(parameter: Parameter, text: str) -> ParameterProblem:
     """Return an error that states which values the variable accepts."""
     if parameter.kind in ("integer", "real"):
-        hint = "units are K, M, G and T" if parameter.kind == "integer" and parameter.most > 1024**2 else ""
+        hint = "units are K, M, G and T" if parameter.kind == "integer" and parameter.maximum > 1024**2 else ""
         return ParameterProblem(
-            f"{parameter.name} must be a number from {parameter.least:.15g} to {parameter.most:.15g}, "
+            f"{parameter.name} must be a number from {parameter.minimum:.15g} to {parameter.maximum:.15g}, "
             f"not {text[:60]!r}",
             hint,
         )

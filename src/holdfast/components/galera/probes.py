@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from functools import partial
 
-from holdfast.components.galera.archive import store_of
+from holdfast.components.galera.archive import find_store_terms
 from holdfast.components.galera.names import (
     ARBITRATOR_UNIT,
     ARCHIVE_STATE_FILE,
@@ -16,13 +16,13 @@ from holdfast.components.galera.names import (
     TLS,
     UNIT,
     VOTE,
-    tool,
+    tool_argv,
 )
 from holdfast.components.galera.readings import read_archive, read_member, read_vote
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import REQUEST_S, Held, Probe, Reading, Watch
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, Watch, WatchSample
 
 SERVING_ROLES = ("writer", "replica")
 READ_ARCHIVE_PROGRESS = (
@@ -45,12 +45,12 @@ def probes(context: Context) -> tuple[Probe, ...]:
         read_member,
         rebuild=rebuild,
         is_alone=len(context.peers) == 1,
-        force=" ".join(tool("force")),
-        convert=" ".join(tool("convert")),
+        force=" ".join(tool_argv("force")),
+        convert=" ".join(tool_argv("convert")),
     )
     units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
-    member_probe = Probe("member", argv, read, units, REQUEST_S)
-    if not store_of(context):
+    member_probe = Probe("member", argv, read, units, LOCAL_REQUEST_TIMEOUT_S)
+    if not find_store_terms(context):
         return (member_probe,)
     return (
         member_probe,
@@ -70,7 +70,15 @@ def watches(context: Context) -> tuple[Watch, ...]:
     argv = ("mariadb", "--no-defaults", "--skip-ssl", "-BN", "--unbuffered", "--init-command=SET wsrep_sync_wait = 1")
     query = "SELECT name = @@wsrep_node_name AND NOT @@read_only FROM holdfast.writer;"
     layer = context.layer.name
-    return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, {"1": Held(True), "0": Held(False)}.get),)
+    return (
+        Watch(
+            f"{layer} leader",
+            f"leads the {layer}",
+            argv,
+            query,
+            {"1": WatchSample(True), "0": WatchSample(False)}.get,
+        ),
+    )
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:

@@ -5,8 +5,8 @@ from dataclasses import replace
 from typing import Any
 
 from holdfast.model import backup_status as status
-from holdfast.model.probes import APPLY, Output, Reading, State, object_in
-from holdfast.model.warnings import Code, Warned, by_code
+from holdfast.model.probes import APPLY, Output, Reading, State, parse_json_object
+from holdfast.model.warnings import Code, CodedWarning, by_code
 
 # `wsrep_local_state` of a member that gives a state transfer, and of a member that has all changes.
 _DONOR, _SYNCED = 2, 4
@@ -19,7 +19,7 @@ def read_member(
 
     A member that ``is_alone`` cannot be rebuilt, so its corruption is only a warning and blocks no health gate.
     """
-    state = object_in(output.stdout)
+    state = parse_json_object(output.stdout)
     reading = _add_integrity(_read_member(output, state, force, convert), state, rebuild, is_alone)
     if not reading.role and "cluster" in state and state.get("position", -1) >= 0:
         # `recovery.py` finds the member with the last commit by these.
@@ -90,7 +90,7 @@ def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_
     return replace(reading, warnings=warnings)
 
 
-def _warn_of_unsafe_tables(tables: Mapping[str, Any], convert: str) -> Iterator[Warned]:
+def _warn_of_unsafe_tables(tables: Mapping[str, Any], convert: str) -> Iterator[CodedWarning]:
     remedy = f"as root on the writer: {convert}"
     if names := tables.get("unreplicated"):
         yield Code.TABLE_NOT_REPLICATED, f"rows of {', '.join(names)} are on one server, and in no backup; {remedy}"
@@ -103,7 +103,7 @@ def _warn_of_unsafe_tables(tables: Mapping[str, Any], convert: str) -> Iterator[
 
 def read_vote(output: Output) -> Reading:
     """Read the arbitrator's state file."""
-    reason = object_in(output.stdout).get("why")
+    reason = parse_json_object(output.stdout).get("why")
     if output.exit_code or reason is None:
         return Reading(State.DOWN, reason="the arbitrator does not run")
     return Reading(State.STARTING, reason=reason) if reason else Reading(State.OK, "arbitrator")
@@ -111,7 +111,7 @@ def read_vote(output: Output) -> Reading:
 
 def read_archive(output: Output) -> Reading:
     """Read the archive progress file. Backup failures are grave warnings only, since the member still serves."""
-    document = object_in(output.stdout)
+    document = parse_json_object(output.stdout)
     if output.exit_code or "now" not in document:
         return Reading(State.UNKNOWN, reason=f"its backups: {output.stderr.strip() or 'no output'}")
     progress = document["note"]
@@ -120,10 +120,10 @@ def read_archive(output: Output) -> Reading:
     warnings = by_code(
         (*_warn_of_backup_problems(progress, float(document["now"])), *status.restore_test_warnings(tests))
     )
-    return Reading(State.OK, facts=facts | status.proven(tests), warnings=warnings)
+    return Reading(State.OK, facts=facts | status.restore_test_fact(tests), warnings=warnings)
 
 
-def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterator[Warned]:
+def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterator[CodedWarning]:
     yield from status.stalled_timer_warnings(progress.get("at", 0), now)
     places = progress.get("places", {})
     if places and not any(archived["backup"] or archived["why"] for archived in places.values()):

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.components.databases import choose_first_restore_host
-from holdfast.components.galera.names import tool
+from holdfast.components.galera.names import tool_argv
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
@@ -24,7 +24,7 @@ HELD, RESTORED, DONE = "restores", "restored", "done"
 
 def search(_context: Context, wanted: str) -> TargetSearch:
     """Return the search for a recovery target. ``wanted`` is an ISO time, or a keyword of `model.restore`."""
-    return TargetSearch(tool("recovery_target", wanted), read_recovery_targets)
+    return TargetSearch(tool_argv("recovery_target", wanted), read_recovery_targets)
 
 
 def read_recovery_targets(output: Output) -> tuple[RecoveryTarget, ...]:
@@ -44,14 +44,14 @@ def _to_recovery_target(job: dict[str, Any]) -> RecoveryTarget:
 
 
 def restore(
-    contexts: tuple[Context, ...], readings: Mapping[Member, Reading], moment: RecoveryTarget
+    contexts: tuple[Context, ...], readings: Mapping[Member, Reading], target: RecoveryTarget
 ) -> tuple[Task, ...]:
     """Return the tasks of a restore.
 
     One member restores the data while the cluster runs. Then all stop, the writer last, and start with that data.
     """
     contexts = tuple(context for context in contexts if not is_arbitrator(context))
-    job = json.loads(moment.note)
+    job = json.loads(target.note)
     writer = next((context.host.name for context in contexts if readings[context.member].role == "writer"), "")
     job = {"host": choose_first_restore_host(contexts, readings, writer)} | job
     restorer = next((context for context in contexts if context.host.name == job["host"]), contexts[0])
@@ -96,7 +96,7 @@ def _prepare_task(restorer: Context, job: Mapping[str, Any]) -> Task:
 
     return Task(
         restorer.member,
-        tool("restore", "prepare", json.dumps(job)),
+        tool_argv("restore", "prepare", json.dumps(job)),
         what=f"{restorer.member.name} recovers a copy from the backups, beside the database",
         why="the database keeps running; if this fails, nothing has changed",
         interrupts="",
@@ -118,7 +118,7 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
 
     return Task(
         context.member,
-        tool("restore", "hold", json.dumps(job)),
+        tool_argv("restore", "hold", json.dumps(job)),
         what=f"{context.member.name} stops" + (", as the last one" if is_last else ""),
         why="no client may read or write data that is about to be replaced",
         interrupts="the database is unavailable until it is restored" if is_last else "",
@@ -130,7 +130,7 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
 def _finish_task(restorer: Context, job: Mapping[str, Any], contexts: tuple[Context, ...]) -> Task:
     return Task(
         restorer.member,
-        tool("restore", "finish", json.dumps(job)),
+        tool_argv("restore", "finish", json.dumps(job)),
         what=f"{restorer.member.name} starts the cluster with the restored data; the others get a copy from it",
         why="their previous data is obsolete from then on",
         interrupts="",
@@ -157,7 +157,7 @@ def _undo_task(restorer: Context, job: Mapping[str, Any]) -> Task:
 
     return Task(
         restorer.member,
-        tool("restore", "undo", json.dumps(job)),
+        tool_argv("restore", "undo", json.dumps(job)),
         what="the unfinished restore is rolled back",
         why="the cluster continues with its previous data",
         interrupts="",
@@ -168,4 +168,4 @@ def _undo_task(restorer: Context, job: Mapping[str, Any]) -> Task:
 
 def survive(_context: Context) -> Survival:
     """Return the commands of `service/survivor.py`."""
-    return Survival(tool("survivor", "assess"), tool("survivor", "detach"))
+    return Survival(tool_argv("survivor", "assess"), tool_argv("survivor", "detach"))

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 
-from holdfast.components.galera.parameters import catalogue, format_value, normalize_name
+from holdfast.components.galera.parameters import format_value, load_catalogue, normalize_name
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.parts import literal
 from holdfast.model.thresholds import connection_limit
@@ -43,7 +43,7 @@ _AFFECTS_REPLAY = re.compile(
 )
 
 
-def parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, str]]:
+def split_parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, str]]:
     """Return the start-up parameters and the dynamic ones, each sorted and formatted for an option file."""
     derived = {"wsrep_sync_wait": _SYNC_WAIT[options.writers]}
     if options.sets_buffer_pool:
@@ -53,11 +53,11 @@ def parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, 
         max_connections = int(format_value("max_connections", merged["max_connections"]) or 0)
         merged.setdefault("max_user_connections", connection_limit(max_connections))
     texts = {name: literal(format_value(name, value) or "") for name, value in sorted(merged.items())}
-    at_start = {name: text for name, text in texts.items() if catalogue()[name].at_start}
+    at_start = {name: text for name, text in texts.items() if load_catalogue()[name].needs_restart}
     return at_start, {name: text for name, text in texts.items() if name not in at_start}
 
 
 def copy_options(options: GaleraOptions) -> tuple[str, ...]:
     """Return the parameters that a restored copy shares with the members, as options of its server."""
-    all_parameters = (parameter for group in parameters(options) for parameter in group.items())
+    all_parameters = (parameter for group in split_parameters(options) for parameter in group.items())
     return tuple(f"--{name}=" + text.strip("'") for name, text in all_parameters if _AFFECTS_REPLAY.fullmatch(name))

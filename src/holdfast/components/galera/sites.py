@@ -2,7 +2,15 @@
 
 import json
 
-from holdfast.components.galera.names import CONFIGURATION, DOMAIN, REPLICATOR, SITE_UNIT, USER, secret, tool
+from holdfast.components.galera.names import (
+    CONFIGURATION,
+    DOMAIN,
+    REPLICATOR,
+    SITE_UNIT,
+    USER,
+    password_secret_name,
+    tool_argv,
+)
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, File, Part, running_unit, value
 from holdfast.model.site_state import REPORTS
@@ -15,12 +23,12 @@ SETTINGS = f"{CONFIGURATION}/site.json"
 DOMAINS_PER_SITE = 100
 
 
-def domain_of(spec: Spec) -> int:
+def site_gtid_domain(spec: Spec) -> int:
     """Return the domain in which a site numbers its transactions. It is also the id of all its servers."""
     return DOMAIN + DOMAINS_PER_SITE * (spec.site_number - 1)
 
 
-def report_of(context: Context) -> str:
+def site_report_path(context: Context) -> str:
     """Return the file in which a member reports to the other site; "" without sites."""
     return f"{REPORTS}/{context.layer.name}/report.json" if context.spec.sites else ""
 
@@ -35,15 +43,15 @@ def site_parts(context: Context, version: str) -> tuple[Part, ...]:
         "site": context.host.site,
         "near": [host.name for host in context.peers],
         "far": {name: other_site.host(name).address for name in other_site.layers[layer.name].hosts},
-        "far_domain": domain_of(other_site),
-        "password": value(secret(REPLICATOR)),
+        "far_domain": site_gtid_domain(other_site),
+        "password": value(password_secret_name(REPLICATOR)),
     }
     service = render(
         __package__,
         "site.service.j2",
         layer=layer.name,
         user=USER,
-        command=tool("site", SETTINGS),
+        command=tool_argv("site", SETTINGS),
         reports=REPORTS.removeprefix("/run/"),
         digest=version,
     )

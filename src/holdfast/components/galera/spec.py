@@ -49,7 +49,7 @@ class GaleraOptions(Options):
     )
 
     @property
-    def copies_itself(self) -> bool:
+    def makes_own_backups(self) -> bool:
         """Always true: only this engine can determine where one member's log continues that of another."""
         return True
 
@@ -120,8 +120,8 @@ def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that a loss of members causes. A majority keeps running."""
-    if len(loss.left) == len(context.peers):
+    if len(loss.surviving_hosts) == len(context.peers):
         return NO_OUTAGE
-    if 2 * len(loss.left) <= len(context.peers):
+    if 2 * len(loss.surviving_hosts) <= len(context.peers):
         return Outage(UNTIL_REPAIRED, "the database has no quorum", impact=Impact.DATABASE)
     return Outage(FAILOVER_S, "the database fails over", impact=Impact.DATABASE)

@@ -1,6 +1,6 @@
 """GlusterFS: a folder shared by all hosts of an application, and replicated on three hosts."""
 
-from holdfast.components.gluster.build import VOLUMES, build, data, declare, expel, place, rebuild, survive
+from holdfast.components.gluster.build import VOLUMES, build, data_folders, declare, expel, place, rebuild, survive
 from holdfast.components.gluster.faults import faults
 from holdfast.components.gluster.probes import irreplaceable, probes
 from holdfast.components.gluster.spec import FolderOptions, check, outage, weaknesses
@@ -20,7 +20,7 @@ component = Component(
     probes=probes,
     rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
     membership=Membership(
-        data=data,
+        data=data_folders,
         disposable=lambda _context: (VOLUMES,),
         replicated=True,
         survive=survive,

@@ -7,7 +7,7 @@ from uuid import NAMESPACE_DNS, uuid5
 
 from holdfast.components.gluster.spec import FolderOptions
 from holdfast.model.component import Context, Declaration, Offer, Peer
-from holdfast.model.folders import ROOT, application_uid, applications_using, mount_point, shared
+from holdfast.model.folders import ROOT, application_uid, applications_using, mount_point, shared_folder_paths
 from holdfast.model.parts import (
     Directory,
     Effect,
@@ -35,7 +35,7 @@ RELAY, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
 UPKEEP, SCRUB = "holdfast-files-upkeep", "holdfast-files-scrub.service"
 WITNESS, WITNESS_TLS = "holdfast-files-witness", "/etc/glusterfs/tls"
 UNITS = "/etc/systemd/system"
-FACTS = "/etc/glusterfs/holdfast.json"
+SETTINGS_FILE = "/etc/glusterfs/holdfast.json"
 PACKAGE = "gluster_tool"
 MODULES = (
     *("__init__", "facts", "durability", "healing", "identity", "relay", "volume"),
@@ -43,11 +43,11 @@ MODULES = (
     *("receiving", "loading"),
     *("currency", "glusterd", "rebuilding", "brick", "status", "survivor", "__main__"),
 )
-PROGRAM, IS_DUE = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
+PROGRAM, IS_DUE_SCRIPT = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
 BRICK_PROGRAM = f"{LIBRARY}/gluster-brick"
 # On the server's own disk.
 BRICKS = "/var/lib/files"
-VOLUMES, RUN = "/var/lib/glusterd/vols", "/run/gluster"
+VOLUMES, RUN_FOLDER = "/var/lib/glusterd/vols", "/run/gluster"
 # The engine runs them on every server: one before the volume gets a new brick, one some seconds after.
 HOOKS = "/var/lib/glusterd/hooks/1/add-brick"
 PURPOSE = SharedFolderTerms.kind
@@ -122,13 +122,13 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     has_brick = context.host.name in context.layer.hosts
-    facts = File(FACTS, _facts(context))
+    facts = File(SETTINGS_FILE, _render_settings(context))
     check_argv = (PROGRAM, "has", mount_point(context.layer.name))
     return (
         Package("glusterfs-client", MOUNT),
         Package("python3"),
         Package("socat"),
-        *_certificate(context.host.name),
+        *_certificate_parts(context.host.name),
         # This file enables TLS for the management connections, too.
         File("/var/lib/glusterd/secure-access", ""),
         Directory(ROOT),
@@ -136,23 +136,23 @@ def build(context: Context) -> tuple[Part, ...]:
         *package(__package__, PACKAGE, MODULES),
         launcher("gluster-tool", f"{PACKAGE} "),
         launcher("gluster-brick", f"{PACKAGE}.brick "),
-        *_credentials(),
-        *(_server() if has_brick else ()),
-        *_mount(context),
-        *(_steps(context) if has_brick else ()),
+        *_credential_links(),
+        *(_server_parts() if has_brick else ()),
+        *_mount_parts(context),
+        *(_volume_steps(context) if has_brick else ()),
         Step("mount the shared folder", (PROGRAM, "mount", MOUNT), check_argv, timeout_s=STEP_TIMEOUT_S),
-        *_folders(context),
+        *_folder_steps(context),
     )
 
 
-def _certificate(host: str) -> Iterator[Part]:
+def _certificate_parts(host: str) -> Iterator[Part]:
     """Yield the certificate files, which the engine rereads for each connection."""
     contents = {"ca": f"pki/ca/{PURPOSE}.crt", "pem": f"pki/{PURPOSE}/{host}.crt", "key": f"pki/{PURPOSE}/{host}.key"}
     for kind, content in contents.items():
         yield File(f"/etc/ssl/glusterfs.{kind}", value(content), mode=0o600, sensitive=kind == "key")
 
 
-def _facts(context: Context) -> str:
+def _render_settings(context: Context) -> str:
     """Return the program's configuration as JSON; `service/facts.py` describes the keys."""
     layer, name = context.layer, context.spec.name
     folder_options = FolderOptions.of(layer)
@@ -170,12 +170,12 @@ def _facts(context: Context) -> str:
     return json.dumps(facts, indent=2, sort_keys=True) + "\n"
 
 
-def _server() -> Iterator[Part]:
+def _server_parts() -> Iterator[Part]:
     yield Package("glusterfs-server", SERVER)
     yield Package("iproute2")
     yield Directory(BRICKS)
-    yield from _witness()
-    settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT, run=RUN)
+    yield from _witness_parts()
+    settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT, run=RUN_FOLDER)
     yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER, effect=Effect.RESTART)
     drop_in = render(
         __package__,
@@ -183,7 +183,7 @@ def _server() -> Iterator[Part]:
         program=PROGRAM,
         brick_program=BRICK_PROGRAM,
         copy_port=BRICK_PORT,
-        run=RUN,
+        run=RUN_FOLDER,
         bricks=BRICKS,
     )
     yield systemd_drop_in(SERVER, drop_in)
@@ -194,27 +194,27 @@ def _server() -> Iterator[Part]:
     # The brick is compared with the others first.
     yield Unit(SERVER, timeout_s=3600.0, loads_data=True)
     timer = f"{UPKEEP}.timer"
-    yield File(IS_DUE, render(__package__, "is_due.sh.j2", upkeep=UPKEEP, run=RUN), mode=0o755)
-    upkeep = render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER, is_due=IS_DUE)
+    yield File(IS_DUE_SCRIPT, render(__package__, "is_due.sh.j2", upkeep=UPKEEP, run=RUN_FOLDER), mode=0o755)
+    upkeep = render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER, is_due=IS_DUE_SCRIPT)
     yield File(f"{UNITS}/{UPKEEP}.service", upkeep)
     yield from running_unit(timer, render(__package__, "upkeep.timer.j2"))
 
 
-def _credentials() -> Iterator[Part]:
+def _credential_links() -> Iterator[Part]:
     """Yield the engine's certificates under the names that `host/peers.py` expects."""
     yield Directory(WITNESS_TLS)
     for name, kind in {"ca.crt": "ca", "host.crt": "pem", "host.key": "key"}.items():
         yield Link(f"{WITNESS_TLS}/{name}", f"/etc/ssl/glusterfs.{kind}")
 
 
-def _witness() -> Iterator[Part]:
+def _witness_parts() -> Iterator[Part]:
     """Yield the on-demand service that answers other servers before their bricks start, and receives bulk loads."""
     service = render(__package__, "witness@.service.j2", program=BRICK_PROGRAM, bricks=BRICKS)
     yield File(f"{UNITS}/{WITNESS}@.service", service)
     yield from running_unit(f"{WITNESS}.socket", render(__package__, "witness.socket.j2", port=WITNESS_PORT))
 
 
-def _mount(context: Context) -> Iterator[Part]:
+def _mount_parts(context: Context) -> Iterator[Part]:
     """Yield the client. Its configuration names no server, so files stay open while hosts are added and removed."""
     volume, listener = context.layer.name, f"{RELAY}.socket"
     yield File(f"{UNITS}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT))
@@ -225,7 +225,7 @@ def _mount(context: Context) -> Iterator[Part]:
     yield from running_unit(MOUNT, text)
 
 
-def _steps(context: Context) -> Iterator[Part]:
+def _volume_steps(context: Context) -> Iterator[Part]:
     """Yield the steps that create the volume, on the first host only, and this host's brick."""
     if context.host.name == context.layer.hosts[0]:
         argv = (PROGRAM, "volume")
@@ -234,17 +234,17 @@ def _steps(context: Context) -> Iterator[Part]:
     yield Step("the copy of shared files", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
 
 
-def _folders(context: Context) -> Iterator[Part]:
+def _folder_steps(context: Context) -> Iterator[Part]:
     """Yield the steps that create each application's folders. A shared folder stores only the owner's UID."""
     for app in applications_using(context.spec, context.layer):
         if context.host.name not in app.hosts:
             continue
-        for name, path in shared(context.spec, app).items():
+        for name, path in shared_folder_paths(context.spec, app).items():
             argv, check_argv = (PROGRAM, "folder", MOUNT, path, str(application_uid(app))), (PROGRAM, "has", path)
             yield Step(f"the shared folder {name} of {app.name}", argv, check_argv, timeout_s=STEP_TIMEOUT_S)
 
 
-def data(context: Context) -> tuple[str, ...]:
+def data_folders(context: Context) -> tuple[str, ...]:
     """Return the folder of this host's brick, if it has one."""
     return (f"{BRICKS}/{context.layer.name}",) if context.host.name in context.layer.hosts else ()
 

@@ -10,11 +10,11 @@ from holdfast.model.warnings import Code, Warnings
 
 # With fewer reachable bricks nothing can be read or written. (A single server has only one.)
 MAJORITY = 2
-PAUSED = "healing is paused until the change of hosts is finished: run holdfast apply"
+HEAL_PAUSED_MESSAGE = "healing is paused until the change of hosts is finished: run holdfast apply"
 # How long a scrub after an unclean stop keeps the folder unhealthy. A longer scrub must not block repairs.
 SCRUB_WAIT_S = 180
 SCRUB_OVERDUE_S = 2 * 24 * 3600
-COMPARING = "the copies are being compared after an unclean stop"
+SCRUB_RUNNING_MESSAGE = "the copies are being compared after an unclean stop"
 SCRUB_UNIT = "holdfast-files-scrub"
 
 
@@ -41,7 +41,7 @@ def read_folder(output: Output, own: str) -> Reading:
     if own and own not in reachable:
         return Reading(State.DEGRADED, reason="this host's copy of the files is unreachable", facts=facts)
     space_warning = _space_warning(answer.get("used_percent", 0))
-    paused = PAUSED if answer.get("paused") else ""
+    paused = HEAL_PAUSED_MESSAGE if answer.get("paused") else ""
     if waiting and not unreachable:
         reason = paused or f"{waiting} files are being copied to a server that was offline"
         progress = Progress(left=waiting, unit="files")
@@ -54,7 +54,7 @@ def read_folder(output: Output, own: str) -> Reading:
         remedy = f"delete or restore them, then: holdfast host exec {own} -- systemctl start {SCRUB_UNIT}"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     if due.get("cause") == "unclean stop" and due["for_s"] < SCRUB_WAIT_S and not paused:
-        return Reading(State.STARTING, reason=COMPARING, facts=facts, lasting=True)
+        return Reading(State.STARTING, reason=SCRUB_RUNNING_MESSAGE, facts=facts, lasting=True)
     warnings = {Code.HEAL_PAUSED: paused} if paused else _durability_warning(answer) or _scrub_warning(due, last)
     return Reading(State.OK, facts=facts, warnings={**warnings, **space_warning})
 
@@ -74,7 +74,7 @@ def _durability_warning(answer: dict[str, Any]) -> Warnings:
 
 def _scrub_warning(due: dict[str, Any], last: dict[str, Any]) -> Warnings:
     if due.get("cause") == "unclean stop":
-        return {Code.SCRUB_RUNNING: COMPARING}
+        return {Code.SCRUB_RUNNING: SCRUB_RUNNING_MESSAGE}
     if due.get("for_s", 0) > SCRUB_OVERDUE_S:
         return {Code.SCRUB_OVERDUE: f"the weekly scrub is overdue: see journalctl -u {SCRUB_UNIT}"}
     if last.get("healed") and last["cause"] == "routine":

@@ -11,7 +11,7 @@ from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outag
 from holdfast.model.spec import Layer, Problem, Spec
 
 # A quorum is two of three, so only one side of a network partition accepts writes.
-COPIES = 3
+BRICK_COUNT = 3
 MAJORITY = 2
 # Time from the death of a server until the others continue without it: measured 5.2 s.
 FAILOVER_S = 6.0
@@ -42,11 +42,11 @@ def _check_write_behind(layer: Layer) -> Iterator[Problem]:
 
 def _check_hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
     message = f"the files of {layer.name} must be stored on three hosts, not {len(layer.hosts)}"
-    if len(layer.hosts) > COPIES:
-        suggested_hosts = ", ".join(spec.spread((), layer.hosts, COPIES))
+    if len(layer.hosts) > BRICK_COUNT:
+        suggested_hosts = ", ".join(spec.spread_over_zones((), layer.hosts, BRICK_COUNT))
         hint = f"name three: hosts: [{suggested_hosts}]. Applications on other hosts can still use the folder"
         yield Problem(("layers", layer.name), message, hint)
-    elif layer.hosts and len(layer.hosts) < COPIES and len(spec.hosts) > 1:
+    elif layer.hosts and len(layer.hosts) < BRICK_COUNT and len(spec.hosts) > 1:
         yield Problem(("layers", layer.name), message, "two hosts have no quorum when they lose contact")
 
 
@@ -73,7 +73,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that a loss of members causes."""
-    surviving_hosts = loss.left & set(context.layer.hosts)
+    surviving_hosts = loss.surviving_hosts & set(context.layer.hosts)
     if 2 * len(surviving_hosts) <= len(context.layer.hosts):
         return Outage(UNTIL_REPAIRED, "uploaded files can neither be read nor written", impact=Impact.UPLOADS)
     return (

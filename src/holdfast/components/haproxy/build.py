@@ -27,15 +27,15 @@ CONFIG = "/etc/haproxy/haproxy.cfg"
 TLS = "/etc/haproxy/tls"
 SESSIONS_PROGRAM = "/etc/haproxy/sessions.lua"
 SERVERS_PROGRAM = "/etc/haproxy/servers.lua"
-STATISTICS = "/run/haproxy/statistics.sock"
+STATISTICS_SOCKET = "/run/haproxy/statistics.sock"
 # On one site a connection takes 1 ms; a dead host does not answer at all.
 CONNECT_MS = 250
 # For the leader at two sites. HAProxy counts a check's TLS handshake as connecting: three round trips.
 FAR_CONNECT_MS = 1000
 # How long a check waits for its answer, once it is connected.
-CHECK_S = 2
+CHECK_TIMEOUT_S = 2
 # Longer than a database or a cache takes to fail over.
-WAIT_MS = 5000
+LEADER_WAIT_MS = 5000
 # Left on each database server for its own programs, backups and administrators.
 RESERVED_SESSIONS = 10
 # A lower limit for a host would not fit a typical connection pool.
@@ -53,9 +53,9 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Cache:
-    """A cache, for the template. ``own``: the suffix of its backend's name; "" for the default cache."""
+    """A cache, for the template. ``suffix``: the suffix of its backend's name; "" for the default cache."""
 
-    own: str
+    suffix: str
     port: int
     servers: list[Server]
     checks: list[tuple[str, str]]
@@ -63,21 +63,21 @@ class Cache:
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database, for the template. ``own``: the suffix of its backends' names; "" for the default database.
+    """A database, for the template. ``suffix``: the suffix of its backends' names; "" for the default database.
 
     ``all_write``: every server takes writes, and they are tried in list order. ``remote_servers``: the other site's
     servers, used only while one of them is the leader. ``max_sessions``: this host's session limit per server.
     """
 
-    own: str
+    suffix: str
     leader_port: int
     replica_port: int
     servers: list[Server]
     leader: HttpCheck
     replica: HttpCheck
     all_write: bool
-    far: list[Server]
-    sessions: int
+    remote_servers: list[Server]
+    max_sessions: int
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
@@ -90,19 +90,19 @@ def ports_of(layer: Layer) -> tuple[int, int]:
     """Return the local ports for the leader of a database, and for its replicas."""
     if layer.name == layer.kind:
         return LEADER_PORT, REPLICA_PORT
-    leader_port = FIRST_PORT + 2 * layer.number_below(PORT_PAIRS)
+    leader_port = FIRST_PORT + 2 * layer.name_hash(PORT_PAIRS)
     return leader_port, leader_port + 1
 
 
 def relay_ports_of(layer: Layer) -> tuple[int, int]:
     """Return the local leader and replica ports for clients without TLS."""
-    leader_port = RELAY_PORT if layer.name == layer.kind else FIRST_RELAY_PORT + 2 * layer.number_below(PORT_PAIRS)
+    leader_port = RELAY_PORT if layer.name == layer.kind else FIRST_RELAY_PORT + 2 * layer.name_hash(PORT_PAIRS)
     return leader_port, leader_port + 1
 
 
 def cache_port_of(layer: Layer) -> int:
     """Return the local port for the primary of a cache."""
-    return CACHE_PORT if layer.name == layer.kind else FIRST_CACHE_PORT + layer.number_below(CACHE_PORTS)
+    return CACHE_PORT if layer.name == layer.kind else FIRST_CACHE_PORT + layer.name_hash(CACHE_PORTS)
 
 
 def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
@@ -179,13 +179,21 @@ def build(context: Context) -> tuple[Part, ...]:
         systemd_drop_in(
             UNIT,
             render(
-                __package__, "haproxy.service.j2", run=web.RUN, inside=web.INSIDE, leave=web.LEAVE if is_edge else ""
+                __package__,
+                "haproxy.service.j2",
+                run=web.RUN_DIR,
+                inside=web.CHROOT_RUN_DIR,
+                leave=web.LEAVE_PROGRAM if is_edge else "",
             ),
         ),
         Unit(UNIT, verify=("haproxy", "-c", "-q", "-f", CONFIG)),
         *_relay_parts(context),
         # An interrupted apply may have left a server drained; the next apply undrains it first.
-        *((Step("all servers in use", (web.DRAIN, "back-all"), (web.DRAIN, "none-out")),) if is_edge else ()),
+        *(
+            (Step("all servers in use", (web.DRAIN_PROGRAM, "back-all"), (web.DRAIN_PROGRAM, "none-out")),)
+            if is_edge
+            else ()
+        ),
     )
 
 
@@ -203,7 +211,12 @@ def _servers_program(context: Context) -> File:
     edges = [spec.host(name).address for name in spec.hosts_of("edge")]
     is_edge = web.is_edge(spec, context.host)
     text = render(
-        __package__, "servers.lua.j2", marks=web.MARKS, edge=is_edge, edges=edges, health_port=web.HEALTH_PORT
+        __package__,
+        "servers.lua.j2",
+        marks=web.CHROOT_DRAINED_DIR,
+        edge=is_edge,
+        edges=edges,
+        health_port=web.HEALTH_PORT,
     )
     return File(SERVERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
 
@@ -213,8 +226,12 @@ def _drain_parts() -> tuple[Part, ...]:
     return (
         # For waiting until connections have ended.
         Package("iproute2"),
-        File(web.LEAVE, render(__package__, "leave.sh.j2", sockets=web.SOCKETS), mode=0o755),
-        File(web.DRAIN, render(__package__, "drain.sh.j2", drained=web.DRAINED, changing=web.CHANGING), mode=0o755),
+        File(web.LEAVE_PROGRAM, render(__package__, "leave.sh.j2", sockets=web.SOCKETS), mode=0o755),
+        File(
+            web.DRAIN_PROGRAM,
+            render(__package__, "drain.sh.j2", drained=web.DRAINED_DIR, changing=web.CHANGING_FLAG),
+            mode=0o755,
+        ),
     )
 
 
@@ -233,8 +250,8 @@ def _sessions_program(spec: Spec) -> str:
     # By then a connection attempt that began just before has failed, too.
     connect_ms = FAR_CONNECT_MS if spec.sites else CONNECT_MS
     # A server that is not the leader is checked once per connect timeout.
-    timings = {"wait_ms": WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
-    return render(__package__, "sessions.lua.j2", check_s=CHECK_S, **timings)
+    timings = {"wait_ms": LEADER_WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
+    return render(__package__, "sessions.lua.j2", check_s=CHECK_TIMEOUT_S, **timings)
 
 
 def _configuration(context: Context) -> str:
@@ -245,9 +262,9 @@ def _configuration(context: Context) -> str:
         sessions_program=SESSIONS_PROGRAM,
         connect_ms=CONNECT_MS,
         far_connect_ms=FAR_CONNECT_MS,
-        check_s=CHECK_S,
-        wait_ms=WAIT_MS,
-        statistics=STATISTICS,
+        check_s=CHECK_TIMEOUT_S,
+        wait_ms=LEADER_WAIT_MS,
+        statistics=STATISTICS_SOCKET,
         metrics=f"{context.host.address}:{METRICS_PORT}" if context.spec.of_kind("metrics") else "",
         databases=list(routed_databases(context)),
         quoted=_quoted,
@@ -280,7 +297,7 @@ def _web_configuration(context: Context) -> str:
 
 def _cache(context: Context, layer: Layer) -> Cache:
     bindings = tuple(binding for binding in context.bound(CacheTerms) if binding.need.layer == layer.name)
-    checks = [_exchange(*exchange) for binding in bindings[:1] for exchange in binding.offer.terms.checks]
+    checks = [_quote_check_exchange(*exchange) for binding in bindings[:1] for exchange in binding.offer.terms.checks]
     suffix = "" if layer.name == layer.kind else f"-{layer.name}"
     return Cache(suffix, cache_port_of(layer), _servers(bindings), checks)
 
@@ -310,7 +327,7 @@ def _servers(bindings: Iterable[Binding[Terms]]) -> list[Server]:
     return [Server(binding.host.name, binding.host.address, binding.offer.port) for binding in bindings]
 
 
-def _exchange(send: str, expect: str) -> tuple[str, str]:
+def _quote_check_exchange(send: str, expect: str) -> tuple[str, str]:
     return _quoted(f"{send}\r\n"), _quoted(expect)
 
 

@@ -2,22 +2,22 @@
 
 from functools import partial
 
-from holdfast.components.haproxy.build import STATISTICS, UNIT, routed_databases
+from holdfast.components.haproxy.build import STATISTICS_SOCKET, UNIT, routed_databases
 from holdfast.components.haproxy.readings import read_drained, read_haproxy, read_relays
-from holdfast.components.haproxy.relays import relayed_databases, unit
-from holdfast.components.haproxy.web import DRAINED, is_edge
+from holdfast.components.haproxy.relays import relay_unit, relayed_databases
+from holdfast.components.haproxy.web import DRAINED_DIR, is_edge
 from holdfast.model.component import Context
-from holdfast.model.probes import REQUEST_S, Probe
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Query the router's statistics, over a socket that only root may open."""
-    argv = ("curl", "-sS", "--unix-socket", STATISTICS, "http://localhost/;csv")
-    drained = Probe("drained", ("sh", "-c", f"ls -A {DRAINED} 2>/dev/null; echo listed"), read_drained)
-    all_write = [f"sql_leader{database.own}" for database in routed_databases(context) if database.all_write]
-    statistics = Probe("haproxy", argv, partial(read_haproxy, all_write=all_write), (UNIT,), REQUEST_S)
+    argv = ("curl", "-sS", "--unix-socket", STATISTICS_SOCKET, "http://localhost/;csv")
+    drained = Probe("drained", ("sh", "-c", f"ls -A {DRAINED_DIR} 2>/dev/null; echo listed"), read_drained)
+    all_write = [f"sql_leader{database.suffix}" for database in routed_databases(context) if database.all_write]
+    statistics = Probe("haproxy", argv, partial(read_haproxy, all_write=all_write), (UNIT,), LOCAL_REQUEST_TIMEOUT_S)
     router_probes = (statistics, drained) if is_edge(context.spec, context.host) else (statistics,)
-    if units := tuple(map(unit, relayed_databases(context.spec, context.host.name))):
+    if units := tuple(map(relay_unit, relayed_databases(context.spec, context.host.name))):
         return (
             *router_probes,
             Probe("relays", ("systemctl", "is-active", *units), partial(read_relays, units=units), units),

@@ -13,7 +13,7 @@ _DISPLAY_NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_pri
 def read_haproxy(output: Output, all_write: Collection[str] = ()) -> Reading:
     """Read which servers of each backend are up. ``all_write``: backends in which every server takes writes."""
     if output.exit_code or not output.stdout.startswith("# pxname"):
-        return Reading(State.DOWN, reason=output.silence)
+        return Reading(State.DOWN, reason=output.no_answer_message)
     backends = _parse_backends(output.stdout)
     up = {backend: sorted(name for name, is_up in servers.items() if is_up) for backend, servers in backends.items()}
     used = {backend: servers[:1] if backend in all_write else servers for backend, servers in up.items()}
@@ -75,7 +75,7 @@ def _describe_problem(backend: str, up: list[str], total: int) -> str:
 def read_relays(output: Output, units: Sequence[str]) -> Reading:
     """Read the state of each relay's unit."""
     if len(states := output.stdout.split()) != len(units):
-        return Reading(State.UNKNOWN, reason=output.silence)
+        return Reading(State.UNKNOWN, reason=output.no_answer_message)
     if inactive := [unit for unit, state in zip(units, states, strict=True) if state != "active"]:
         return Reading(
             State.DEGRADED, reason=f"{inactive[0]} does not run: applications without TLS have no database"

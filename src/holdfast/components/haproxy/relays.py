@@ -9,7 +9,7 @@ from holdfast.model.spec import Layer, SiteOptions, Spec
 from holdfast.model.templates import render
 
 USER = "sql-relay"
-AUTHORITY = "/etc/holdfast/ca.crt"
+CA_FILE = "/etc/holdfast/ca.crt"
 
 
 def relayed_databases(spec: Spec, host: str) -> tuple[Layer, ...]:
@@ -18,7 +18,7 @@ def relayed_databases(spec: Spec, host: str) -> tuple[Layer, ...]:
     return tuple(layer for layer in spec.of_kind("database") if any(app.lacks_tls(layer.name) for app in local_apps))
 
 
-def unit(layer: Layer) -> str:
+def relay_unit(layer: Layer) -> str:
     """Return the unit of a database's relay."""
     return f"{USER}-{layer.name}.service"
 
@@ -28,8 +28,8 @@ def parts(layer: Layer, text: str, routes: dict[int, int]) -> tuple[Part, ...]:
     program = File(f"{LIBRARY}/{USER}-{layer.name}", text, mode=0o755)
     command = (
         program.path,
-        AUTHORITY,
+        CA_FILE,
         *(f"{listen_port}:{target_port}" for listen_port, target_port in routes.items()),
     )
     variables = {"layer": layer.name, "user": USER, "command": command, "digest": digest((program,))}
-    return program, *running_unit(unit(layer), render(__package__, "relay.service.j2", **variables))
+    return program, *running_unit(relay_unit(layer), render(__package__, "relay.service.j2", **variables))

@@ -13,15 +13,15 @@ HEALTH_PORT, WEB_PORT = 7902, 7906
 USER = "haproxy"
 # The sockets for this host's edge: one for any server, and one for each application host.
 SOCKETS = "/run/haproxy/web"
-DRAIN = "/usr/local/lib/holdfast/edge-drain"
-LEAVE = "/usr/local/lib/holdfast/edge-leave"
-RUN = "/run/holdfast-edge"
+DRAIN_PROGRAM = "/usr/local/lib/holdfast/edge-drain"
+LEAVE_PROGRAM = "/usr/local/lib/holdfast/edge-leave"
+RUN_DIR = "/run/holdfast-edge"
 # The same folder inside the balancer's chroot, and the path of the markers as the balancer sees it.
-INSIDE, MARKS = "/var/lib/haproxy/edge", "/edge/drained"
+CHROOT_RUN_DIR, CHROOT_DRAINED_DIR = "/var/lib/haproxy/edge", "/edge/drained"
 # Marker files: a server gets no new requests while a file with its name exists here.
-DRAINED = f"{RUN}/drained"
+DRAINED_DIR = f"{RUN_DIR}/drained"
 # This marker exists while servers are changed one by one, so that two releases may be in use.
-CHANGING = f"{RUN}/changing"
+CHANGING_FLAG = f"{RUN_DIR}/changing"
 # A balancer that does not run gets no requests anyway.
 _ADMIN_SCRIPT = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
 # Some programs recognise headers only in this spelling. The balancer would lowercase all names.
@@ -45,13 +45,13 @@ class WebServer:
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """An application, for the template. ``here``: its server on this host, or None."""
+    """An application, for the template. ``local_server``: its server on this host, or None."""
 
     name: str
     health: str
     health_host: str
     servers: tuple[WebServer, ...]
-    here: WebServer | None
+    local_server: WebServer | None
 
 
 def place(spec: Spec) -> tuple[str, ...]:
@@ -73,7 +73,9 @@ def declare(spec: Spec, host: Host) -> Declaration:
         return Declaration(needs=(Need("http", scope="here", first=False),), peers=peers)
     # Applications start later: until the first one runs, visitors get a 502.
     return Declaration(
-        (Offer(BalancerTerms(SOCKETS, CHANGING), WEB_PORT, trusting=True),), (Need("http", first=False),), peers
+        (Offer(BalancerTerms(SOCKETS, CHANGING_FLAG), WEB_PORT, unauthenticated=True),),
+        (Need("http", first=False),),
+        peers,
     )
 
 
@@ -118,7 +120,7 @@ def drain(context: Context, server: Member) -> Drain | None:
         return None
     name, binding = named_binding
     address = f"{binding.host.address}:{binding.offer.port}"
-    return Drain((DRAIN, "out", name, address), (DRAIN, "back", name), settle_s=0)
+    return Drain((DRAIN_PROGRAM, "out", name, address), (DRAIN_PROGRAM, "back", name), settle_s=0)
 
 
 def drain_host(context: Context) -> Drain | None:
@@ -129,7 +131,7 @@ def drain_host(context: Context) -> Drain | None:
     checks = [
         f"here_{application.name}/{check_name}"
         for application in applications(context)
-        if application.here
+        if application.local_server
         for check_name in ("first", "second")
     ]
 

@@ -12,33 +12,39 @@ Device = Mapping[str, Any]
 # Three runs of the timer.
 STALE_S = 1800
 # New errors per week that are normal for healthy devices. Any other counter warns at the first error.
-TOLERATED = {"corrected errors": 10, "receive errors": 100, "transmit errors": 100, "link losses": 10}
+TOLERATED_WEEKLY_ERRORS = {"corrected errors": 10, "receive errors": 100, "transmit errors": 100, "link losses": 10}
 # Data that cannot be read now: these counters warn even if they do not grow.
-NEVER_NORMAL = ("pending sectors", "mismatched sectors")
+ALWAYS_WARN_COUNTERS = ("pending sectors", "mismatched sectors")
 # These warn without growth only during a disk's first week here, until they are known to be stable.
-DAMAGE = ("reallocated sectors", "uncorrectable errors", "media errors")
+DAMAGE_COUNTERS = ("reallocated sectors", "uncorrectable errors", "media errors")
 WORN_PERCENT, WORN_WITHIN_DAYS = 90, 90
 # Most disks are specified up to 60 °C, most SSDs up to 70 °C.
 HOT_DISK_C, HOT_SSD_C, MARGIN_C = 60, 70, 5
 # A healthy oscillator stays within 100 ppm.
 DRIFT_MAX_PPM = 200
 # Every server has these devices, whether or not it reports them.
-EXPECTED = ("disk", "memory", "sensor", "network card")
+EXPECTED_KINDS = ("disk", "memory", "sensor", "network card")
 
-_REPLACE = "check the backups (holdfast backup check), move leaders away (holdfast switchover), replace the part"
-_JOURNAL = "on that host: journalctl -u holdfast-hardware"
+_REPLACE_REMEDY = (
+    "check the backups (holdfast backup check), move leaders away (holdfast switchover), replace the part"
+)
+_JOURNAL_REMEDY = "on that host: journalctl -u holdfast-hardware"
 
 
 def read_report(output: Output) -> Reading:
     """Read three lines: the kind of virtualization, the time, and the report."""
     if output.exit_code:
-        return Reading(State.UNKNOWN, reason=f"no report: {output.stderr.strip() or 'no answer'}", remedy=_JOURNAL)
+        return Reading(
+            State.UNKNOWN, reason=f"no report: {output.stderr.strip() or 'no answer'}", remedy=_JOURNAL_REMEDY
+        )
     virtualization, *rest = output.stdout.splitlines()
     if virtualization != "none":
         return _unavailable_reading(f"this host is virtual ({virtualization})", {}, {})
     report = json.loads(rest[1])
     if (age_s := int(rest[0]) - report["at_s"]) > STALE_S:
-        return Reading(State.UNKNOWN, reason=f"the last report is {age_s / 60:.0f} minutes old", remedy=_JOURNAL)
+        return Reading(
+            State.UNKNOWN, reason=f"the last report is {age_s / 60:.0f} minutes old", remedy=_JOURNAL_REMEDY
+        )
     return _judge_devices(report["devices"], report["disks_gone"])
 
 
@@ -56,11 +62,11 @@ def _judge_devices(devices: Sequence[Device], disks_gone: int) -> Reading:
     missing = [(Code.DISK_MISSING, f"{disks_gone} of last week's disks can no longer be read")] if disks_gone else []
     warnings = by_code([*failing, *missing])
     if failures := [_describe_device(device, device["failures"]) for device in devices if device["failures"]]:
-        return Reading(State.DEGRADED, "", "; ".join(failures), facts, warnings, _REPLACE)
+        return Reading(State.DEGRADED, "", "; ".join(failures), facts, warnings, _REPLACE_REMEDY)
     readable_kinds = {device["kind"] for device in devices if not device["unreadable"]}
     if "disk" not in readable_kinds:
         return _unavailable_reading("no disk gives SMART data", facts, warnings)
-    unavailable = [kind for kind in EXPECTED if kind not in readable_kinds] + [
+    unavailable = [kind for kind in EXPECTED_KINDS if kind not in readable_kinds] + [
         _name(device) for device in devices if device["unreadable"]
     ]
     return Reading(
@@ -71,9 +77,9 @@ def _judge_devices(devices: Sequence[Device], disks_gone: int) -> Reading:
 def _symptoms(device: Device) -> Iterator[str]:
     gauges, days_left = device["gauges"], device["days_left"]
     for name, count in device["counters"].items():
-        if device["growth"][name] > TOLERATED.get(name, 0):
+        if device["growth"][name] > TOLERATED_WEEKLY_ERRORS.get(name, 0):
             yield f"has more {name} (+{device['growth'][name]} within a week, now {count})"
-        elif count and (name in NEVER_NORMAL or (name in DAMAGE and device["new"])):
+        elif count and (name in ALWAYS_WARN_COUNTERS or (name in DAMAGE_COUNTERS and device["new"])):
             yield f"has {name} ({count})"
     if gauges.get("wear", 0) >= WORN_PERCENT:
         yield f"has used {gauges['wear']} % of its rated writes"

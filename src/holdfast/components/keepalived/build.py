@@ -32,13 +32,13 @@ MOVE_S = 1.0
 PROVIDER_CALL_DELAY_S = 2.0
 # A host that has been silent this long no longer counts as an edge host. A host that gave up the address because
 # another seemed to hold it tries again after this time.
-MEMORY_S = 90.0
+PEER_MEMORY_S = 90.0
 # Interval of the holder's gratuitous ARP, by rank. Two holders that are cut off from each other, but not from
 # clients, must not announce in step: the wrong one could then always announce last.
-ANNOUNCED_EVERY_S = (2, 3, 5, 7, 11)
+ARP_INTERVALS_S = (2, 3, 5, 7, 11)
 # The first host's priority, the holder's bonus, and the penalty for a failed check. A holder always outranks a
 # returning host, and every healthy host outranks a failing one (at least 20 against at most 20).
-FIRST_PRIORITY, HOLDER_BONUS, CHECK_COST = 120, 100, 200
+FIRST_PRIORITY, HOLDER_BONUS, FAILED_CHECK_PENALTY = 120, 100, 200
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
@@ -52,7 +52,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     return Declaration(needs=(Need("entry", scope="here"),), peers=peers)
 
 
-def move_s(spec: Spec) -> float:
+def address_move_s(spec: Spec) -> float:
     """Return how long after the holder's death visitors reach the next one."""
     announce = spec.entry.announce
     return MOVE_S + (PROVIDER_CALL_DELAY_S + announce.takes_s if announce and spec.entry.moved_by_provider else 0)
@@ -60,14 +60,14 @@ def move_s(spec: Spec) -> float:
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that a loss of members causes: the time to move the address, if any member is left."""
-    if loss.left and not loss.missing:
-        return Outage(move_s(context.spec), "the floating address moves")
+    if loss.surviving_hosts and not loss.missing:
+        return Outage(address_move_s(context.spec), "the floating address moves")
     return Outage(UNTIL_REPAIRED, "no server holds the floating address")
 
 
 def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
     """Reject an RTO that is shorter than the time to move the address through the provider."""
-    takes_s, promised_s = move_s(spec), spec.promises.rto_s
+    takes_s, promised_s = address_move_s(spec), spec.promises.rto_s
     if not spec.entry.moved_by_provider or len(spec.hosts_of("edge")) == 1 or takes_s <= promised_s:
         return ()
     message = f"rto is {promised_s:g} s, but no visitor gets in for up to {takes_s:g} s when the address must move"
@@ -131,11 +131,11 @@ def watch_settings(context: Context) -> dict[str, object]:
         "path": terms.live_path,
         "host": context.host.name,
         "hosts": {host.name: host.address for host in context.peers},
-        "memory_s": MEMORY_S,
+        "memory_s": PEER_MEMORY_S,
         "peer_port": PEER_PORT,
         "router": router_id(context.spec.entry.vip or ""),
         **({"apart": True} if has_own_uplink(context.spec) else {}),
-        **({"moved_within_s": move_s(context.spec)} if context.spec.entry.moved_by_provider else {}),
+        **({"moved_within_s": address_move_s(context.spec)} if context.spec.entry.moved_by_provider else {}),
     }
 
 
@@ -159,10 +159,10 @@ def _template_values(context: Context) -> dict[str, object]:
         "moved_by_provider": context.spec.entry.moved_by_provider,
         "advert_interval_s": ADVERT_INTERVAL_S,
         "silent_adverts": SILENT_ADVERTS + STEP_ADVERTS * rank,
-        "announced_every_s": announced_every_s(rank),
+        "announced_every_s": arp_interval_s(rank),
         "priority": priority(rank, len(context.peers)),
         "holder_bonus": HOLDER_BONUS,
-        "check_cost": CHECK_COST,
+        "check_cost": FAILED_CHECK_PENALTY,
         "config": CONFIG,
         "watch_unit": WATCH_UNIT,
         "run": RUN_DIR,
@@ -180,9 +180,9 @@ def priority(rank: int, host_count: int) -> int:
     return FIRST_PRIORITY - rank * min(30, 100 // host_count)
 
 
-def announced_every_s(rank: int) -> int:
+def arp_interval_s(rank: int) -> int:
     """Return the interval at which the host at ``rank`` announces the address while it is the holder."""
-    return ANNOUNCED_EVERY_S[min(rank, len(ANNOUNCED_EVERY_S) - 1)]
+    return ARP_INTERVALS_S[min(rank, len(ARP_INTERVALS_S) - 1)]
 
 
 def router_id(vip: str) -> int:

@@ -13,7 +13,7 @@ UNIT, PORT = "memcached.service", 11211
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Offer this server as one shard of the cache."""
-    return Declaration((Offer(CacheShardTerms(), PORT, trusting=True),))
+    return Declaration((Offer(CacheShardTerms(), PORT, unauthenticated=True),))
 
 
 def build(context: Context) -> tuple[Part, ...]:

@@ -36,7 +36,7 @@ CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
 # The name of a staging copy is appended.
 HTPASSWD_PREFIX = "/etc/nginx/htpasswd-"
 RELOAD, RESTART = "/usr/local/lib/holdfast/edge-reload", "/usr/local/lib/holdfast/edge-restart"
-VISITORS, HOLD = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
+CONNECTION_LIMIT_RULES, RESTART_HOLD_RULES = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
 # Limits of a restart: for requests in flight to finish, and for new connections to wait.
 DRAIN_S, HOLD_S = 2, 5
 # This file exists while a reload or restart is imminent.
@@ -60,7 +60,7 @@ LOG_SETTINGS, LOG_UNIT = "/etc/logrotate.d/nginx", "nginx-logrotate"
 # The size at which the log is rotated, and the limit for all log files together.
 LOG_FILE_MB, LOGS_MB = 100, 500
 # How long transfers may continue after a reload, and how long a stream may be idle.
-FINISH_S, STREAM_S = 300, 3600
+WORKER_SHUTDOWN_S, STREAM_IDLE_S = 300, 3600
 # The kinds of static assets; see nginx.conf.
 ASSET_KINDS = ("code", "picture", "unsaid")
 UPLOADS_BYTES, UPLOADS_MIN = 4 * 1024**3, 8
@@ -68,7 +68,7 @@ UPLOADS_BYTES, UPLOADS_MIN = 4 * 1024**3, 8
 IN_MEMORY_BYTES = 128 * 1024**2
 SIZE_UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
 # The workers of at most this many earlier reloads may still be finishing their requests.
-OLD_RELOADS = 4
+MAX_OLD_WORKER_SETS = 4
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
@@ -93,8 +93,14 @@ def drain_host(_context: Context) -> Drain:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = NginxOptions.of(context.layer)
-    reload = render(__package__, "reload.sh.j2", closing=CLOSING_FLAG, old_reloads=OLD_RELOADS, visitors=VISITORS)
-    drop_in = render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS, restart=RESTART)
+    reload = render(
+        __package__,
+        "reload.sh.j2",
+        closing=CLOSING_FLAG,
+        old_reloads=MAX_OLD_WORKER_SETS,
+        visitors=CONNECTION_LIMIT_RULES,
+    )
+    drop_in = render(__package__, "nginx.service.j2", reload=RELOAD, visitors=CONNECTION_LIMIT_RULES, restart=RESTART)
     return (
         Package("nginx"),
         # Limits the connections per client.
@@ -110,7 +116,8 @@ def build(context: Context) -> tuple[Part, ...]:
         *map(_build_ipv6_listeners, (listeners.site_listeners(options), listeners.unknown_name_listeners(options))),
         _file_with_reload(CONFIG, render(__package__, "nginx.conf.j2", **_template_values(context, options))),
         _file_with_reload(
-            VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))
+            CONNECTION_LIMIT_RULES,
+            render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT)),
         ),
         *_build_restart(options),
         File(RELOAD, reload, mode=0o755),
@@ -122,14 +129,17 @@ def build(context: Context) -> tuple[Part, ...]:
 def _build_restart(options: NginxOptions) -> tuple[Part, ...]:
     template_values = {
         "closing": CLOSING_FLAG,
-        "restart": HOLD,
+        "restart": RESTART_HOLD_RULES,
         "drain_s": DRAIN_S,
         "local_name": LOCAL_NAME,
         "unit": UNIT,
     }
     return (
-        Link(f"{FIREWALL_TABLES}/visitors.nft", VISITORS),
-        File(HOLD, render(__package__, "restart.nft.j2", ports=listeners.public_ports(options), hold_s=HOLD_S)),
+        Link(f"{FIREWALL_TABLES}/visitors.nft", CONNECTION_LIMIT_RULES),
+        File(
+            RESTART_HOLD_RULES,
+            render(__package__, "restart.nft.j2", ports=listeners.public_ports(options), hold_s=HOLD_S),
+        ),
         File(RESTART, render(__package__, "restart.sh.j2", **template_values), mode=0o755),
     )
 
@@ -192,7 +202,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "no_room": DISK_FULL_FLAG,
         "uploaded": UPLOAD_TRIGGER,
         "hosts": sorted({app.host.name for app in context.bound(HttpTerms)}),
-        "stream_s": STREAM_S,
+        "stream_s": STREAM_IDLE_S,
         **_balancer_values(context),
         **_page_cache_values(context),
         "files": ASSET_KINDS,
@@ -206,7 +216,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "sensitive_path": SENSITIVE_PATH,
         "edges": [host.address for host in context.peers if host != context.host],
         "relay": relay_of(context),
-        "finish_s": FINISH_S,
+        "finish_s": WORKER_SHUTDOWN_S,
         "local_name": LOCAL_NAME,
         **_certificate_values(context),
     }

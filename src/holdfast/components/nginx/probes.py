@@ -6,7 +6,7 @@ from holdfast.components.nginx.build import LOCAL_NAME, UNIT, served_certificate
 from holdfast.components.nginx.readings import read_front
 from holdfast.components.nginx.spec import NginxOptions
 from holdfast.model.component import Context
-from holdfast.model.probes import REQUEST_S, Probe
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe
 
 # curl prints the served certificate: starting openssl would take as long as the whole probe.
 _WRITE_OUT = "Uploads:%header{x-uploads}\nDate:%header{date}\n%{certs}"
@@ -19,5 +19,5 @@ def probes(context: Context) -> tuple[Probe, ...]:
     connect_options = ("--insecure", "--resolve", f"{LOCAL_NAME}:443:127.0.0.1")
     argv = ("curl", "--silent", "--show-error", "--fail", "--write-out", _WRITE_OUT, *connect_options, url)
     users_own = isinstance(context.options, NginxOptions) and bool(context.options.certificate)
-    read = partial(read_front, certificate=served_certificate_path(context), users_own=users_own)
-    return (Probe("front", argv, read, (UNIT,), REQUEST_S),)
+    read = partial(read_front, certificate=served_certificate_path(context), is_user_supplied=users_own)
+    return (Probe("front", argv, read, (UNIT,), LOCAL_REQUEST_TIMEOUT_S),)

@@ -21,10 +21,10 @@ _CURL_ERRORS = {
 }
 
 
-def read_front(output: Output, certificate: str, users_own: bool) -> Reading:
+def read_front(output: Output, certificate: str, is_user_supplied: bool) -> Reading:
     """Return the reading for nginx's status counters and the expiry date of the served certificate.
 
-    ``certificate``: the path of that certificate. ``users_own``: the user supplied it, and must renew it.
+    ``certificate``: the path of that certificate. ``is_user_supplied``: the user supplied it, and must renew it.
     """
     if output.exit_code:
         return Reading(State.DOWN, reason=_CURL_ERRORS.get(output.exit_code, output.stderr.strip() or "no answer"))
@@ -35,7 +35,7 @@ def read_front(output: Output, certificate: str, users_own: bool) -> Reading:
             State.UNKNOWN, reason=f"another server answers on port 443 (not the edge that uses {certificate})"
         )
     facts = {"connections": active.group(1), "requests": totals.group(3)}
-    remedy = f"{'put the new files beside cluster.yaml and run ' if users_own else ''}holdfast apply"
+    remedy = f"{'put the new files beside cluster.yaml and run ' if is_user_supplied else ''}holdfast apply"
     now = datetime.strptime(dates[1], "%d %b %Y %H:%M:%S")
     begin, end = (datetime.strptime(date, "%b %d %H:%M:%S %Y") for date in dates.groups()[1:])
     days_left = (end - now).days
@@ -43,10 +43,10 @@ def read_front(output: Output, certificate: str, users_own: bool) -> Reading:
         reason = f"the certificate has expired, browsers refuse it: {remedy}"
         return Reading(State.DEGRADED, reason=reason, facts=facts)
     expiry_warning = f"the certificate that browsers see expires in {days_left} days: {remedy}"
-    if users_own:
+    if is_user_supplied:
         facts["days until the certificate that browsers see ends"] = str(days_left)
     is_overdue = days_left < CERTIFICATE_WARN_DAYS and end - now < (end - begin) * WARN_LIFETIME_FRACTION
-    expiring = days_left < WARN_USER_DAYS if users_own else is_overdue
+    expiring = days_left < WARN_USER_DAYS if is_user_supplied else is_overdue
     warnings = {Code.CERTIFICATE_EXPIRING: expiry_warning} if expiring else {}
     if "Uploads:refused" in output.stdout:
         warnings[Code.UPLOADS_REFUSED] = (

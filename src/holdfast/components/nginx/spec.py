@@ -16,7 +16,7 @@ from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outag
 from holdfast.model.spec import EntryOptions, Layer, Problem, Spec
 
 # Assumed, not measured: how soon a load balancer drops a dead host, with the check of docs/how-to/real-servers.md.
-BALANCER_S = 15.0
+BALANCER_FAILOVER_S = 15.0
 # Top-level domains that exist in private networks only.
 _PRIVATE_DOMAINS = {"corp", "example", "home", "internal", "intranet", "invalid", "lan", "local", "localhost", "test"}
 PROXY_HTTPS_PORT, PROXY_HTTP_PORT = 7443, 7080
@@ -74,12 +74,12 @@ class NginxOptions(EntryOptions):
         return None if days is None else days * 86400
 
     @property
-    def visited_as(self) -> str:
+    def visitor_host_header(self) -> str:
         """The host name that clients use: ``server_name`` if it is set, else the default of all edges."""
-        return self.server_name if self.server_name != "_" else super().visited_as
+        return self.server_name if self.server_name != "_" else super().visitor_host_header
 
     @property
-    def balanced(self) -> bool:
+    def is_behind_balancer(self) -> bool:
         """Whether the edge is behind a load balancer, which is assumed if any proxy is trusted."""
         return bool(self.trusted_proxies)
 
@@ -142,7 +142,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     hosts, options = layer.hosts, NginxOptions.of(layer)
     if len(hosts) == 1:
         yield Finding("one host is the edge: losing it makes the site unreachable", hosts[0], "add a second host")
-    elif not options.vip and not options.balanced:
+    elif not options.vip and not options.is_behind_balancer:
         message = "no floating address: clients of an edge host that dies are not redirected to another one"
         remedy = "set vip to a floating address; or name a load balancer in trusted_proxies"
         yield Finding(message, ", ".join(hosts), remedy)
@@ -207,10 +207,12 @@ def _find_strict_limits(options: NginxOptions) -> Iterator[tuple[str, str, str]]
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that a loss of members causes. The floating address's component accounts for its move."""
     options = NginxOptions.of(context.layer)
-    if not loss.left:
+    if not loss.surviving_hosts:
         return Outage(UNTIL_REPAIRED, "no visitor gets in")
-    if options.vip or len(loss.left) == len(context.peers):
+    if options.vip or len(loss.surviving_hosts) == len(context.peers):
         return NO_OUTAGE
-    if options.balanced:
-        return Outage(BALANCER_S, "the load balancer still sends visitors there", impact=Impact.SOME_VISITORS)
+    if options.is_behind_balancer:
+        return Outage(
+            BALANCER_FAILOVER_S, "the load balancer still sends visitors there", impact=Impact.SOME_VISITORS
+        )
     return Outage(UNTIL_REPAIRED, "nothing redirects its visitors to another server", impact=Impact.SOME_VISITORS)

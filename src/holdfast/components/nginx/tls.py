@@ -102,7 +102,7 @@ def _check_validity(certificate: x509.Certificate, layer: Layer, now: datetime) 
 
 def _check_issuer(certificate: x509.Certificate, layer: Layer) -> Iterator[Finding]:
     # A load balancer may present its own certificate to visitors.
-    if certificate.issuer == certificate.subject and not EntryOptions.of(layer).balanced:
+    if certificate.issuer == certificate.subject and not EntryOptions.of(layer).is_behind_balancer:
         message = "the certificate is self-signed: browsers refuse the site"
         yield Finding(message, f"layers.{layer.name}.certificate", "get one from a CA, or use acme instead")
 

@@ -1,6 +1,6 @@
 """Update packages one host at a time. The same program serves `holdfast host patch` and the schedule."""
 
-from holdfast.components.patcher.build import build, check, declare, look_after
+from holdfast.components.patcher.build import build, build_host_settings, check, declare
 from holdfast.components.patcher.probes import probes
 from holdfast.model.contract import Component, Monitoring, Rules, on_all_hosts
 
@@ -13,5 +13,5 @@ component = Component(
     probes=probes,
     vital=False,
     rules=Rules(check=check),
-    monitoring=Monitoring(look_after=look_after),
+    monitoring=Monitoring(monitor_neighbours=build_host_settings),
 )

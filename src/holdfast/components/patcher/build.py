@@ -81,7 +81,7 @@ def _build_units(context: Context) -> Iterator[Part]:
         yield from running_unit(unit, render(__package__, f"{name}.j2", user=USER, **template_values))
 
 
-def look_after(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
+def build_host_settings(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
     """Return the program's settings and probes for this host; `service/state.py` documents the fields."""
     dcs = context.bound(DcsTerms)
     facts = {

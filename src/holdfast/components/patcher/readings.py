@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.warnings import Code, Warned, by_code
+from holdfast.model.warnings import Code, CodedWarning, by_code
 
 DAY_S = 86400
 # The timer fetches apt's lists four times a day.
@@ -61,7 +61,7 @@ def _days_unpatched(open_updates: Mapping[str, Any], now_s: int) -> int:
     return max(0, int(now_s - min(open_updates["since_s"].values(), default=now_s)) // DAY_S)
 
 
-def _update_warnings(open_updates: Mapping[str, Any], now_s: int) -> Iterator[Warned]:
+def _update_warnings(open_updates: Mapping[str, Any], now_s: int) -> Iterator[CodedWarning]:
     if (days := int(now_s - open_updates["fetched_s"]) // DAY_S) >= STALE_DAYS:
         yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: holdfast host patch --check says why"
     elif unknown := open_updates.get("unknown"):

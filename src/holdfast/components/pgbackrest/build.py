@@ -3,9 +3,9 @@
 import json
 from collections.abc import Iterable
 
-from holdfast.components.pgbackrest.spec import served, wal_database_hosts
+from holdfast.components.pgbackrest.spec import repositories_served, wal_database_hosts
 from holdfast.components.pgbackrest.storage import storage_settings
-from holdfast.model.backup import KEY_IS_KEPT, STATE
+from holdfast.model.backup import KEY_NOT_ROTATED_REASON, STATE
 from holdfast.model.backup_schedule import restore_test_calendar
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer, Peer
 from holdfast.model.history import History
@@ -23,30 +23,30 @@ PORT = 8432
 SERVER, UPKEEP, TIMER = "pgbackrest-server.service", "pgbackrest-upkeep.service", "pgbackrest-upkeep.timer"
 REFILL, REFILL_PATH = "pgbackrest-refill.service", "pgbackrest-refill.path"
 REPOSITORY = "/var/lib/pgbackrest"
-FOLDER = "/etc/pgbackrest"
-TLS = f"{FOLDER}/tls"
+CONFIG_FOLDER = "/etc/pgbackrest"
+TLS = f"{CONFIG_FOLDER}/tls"
 # Two configurations: this host's databases with all repositories, and its repositories with all databases.
-DATABASES, OWN = f"{FOLDER}/pgbackrest.conf", f"{FOLDER}/repository.conf"
+DATABASE_CONFIG, REPOSITORY_CONFIG = f"{CONFIG_FOLDER}/pgbackrest.conf", f"{CONFIG_FOLDER}/repository.conf"
 PUSH, FETCH, PROGRAM = f"{LIBRARY}/pgbackrest-push", f"{LIBRARY}/pgbackrest-fetch", f"{LIBRARY}/pgbackrest-tool"
 PACKAGE = "pgbackrest_tool"
 # For each database, the settings for restoring a copy beside production.
-COPY_SETTINGS = f"{FOLDER}/copies.json"
-PROOF_UNIT, PROOF_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
-KEY = "backup/key"
+COPY_SETTINGS = f"{CONFIG_FOLDER}/copies.json"
+RESTORE_TEST_UNIT, RESTORE_TEST_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
+KEY_SECRET = "backup/key"
 # Records for each repository which WAL it has received and which it has missed.
 SPOOL = "/var/spool/pgbackrest"
 # Holds the settings for another site's folder, which contain keys.
 RUNTIME = "/run/pgbackrest"
 # One file for each repository that has missed WAL of a database, with the time of the first miss.
-MISSED = f"{SPOOL}/missed"
+MISSED_FOLDER = f"{SPOOL}/missed"
 # The results of the last upkeep run.
 UPKEEP_STATE = f"{SPOOL}/note.json"
 # The results of uploading the cluster's state to each repository.
-SENT = f"{SPOOL}/state.json"
+UPLOAD_RESULTS = f"{SPOOL}/state.json"
 # WAL that no repository accepts may fill a leader's disk up to this level.
 FULL_PERCENT = 85
 # The results of the last restore tests on this host.
-PROOFS = f"{SPOOL}/proofs.json"
+RESTORE_TEST_RESULTS = f"{SPOOL}/proofs.json"
 
 
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
@@ -70,8 +70,8 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("pgbackrest"),
         Package("python3"),
-        Secret(KEY, length=48, kept=KEY_IS_KEPT),
-        Directory(FOLDER),
+        Secret(KEY_SECRET, length=48, kept=KEY_NOT_ROTATED_REASON),
+        Directory(CONFIG_FOLDER),
         Directory(TLS, owner=user, group=user, mode=0o700),
         Directory(LIBRARY),
         Directory(RUNTIME, owner=user, group=user, mode=0o700),
@@ -107,12 +107,12 @@ def _build_certificates(host: str, user: str) -> Iterable[Part]:
 def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
     if local := local_databases(context):
         all_repositories = repositories(context.spec, context.layer)
-        yield _build_config_file(DATABASES, context, user, all_repositories, local)
-        yield Directory(MISSED, owner=user, group=user, mode=0o750)
+        yield _build_config_file(DATABASE_CONFIG, context, user, all_repositories, local)
+        yield Directory(MISSED_FOLDER, owner=user, group=user, mode=0o750)
         for repository in all_repositories:
             yield Directory(f"{SPOOL}/{repository.number}", owner=user, group=user, mode=0o750)
             yield _build_config_file(
-                f"{FOLDER}/push-{repository.number}.conf",
+                f"{CONFIG_FOLDER}/push-{repository.number}.conf",
                 context,
                 user,
                 (repository,),
@@ -124,18 +124,18 @@ def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], .
                 __package__,
                 template,
                 databases=local,
-                config=DATABASES,
+                config=DATABASE_CONFIG,
                 numbers=[repository.number for repository in all_repositories],
                 program=PROGRAM,
-                folder=FOLDER,
+                folder=CONFIG_FOLDER,
                 spool=SPOOL,
-                missed=MISSED,
+                missed=MISSED_FOLDER,
                 full=FULL_PERCENT,
                 refill=REFILL,
             )
             yield File(path, text, mode=0o755)
-    if served_repositories := served(context.spec, context.layer, context.host.name):
-        yield _build_config_file(OWN, context, user, served_repositories, databases)
+    if served_repositories := repositories_served(context.spec, context.layer, context.host.name):
+        yield _build_config_file(REPOSITORY_CONFIG, context, user, served_repositories, databases)
     for repository in repositories(context.spec, context.layer):
         if not repository.elsewhere:
             continue
@@ -168,7 +168,7 @@ def authorized_clients(context: Context) -> dict[str, str]:
     databases = context.bound(WalTerms)
 
     def databases_of(host: str) -> set[str]:
-        serves_repository = bool(served(context.spec, context.layer, host))
+        serves_repository = bool(repositories_served(context.spec, context.layer, host))
         return {
             database.server.component for database in databases if serves_repository or database.host.name == host
         }
@@ -203,10 +203,10 @@ def _build_config_file(
         port=PORT,
         tls=TLS,
         repositories=included_repositories,
-        own=OWN,
+        own=REPOSITORY_CONFIG,
         servers=servers,
         days=retention_days(BackupOptions.of(context.layer).keep),
-        key=value(KEY),
+        key=value(KEY_SECRET),
         elsewhere={
             repository.number: storage_settings(
                 repository.elsewhere, folder_of(context.spec), repository.secrets, _credential_prefix(repository)
@@ -238,20 +238,25 @@ def _build_restore_tests(context: Context, databases: tuple[Binding[WalTerms], .
     }
     yield File(COPY_SETTINGS, json.dumps(copy_settings, indent=1, sort_keys=True) + "\n")
     service = render(__package__, "proof.service.j2", user=user, program=PROGRAM, gate=_site_gate_file(context))
-    yield File(f"/etc/systemd/system/{PROOF_UNIT}", service)
+    yield File(f"/etc/systemd/system/{RESTORE_TEST_UNIT}", service)
     timer = render(
         __package__, "proof.timer.j2", when=restore_test_calendar(options.schedule, database_hosts, context.host.name)
     )
-    yield from running_unit(PROOF_TIMER, timer)
+    yield from running_unit(RESTORE_TEST_TIMER, timer)
 
 
 def _build_units(context: Context, user: str) -> Iterable[Part]:
-    served_repositories = served(context.spec, context.layer, context.host.name)
-    server = render(__package__, "server.service.j2", user=user, config=OWN if served_repositories else DATABASES)
+    served_repositories = repositories_served(context.spec, context.layer, context.host.name)
+    server = render(
+        __package__,
+        "server.service.j2",
+        user=user,
+        config=REPOSITORY_CONFIG if served_repositories else DATABASE_CONFIG,
+    )
     yield from running_unit(SERVER, server)
     if local_databases(context):
         refill = render(__package__, "refill.service.j2", user=user, program=PROGRAM)
-        path = render(__package__, "refill.path.j2", missed=MISSED)
+        path = render(__package__, "refill.path.j2", missed=MISSED_FOLDER)
         yield File(f"/etc/systemd/system/{REFILL}", refill)
         yield from running_unit(REFILL_PATH, path)
     if served_repositories:
@@ -271,7 +276,7 @@ def _build_units(context: Context, user: str) -> Iterable[Part]:
         yield from running_unit(TIMER, timer)
 
 
-def data(context: Context) -> tuple[str, ...]:
+def data_folders(context: Context) -> tuple[str, ...]:
     """Return the folder of this host's repository, if it has one."""
     has_repository = any(
         repository.host == context.host.name for repository in repositories(context.spec, context.layer)

@@ -1,7 +1,7 @@
 """Faults specific to backups: an unavailable repository, a wrong password, a damaged file, a full disk."""
 
 from holdfast.components.injections import expect_output, fill_disk, on_each_member, swap_file
-from holdfast.components.pgbackrest.build import OWN, PROGRAM, REPOSITORY
+from holdfast.components.pgbackrest.build import PROGRAM, REPOSITORY, REPOSITORY_CONFIG
 from holdfast.model.component import Context
 from holdfast.model.fault import Argv, Evidence, Fault, Injection
 from holdfast.model.quoting import shell_argv
@@ -111,13 +111,13 @@ def _hide_repository(context: Context) -> Injection:
 
 
 def _set_wrong_password(context: Context) -> Injection:
-    change = ("sed", "-i", "s/^\\(repo[0-9]*-cipher-pass=\\).*/\\1wrong/", OWN)
+    change = ("sed", "-i", "s/^\\(repo[0-9]*-cipher-pass=\\).*/\\1wrong/", REPOSITORY_CONFIG)
     evidence = Evidence(
         _pgbackrest_argv(context, "info"),
         expect_output("unable to load", "the backups cannot be decrypted with this password"),
         15.0,
     )
-    return swap_file(context.host.name, OWN, (change,), (), evidence)
+    return swap_file(context.host.name, REPOSITORY_CONFIG, (change,), (), evidence)
 
 
 def _damage_backup(context: Context) -> Injection:
@@ -140,5 +140,10 @@ def _pgbackrest_argv(context: Context, *arguments: str) -> Argv:
         for repository in repositories(context.spec, context.layer)
         if repository.host == context.host.name
     )
-    base_argv = ("pgbackrest", f"--config={OWN}", f"--stanza={database.server.component}", f"--repo={number}")
+    base_argv = (
+        "pgbackrest",
+        f"--config={REPOSITORY_CONFIG}",
+        f"--stanza={database.server.component}",
+        f"--repo={number}",
+    )
     return ("runuser", "-u", owner, "--", *base_argv, *arguments)

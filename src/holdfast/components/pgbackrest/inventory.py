@@ -23,29 +23,29 @@ def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
     return Inventory(argv, lambda output: read_inventory(output, places), stanzas)
 
 
-def read_inventory(output: Output, places: Mapping[int, str]) -> tuple[Backups, ...]:
-    """Parse the listing into one entry per database and repository. ``places``: their locations, by number."""
+def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[Backups, ...]:
+    """Parse the listing into one entry per database and repository. ``locations``: their locations, by number."""
     if output.exit_code:
         return ()
     # Until an edit of the cluster file is applied, servers may report repositories that it no longer has.
     entries = ((entry["repository"], entry) for entry in json.loads(output.stdout))
     return tuple(
-        replace(_parse_backups(entry, places.get(number, f"repo{number}")), number=number)
+        replace(_parse_backups(entry, locations.get(number, f"repo{number}")), number=number)
         for number, entry in entries
     )
 
 
-def _parse_backups(answer: dict[str, Any], place: str) -> Backups:
+def _parse_backups(answer: dict[str, Any], location: str) -> Backups:
     backups = tuple(_parse_backup(backup) for backup in answer["backups"])
     proven = from_unix_time(answer["proven"]) if answer.get("proven") else None
     if not backups:
-        return Backups(answer["stanza"], place, proven=proven, problem=answer["error"])
+        return Backups(answer["stanza"], location, proven=proven, problem=answer["error"])
     # Recovery cannot pass a gap that no backup has closed yet; the backup before the gap is always restorable.
     newest = min([answer["newest"], *(begin for begin, end in answer["gaps"] if not end)])
     gaps = tuple((from_unix_time(begin), from_unix_time(end)) for begin, end in answer["gaps"] if end)
     until, is_cut = max(from_unix_time(newest), backups[0].ended), len(gaps) < len(answer["gaps"])
     fault = answer.get("fault", "")
-    return Backups(answer["stanza"], place, backups, until, gaps, proven, answer["error"], is_cut, fault=fault)
+    return Backups(answer["stanza"], location, backups, until, gaps, proven, answer["error"], is_cut, fault=fault)
 
 
 def _parse_backup(answer: dict[str, Any]) -> Backup:

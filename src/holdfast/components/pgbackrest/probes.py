@@ -3,17 +3,17 @@
 from functools import partial
 
 from holdfast.components.pgbackrest.build import (
-    MISSED,
-    PROOFS,
-    SENT,
+    MISSED_FOLDER,
+    RESTORE_TEST_RESULTS,
     SERVER,
     SPOOL,
     UPKEEP,
     UPKEEP_STATE,
+    UPLOAD_RESULTS,
     local_databases,
 )
 from holdfast.components.pgbackrest.readings import read_backup
-from holdfast.components.pgbackrest.spec import served
+from holdfast.components.pgbackrest.spec import repositories_served
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 from holdfast.model.site_state import KEPT, STANDBY
@@ -26,7 +26,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that checks for unarchived WAL on a leader's host, and for backups on a repository host."""
     if not context.bound(WalTerms):
         return ()
-    served_repositories = served(context.spec, context.layer, context.host.name)
+    served_repositories = repositories_served(context.spec, context.layer, context.host.name)
     # The script is sent inline: a file would be missing on servers that an older version set up.
     script = render(
         __package__,
@@ -36,10 +36,10 @@ def probes(context: Context) -> tuple[Probe, ...]:
         standby=STANDBY if context.spec.sites else "",
         term=KEPT,
         note=UPKEEP_STATE,
-        sent=SENT,
-        proofs=PROOFS,
+        sent=UPLOAD_RESULTS,
+        proofs=RESTORE_TEST_RESULTS,
         upkeep=UPKEEP,
-        missed=MISSED,
+        missed=MISSED_FOLDER,
         spool=SPOOL,
         repositories=repositories(context.spec, context.layer),
     )

@@ -7,7 +7,7 @@ from typing import Any
 from holdfast.model import backup_status as status
 from holdfast.model.backup_schedule import DAY_S
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.warnings import Code, Warned, by_code
+from holdfast.model.warnings import Code, CodedWarning, by_code
 
 
 def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
@@ -35,7 +35,7 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     facts = {"newest_backup": str(int(min(newest)))} if newest else {}
     timestamps = ((name.partition(" "), since) for name, since in fields.items())
     facts |= {f"{key} of {database}": since for (database, _, key), since in timestamps if key in ("copy", "given")}
-    facts |= status.proven(tests)
+    facts |= status.restore_test_fact(tests)
     awaits_first_backup = not problems and "upkeep state" in fields and not (newest and all(newest))
     # Only a warning, so that no gate waits for the first backup: it may take hours.
     warnings = by_code(
@@ -46,7 +46,7 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     )
 
 
-def _damage_warnings(upkeep: Mapping[str, Any]) -> Iterator[Warned]:
+def _damage_warnings(upkeep: Mapping[str, Any]) -> Iterator[CodedWarning]:
     # Damage lasts until a member is rebuilt or the WAL expires, so it must not block a gate.
     for name, progress in upkeep.get("kept", {}).items():
         yield from status.failed_backup_warnings(
@@ -60,7 +60,7 @@ def _damage_warnings(upkeep: Mapping[str, Any]) -> Iterator[Warned]:
             )
 
 
-def _archiving_faults(fields: Mapping[str, str], now: int) -> Iterator[Warned]:
+def _archiving_faults(fields: Mapping[str, str], now: int) -> Iterator[CodedWarning]:
     for name, since in fields.items():
         database, _, key = name.partition(" ")
         if key == "waits" or key.startswith("misses-"):
@@ -68,7 +68,7 @@ def _archiving_faults(fields: Mapping[str, str], now: int) -> Iterator[Warned]:
             yield from status.archiving_warnings(f"WAL of {database}", where, float(since), now)
 
 
-def _backup_faults(upkeep: Mapping[str, Any], unit_state: str, now: int, switched: int) -> Iterator[Warned]:
+def _backup_faults(upkeep: Mapping[str, Any], unit_state: str, now: int, switched: int) -> Iterator[CodedWarning]:
     # The record is written at the end of a run, and a backup may take hours.
     busy = unit_state in ("activating", "active")
     if not busy:

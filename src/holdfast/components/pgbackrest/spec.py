@@ -25,7 +25,7 @@ _KEY_FILE_FORMATS = {
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that have a database with WAL, or a repository; none without a layer of this kind.
 
-    The layer always has a member, even one that runs nothing: only then does the layout record its `places`.
+    The layer always has a member, even one that runs nothing: only then does the layout record its `repository_locations`.
     """
     if not layer.hosts:
         return ()
@@ -36,12 +36,12 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     return tuple(sorted(hosts)) or layer.hosts[:1]
 
 
-def places(spec: Spec, layer: Layer) -> tuple[str, ...]:
+def repository_locations(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return where backups are kept, in the cluster and elsewhere."""
     return tuple(repository.place for repository in repositories(spec, layer))
 
 
-def served(spec: Spec, layer: Layer, host: str) -> tuple[Repository, ...]:
+def repositories_served(spec: Spec, layer: Layer, host: str) -> tuple[Repository, ...]:
     """Return the repositories that a host makes backups for."""
     return storage.repositories_served_by(spec, layer, host, wal_database_hosts(spec))
 
@@ -75,7 +75,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         )
 
 
-def files(layer: Layer) -> Mapping[str, str]:
+def credential_files(layer: Layer) -> Mapping[str, str]:
     """Return the user's credential files for off-site storages, by the path of their option."""
     return {
         f"to.{index}.{kind}.{option}": path
@@ -86,7 +86,9 @@ def files(layer: Layer) -> Mapping[str, str]:
     }
 
 
-def examine(_spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) -> tuple[Finding, ...]:
+def check_credential_files(
+    _spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime
+) -> tuple[Finding, ...]:
     """Report credential files that are malformed."""
     return key_files.find_malformed_files(
         layer, texts, {option: _KEY_FILE_FORMATS[option.rpartition(".")[2]] for option in texts}

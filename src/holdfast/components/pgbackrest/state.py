@@ -2,7 +2,7 @@
 
 from holdfast.components.pgbackrest.spec import wal_database_hosts
 from holdfast.components.pgbackrest.storage import storage_settings
-from holdfast.model.backup import FETCHED_IN, StateCopy
+from holdfast.model.backup import STATE_FETCH_FOLDER, StateCopy
 from holdfast.model.parts import value
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.storage import OffsiteStorage, Repository, folder_of, repositories
@@ -28,11 +28,15 @@ def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
 
 
 def _build_state_copy(spec: Spec, repository: Repository, offsite: OffsiteStorage) -> StateCopy:
-    config, script, target = f"{FETCHED_IN}/pgbackrest.conf", f"{FETCHED_IN}/fetch", f"{FETCHED_IN}/state"
-    options = storage_settings(offsite, folder_of(spec), repository.secrets, f"{FETCHED_IN}/")
+    config, script, target = (
+        f"{STATE_FETCH_FOLDER}/pgbackrest.conf",
+        f"{STATE_FETCH_FOLDER}/fetch",
+        f"{STATE_FETCH_FOLDER}/state",
+    )
+    options = storage_settings(offsite, folder_of(spec), repository.secrets, f"{STATE_FETCH_FOLDER}/")
     files = {
         config: "\n".join((*GLOBAL_SETTINGS, *(f"repo1-{name}={setting}" for name, setting in options.items()), "")),
-        script: render(__package__, "state.sh.j2", config=config, folder=FETCHED_IN, target=target),
-        **{f"{FETCHED_IN}/{option}": value(f"{repository.secrets}/{option}") for option in offsite.files},
+        script: render(__package__, "state.sh.j2", config=config, folder=STATE_FETCH_FOLDER, target=target),
+        **{f"{STATE_FETCH_FOLDER}/{option}": value(f"{repository.secrets}/{option}") for option in offsite.files},
     }
     return StateCopy(offsite.place, "pgbackrest", files, ("sh", script), target)

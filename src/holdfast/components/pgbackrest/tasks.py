@@ -4,8 +4,8 @@ from datetime import datetime
 from pathlib import PurePosixPath
 
 from holdfast.components.pgbackrest.build import PROGRAM, UPKEEP, local_databases
-from holdfast.components.pgbackrest.spec import served
-from holdfast.model.backup import Copy
+from holdfast.components.pgbackrest.spec import repositories_served
+from holdfast.model.backup import InspectableCopy
 from holdfast.model.backup_tasks import backup_task, open_copy_task, partial_restore_task, restore_test_task
 from holdfast.model.component import Context
 from holdfast.model.sql import WalTerms
@@ -16,7 +16,9 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     """Return the tasks that make a full backup into every repository."""
     tasks, reason = [], "it is copied from a replica when there is one"
     for context in contexts:
-        if (repositories := served(context.spec, context.layer, context.host.name)) and context.bound(WalTerms):
+        if (repositories := repositories_served(context.spec, context.layer, context.host.name)) and context.bound(
+            WalTerms
+        ):
             description = (
                 f"full backup of every database to {' and '.join(repository.place for repository in repositories)}"
             )
@@ -26,11 +28,11 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
 
 def start_due(context: Context) -> tuple[str, ...] | None:
     """Return the command that starts the timer's unit now; None if this host does not have the unit."""
-    has_unit = served(context.spec, context.layer, context.host.name) and context.bound(WalTerms)
+    has_unit = repositories_served(context.spec, context.layer, context.host.name) and context.bound(WalTerms)
     return ("systemctl", "start", "--no-block", UPKEEP) if has_unit else None
 
 
-def prove(context: Context, requested_at: datetime) -> Task | None:
+def plan_restore_test(context: Context, requested_at: datetime) -> Task | None:
     """Return the task that runs a restore test on this host; None if the host has no database."""
     return (
         restore_test_task(context.member, (PROGRAM, "prove-now"), "the database", requested_at)
@@ -49,7 +51,9 @@ def restore_part(
     return partial_restore_task(context.member, argv, part, database, f"given of {database}", requested_at)
 
 
-def open_copy(context: Context, database: str, target: tuple[str, ...], requested_at: datetime) -> Copy | None:
+def open_copy(
+    context: Context, database: str, target: tuple[str, ...], requested_at: datetime
+) -> InspectableCopy | None:
     """Return the task and client command of a restored copy; None if ``database`` does not run on this host."""
     terms = next(
         (binding.offer.terms for binding in local_databases(context) if binding.server.component == database), None
@@ -60,7 +64,7 @@ def open_copy(context: Context, database: str, target: tuple[str, ...], requeste
         context.member, (PROGRAM, "open", database, *target), database, f"copy of {database}", requested_at
     )
     socket = f"{terms.socket_folder}/{PurePosixPath(terms.data).name}-copy"
-    return Copy(task, ("runuser", "-u", terms.system_user, "--", "psql", "-h", socket))
+    return InspectableCopy(task, ("runuser", "-u", terms.system_user, "--", "psql", "-h", socket))
 
 
 def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:

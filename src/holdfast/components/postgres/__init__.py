@@ -6,8 +6,15 @@ from holdfast.components.postgres.build import build, declare
 from holdfast.components.postgres.faults import MILESTONES, faults
 from holdfast.components.postgres.guarantees import guarantees
 from holdfast.components.postgres.names import own_names
-from holdfast.components.postgres.operations import in_place, rebuild, restore, search, survive, switchover
-from holdfast.components.postgres.probes import irreplaceable, probes, violations, watches
+from holdfast.components.postgres.operations import (
+    reason_to_restart_leader_first,
+    rebuild,
+    restore,
+    search,
+    survive,
+    switchover,
+)
+from holdfast.components.postgres.probes import probes, reason_not_to_replace, violations, watches
 from holdfast.components.postgres.sites import forget_sites
 from holdfast.components.postgres.spec import PostgresOptions, check, outage, weaknesses
 from holdfast.components.postgres.symptoms import SYMPTOMS
@@ -19,7 +26,7 @@ component = Component(
     kind="database",
     aliases=("postgresql", "pg", "pgsql", "psql", "patroni", "postgis"),
     default=True,
-    several=True,
+    allows_several_layers=True,
     options=PostgresOptions,
     two_sites=True,
     declare=declare,
@@ -33,15 +40,15 @@ component = Component(
         forget_sites=forget_sites,
     ),
     rules=database_rules(
-        guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage, not_alone=("sync_replicas",))
+        guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage, dropped_on_survivor=("sync_replicas",))
     ),
     leading=Leading(
         roles=("leader",),
         standby_roles=("sync standby",),
         switchover=switchover,
-        in_place=in_place,
+        in_place=reason_to_restart_leader_first,
         violations=violations,
-        irreplaceable=irreplaceable,
+        irreplaceable=reason_not_to_replace,
     ),
     recovery=Recovery(search=search, restore=restore),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),

@@ -1,7 +1,7 @@
 """The roles that a database should have, and the query that detects drift from the design."""
 
-from holdfast.components.postgres.defaults import max_connections, measured_limits
-from holdfast.components.postgres.names import ACCOUNT, own_names, stand_in
+from holdfast.components.postgres.defaults import list_measured_parameters, max_connections
+from holdfast.components.postgres.names import ACCOUNT, own_names, stand_in_role
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context
 from holdfast.model.parts import value
@@ -10,14 +10,14 @@ from holdfast.model.templates import render
 from holdfast.model.thresholds import connection_limit
 
 
-def accounts(context: Context) -> tuple[str, ...]:
+def list_accounts(context: Context) -> tuple[str, ...]:
     """Return the roles that own a database of the same name."""
     return tuple(sorted({ACCOUNT, *context.accounts}))
 
 
 def list_roles(context: Context) -> list[dict[str, object]]:
     """Return the fields of each `Role` of `service/roles.py`. During a rotation every role has a stand-in."""
-    secrets, owners = own_names(context).secrets, accounts(context)
+    secrets, owners = own_names(context).secrets, list_accounts(context)
     is_shared = len(set(context.accounts)) > 1
     limit = connection_limit(max_connections(PostgresOptions.of(context.layer))) if is_shared else -1
     options: dict[str, dict[str, object]] = {
@@ -31,7 +31,7 @@ def list_roles(context: Context) -> list[dict[str, object]]:
         roles.append({"name": name, "password": value(f"{secrets}/{name}"), **database, **fields})
         if context.spec.rotation.overlaps:
             password = value(new_value_name(f"{secrets}/{name}"))
-            roles.append({"name": stand_in(name), "password": password, "acts_as": name, **fields})
+            roles.append({"name": stand_in_role(name), "password": password, "acts_as": name, **fields})
     return roles
 
 
@@ -41,6 +41,6 @@ def render_drift_query(context: Context) -> str:
         __package__,
         "drift.sql.j2",
         logins=[role["name"] for role in list_roles(context)],
-        trials=[f"{account}-trial" for account in accounts(context)],
-        measured=measured_limits(PostgresOptions.of(context.layer)),
+        trials=[f"{account}-trial" for account in list_accounts(context)],
+        measured=list_measured_parameters(PostgresOptions.of(context.layer)),
     )

@@ -9,7 +9,7 @@ from holdfast.model.activity import Activity, ActivityProbe, redact_statement
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 
-PAUSE_S = 0.1
+SAMPLE_INTERVAL_S = 0.1
 # The superuser's sessions belong to the cluster itself, and are excluded.
 _SAMPLE_QUERY = """select json_build_object('type', wait_event_type, 'event', wait_event, \
 'statement', left(query, 1000))
@@ -25,8 +25,8 @@ _LITERAL = re.compile(r"'(?:[^']|'')*'|(?<![\w$])\d+(?:\.\d+)?")
 
 def activity(context: Context, seconds: float) -> ActivityProbe:
     """Return a probe that samples all client sessions ten times a second."""
-    names, sample_count = own_names(context), max(1, round(seconds / PAUSE_S))
-    sample_arguments = ("-c", _SAMPLE_QUERY, "-c", f"select pg_sleep({PAUSE_S})")
+    names, sample_count = own_names(context), max(1, round(seconds / SAMPLE_INTERVAL_S))
+    sample_arguments = ("-c", _SAMPLE_QUERY, "-c", f"select pg_sleep({SAMPLE_INTERVAL_S})")
     argv = (
         *AS_POSTGRES,
         f"{names.programs}/psql",
@@ -38,14 +38,14 @@ def activity(context: Context, seconds: float) -> ActivityProbe:
     return ActivityProbe(argv, lambda output: read_activity(output, sample_count))
 
 
-def read_activity(output: Output, looks: int) -> tuple[Activity, ...]:
-    """Parse the samples into activities, the most frequent first. ``looks`` is the number of samples."""
+def read_activity(output: Output, sample_count: int) -> tuple[Activity, ...]:
+    """Parse the samples into activities, the most frequent first. ``sample_count`` is the number of samples."""
     sessions = [json.loads(line) for line in output.stdout.splitlines() if line.startswith("{")]
     counts = Counter(
         (redact_statement(session["statement"], _LITERAL), _describe_wait(session["type"], session["event"]))
         for session in sessions
     )
-    return tuple(Activity(*key, count / looks) for key, count in counts.most_common())
+    return tuple(Activity(*key, count / sample_count) for key, count in counts.most_common())
 
 
 def _describe_wait(kind: str | None, event: str | None) -> str:

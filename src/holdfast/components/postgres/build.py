@@ -4,27 +4,27 @@ import json
 from base64 import b64encode
 from typing import Any
 
-from holdfast.components.postgres.accounts import accounts, list_roles, render_drift_query
+from holdfast.components.postgres.accounts import list_accounts, list_roles, render_drift_query
 from holdfast.components.postgres.alerts import alerts
 from holdfast.components.postgres.certificates import certificates
 from holdfast.components.postgres.defaults import (
     INITDB,
     SEGMENT_MB,
     dynamic_configuration,
+    list_measured_parameters,
     max_connections,
-    measured_limits,
     split_by_restart,
 )
-from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, with_required
+from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, resolve_dependencies
 from holdfast.components.postgres.names import (
-    CONFIGURATION,
-    DATA,
+    CONFIG_ROOT,
+    DATA_ROOT,
     NAMESPACE,
     PATCHES,
     api_url,
     names_of,
     own_names,
-    stand_in,
+    stand_in_role,
 )
 from holdfast.components.postgres.offers import offers
 from holdfast.components.postgres.service.pinned import SAFE_SESSION
@@ -80,25 +80,25 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    names, scripts = own_names(context), _scripts(context)
+    names, scripts = own_names(context), _script_parts(context)
     return (
         # Otherwise Debian would create its own cluster, outside Patroni, during installation.
         *_once_per_host(
             context, _rendered_file("/etc/postgresql-common/createcluster.conf", "createcluster.conf.j2", early=True)
         ),
         *_packages(context),
-        *(Secret(f"{names.secrets}/{name}") for name in (*accounts(context), "replicator", "rewinder")),
+        *(Secret(f"{names.secrets}/{name}") for name in (*list_accounts(context), "replicator", "rewinder")),
         *(
             Directory(folder, owner="root", group="postgres", mode=0o750)
-            for folder in dict.fromkeys((CONFIGURATION, names.folder))
+            for folder in dict.fromkeys((CONFIG_ROOT, names.folder))
         ),
-        Directory(f"{DATA}/{names.version}", owner="postgres", group="postgres"),
+        Directory(f"{DATA_ROOT}/{names.version}", owner="postgres", group="postgres"),
         Directory(names.evidence, owner="postgres", group="postgres", mode=0o700),
         Directory(names.library),
         Directory(PATCHES),
         *certificates(names, context.host.name),
         *scripts,
-        *_configuration(context),
+        *_configuration_parts(context),
         *_once_per_host(
             context,
             _rendered_file("/etc/profile.d/holdfast-postgres.sh", "operator.sh.j2", config=names.config),
@@ -106,10 +106,10 @@ def build(context: Context) -> tuple[Part, ...]:
         ),
         Unit(names.unit, verify=_verify_command(context)),
         *site_parts(context, scripts, _archive_terms(context)),
-        *_guard(context),
-        *_maintenance(context),
+        *_guard_parts(context),
+        *_maintenance_parts(context),
         *_steps(context),
-        *_extensions(context),
+        *_extension_parts(context),
     )
 
 
@@ -133,7 +133,9 @@ def _packages(context: Context) -> tuple[Package, ...]:
     # Patroni only recommends its dcs client. Both are Python code, which the unit loads at startup.
     python_packages = (Package(name, names.unit) for name in ("patroni", _dcs_terms(context).client_package))
     server = (f"postgresql-{names.version}", f"postgresql-client-{names.version}")
-    extensions = (extension.package for extension in with_required(PostgresOptions.of(context.layer).extensions))
+    extensions = (
+        extension.package for extension in resolve_dependencies(PostgresOptions.of(context.layer).extensions)
+    )
     return (
         *python_packages,
         *(Package(name) for name in dict.fromkeys((*server, *extensions, "python3", "curl", "jq"))),
@@ -144,7 +146,7 @@ def _rendered_file(path: str, template: str, *, early: bool = False, mode: int =
     return File(path, render(__package__, template, **values), early=early, mode=mode)
 
 
-def _scripts(context: Context) -> tuple[Part, ...]:
+def _script_parts(context: Context) -> tuple[Part, ...]:
     names, drift = own_names(context), render_drift_query(context)
     return (
         *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
@@ -186,19 +188,19 @@ def _facts(context: Context) -> dict[str, object]:
         "roles": names.roles,
         "segment_mb": SEGMENT_MB,
         "run": f"/run/{names.runtime}",
-        "upkeep": f"/run/{names.upkeep}",
+        "upkeep": f"/run/{names.maintenance_name}",
         "dcs": _dcs_endpoints(context),
         "gateway": _dcs_terms(context).gateway,
         "prefix": f"{NAMESPACE}{names.scope}/",
         "archive": getattr(_archive_terms(context), "restore", ""),
-        "measured": measured_limits(options),
+        "measured": list_measured_parameters(options),
         "layer": context.layer.name,
         "max_connections": max_connections(options),
         "socket": "" if options.fails_over_early(context.spec, context.layer.hosts) else names.socket,
     }
 
 
-def _guard(context: Context) -> tuple[Part, ...]:
+def _guard_parts(context: Context) -> tuple[Part, ...]:
     """Return the service that runs `service/guard.py`, if another member could take over."""
     names = own_names(context)
     # Hash only the code: a restart makes `apply` go member by member, and the guard reads its facts on demand.
@@ -208,15 +210,15 @@ def _guard(context: Context) -> tuple[Part, ...]:
     return running_unit(names.guard, service) if context.peers[1:] else ()
 
 
-def _maintenance(context: Context) -> tuple[Part, ...]:
+def _maintenance_parts(context: Context) -> tuple[Part, ...]:
     """Return the timer and the service that run `service/maintenance.py`."""
     names = own_names(context)
-    timer, schedule = f"{names.upkeep}.timer", render(__package__, "maintenance.timer.j2")
+    timer, schedule = f"{names.maintenance_name}.timer", render(__package__, "maintenance.timer.j2")
     service = render(__package__, "maintenance.service.j2", names=names, turn=context.peers.index(context.host))
     is_due = render(__package__, "is_due.sh.j2", names=names)
     return (
         File(names.script("is-due"), is_due, mode=0o755),
-        File(f"/etc/systemd/system/{names.upkeep}.service", service),
+        File(f"/etc/systemd/system/{names.maintenance_name}.service", service),
         *running_unit(timer, schedule),
     )
 
@@ -247,7 +249,7 @@ def _archive_terms(context: Context) -> ArchiveTerms | None:
     return next((binding.offer.terms for binding in context.bound(ArchiveTerms)), None)
 
 
-def _configuration(context: Context) -> tuple[Part, ...]:
+def _configuration_parts(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
     options, durability = PostgresOptions.of(context.layer), context.spec.promises.durability
     # The same at both sites: a standby needs as many senders as its source.
@@ -296,14 +298,15 @@ def _render_patroni_config(context: Context, shared: dict[str, Any]) -> str:
         site=site_command(context),
         clients=_client_addresses(context),
         accounts={
-            account: f"{account},{stand_in(account)}" if overlaps else account for account in accounts(context)
+            account: f"{account},{stand_in_role(account)}" if overlaps else account
+            for account in list_accounts(context)
         },
         initdb=INITDB,
         archive=_archive_terms(context),
         first=shared | {"synchronous_mode": bool(shared["synchronous_mode"])},
         # While the passwords of the roles themselves change, members log in as their stand-ins.
-        user=stand_in if context.spec.rotation is Phase.SWITCH else str,
-        stand_in=stand_in,
+        user=stand_in_role if context.spec.rotation is Phase.SWITCH else str,
+        stand_in=stand_in_role,
         replicator=value(f"{names.secrets}/replicator"),
         rewinder=value(f"{names.secrets}/rewinder"),
     )
@@ -342,7 +345,7 @@ def _client_addresses(context: Context) -> list[str]:
     return sorted({context.host.address, *(context.spec.host(name).address for name in hosts)})
 
 
-def _extensions(context: Context) -> tuple[Part, ...]:
+def _extension_parts(context: Context) -> tuple[Part, ...]:
     """Return the file that lists the extensions, and the step that creates them; nothing if there are none."""
     names, options = own_names(context), PostgresOptions.of(context.layer)
     extensions = [
@@ -350,11 +353,11 @@ def _extensions(context: Context) -> tuple[Part, ...]:
             "name": extension.name,
             "databases": [literal(str(options.parameters[CRON_DATABASE]))]
             if extension.name == CRON
-            else accounts(context),
-            "by_owner": extension.by_owner,
+            else list_accounts(context),
+            "by_owner": extension.owner_can_create,
             "is_preloaded": extension.is_preloaded,
         }
-        for extension in with_required(options.extensions)
+        for extension in resolve_dependencies(options.extensions)
     ]
     file, tool = f"{names.folder}/extensions.json", names.program("extensions")
     step = Step(f"extensions{_step_suffix(context)}", (*tool, "apply", file), (*tool, "check", file), timeout_s=900.0)

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable
 
-from holdfast.components.postgres.names import Names
+from holdfast.components.postgres.names import PostgresNames
 from holdfast.model.parts import Directory, Effect, File, Part, value
 
 
-def certificates(names: Names, host: str) -> Iterable[Part]:
+def certificates(names: PostgresNames, host: str) -> Iterable[Part]:
     """Yield the folders and files of all three certificates."""
     # A reload makes Patroni's API and PostgreSQL reread their certificates; its clients read them at every
     # connection. No session ends, so rotation has no downtime.
@@ -23,12 +23,12 @@ def certificates(names: Names, host: str) -> Iterable[Part]:
     yield from _certificate_and_key(names, "dcs/", f"pki/dcs/{host}")
 
 
-def _certificate_and_key(names: Names, folder: str, certificate: str) -> Iterable[File]:
+def _certificate_and_key(names: PostgresNames, folder: str, certificate: str) -> Iterable[File]:
     yield _tls_file(names, f"{folder}host.crt", f"{certificate}.crt")
     yield _tls_file(names, f"{folder}host.key", f"{certificate}.key", mode=0o600)
 
 
-def _tls_file(names: Names, name: str, content: str, mode: int = 0o644) -> File:
+def _tls_file(names: PostgresNames, name: str, content: str, mode: int = 0o644) -> File:
     return File(
         f"{names.tls}/{name}",
         value(content),

@@ -98,11 +98,11 @@ _PARAMETERS: Mapping[str, str] = {
 def dynamic_configuration(
     durability: Durability,
     options: PostgresOptions,
-    hosts: int,
+    host_count: int,
     tls: str = "/etc/patroni/tls",
     archive: ArchiveTerms | None = None,
 ) -> dict[str, Any]:
-    """Return Patroni's complete dynamic configuration for a cluster with ``hosts`` database hosts.
+    """Return Patroni's complete dynamic configuration for a cluster with ``host_count`` database hosts.
 
     ``tls`` is the folder of its certificates; ``archive`` the terms of its WAL archive, if it has one.
     """
@@ -124,16 +124,18 @@ def dynamic_configuration(
             # Patroni would delete the data. postgres-rewind moves it into quarantine instead.
             "remove_data_directory_on_rewind_failure": False,
             "remove_data_directory_on_diverged_timelines": False,
-            "parameters": _merge_parameters(options, hosts, tls, archive),
+            "parameters": _merge_parameters(options, host_count, tls, archive),
             # After a long absence, a replica fetches from the archive the WAL that the leader no longer has.
             **({"recovery_conf": {"restore_command": archive.fetch}} if archive else {}),
         },
     }
 
 
-def _merge_parameters(options: PostgresOptions, hosts: int, tls: str, archive: ArchiveTerms | None) -> dict[str, str]:
+def _merge_parameters(
+    options: PostgresOptions, host_count: int, tls: str, archive: ArchiveTerms | None
+) -> dict[str, str]:
     """Merge the user's parameters over the defaults. Names are lowercased, as they are case-insensitive."""
-    host_dependent = dict.fromkeys(PER_HOST_PARAMETERS, str(max(16, 2 * hosts)))
+    host_dependent = dict.fromkeys(PER_HOST_PARAMETERS, str(max(16, 2 * host_count)))
     configured = {name.lower(): literal(format_value(name, value)) for name, value in options.parameters.items()}
     certificate = {"ssl_cert_file": f"{tls}/host.crt", "ssl_key_file": f"{tls}/host.key"}
     # A partly filled segment is archived after 30 s, which bounds the data loss if all servers are lost.
@@ -142,7 +144,7 @@ def _merge_parameters(options: PostgresOptions, hosts: int, tls: str, archive: A
     return {**_PARAMETERS, **certificate, **host_dependent, **archiving, **configured, **for_extensions}
 
 
-def measured_limits(options: PostgresOptions) -> list[str]:
+def list_measured_parameters(options: PostgresOptions) -> list[str]:
     """Return the parameters that are sized from each member's disk and memory, as the cluster file omits them."""
     configured = {name.lower() for name in options.parameters}
     return [name for name in _MEASURED if name not in configured]

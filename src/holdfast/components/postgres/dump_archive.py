@@ -25,7 +25,7 @@ _OLDEST, _NEWEST = (1, 10), (1, 16)
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class TocEntry:
     """An entry in the table of contents. If ``has_rows``, its rows follow the COPY statement in ``copy``."""
 
     number: int
@@ -36,7 +36,7 @@ class Entry:
     schema: bytes
 
 
-class _Archive:
+class _ArchiveReader:
     """A reader for integers and strings in pg_dump's encoding."""
 
     def __init__(self, chunks: Iterable[bytes]) -> None:
@@ -44,66 +44,66 @@ class _Archive:
         self._int_bytes = 4
         self._offset_bytes = 8
 
-    def take(self, size: int) -> bytes:
+    def read_bytes(self, size: int) -> bytes:
         if not 0 <= size <= STATEMENT_BYTES_MAX:
             raise DumpError(_DAMAGED)
         while len(self._text) < size:
-            if not self._text.more():
+            if not self._text.read_more():
                 raise DumpError("the dump ends in the middle: make or copy it again")
         return self._text.take(size)
 
-    def byte(self) -> int:
-        return self.take(1)[0]
+    def read_byte(self) -> int:
+        return self.read_bytes(1)[0]
 
-    def number(self) -> int:
-        sign, magnitude = self.byte(), int.from_bytes(self.take(self._int_bytes), "little")
+    def read_int(self) -> int:
+        sign, magnitude = self.read_byte(), int.from_bytes(self.read_bytes(self._int_bytes), "little")
         return -magnitude if sign else magnitude
 
-    def string(self) -> bytes | None:
-        size = self.number()
-        return self.take(size) if size >= 0 else None
+    def read_string(self) -> bytes | None:
+        size = self.read_int()
+        return self.read_bytes(size) if size >= 0 else None
 
-    def head(self) -> tuple[tuple[int, int], int]:
+    def read_header(self) -> tuple[tuple[int, int], int]:
         """Read the header; return the archive's version and compression method."""
-        self.take(len(MAGIC))
-        version = self.byte(), self.byte()
-        self.byte()
-        self._int_bytes, self._offset_bytes, archive_format = self.byte(), self.byte(), self.byte()
+        self.read_bytes(len(MAGIC))
+        version = self.read_byte(), self.read_byte()
+        self.read_byte()
+        self._int_bytes, self._offset_bytes, archive_format = self.read_byte(), self.read_byte(), self.read_byte()
         if not _OLDEST <= version <= _NEWEST or archive_format != _CUSTOM:
             raise DumpError("this archive has an unknown format: make the dump with pg_dump --format=plain")
-        compression = self.byte() if version >= (1, 15) else (_GZIP if self.number() else _NONE)
+        compression = self.read_byte() if version >= (1, 15) else (_GZIP if self.read_int() else _NONE)
         if compression not in (_NONE, _GZIP):
             raise DumpError(
                 "the archive is compressed by lz4 or zstd: make the dump with pg_dump -Fc --compress=gzip"
             )
         # Skip the creation time and the description of the source.
         for _ in range(7):
-            self.number()
+            self.read_int()
         for _ in range(3):
-            self.string()
+            self.read_string()
         return version, compression
 
-    def entry(self, version: tuple[int, int]) -> Entry:
-        number, has_rows = self.number(), bool(self.number())
+    def read_entry(self, version: tuple[int, int]) -> TocEntry:
+        number, has_rows = self.read_int(), bool(self.read_int())
         for _ in range(3):
-            self.string()
-        kind = (self.string() or b"").decode(errors="replace")
+            self.read_string()
+        kind = (self.read_string() or b"").decode(errors="replace")
         if version >= (1, 11):
-            self.number()
-        text, _, copy, schema, _ = (self.string() or b"" for _ in range(5))
+            self.read_int()
+        text, _, copy, schema, _ = (self.read_string() or b"" for _ in range(5))
         if version >= (1, 14):
-            self.string()
+            self.read_string()
         if version >= (1, 16):
-            self.number()
+            self.read_int()
         for _ in range(2):
-            self.string()
-        while self.string() is not None:
+            self.read_string()
+        while self.read_string() is not None:
             pass
-        self.take(1 + self._offset_bytes)
-        return Entry(number, has_rows, kind, text, copy, schema)
+        self.read_bytes(1 + self._offset_bytes)
+        return TocEntry(number, has_rows, kind, text, copy, schema)
 
-    def rows(self, compression: int) -> Iterator[bytes]:
-        blocks = map(self.take, iter(self.number, 0))
+    def read_rows(self, compression: int) -> Iterator[bytes]:
+        blocks = map(self.read_bytes, iter(self.read_int, 0))
         return _inflate(blocks) if compression == _GZIP else blocks
 
 
@@ -125,9 +125,9 @@ def _inflate(blocks: Iterable[bytes]) -> Iterator[bytes]:
 
 def archive_to_text(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield an archive as the text of a plain dump. Raises DumpError."""
-    archive = _Archive(chunks)
-    version, compression = archive.head()
-    entries = [archive.entry(version) for _ in range(archive.number())]
+    archive = _ArchiveReader(chunks)
+    version, compression = archive.read_header()
+    entries = [archive.read_entry(version) for _ in range(archive.read_int())]
     sets_search_path = any(entry.kind == "SEARCHPATH" for entry in entries)
     for entry in entries:
         if entry.schema and not sets_search_path:
@@ -135,12 +135,12 @@ def archive_to_text(chunks: Iterable[bytes]) -> Iterator[bytes]:
         if not entry.has_rows:
             yield entry.text
             continue
-        block_type, number = archive.byte(), archive.number()
+        block_type, number = archive.read_byte(), archive.read_int()
         if block_type == _LARGE_OBJECTS or not entry.copy:
             raise DumpError("the archive has large objects, or rows as INSERT: make the dump with pg_dump -Fp")
         if (block_type, number) != (_ROWS, entry.number):
             raise DumpError("the archive's entries are out of order: make the dump with pg_dump --format=plain")
         yield entry.copy
         # The rows include their end-of-data line.
-        yield from archive.rows(compression)
+        yield from archive.read_rows(compression)
     yield END_MARKER

@@ -9,7 +9,7 @@ _CREATE = re.compile(
     rb'CREATE\s+EXTENSION\s+(?:IF\s+NOT\s+EXISTS\s+)?"?([\w-]+)"?(?:\s+WITH)?(?:\s+SCHEMA\s+"?([\w$-]+))?',
     re.IGNORECASE,
 )
-_FILLED = re.compile(rb"(?:COPY |INSERT INTO |SELECT pg_catalog\.setval\(')([^\s']+)")
+_FILLED_RELATION = re.compile(rb"(?:COPY |INSERT INTO |SELECT pg_catalog\.setval\(')([^\s']+)")
 
 # pg_cron can exist in only one database, so a trial database lacks it. A real import skips its tables too.
 CRON_OBJECTS = {"pg_cron", "cron.job", "cron.jobid_seq", "cron.job_run_details", "cron.runid_seq"}
@@ -24,7 +24,7 @@ SELECT extname FROM pg_extension AS own WHERE pg_has_role(extowner, 'USAGE') AND
     WHERE refclassid = own.tableoid AND refobjid = own.oid AND NOT pg_has_role(other.extowner, 'USAGE')) ORDER BY 1
 """
 # The schemas that cannot be dropped without dropping an extension.
-HELD_SCHEMAS_QUERY = """
+EXTENSION_OWNED_SCHEMAS_QUERY = """
 SELECT extnamespace FROM pg_extension
 UNION SELECT objid FROM pg_depend WHERE classid = 'pg_namespace'::regclass AND deptype = 'e'
 """
@@ -34,7 +34,7 @@ SELECT format('DROP %s IF EXISTS %s CASCADE', CASE WHEN classid = 'pg_proc'::reg
     WHEN classid = 'pg_type'::regclass THEN 'type' ELSE replace(type, ' object', '') END, identity)
 FROM pg_depend AS one JOIN pg_namespace AS place ON refclassid = place.tableoid AND refobjid = place.oid,
     pg_identify_object(classid, objid, 0)
-WHERE place.oid IN ({HELD_SCHEMAS_QUERY}) AND pg_has_role(nspowner, 'USAGE') \
+WHERE place.oid IN ({EXTENSION_OWNED_SCHEMAS_QUERY}) AND pg_has_role(nspowner, 'USAGE') \
 AND nspname <> 'holdfast' AND deptype = 'n'
     AND type <> 'extension' AND NOT EXISTS (SELECT FROM pg_depend
         WHERE classid = one.classid AND objid = one.objid AND objsubid = 0 AND deptype IN ('e', 'i')) ORDER BY objid
@@ -48,27 +48,27 @@ JOIN pg_class AS one ON one.oid = number JOIN pg_namespace AS place ON place.oid
 """
 
 
-def created_extension(statement: bytes) -> tuple[str, str]:
+def parse_created_extension(statement: bytes) -> tuple[str, str]:
     """Return the extension that a statement creates and the schema that it names, each "" if absent."""
     match = _CREATE.match(statement)
     return (match[1].decode(), (match[2] or b"").decode()) if match else ("", "")
 
 
-def filled_relation(statement: bytes) -> str:
+def parse_filled_relation(statement: bytes) -> str:
     """Return the table or sequence that a statement of pg_dump fills; "" for another statement."""
-    match = _FILLED.match(statement)
+    match = _FILLED_RELATION.match(statement)
     return match[1].decode(errors="replace") if match else ""
 
 
 def must_be_listed(name: str) -> bool:
     """Return whether an extension must be listed in the cluster file before an application can have it."""
     extension = catalogue().get(name)
-    return extension is None or not extension.by_owner or extension.package != "postgresql-17"
+    return extension is None or not extension.owner_can_create or extension.package != "postgresql-17"
 
 
 def extension_advice(statement: bytes, extension_schemas: Mapping[str, str]) -> str:
     """Return why a dump's CREATE EXTENSION cannot work as written, or the remedy; "" if there is no such problem."""
-    name, schema = created_extension(statement)
+    name, schema = parse_created_extension(statement)
     if name in extension_schemas:
         if schema and schema != extension_schemas[name]:
             return f"extension {name} is in schema {extension_schemas[name]}, but the dump expects it in {schema}"

@@ -9,15 +9,15 @@ from holdfast.components.postgres.dump_extensions import (
     CLEAR_SCHEMAS_QUERY,
     CONFIG_TABLES_QUERY,
     CRON_OBJECTS,
+    EXTENSION_OWNED_SCHEMAS_QUERY,
     EXTENSION_SCHEMAS_QUERY,
-    HELD_SCHEMAS_QUERY,
     REPLACEABLE_EXTENSIONS_QUERY,
-    created_extension,
     extension_advice,
-    filled_relation,
+    parse_created_extension,
+    parse_filled_relation,
 )
-from holdfast.components.postgres.dump_rules import Translation, is_optional_statement, leading_keywords
-from holdfast.components.postgres.names import AS_POSTGRES, Names
+from holdfast.components.postgres.dump_rules import DumpTranslator, is_optional_statement, leading_keywords
+from holdfast.components.postgres.names import AS_POSTGRES, PostgresNames
 from holdfast.components.postgres.service.pinned import SAFE_SESSION
 from holdfast.model.dump import (
     TRIAL_SUFFIX,
@@ -48,7 +48,7 @@ WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND {_IS_USER_SCHEMA} AND NOT EXISTS 
 """  # noqa: S608
 _SCHEMAS = (
     "SELECT nspname FROM pg_catalog.pg_namespace "  # noqa: S608
-    f"WHERE {_IS_USER_SCHEMA} AND oid NOT IN ({HELD_SCHEMAS_QUERY}) ORDER BY 1"
+    f"WHERE {_IS_USER_SCHEMA} AND oid NOT IN ({EXTENSION_OWNED_SCHEMAS_QUERY}) ORDER BY 1"
 )
 _FORMER_SUFFIX = " before the import"
 # Without strings or comments, a semicolon can only be in a name.
@@ -67,11 +67,13 @@ def is_postgres_dump(head: bytes) -> bool:
 
 def read_contents(chunks: Iterable[bytes]) -> DumpContents:
     """Scan a dump and return a summary of its contents. Raises DumpError."""
-    translation = Translation()
-    for statement in translation.steps(chunks):
+    translation = DumpTranslator()
+    for statement in translation.translate(chunks):
         for _ in statement.rows or ():
             pass
-    translation.contents.note("text is sorted by code point (Z before a) unless it has a collation", "C.UTF-8")
+    translation.contents.record_change(
+        "text is sorted by code point (Z before a) unless it has a collation", "C.UTF-8"
+    )
     return translation.contents
 
 
@@ -107,7 +109,7 @@ def require_restricted(chunks: Iterable[bytes]) -> None:
         )
 
 
-def dump_command(names: Names) -> tuple[str, ...]:
+def dump_command(names: PostgresNames) -> tuple[str, ...]:
     """Return the command that dumps a database as plain SQL, without owners and privileges."""
     exclusions = ("--no-owner", "--no-privileges", "--no-tablespaces", f"--exclude-schema={_HOLDFAST_SCHEMA}")
     prefix = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}")
@@ -124,7 +126,7 @@ def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScrip
     extension_schemas: dict[str, str] = dict(_rows_or_empty((yield _query(EXTENSION_SCHEMAS_QUERY))))
     read_only = _read_only_tables(_rows_or_empty((yield _query(CONFIG_TABLES_QUERY))), database)
     try:
-        for statement in batch_inserts(_skip_tables(read_only, Translation().steps(chunks))):
+        for statement in batch_inserts(_skip_tables(read_only, DumpTranslator().translate(chunks))):
             if not is_optional_statement(statement.text):
                 yield _confine_to_transaction(statement)
             elif problem := (yield from _try_statement(statement, extension_schemas)):
@@ -155,7 +157,7 @@ def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Que
 def _skip_tables(tables: Container[str], statements: Iterable[Statement]) -> Iterator[Statement]:
     """Yield the statements, except those that fill a table or create an extension named in ``tables``."""
     for statement in statements:
-        if (filled_relation(statement.text) or created_extension(statement.text)[0]) not in tables:
+        if (parse_filled_relation(statement.text) or parse_created_extension(statement.text)[0]) not in tables:
             yield statement
         else:
             for _ in statement.rows or ():
@@ -169,7 +171,7 @@ def _try_statement(statement: Statement, extension_schemas: Mapping[str, str]) -
     yield _query("ROLLBACK TO tried" if isinstance(answer, Refusal) else "RELEASE tried")
     remedy = extension_advice(statement.text, extension_schemas)
     if not isinstance(answer, Refusal):
-        return remedy if created_extension(statement.text)[0] in extension_schemas else ""
+        return remedy if parse_created_extension(statement.text)[0] in extension_schemas else ""
     message = _WRAPPER_CONTEXT.sub("", answer.message)
     if remedy:
         # The server's hints are for superusers.
@@ -231,12 +233,12 @@ def _quote_identifier(text: str) -> str:
 
 
 DUMPS = Dumps(
-    known=is_postgres_dump,
-    takes="pg_dump output in plain or custom format",
+    recognizes=is_postgres_dump,
+    format_description="pg_dump output in plain or custom format",
     export="pg_dump -Fc NAME",
     import_bytes_per_s=3.8e6,
     read=read_contents,
-    present=list_tables,
+    existing_tables=list_tables,
     load=load_dump,
     count=count_rows,
     portable=require_restricted,

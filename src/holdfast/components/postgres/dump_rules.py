@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 
 from holdfast.components.postgres.dump_archive import MAGIC, archive_to_text
-from holdfast.components.postgres.dump_extensions import created_extension, must_be_listed
+from holdfast.components.postgres.dump_extensions import must_be_listed, parse_created_extension
 from holdfast.components.postgres.dump_text import STRING, split_statements
 from holdfast.model.dump import TRUNCATED, DumpContents, DumpError, Statement
 
@@ -72,14 +72,14 @@ def is_optional_statement(text: bytes) -> bool:
     return keywords in OPTIONAL_STATEMENTS or keywords.partition(" ")[0] in OPTIONAL_STATEMENTS
 
 
-class Translation:
+class DumpTranslator:
     """One pass over a dump that filters and rewrites its statements, and summarises them in ``contents``."""
 
     def __init__(self) -> None:
         self.contents = DumpContents()
         self._database = self._schema = b""
 
-    def steps(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
+    def translate(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
         """Yield the statements to run. Raises DumpError if the dump is truncated or has more than one database."""
         open_dumps, at_end = 0, False
         for statement in split_statements(as_text(chunks)):
@@ -87,15 +87,15 @@ class Translation:
                 open_dumps += -1 if marker["end"] else 1
                 at_end = bool(marker["end"]) and open_dumps <= 0
             elif statement.text.startswith(b"\\"):
-                self._refuse_command(statement)
+                self._check_meta_command(statement)
             elif not statement.text.startswith(b"--"):
                 at_end = False
-                if translated := self._kept(statement):
+                if translated := self._translate_statement(statement):
                     yield translated
         if not at_end:
             raise DumpError(TRUNCATED)
 
-    def _refuse_command(self, line: Statement) -> None:
+    def _check_meta_command(self, line: Statement) -> None:
         if match := _CONNECT.match(line.text):
             if self._database:
                 reason = f"the dump has several databases: {_decode(self._database)} and {_decode(match[1])}"
@@ -105,15 +105,15 @@ class Translation:
             problem = f"line {line.line} is a psql command that no dump contains: {_decode(line.text[:60])}"
             raise DumpError(f"{problem}. It was not run. Check the file's origin")
 
-    def _kept(self, statement: Statement) -> Statement | None:
+    def _translate_statement(self, statement: Statement) -> Statement | None:
         text, keywords = statement.text, leading_keywords(statement.text)
         if match := _SETTING.match(text):
-            self.contents.note("left out, as settings of the old database", _decode(match[1]))
-        if (extension := created_extension(text)[0]) and must_be_listed(extension):
-            self.contents.note("left out unless listed under the database layer's extensions", extension)
+            self.contents.record_change("left out, as settings of the old database", _decode(match[1]))
+        if (extension := parse_created_extension(text)[0]) and must_be_listed(extension):
+            self.contents.record_change("left out unless listed under the database layer's extensions", extension)
         if match := _UNLOGGED.match(text):
-            self.contents.note("changed to logged, as a switchover would empty it", _decode(match[1]))
-            return self._kept(Statement(b"CREATE " + text[match.end() :], statement.line))
+            self.contents.record_change("changed to logged, as a switchover would empty it", _decode(match[1]))
+            return self._translate_statement(Statement(b"CREATE " + text[match.end() :], statement.line))
         if (
             _STATISTICS.match(text)
             or keywords in _SKIPPED_SILENTLY
@@ -121,40 +121,40 @@ class Translation:
         ):
             return None
         if keywords in _SKIPPED_WITH_NOTE or keywords.partition(" ")[0] in _SKIPPED_WITH_NOTE:
-            self.contents.note(
+            self.contents.record_change(
                 "left out", _SKIPPED_WITH_NOTE.get(keywords) or _SKIPPED_WITH_NOTE[keywords.partition(" ")[0]]
             )
             return None
         if keywords.startswith("ALTER") and (owner := _OWNER.search(text)):
-            self.contents.note("now owned by the application instead of", _decode(owner[1]).strip('"'))
+            self.contents.record_change("now owned by the application instead of", _decode(owner[1]).strip('"'))
             return None
         if match := _SCHEMA.match(text):
             return Statement(b"CREATE SCHEMA IF NOT EXISTS " + match[1], statement.line)
         if match := _PATH.match(text):
             self._schema = match[1] + b"."
         if view := _VIEW.match(text):
-            self.contents.views.add(self._qualified(view[1]))
+            self.contents.views.add(self._qualify(view[1]))
         if match := _TABLE.match(text):
-            return self._counted(statement, match[1])
+            return self._count_statement_rows(statement, match[1])
         return statement
 
-    def _qualified(self, name: bytes) -> str:
+    def _qualify(self, name: bytes) -> str:
         bare = re.sub(rb'"(?:[^"]|"")+"', b"", name)
         return _decode(name if b"." in bare else (self._schema or b"public.") + name)
 
-    def _counted(self, statement: Statement, name: bytes) -> Statement:
-        table = self._qualified(name)
+    def _count_statement_rows(self, statement: Statement, name: bytes) -> Statement:
+        table = self._qualify(name)
         if statement.rows is not None:
-            return Statement(statement.text, statement.line, self._counting(table, statement.rows))
+            return Statement(statement.text, statement.line, self._count_copy_rows(table, statement.rows))
         is_insert = statement.text[:6].upper() == b"INSERT"
         rows = len(_BETWEEN_ROWS.findall(_STRING.sub(b"", statement.text))) + 1 if is_insert else 0
-        self.contents.add(table, rows)
+        self.contents.add_rows(table, rows)
         return statement
 
-    def _counting(self, table: str, rows: Iterable[bytes]) -> Iterator[bytes]:
-        self.contents.add(table, 0)
+    def _count_copy_rows(self, table: str, rows: Iterable[bytes]) -> Iterator[bytes]:
+        self.contents.add_rows(table, 0)
         for chunk in rows:
-            self.contents.add(table, chunk.count(b"\n"))
+            self.contents.add_rows(table, chunk.count(b"\n"))
             yield chunk
 
 

@@ -26,14 +26,14 @@ def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
     while True:
         text.skip_blanks()
         if len(text) < 2:
-            text.more()
+            text.read_more()
         if not len(text):
             return
         line, prefix = text.line, text.buffer[text.at : text.at + 2]
         if prefix == b"--" or prefix.startswith(b"\\"):
             yield Statement(text.take_line(), line)
         elif prefix == b"/*":
-            text.take_to(text.behind(b"*/", 2))
+            text.take_to(text.find_end(b"*/", 2))
         else:
             statement = text.take_to(_statement_length(text))
             text.take(1)
@@ -49,22 +49,22 @@ def _statement_length(text: DumpBuffer) -> int:
     """Return the length of the next statement; -1 if it is unterminated."""
     offset = 0
     while True:
-        offset = text.pass_over(_PLAIN, offset)
-        if len(text) - offset < _TAG_BYTES and text.more():
+        offset = text.skip_matches(_PLAIN, offset)
+        if len(text) - offset < _TAG_BYTES and text.read_more():
             continue
         lookahead = text.buffer[text.at + offset : text.at + offset + _TAG_BYTES]
         if lookahead.startswith(b";"):
             if not _is_unfinished(text.buffer[text.at : text.at + offset]):
                 return offset
             offset += 1
-        elif not lookahead or (lookahead[:1] in b"'\"" and not text.more()):
+        elif not lookahead or (lookahead[:1] in b"'\"" and not text.read_more()):
             return -1
         elif lookahead.startswith(b"--"):
             offset = text.find(b"\n", offset)
         elif lookahead.startswith(b"/*"):
-            offset = text.behind(b"*/", offset + 2)
+            offset = text.find_end(b"*/", offset + 2)
         elif tag := _DOLLAR_TAG.match(lookahead):
-            offset = text.behind(tag[0], offset + len(tag[0]))
+            offset = text.find_end(tag[0], offset + len(tag[0]))
         elif lookahead[:1] not in b"'\"":
             offset += 1
         if offset < 0:
@@ -83,7 +83,7 @@ def _is_unfinished(text: bytes) -> bool:
 def _read_copy_rows(text: DumpBuffer) -> Iterator[bytes]:
     """Yield COPY data in chunks of whole lines, up to the end-of-data line."""
     while True:
-        while len(text) < 4 and text.more():
+        while len(text) < 4 and text.read_more():
             pass
         if text.buffer.startswith((b"\\.\n", b"\\.\r\n"), text.at):
             text.take_line()
@@ -93,5 +93,5 @@ def _read_copy_rows(text: DumpBuffer) -> Iterator[bytes]:
         end = end if end >= 0 else text.buffer.rfind(b"\n", text.at)
         if end >= 0:
             yield text.take(end + 1 - text.at)
-        elif not text.more():
+        elif not text.read_more():
             raise DumpError(f"the dump ends inside COPY data, on line {text.line}: make or copy it again")

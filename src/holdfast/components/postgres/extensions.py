@@ -23,11 +23,11 @@ CRON, CRON_DATABASE = "pg_cron", "cron.database_name"
 
 @dataclass(frozen=True, slots=True)
 class Extension:
-    """One entry of the catalogue. ``by_owner``: a database's owner can create it without a superuser."""
+    """One entry of the catalogue. ``owner_can_create``: a database's owner can create it without a superuser."""
 
     name: str
     package: str
-    by_owner: bool
+    owner_can_create: bool
     requires: tuple[str, ...]
 
     @property
@@ -48,18 +48,20 @@ def catalogue() -> Mapping[str, Extension]:
     }
 
 
-def with_required(names: Iterable[str]) -> tuple[Extension, ...]:
+def resolve_dependencies(names: Iterable[str]) -> tuple[Extension, ...]:
     """Return the named extensions and their dependencies, in an order in which they can be created."""
     # Every database has plpgsql.
     requested = (catalogue()[name] for name in names if name != "plpgsql")
     return tuple(
-        dict.fromkeys(entry for extension in requested for entry in (*with_required(extension.requires), extension))
+        dict.fromkeys(
+            entry for extension in requested for entry in (*resolve_dependencies(extension.requires), extension)
+        )
     )
 
 
 def parameters_for(names: Iterable[str], configured: Mapping[str, str]) -> dict[str, str]:
     """Return the parameters that extensions need, merged with the values that the user has configured."""
-    preloaded = [extension.name for extension in with_required(names) if extension.is_preloaded]
+    preloaded = [extension.name for extension in resolve_dependencies(names) if extension.is_preloaded]
     configured_libraries = [library.strip() for library in configured.get(PRELOAD, "").split(",") if library.strip()]
     parameters: dict[str, str] = {}
     if set(preloaded) - set(configured_libraries):

@@ -19,7 +19,7 @@ from holdfast.model.quoting import python_argv, shell_argv
 
 # In a database that others own, their functions must not shadow PostgreSQL's own.
 _PSQL = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")
-_HOG_UNIT = "holdfast-drill-sessions.service"
+_SESSIONS_UNIT = "holdfast-drill-sessions.service"
 _EXPECT_RECOVERY = "writes are back within the promised time, and nothing acknowledged is lost"
 _EXPECT_NO_IMPACT = "writes continue: the leader is not affected"
 
@@ -41,7 +41,7 @@ kill -s KILL "$pid"
 _ONE_BACKEND = """select pid from pg_stat_activity where backend_type = 'client backend' and usename = 'app'
     order by backend_start limit 1"""
 # Opens sessions until only those reserved for administrators are left, like a connection leak in an application.
-_HOG = """
+_EXHAUST_SESSIONS = """
 import sys, time, psycopg2
 connect = lambda: psycopg2.connect(sys.argv[1], dbname="postgres", application_name="holdfast-drill")
 first = connect()
@@ -271,8 +271,8 @@ def _session_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
 
 def _exhaust_sessions(context: Context) -> Injection:
     evidence = Evidence(_psql_command(context, _SESSIONS), read_sessions)
-    argv = ("python3", "-c", _HOG, f"port={own_names(context).port}")
-    return run_transient_unit(context.host.name, _HOG_UNIT, ("--uid=postgres",), argv, evidence)
+    argv = ("python3", "-c", _EXHAUST_SESSIONS, f"port={own_names(context).port}")
+    return run_transient_unit(context.host.name, _SESSIONS_UNIT, ("--uid=postgres",), argv, evidence)
 
 
 def read_sessions(output: Output) -> str:

@@ -11,10 +11,10 @@ from holdfast.model.spec import Layer, Spec
 NAMESPACE = "/holdfast/"
 # A database and its owner that always exist, for clients that are not applications in the cluster file.
 ACCOUNT = "app"
-CONFIGURATION = "/etc/patroni"
-DATA = "/var/lib/postgresql"
+CONFIG_ROOT = "/etc/patroni"
+DATA_ROOT = "/var/lib/postgresql"
 # The launchers of the programs that all databases of a host share, and of the program that runs restored copies.
-TOOL, COPY = f"{LIBRARY}/postgres-tool", f"{LIBRARY}/postgres-copy"
+TOOL_LAUNCHER, COPY_LAUNCHER = f"{LIBRARY}/postgres-tool", f"{LIBRARY}/postgres-copy"
 # Where Python finds ``sitecustomize``, which it loads before Patroni.
 PATCHES = f"{LIBRARY}/patroni"
 # A cluster with a custom name listens on one of these pairs of ports, derived from its name.
@@ -24,11 +24,11 @@ AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups
 
 
 @dataclass(frozen=True, slots=True)
-class Names:
+class PostgresNames:
     """The names of one database cluster, the same on all of its hosts.
 
     ``scope`` is its name in Patroni. ``config`` is Patroni's file; ``folder`` holds the rest of the configuration.
-    ``runtime`` is its folder below /run, ``library`` the folder of its scripts, and ``upkeep`` its maintenance unit.
+    ``runtime`` is its folder below /run, ``library`` the folder of its scripts, and ``maintenance_name`` its maintenance unit.
     ``evidence`` keeps a deposed leader's last writes from before the rewind. ``secrets`` prefixes its password names.
     """
 
@@ -37,7 +37,7 @@ class Names:
     port: int
     api_port: int
     unit: str
-    upkeep: str
+    maintenance_name: str
     config: str
     folder: str
     runtime: str
@@ -68,7 +68,7 @@ class Names:
     @property
     def data(self) -> str:
         """The folder of the server's data."""
-        return f"{DATA}/{self.version}/{self.scope}"
+        return f"{DATA_ROOT}/{self.version}/{self.scope}"
 
     @property
     def programs(self) -> str:
@@ -140,32 +140,32 @@ class Names:
 
     def program(self, name: str) -> tuple[str, ...]:
         """Return the command that runs one of the programs for this cluster, without further arguments."""
-        return (TOOL, name, self.facts)
+        return (TOOL_LAUNCHER, name, self.facts)
 
 
-def names_of(spec: Spec, layer: Layer) -> Names:
+def names_of(spec: Spec, layer: Layer) -> PostgresNames:
     """Return the names of a layer's database cluster."""
     name, is_default = layer.name, layer.name == layer.kind
     # The layer that is named after its kind gets the standard names and ports.
-    suffix, port = ("", 5432) if is_default else (f"-{name}", FIRST_PORT + 2 * layer.number_below(PORT_PAIRS))
-    return Names(
+    suffix, port = ("", 5432) if is_default else (f"-{name}", FIRST_PORT + 2 * layer.name_hash(PORT_PAIRS))
+    return PostgresNames(
         scope=f"{spec.name}{suffix}",
         version=PostgresOptions.of(layer).version,
         port=port,
         api_port=8008 if is_default else port + 1,
         # Debian ships a template unit for additional clusters.
         unit="patroni.service" if is_default else f"patroni@{name}.service",
-        upkeep=f"postgres-upkeep{suffix}",
-        config=f"{CONFIGURATION}/{'config' if is_default else name}.yml",
-        folder=CONFIGURATION if is_default else f"{CONFIGURATION}/{name}",
+        maintenance_name=f"postgres-upkeep{suffix}",
+        config=f"{CONFIG_ROOT}/{'config' if is_default else name}.yml",
+        folder=CONFIG_ROOT if is_default else f"{CONFIG_ROOT}/{name}",
         runtime=f"patroni{suffix}",
         library=LIBRARY if is_default else f"{LIBRARY}/postgres{suffix}",
-        evidence=f"{DATA}/evidence{suffix}",
+        evidence=f"{DATA_ROOT}/evidence{suffix}",
         secrets=f"database{suffix}",
     )
 
 
-def own_names(context: Context) -> Names:
+def own_names(context: Context) -> PostgresNames:
     """Return the names of the database cluster that a member belongs to."""
     return names_of(context.spec, context.layer)
 
@@ -175,6 +175,6 @@ def api_url(context: Context) -> str:
     return f"https://{context.host.address}:{own_names(context).api_port}"
 
 
-def stand_in(account: str) -> str:
+def stand_in_role(account: str) -> str:
     """Return the role that logs in for an account during a rotation. No account has a hyphen in its name."""
     return f"{account}-rotation"

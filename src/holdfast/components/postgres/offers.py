@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from holdfast.components.postgres.defaults import INITDB_FORMAT, max_connections, staging_settings
 from holdfast.components.postgres.dialect import DIALECT
 from holdfast.components.postgres.dump_loading import DUMPS, dump_command
-from holdfast.components.postgres.names import ACCOUNT, COPY, NAMESPACE, Names, stand_in
+from holdfast.components.postgres.names import ACCOUNT, COPY_LAUNCHER, NAMESPACE, PostgresNames, stand_in_role
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.alert import Alert
 from holdfast.model.component import Offer
@@ -16,7 +16,7 @@ from holdfast.model.terms import Terms
 
 
 def offers(
-    names: Names, options: PostgresOptions, alerts: tuple[Alert, ...], *, several: bool
+    names: PostgresNames, options: PostgresOptions, alerts: tuple[Alert, ...], *, several: bool
 ) -> tuple[Offer[Terms], ...]:
     """Return a member's offers. ``several``: the cluster file has more than one database."""
     all_terms = (_sql_terms(names, options), _wal_terms(names), _failover_terms(names, several=several))
@@ -24,7 +24,7 @@ def offers(
     return (*(Offer(terms, names.port) for terms in all_terms), Offer(metrics, names.api_port))
 
 
-def _sql_terms(names: Names, options: PostgresOptions) -> SqlTerms:
+def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
     return SqlTerms(
         environment=database_environment,
         # This text shows that the database itself just answered. Patroni's status outlives a dying database by 0.5 s.
@@ -40,7 +40,7 @@ def _sql_terms(names: Names, options: PostgresOptions) -> SqlTerms:
         dump_command=dump_command(names),
         import_account=names.program("import_account"),
         max_sessions=max_connections(options),
-        stand_in=stand_in,
+        stand_in=stand_in_role,
         standalone=render(
             __package__,
             "standalone.sh.j2",
@@ -57,7 +57,7 @@ def database_environment(login: SqlLogin) -> Mapping[str, str]:
     return {
         "DATABASE_URL": _database_url(login, login.leader_port),
         "DATABASE_REPLICA_URL": _database_url(login, login.replica_port),
-        **login.pieces,
+        **login.connection_variables,
     }
 
 
@@ -67,16 +67,16 @@ def _database_url(login: SqlLogin, port: int) -> str:
     return f"{server}/{login.account}?sslmode={mode}"
 
 
-def _wal_terms(names: Names) -> WalTerms:
+def _wal_terms(names: PostgresNames) -> WalTerms:
     return WalTerms(
         data=names.data,
         socket_folder=names.socket.rpartition("/")[0],
         system_user="postgres",
-        copy=COPY,
+        copy=COPY_LAUNCHER,
     )
 
 
-def _failover_terms(names: Names, *, several: bool) -> FailoverTerms:
+def _failover_terms(names: PostgresNames, *, several: bool) -> FailoverTerms:
     # PostgreSQL's process titles have the cluster's name before the type of the process.
     title = f": {names.scope}" if several else ""
     return FailoverTerms(

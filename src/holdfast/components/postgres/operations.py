@@ -42,7 +42,7 @@ def rebuild(context: Context) -> tuple[str, ...]:
     return ("sh", "-c", '"$@" && systemctl start --no-block "$0"', names.unit, *set_aside)
 
 
-def in_place(diffs: str) -> str:
+def reason_to_restart_leader_first(diffs: str) -> str:
     """Return why new parameters must restart the leader before its replicas (`restart_in_order`), or ""."""
     old, new = (dict(re.findall(rf'^[{sign}] +"(\w+)": "?(\d+)', diffs, re.MULTILINE)) for sign in "-+")
     lowered = [name for name, default in LIMITS.items() if int(new.get(name, default)) < int(old.get(name, default))]

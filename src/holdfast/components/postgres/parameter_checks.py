@@ -39,14 +39,14 @@ _PATRONI_MINIMUMS = {
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """One entry of the catalogue. ``unit`` applies to the limits ``least`` and ``most``, and to a bare number."""
+    """One entry of the catalogue. ``unit`` applies to the limits ``minimum`` and ``maximum``, and to a bare number."""
 
     name: str
     kind: str
     context: str
     values: tuple[str, ...] = ()
-    least: float = 0
-    most: float = 0
+    minimum: float = 0
+    maximum: float = 0
     unit: str = ""
 
 
@@ -151,11 +151,11 @@ def _check_number(parameter: Parameter, text: str) -> ParameterProblem | None:
         return ParameterProblem(
             f"{parameter.name} must be {_KIND_DESCRIPTIONS[parameter.kind]}, not {text[:60]!r}", hint
         )
-    if parameter.least <= number <= parameter.most:
+    if parameter.minimum <= number <= parameter.maximum:
         return None
     unit = f" {parameter.unit}" if parameter.unit else ""
     return ParameterProblem(
-        f"{parameter.name} must be {parameter.least:.15g} to {parameter.most:.15g}{unit}, not {text[:60]!r}"
+        f"{parameter.name} must be {parameter.minimum:.15g} to {parameter.maximum:.15g}{unit}, not {text[:60]!r}"
     )
 
 

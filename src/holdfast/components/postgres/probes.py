@@ -8,7 +8,7 @@ from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import Held, Probe, Reading, Watch
+from holdfast.model.probes import Probe, Reading, Watch, WatchSample
 from holdfast.model.templates import render
 
 # One persistent session over the local socket. It ends with its server or, by ON_ERROR_STOP, with a failed query.
@@ -44,12 +44,12 @@ def watches(context: Context) -> tuple[Watch, ...]:
     return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, read_leading),)
 
 
-def read_leading(answer: str) -> Held | None:
+def read_leading(answer: str) -> WatchSample | None:
     """Parse one answer of the watch: ``leader`` with its timeline, or ``replica``."""
     role, _, timeline = answer.partition(" ")
     if role == "leader" and timeline.isdigit():
-        return Held(True, f"timeline {timeline}")
-    return Held(False) if answer == "replica" else None
+        return WatchSample(True, f"timeline {timeline}")
+    return WatchSample(False) if answer == "replica" else None
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
@@ -63,7 +63,7 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     return (f"two database leaders: {names}",)
 
 
-def irreplaceable(others: Mapping[Member, Reading]) -> str:
+def reason_not_to_replace(others: Mapping[Member, Reading]) -> str:
     """Return why a member cannot be replaced, or "". If no other leads, it may have the only complete copy."""
     if any(reading.role in ("leader", "standby leader") for reading in others.values()):
         return ""

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from holdfast.model.probes import APPLY, Output, Reading, State, object_in
+from holdfast.model.probes import APPLY, Output, Reading, State, parse_json_object
 from holdfast.model.progress import Progress
-from holdfast.model.warnings import Code, Warned, by_code
+from holdfast.model.warnings import Code, CodedWarning, by_code
 
 _LAG_LIMIT_BYTES = 64 * 1024 * 1024
 _UNPATCHED = "one of Holdfast's patches does not fit this version of Patroni, so "
@@ -25,17 +25,17 @@ def read_postgres(
     ``patronictl`` and ``rebuild`` are the commands to name in remedies. With ``is_alone`` the member cannot be
     rebuilt, so corruption is only a warning and does not block a health gate.
     """
-    answers = [object_in(line) for line in output.stdout.splitlines() if line.strip()]
+    answers = [parse_json_object(line) for line in output.stdout.splitlines() if line.strip()]
     if answers and "held" in answers[0]:
         return _held_reading(answers[0])
     if not answers or "state" not in answers[0]:
-        return Reading(State.DOWN, reason=f"Patroni {output.silence}")
+        return Reading(State.DOWN, reason=f"Patroni {output.no_answer_message}")
     status, cluster = (*answers, {})[:2]
     details = {key: value for answer in answers[2:] for key, value in answer.items()}
     if copy_progress := _describe_data_copy(status, details):
         return Reading(State.STARTING, reason=copy_progress, facts=_facts(status, cluster), lasting=True)
     health_details = (details | {"is_corrupt": False}) if is_alone else details
-    state, reason = _judge(status, cluster, health_details)
+    state, reason = _determine_state(status, cluster, health_details)
     return Reading(
         state,
         _role(status),
@@ -57,7 +57,7 @@ def _progress(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Progress
     return Progress(max(positions.get("received_location") or 0, positions.get("replayed_location") or 0), lag)
 
 
-def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator[Warned]:
+def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator[CodedWarning]:
     yield from ((Code.ENGINE_PATCH_SKIPPED, _UNPATCHED + consequence) for consequence in details.get("unpatched", ()))
     if details.get("is_corrupt"):
         yield Code.DATA_CORRUPT, _CORRUPT
@@ -126,7 +126,9 @@ def _describe_data_copy(status: Mapping[str, Any], details: Mapping[str, Any]) -
     return "is being copied from the leader" if status["state"] == "creating replica" else ""
 
 
-def _judge(status: Mapping[str, Any], cluster: Mapping[str, Any], details: Mapping[str, Any]) -> tuple[State, str]:
+def _determine_state(
+    status: Mapping[str, Any], cluster: Mapping[str, Any], details: Mapping[str, Any]
+) -> tuple[State, str]:
     if reason := details.get("waits_for_backups"):
         return State.DOWN, f"has no data yet: {reason}"
     if status["state"] in _STARTING:
@@ -159,7 +161,7 @@ def _replication_problem(status: Mapping[str, Any], cluster: Mapping[str, Any]) 
     if state != "streaming":
         return f"does not stream from the leader: {state or 'no connection'}"
     # A replica that has just started streams before it has published its position.
-    if _own_entry(status, cluster).get("lag") == "unknown":
+    if _find_own_entry(status, cluster).get("lag") == "unknown":
         return "its replication lag is not known yet"
     lag = _lag_bytes(status, cluster)
     return f"{lag // 1048576} MiB behind the leader" if lag is not None and lag > _LAG_LIMIT_BYTES else ""
@@ -180,13 +182,13 @@ def _restart_reason(status: Mapping[str, Any]) -> str:
     return ", ".join(sorted(reason)) if isinstance(reason, dict) and reason else "changed parameters"
 
 
-def _own_entry(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Mapping[str, Any]:
+def _find_own_entry(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Mapping[str, Any]:
     name = status.get("patroni", {}).get("name")
     return next((member for member in cluster.get("members", ()) if member.get("name") == name), {})
 
 
 def _lag_bytes(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> int | None:
-    lag = _own_entry(status, cluster).get("lag")
+    lag = _find_own_entry(status, cluster).get("lag")
     return lag if isinstance(lag, int) else None
 
 

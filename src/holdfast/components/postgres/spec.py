@@ -17,9 +17,9 @@ from holdfast.model.parameters import ParameterProblem, Scalar
 from holdfast.model.spec import Durability, Layer, Options, Problem, Spec
 
 # From the death of the leader's host to the next leader's first commit: 22 to 26 s with the timings of defaults.py.
-HOST_DEATH_S = 26.0
+LEASE_FAILOVER_S = 26.0
 # The same with `early_failover`, measured at 1.6 to 2.2 s; and the hosts that it needs to outvote the leader's.
-EARLY_FAILOVER_S, EARLY_HOSTS = 3.0, 3
+EARLY_FAILOVER_S, EARLY_FAILOVER_MIN_HOSTS = 3.0, 3
 SHARED_BUFFERS = "256MB"
 
 # The parameters that this component or Patroni sets, each with the reason and a hint for the user.
@@ -63,7 +63,7 @@ _HARMFUL = {
 PER_HOST_PARAMETERS = ("max_replication_slots", "max_wal_senders")
 
 # Layer names whose files would collide with those of the layer named "database".
-RESERVED = ("config", "tls")
+RESERVED_NAMES = ("config", "tls")
 
 
 class PostgresOptions(Options):
@@ -109,7 +109,7 @@ class PostgresOptions(Options):
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse a reserved name, too many synchronous replicas, wrong parameters, and a site that could never write."""
-    if layer.name in RESERVED:
+    if layer.name in RESERVED_NAMES:
         message = f"a database cannot be called {layer.name}: the name is reserved in /etc/patroni"
         yield Problem(("layers", layer.name), message, "choose another name", on_key=True)
     host_count, sync_replicas = len(layer.hosts), PostgresOptions.of(layer).sync_replicas
@@ -130,12 +130,12 @@ def early_failover_requirement(spec: Spec, hosts: tuple[str, ...]) -> str:
     if spec.promises.durability is Durability.PERFORMANCE:
         # Replicas cannot fence a leader that does not wait for them.
         return "durability availability or protection"
-    return f"{EARLY_HOSTS} database hosts" if len(hosts) < EARLY_HOSTS else ""
+    return f"{EARLY_FAILOVER_MIN_HOSTS} database hosts" if len(hosts) < EARLY_FAILOVER_MIN_HOSTS else ""
 
 
 def failover_s(spec: Spec, layer: Layer) -> float:
     """Return the longest write outage, in seconds, when the leader's host dies."""
-    return EARLY_FAILOVER_S if PostgresOptions.of(layer).fails_over_early(spec, layer.hosts) else HOST_DEATH_S
+    return EARLY_FAILOVER_S if PostgresOptions.of(layer).fails_over_early(spec, layer.hosts) else LEASE_FAILOVER_S
 
 
 def _check_early_failover(spec: Spec, layer: Layer) -> Iterator[Problem]:
@@ -216,15 +216,19 @@ def _outage(seconds: float, description: str, lost: str = "") -> Outage:
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage caused by lost members, given Patroni's election rules and the synchronous replicas."""
-    spec, options, dead = context.spec, PostgresOptions.of(context.layer), len(context.peers) - len(loss.left)
-    if not loss.left:
+    spec, options, dead = (
+        context.spec,
+        PostgresOptions.of(context.layer),
+        len(context.peers) - len(loss.surviving_hosts),
+    )
+    if not loss.surviving_hosts:
         return _outage(UNTIL_REPAIRED, "the database is down")
     if "dcs" in loss.missing:
         # As long as all other members confirm it, the leader continues without the dcs.
         return _outage(UNTIL_REPAIRED, "the database has no quorum") if dead else NO_OUTAGE
     if spec.promises.durability is not Durability.PERFORMANCE and dead > options.sync_replicas:
         return _outage(UNTIL_REPAIRED, "no replica is promoted, because it may lack the latest commits")
-    if spec.promises.durability is Durability.PROTECTION and len(loss.left) <= options.sync_replicas:
+    if spec.promises.durability is Durability.PROTECTION and len(loss.surviving_hosts) <= options.sync_replicas:
         return _outage(UNTIL_REPAIRED, "commits wait for a replica")
     lost = "the last commits" if spec.promises.durability is Durability.PERFORMANCE else ""
     return _outage(failover_s(spec, context.layer), "the database fails over", lost)

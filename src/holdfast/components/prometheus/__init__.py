@@ -2,15 +2,15 @@
 
 from holdfast.components.prometheus.alert_commands import alert_commands
 from holdfast.components.prometheus.build import build, data, declare, history
-from holdfast.components.prometheus.members import drain_host, look_after
+from holdfast.components.prometheus.members import build_probing_parts, drain_host
 from holdfast.components.prometheus.probes import probes
 from holdfast.components.prometheus.spec import (
     MetricsOptions,
     check,
-    examine,
+    check_file_contents,
     files,
     place,
-    servers,
+    server_hosts,
     weaknesses,
 )
 from holdfast.components.prometheus.symptoms import SYMPTOMS
@@ -33,10 +33,10 @@ component = Component(
         check=check,
         weaknesses=weaknesses,
         files=files,
-        examine=examine,
-        not_in_lab=("alerts", "heartbeat"),
+        check_files=check_file_contents,
+        dropped_in_lab=("alerts", "heartbeat"),
     ),
-    membership=Membership(data=data, archives=servers, history=history),
+    membership=Membership(data=data, archives=server_hosts, history=history),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
-    monitoring=Monitoring(look_after=look_after, alert_commands=alert_commands),
+    monitoring=Monitoring(monitor_neighbours=build_probing_parts, alert_commands=alert_commands),
 )

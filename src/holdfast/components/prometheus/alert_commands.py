@@ -3,10 +3,10 @@
 import json
 from datetime import datetime
 
-from holdfast.components.prometheus.build import ALERTS_PORT
+from holdfast.components.prometheus.build import ALERTMANAGER_PORT
 from holdfast.components.prometheus.probes import CURL_WITH_CERTIFICATE
-from holdfast.components.prometheus.routes import PEOPLE
-from holdfast.components.prometheus.spec import MetricsOptions, servers
+from holdfast.components.prometheus.routes import OPERATORS_RECEIVER
+from holdfast.components.prometheus.spec import MetricsOptions, server_hosts
 from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
@@ -40,11 +40,14 @@ done
 
 def alert_commands(context: Context) -> AlertCommands | None:
     """Return the commands for a member's Alertmanager API, or None if its host runs no Alertmanager."""
-    if context.host.name not in servers(context.spec, context.layer):
+    if context.host.name not in server_hosts(context.spec, context.layer):
         return None
-    address = f"https://{context.host.address}:{ALERTS_PORT}"
+    address = f"https://{context.host.address}:{ALERTMANAGER_PORT}"
     curl = (*CURL_WITH_CERTIFICATE, "--max-time", "20")
-    list_argv = (*curl, f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={PEOPLE}")
+    list_argv = (
+        *curl,
+        f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={OPERATORS_RECEIVER}",
+    )
     receiver_count = len(MetricsOptions.of(context.layer).alerts)
     return AlertCommands(
         list_argv,

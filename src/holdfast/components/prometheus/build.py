@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from holdfast.components.prometheus import routes, rules
 from holdfast.components.prometheus.alerts import CHARTS, HOST_ALERTS, LIMITS, MONITORING_ALERTS
-from holdfast.components.prometheus.spec import MetricsOptions, files, servers, service_files
+from holdfast.components.prometheus.spec import MetricsOptions, files, server_hosts, service_files
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.damaged_data import quarantine_setting
 from holdfast.model.history import History
@@ -16,8 +16,8 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import MANAGED_HEADER, render
 from holdfast.model.terms import AlertsTerms, MetricsStoreTerms
 
-EXPORTER_PORT, SERVER_PORT, ALERTS_PORT, MESH_PORT = 9100, 9090, 9093, 9094
-EXPORTER, SERVER, ALERTS = (
+EXPORTER_PORT, SERVER_PORT, ALERTMANAGER_PORT, MESH_PORT = 9100, 9090, 9093, 9094
+EXPORTER_UNIT, SERVER_UNIT, ALERTMANAGER_UNIT = (
     "prometheus-node-exporter.service",
     "prometheus.service",
     "prometheus-alertmanager.service",
@@ -33,14 +33,14 @@ TSDB, ALERTMANAGER_DATA = "/var/lib/prometheus/metrics2", "/var/lib/prometheus/a
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Every host exports metrics; a server scrapes all exporters, and sends alerts to both Alertmanagers."""
     exporter_offer = Offer(MetricsTerms(HOST_ALERTS, job="host", charts=CHARTS, limits=LIMITS), EXPORTER_PORT)
-    if host.name not in servers(spec, layer):
+    if host.name not in server_hosts(spec, layer):
         return Declaration((exporter_offer,))
     return Declaration(
         offers=(
             exporter_offer,
             Offer(MetricsTerms(MONITORING_ALERTS, job="prometheus"), SERVER_PORT),
-            Offer(MetricsTerms(job="alertmanager"), ALERTS_PORT),
-            Offer(AlertsTerms(receiver=routes.PEOPLE), ALERTS_PORT),
+            Offer(MetricsTerms(job="alertmanager"), ALERTMANAGER_PORT),
+            Offer(AlertsTerms(receiver=routes.OPERATORS_RECEIVER), ALERTMANAGER_PORT),
             Offer(MetricsStoreTerms(), SERVER_PORT),
         ),
         needs=(Need("metrics", first=False), Need("alerts", first=False)),
@@ -51,7 +51,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    address, is_server = context.host.address, context.host.name in servers(context.spec, context.layer)
+    address, is_server = context.host.address, context.host.name in server_hosts(context.spec, context.layer)
     return (
         Package("prometheus-node-exporter"),
         Directory(FOLDER),
@@ -59,9 +59,9 @@ def build(context: Context) -> tuple[Part, ...]:
         *_certificates(context.host.name, is_server),
         File(f"{FOLDER}/web.yml", render(__package__, "web.yml.j2", tls=TLS)),
         *_unit_files(
-            EXPORTER, render(__package__, "exporter.j2", address=address, port=EXPORTER_PORT, folder=FOLDER)
+            EXPORTER_UNIT, render(__package__, "exporter.j2", address=address, port=EXPORTER_PORT, folder=FOLDER)
         ),
-        Unit(EXPORTER),
+        Unit(EXPORTER_UNIT),
         *((*_server(context), *_alertmanager(context)) if is_server else ()),
     )
 
@@ -75,7 +75,7 @@ def _certificates(host: str, is_server: bool) -> Iterable[Part]:
         yield clients
         return
     # The mesh between the Alertmanagers reads this file only at startup.
-    yield replace(clients, unit=ALERTS, effect=Effect.RESTART)
+    yield replace(clients, unit=ALERTMANAGER_UNIT, effect=Effect.RESTART)
     yield File(f"{TLS}/ca.crt", value("pki/ca.crt"))
     yield File(f"{TLS}/client.crt", value(f"pki/metrics/{host}.crt"))
     yield _secret_file(f"{TLS}/client.key", f"pki/metrics/{host}.key")
@@ -101,9 +101,13 @@ def _server(context: Context) -> Iterable[Part]:
     config, rules_path = f"{FOLDER}/prometheus.yml", f"{FOLDER}/rules.yml"
     scrape_targets, retention = context.bound(MetricsTerms), MetricsOptions.of(context.layer).keep
     yield Package("prometheus")
-    yield _json_file(config, rules.configuration(scrape_targets, context.bound(AlertsTerms), rules_path, TLS), SERVER)
     yield _json_file(
-        rules_path, rules.rules(scrape_targets, runbook_url(context.spec, MetricsOptions.of(context.layer))), SERVER
+        config, rules.configuration(scrape_targets, context.bound(AlertsTerms), rules_path, TLS), SERVER_UNIT
+    )
+    yield _json_file(
+        rules_path,
+        rules.rules(scrape_targets, runbook_url(context.spec, MetricsOptions.of(context.layer))),
+        SERVER_UNIT,
     )
     arguments = render(
         __package__, "server.j2", address=context.host.address, port=SERVER_PORT, keep=retention, folder=FOLDER
@@ -111,10 +115,10 @@ def _server(context: Context) -> Iterable[Part]:
     yield File(BLOCK_CHECK, render(__package__, "block.sh.j2"), mode=0o755)
     # If all blocks are intact, the damage is in the data that has not been written to a block yet.
     pre_start = quarantine_setting(
-        SERVER, "prometheus", TSDB, "opening storage failed", "wal", "chunks_head", test=BLOCK_CHECK
+        SERVER_UNIT, "prometheus", TSDB, "opening storage failed", "wal", "chunks_head", test=BLOCK_CHECK
     )
-    yield from _unit_files(SERVER, arguments, pre_start)
-    yield Unit(SERVER, verify=("promtool", "check", "config", config))
+    yield from _unit_files(SERVER_UNIT, arguments, pre_start)
+    yield Unit(SERVER_UNIT, verify=("promtool", "check", "config", config))
 
 
 def _alertmanager(context: Context) -> Iterable[Part]:
@@ -129,36 +133,41 @@ def _alertmanager(context: Context) -> Iterable[Part]:
         yield _secret_file(f"{FOLDER}/service.{option}", secret.name)
     console_url = page_url(context.spec, MetricsOptions.of(layer))
     text = render(__package__, "words.tmpl.j2", cluster=context.spec.name, page=console_url)
-    yield File(template_path, text, unit=ALERTS, effect=Effect.RELOAD)
+    yield File(template_path, text, unit=ALERTMANAGER_UNIT, effect=Effect.RELOAD)
     routing = routes.configuration(
         MetricsOptions.of(layer), FOLDER, template_path, context.host.address, context.spec.mail
     )
-    yield _json_file(config, routing, ALERTS)
-    peers = [context.spec.host(name) for name in servers(context.spec, layer) if name != context.host.name]
+    yield _json_file(config, routing, ALERTMANAGER_UNIT)
+    peers = [context.spec.host(name) for name in server_hosts(context.spec, layer) if name != context.host.name]
     arguments = render(
         __package__,
         "alertmanager.j2",
         address=context.host.address,
-        port=ALERTS_PORT,
+        port=ALERTMANAGER_PORT,
         mesh=MESH_PORT,
         peers=peers,
         folder=FOLDER,
     )
-    yield File(f"{FOLDER}/mesh.yml", render(__package__, "mesh.yml.j2", tls=TLS), unit=ALERTS, effect=Effect.RESTART)
+    yield File(
+        f"{FOLDER}/mesh.yml",
+        render(__package__, "mesh.yml.j2", tls=TLS),
+        unit=ALERTMANAGER_UNIT,
+        effect=Effect.RESTART,
+    )
     # The error does not show whether the notification log or the silences are damaged. The peer resends both.
     pre_start = quarantine_setting(
-        ALERTS, "prometheus", ALERTMANAGER_DATA, "proto: |unexpected EOF|snapshot", "nflog", "silences"
+        ALERTMANAGER_UNIT, "prometheus", ALERTMANAGER_DATA, "proto: |unexpected EOF|snapshot", "nflog", "silences"
     )
-    yield from _unit_files(ALERTS, arguments, pre_start)
-    yield Unit(ALERTS, verify=("amtool", "check-config", config))
+    yield from _unit_files(ALERTMANAGER_UNIT, arguments, pre_start)
+    yield Unit(ALERTMANAGER_UNIT, verify=("amtool", "check-config", config))
 
 
 def data(context: Context) -> tuple[str, ...]:
     """Return the data folder of the metrics, if this host stores them."""
-    return (TSDB,) if context.host.name in servers(context.spec, context.layer) else ()
+    return (TSDB,) if context.host.name in server_hosts(context.spec, context.layer) else ()
 
 
 def history(_context: Context) -> History:
     """Return the blocks and the WAL. A server starts on them as after a crash, and fills `chunks_head` again."""
     block = "[0-9]" + "?" * 25
-    return History(TSDB, "prometheus", (block, f"{block}/**/*", "chunks_head", "wal", "wal/**/*"), unit=SERVER)
+    return History(TSDB, "prometheus", (block, f"{block}/**/*", "chunks_head", "wal", "wal/**/*"), unit=SERVER_UNIT)

@@ -11,7 +11,7 @@ TEXTFILE = "/var/lib/prometheus/node-exporter/members.prom"
 SERVICE, TIMER = "prometheus-members.service", "prometheus-members.timer"
 
 
-def look_after(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
+def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
     """Return the parts that probe all members of a host: the probes, their reader modules, and a timer."""
     return (
         Package("python3"),

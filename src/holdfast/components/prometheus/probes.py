@@ -1,20 +1,20 @@
 """Probes that check whether a host exports its metrics and whether its servers are ready."""
 
 from holdfast.components.prometheus.build import (
-    ALERTS,
-    ALERTS_PORT,
-    EXPORTER,
+    ALERTMANAGER_PORT,
+    ALERTMANAGER_UNIT,
     EXPORTER_PORT,
-    SERVER,
+    EXPORTER_UNIT,
     SERVER_PORT,
+    SERVER_UNIT,
     TLS,
     TSDB,
 )
 from holdfast.components.prometheus.readings import read_code, read_refusal
-from holdfast.components.prometheus.spec import servers
+from holdfast.components.prometheus.spec import server_hosts
 from holdfast.model.component import Context
 from holdfast.model.damaged_data import quarantine_probe
-from holdfast.model.probes import REQUEST_S, Probe
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe
 
 CURL = ("curl", "--silent", "--show-error")
 CURL_WITH_CERTIFICATE = (
@@ -31,32 +31,32 @@ CURL_WITH_CERTIFICATE = (
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return probes that request a cheap page from every service on the host."""
     base_url = f"https://{context.host.address}"
-    if context.host.name not in servers(context.spec, context.layer):
+    if context.host.name not in server_hosts(context.spec, context.layer):
         # This host has no client certificate for metrics, so the exporter is expected to refuse it.
         argv = (*CURL, "--cacert", "/etc/holdfast/ca.crt", f"{base_url}:{EXPORTER_PORT}/")
-        return (Probe("refusal", argv, read_refusal, (EXPORTER,), REQUEST_S),)
+        return (Probe("refusal", argv, read_refusal, (EXPORTER_UNIT,), LOCAL_REQUEST_TIMEOUT_S),)
     status_only = ("--output", "/dev/null", "--write-out", "%{http_code}")
     return (
         Probe(
             "exporter",
             (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{EXPORTER_PORT}/"),
             read_code,
-            (EXPORTER,),
-            REQUEST_S,
+            (EXPORTER_UNIT,),
+            LOCAL_REQUEST_TIMEOUT_S,
         ),
         Probe(
             "server",
             (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{SERVER_PORT}/-/ready"),
             read_code,
-            (SERVER,),
-            REQUEST_S,
+            (SERVER_UNIT,),
+            LOCAL_REQUEST_TIMEOUT_S,
         ),
         Probe(
             "alerts",
-            (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{ALERTS_PORT}/-/ready"),
+            (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{ALERTMANAGER_PORT}/-/ready"),
             read_code,
-            (ALERTS,),
-            REQUEST_S,
+            (ALERTMANAGER_UNIT,),
+            LOCAL_REQUEST_TIMEOUT_S,
         ),
-        quarantine_probe(TSDB, SERVER),
+        quarantine_probe(TSDB, SERVER_UNIT),
     )

@@ -7,7 +7,7 @@ from holdfast.components.prometheus.spec import MetricsOptions, Receiver
 from holdfast.model.mail import IMPLICIT_TLS_PORT, MailService
 from holdfast.model.parts import literal
 
-PEOPLE, HEARTBEAT, NOBODY = "people", "heartbeat", "nobody"
+OPERATORS_RECEIVER, HEARTBEAT_RECEIVER, NULL_RECEIVER = "people", "heartbeat", "nobody"
 
 
 def configuration(
@@ -21,7 +21,7 @@ def configuration(
     An alert that fires on several hosts within 10 s is one message, and so is its resolution. Alerts that follow
     from a dead host are inhibited.
     """
-    people: dict[str, Any] = {"name": PEOPLE}
+    people: dict[str, Any] = {"name": OPERATORS_RECEIVER}
     for index, receiver in enumerate(options.alerts):
         kind, settings = _receiver_settings(receiver, f"{folder}/alerts.{index}", address)
         if service and receiver.mail and not receiver.mail.server:
@@ -32,7 +32,7 @@ def configuration(
     return {
         "templates": [template_path],
         "route": {
-            "receiver": PEOPLE,
+            "receiver": OPERATORS_RECEIVER,
             "group_by": ["alertname"],
             "group_wait": "10s",
             "group_interval": "30s",
@@ -40,12 +40,12 @@ def configuration(
             "routes": [
                 {
                     "matchers": ['alertname="Heartbeat"'],
-                    "receiver": HEARTBEAT,
+                    "receiver": HEARTBEAT_RECEIVER,
                     "group_wait": "0s",
                     "group_interval": "30s",
                     "repeat_interval": "1m",
                 },
-                {"matchers": [f'alertname="{DIED_RECENTLY}"'], "receiver": NOBODY},
+                {"matchers": [f'alertname="{DIED_RECENTLY}"'], "receiver": NULL_RECEIVER},
             ],
         },
         "inhibit_rules": [
@@ -54,8 +54,8 @@ def configuration(
         ],
         "receivers": [
             people,
-            {"name": HEARTBEAT, **({"webhook_configs": heartbeat_webhooks} if heartbeat_webhooks else {})},
-            {"name": NOBODY},
+            {"name": HEARTBEAT_RECEIVER, **({"webhook_configs": heartbeat_webhooks} if heartbeat_webhooks else {})},
+            {"name": NULL_RECEIVER},
         ],
     }
 

@@ -17,15 +17,15 @@ Metrics = tuple[Binding[MetricsTerms], ...]
 
 
 def configuration(
-    metrics: Metrics, senders: tuple[Binding[AlertsTerms], ...], rules_path: str, tls_folder: str
+    metrics: Metrics, alertmanagers: tuple[Binding[AlertsTerms], ...], rules_path: str, tls_folder: str
 ) -> dict[str, Any]:
-    """Return the server's configuration. ``senders`` are the Alertmanagers that receive its alerts."""
+    """Return the server's configuration. ``alertmanagers`` are the Alertmanagers that receive its alerts."""
     tls_config = {
         "ca_file": f"{tls_folder}/ca.crt",
         "cert_file": f"{tls_folder}/client.crt",
         "key_file": f"{tls_folder}/client.key",
     }
-    targets = [f"{sender.host.name}:{sender.offer.port}" for sender in senders]
+    targets = [f"{sender.host.name}:{sender.offer.port}" for sender in alertmanagers]
     return {
         "global": {"scrape_interval": f"{DEFAULT_INTERVAL_S}s", "evaluation_interval": f"{DEFAULT_INTERVAL_S}s"},
         "rule_files": [rules_path],

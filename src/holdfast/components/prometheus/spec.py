@@ -54,7 +54,7 @@ class MetricsOptions(MonitoringOptions):
     )
 
     @property
-    def alerts_somebody(self) -> bool:
+    def has_alert_receiver(self) -> bool:
         """Whether the cluster file names a receiver."""
         return bool(self.alerts)
 
@@ -80,9 +80,9 @@ def service_files(spec: Spec, layer: Layer) -> Mapping[str, Secret]:
     return spec.mail.secrets if spec.mail and used else {}
 
 
-def servers(spec: Spec, layer: Layer) -> tuple[str, ...]:
+def server_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the two hosts that store metrics and send alerts, independently of each other."""
-    return spec.pair(layer.hosts)
+    return spec.choose_pair(layer.hosts)
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -109,7 +109,9 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
             yield Problem((*path, "mail"), "there is no server to send this mail", hint)
 
 
-def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) -> tuple[Problem | Finding, ...]:
+def check_file_contents(
+    spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime
+) -> tuple[Problem | Finding, ...]:
     """Refuse URL files that contain no URL; otherwise report malformed files and weak URLs."""
     forms = {option: key_files.PASSWORD if option.endswith("password") else key_files.TOKEN for option in texts}
     problems = tuple(

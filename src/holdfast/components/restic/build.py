@@ -15,7 +15,7 @@ from holdfast.components.restic.spec import (
 )
 from holdfast.components.restic.state import SEALED
 from holdfast.components.restic.storage import storage_settings
-from holdfast.model.backup import KEY_IS_KEPT
+from holdfast.model.backup import KEY_NOT_ROTATED_REASON
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.history import History
@@ -31,10 +31,10 @@ FOLDER = "/etc/restic"
 PACKAGE = "restic_files"
 PROGRAM = f"{LIBRARY}/restic-files"
 KEY, STORE_KEY = "backup/files", "backup/databases"
-KNOWN = "/var/lib/restic/known"
+RESTORE_STATUS_FOLDER = "/var/lib/restic/known"
 UNITS = "/etc/systemd/system"
 SOCKET, SERVER, TLS_PROXY, REPOSITORY = "door.socket", "server.service", "door.service", "repository.service"
-TIMER, MAINTENANCE_UNIT, CHECK = "restic-upkeep.timer", "restic-upkeep.service", "restic-check.service"
+TIMER, MAINTENANCE_UNIT, CHECK_UNIT = "restic-upkeep.timer", "restic-upkeep.service", "restic-check.service"
 STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 
 
@@ -102,31 +102,36 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("restic"),
         Package("python3"),
-        Secret(KEY, length=48, kept=KEY_IS_KEPT),
+        Secret(KEY, length=48, kept=KEY_NOT_ROTATED_REASON),
         Directory(FOLDER, mode=0o700),
         Directory("/var/lib/restic", mode=0o700),
         File(f"{FOLDER}/key", value(KEY), mode=0o600, sensitive=True),
-        *(_store_key() if DATABASES in host_endpoints else ()),
-        *_signing_keys(context),
-        *(part for endpoint in host_endpoints for part in _certificates(endpoint, host, has_repository)),
+        *(_store_key_parts() if DATABASES in host_endpoints else ()),
+        *_signing_key_parts(context),
+        *(part for endpoint in host_endpoints for part in _certificate_parts(endpoint, host, has_repository)),
         *(part for repository in all_repositories for part in _storage_parts(repository)),
         _settings_file(context, host_endpoints),
         launcher("restic-files", f"{PACKAGE} "),
         *package(__package__, PACKAGE),
         *((Package("restic-rest-server"), Package("socat")) if has_repository else ()),
-        *(part for endpoint in host_endpoints if has_repository for part in _server(endpoint, context.host.address)),
-        *_units(TIMER, MAINTENANCE_UNIT, CHECK),
-        *(_units(STATE_TIMER, STATE_UNIT) if state_storages(context) else ()),
+        *(
+            part
+            for endpoint in host_endpoints
+            if has_repository
+            for part in _server_parts(endpoint, context.host.address)
+        ),
+        *_timer_parts(TIMER, MAINTENANCE_UNIT, CHECK_UNIT),
+        *(_timer_parts(STATE_TIMER, STATE_UNIT) if state_storages(context) else ()),
         *map(_initial_restore_step, layers_with_files(context.spec, host)),
     )
 
 
-def _store_key() -> Iterable[Part]:
-    yield Secret(STORE_KEY, length=48, kept=KEY_IS_KEPT)
+def _store_key_parts() -> Iterable[Part]:
+    yield Secret(STORE_KEY, length=48, kept=KEY_NOT_ROTATED_REASON)
     yield File(f"{FOLDER}/{DATABASES.name}.key", value(STORE_KEY), mode=0o600, sensitive=True)
 
 
-def _signing_keys(context: Context) -> Iterable[Part]:
+def _signing_key_parts(context: Context) -> Iterable[Part]:
     yield Directory(f"{FOLDER}/signing", mode=0o700)
     for name in signed_layers(context.spec, context.layer, context.host.name):
         secret = f"backup/signing/{name}"
@@ -138,11 +143,11 @@ def _signing_keys(context: Context) -> Iterable[Part]:
 
 def _initial_restore_step(name: str) -> Step:
     """Return the step that restores an application's files to a new server. It runs again if interrupted."""
-    check_argv = ("grep", "-qsx", "here", f"{KNOWN}/{name}")
+    check_argv = ("grep", "-qsx", "here", f"{RESTORE_STATUS_FOLDER}/{name}")
     return Step(f"files of {name}", (PROGRAM, "first", name), check_argv, timeout_s=DATA_TIMEOUT_S)
 
 
-def _certificates(endpoint: Endpoint, host: str, has_repository: bool) -> Iterable[Part]:
+def _certificate_parts(endpoint: Endpoint, host: str, has_repository: bool) -> Iterable[Part]:
     # The server reads certificates only at startup, and does not exit while clients keep connecting.
     unit, effect = (endpoint.unit(SERVER), Effect.RELOAD) if has_repository else ("", Effect.NONE)
     path_prefix, name = f"{FOLDER}/{endpoint.prefix}", f"pki/{endpoint.purpose}/{host}"
@@ -173,9 +178,11 @@ def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Fi
     settings = {
         "host": context.host.name,
         "days": retention_days(BackupOptions.of(context.layer).keep),
-        "places": _places(context, FILES),
+        "places": _repository_settings(context, FILES),
         "stores": [
-            place | {"is_store": True} for place in _places(context, DATABASES) if DATABASES in host_endpoints
+            place | {"is_store": True}
+            for place in _repository_settings(context, DATABASES)
+            if DATABASES in host_endpoints
         ],
         "applications": {
             kept_files.application: {
@@ -200,7 +207,7 @@ def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Fi
     return File(f"{FOLDER}/files.json", content, mode=0o600)
 
 
-def _places(context: Context, endpoint: Endpoint) -> list[dict[str, object]]:
+def _repository_settings(context: Context, endpoint: Endpoint) -> list[dict[str, object]]:
     """Return the settings of the repositories for one kind of backup, as this host's program reads them."""
     host, maintained = context.host.name, maintained_repositories(context)
     return [
@@ -230,7 +237,7 @@ def _connection_settings(
     }
 
 
-def _server(endpoint: Endpoint, address: str) -> Iterable[Part]:
+def _server_parts(endpoint: Endpoint, address: str) -> Iterable[Part]:
     """Yield the parts of a socket-activated server that accepts backups from other hosts."""
     yield Directory(endpoint.folder, mode=0o700)
     server, socket = endpoint.unit(SERVER), endpoint.unit(SOCKET)
@@ -253,9 +260,9 @@ def _server(endpoint: Endpoint, address: str) -> Iterable[Part]:
     yield Unit(socket)
 
 
-def _units(timer: str, *services: str) -> Iterable[Part]:
+def _timer_parts(timer: str, *services: str) -> Iterable[Part]:
     for unit in services:
-        yield File(f"{UNITS}/{unit}", render(__package__, f"{unit}.j2", program=PROGRAM, check=CHECK))
+        yield File(f"{UNITS}/{unit}", render(__package__, f"{unit}.j2", program=PROGRAM, check=CHECK_UNIT))
     yield from running_unit(timer, render(__package__, f"{timer}.j2"))
 
 

@@ -28,7 +28,7 @@ def read_inventory(output: Output) -> tuple[Backups, ...]:
     """Parse the listing into one entry per repository, application and host."""
     if output.exit_code:
         return ()
-    places = [(place, _parse_place(place)) for place in json.loads(output.stdout)]
+    places = [(place, _parse_repository_listing(place)) for place in json.loads(output.stdout)]
     names = {backups.database for _, place_backups in places for backups in place_backups}
     empty_places = (
         Backups(name, place["place"], problem=place["error"])
@@ -39,7 +39,7 @@ def read_inventory(output: Output) -> tuple[Backups, ...]:
     return (*(backups for _, place_backups in places for backups in place_backups), *empty_places)
 
 
-def _parse_place(place: Mapping[str, Any]) -> tuple[Backups, ...]:
+def _parse_repository_listing(place: Mapping[str, Any]) -> tuple[Backups, ...]:
     verified_at = from_unix_time(place["proven"]) if place["proven"] else None
     by_name: dict[str, list[Backup]] = {}
     faults = {}

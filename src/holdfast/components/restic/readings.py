@@ -6,7 +6,7 @@ from typing import Any
 
 from holdfast.model import backup_status as status
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.warnings import Code, Warned, by_code
+from holdfast.model.warnings import Code, CodedWarning, by_code
 
 DAMAGED = "/var/lib/restic/damaged"
 # A backup has shrunk if it has less than SHRUNK_SHARE of the files of an earlier one with at least MANY_FILES.
@@ -52,7 +52,7 @@ def _state_upload_faults(report: Mapping[str, Any], storages: Sequence[str]) -> 
     ]
 
 
-def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iterator[Warned]:
+def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iterator[CodedWarning]:
     if awaits_first_backup:
         # Only a warning, so that no gate waits for the first backup, which may take hours.
         yield Code.NO_BACKUP_YET, "there is no backup of the files yet"
@@ -74,7 +74,7 @@ def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iter
         yield Code.DATA_QUARANTINED, f"{moved}; new backups are intact. Delete that folder to clear this warning"
 
 
-def _backup_failures(progress: Mapping[str, Any], now: int) -> Iterator[Warned]:
+def _backup_failures(progress: Mapping[str, Any], now: int) -> Iterator[CodedWarning]:
     for place, reason in progress.get("wrong", {}).items():
         yield from status.failed_backup_warnings(f"of files to {place}", reason, progress["newest"].get(place, 0))
     yield from status.stalled_timer_warnings(progress.get("at", 0), now, status.FILES_STALLED_AFTER_S)

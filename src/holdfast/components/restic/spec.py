@@ -66,4 +66,4 @@ def state_storages(context: Context) -> tuple[str, ...]:
 
 def has_database(spec: Spec, host: str) -> bool:
     """Return whether a host has a database that makes its own backups, and needs repositories for them."""
-    return any(host in layer.hosts for layer in spec.layers.values() if layer.options.copies_itself)
+    return any(host in layer.hosts for layer in spec.layers.values() if layer.options.makes_own_backups)

@@ -1,7 +1,7 @@
 """Off-site copies of the cluster's state, for recovery after the loss of all servers."""
 
 from holdfast.components.restic.storage import storage_settings
-from holdfast.model.backup import FETCHED_IN, STATE, StateCopy
+from holdfast.model.backup import STATE, STATE_FETCH_FOLDER, StateCopy
 from holdfast.model.parts import value
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.storage import OffsiteStorage, Repository, folder_of, repositories
@@ -20,11 +20,14 @@ def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
     )
 
 
-def _state_copy(spec: Spec, repository: Repository, elsewhere: OffsiteStorage) -> StateCopy:
-    script, target = f"{FETCHED_IN}/fetch", f"{FETCHED_IN}/state"
-    storage = storage_settings(elsewhere, f"{folder_of(spec)}/{SEALED}", f"{FETCHED_IN}/")
+def _state_copy(spec: Spec, repository: Repository, offsite_storage: OffsiteStorage) -> StateCopy:
+    script, target = f"{STATE_FETCH_FOLDER}/fetch", f"{STATE_FETCH_FOLDER}/state"
+    storage = storage_settings(offsite_storage, f"{folder_of(spec)}/{SEALED}", f"{STATE_FETCH_FOLDER}/")
     files = {
         script: render(__package__, "state.sh.j2", storage=storage, state=STATE, target=target),
-        **{f"{FETCHED_IN}/{option}": value(f"{repository.secrets}/{option}") for option in elsewhere.files},
+        **{
+            f"{STATE_FETCH_FOLDER}/{option}": value(f"{repository.secrets}/{option}")
+            for option in offsite_storage.files
+        },
     }
-    return StateCopy(elsewhere.place, "restic", files, ("sh", script), target)
+    return StateCopy(offsite_storage.place, "restic", files, ("sh", script), target)

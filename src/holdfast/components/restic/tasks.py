@@ -11,7 +11,7 @@ from holdfast.model.task import Task
 from holdfast.model.terms import KeptFilesTerms
 
 
-def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
+def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task, ...]:
     """Return a task that backs up the applications' files now, for every host that has any."""
     tasks, asked_hosts = [], {context.host.name for context in contexts}
     for context in contexts:
@@ -21,17 +21,21 @@ def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
             argv = (PROGRAM, "run", *(("--shared",) if first_hosts - asked_hosts else ()))
             places = " and ".join(repository.place for repository in repositories(context.spec, context.layer))
             description = f"backup of the files of {' and '.join(names)} on {context.host.name} to {places}"
-            tasks.append(backup_task(context.member, argv, description, "only new data is transferred", asked))
+            tasks.append(backup_task(context.member, argv, description, "only new data is transferred", requested_at))
     return tuple(tasks)
 
 
-def restore_files(context: Context, layer: str, target: str, missing: bool, asked: datetime) -> Task | None:
+def restore_files(
+    context: Context, layer: str, target: str, only_missing: bool, requested_at: datetime
+) -> Task | None:
     """Return the task that restores an application's files on this host, or None if it has none here."""
     applications = (binding.offer.terms for binding in context.bound(KeptFilesTerms))
     if not any(terms.application == layer and terms.folders for terms in applications):
         return None
-    scope = "missing files" if missing else "all files"
-    argv = (PROGRAM, "restore", layer, target, *(("--missing",) if missing else ()))
+    scope = "missing files" if only_missing else "all files"
+    argv = (PROGRAM, "restore", layer, target, *(("--missing",) if only_missing else ()))
     description = f"restore of {scope} of {layer} on {context.host.name}"
     explanation = "the current files are saved first: --undo restores them"
-    return data_task(context.member, argv, description, explanation, f"restored of {layer}", asked, aside=False)
+    return data_task(
+        context.member, argv, description, explanation, f"restored of {layer}", requested_at, aside=False
+    )

@@ -3,7 +3,7 @@
 import json
 
 from holdfast.model.component import Context, Declaration, Need, Peer
-from holdfast.model.folders import application_uid, applications_using, mount_point, shared
+from holdfast.model.folders import application_uid, applications_using, mount_point, shared_folder_paths
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
 from holdfast.model.programs import LIBRARY, digest, package
 from holdfast.model.site_state import REPORTS
@@ -35,7 +35,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    identity_name, mirror_settings = f"pki/{PURPOSE}/{context.host.name}", settings(context)
+    identity_name, mirror_settings = f"pki/{PURPOSE}/{context.host.name}", build_mirror_settings(context)
     programs = package(__package__, PACKAGE)
     identity = f"{value(f'{identity_name}.crt')}\n{value(f'{identity_name}.key')}\n"
     values = mirror_settings | {"folder": FOLDER, "library": LIBRARY, "name": PACKAGE, "digest": digest(programs)}
@@ -45,18 +45,22 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("socat", SERVER),
         Directory(FOLDER, mode=0o700),
         *programs,
-        _unit_file(SERVER, f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt")),
+        _file_restarting_unit(SERVER, f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt")),
         File(f"{FOLDER}/host.pem", identity, mode=0o600, unit=SERVER, effect=Effect.RESTART, sensitive=True),
         File(f"{FOLDER}/rsyncd.conf", render(__package__, "rsyncd.conf.j2", **values)),
-        _unit_file(MIRROR, f"{FOLDER}/settings.json", json.dumps(mirror_settings, indent=1) + "\n"),
-        _unit_file(SERVER, f"/etc/systemd/system/{SERVER}", render(__package__, "server.service.j2", **values)),
-        _unit_file(MIRROR, f"/etc/systemd/system/{MIRROR}", render(__package__, "mirror.service.j2", **values)),
+        _file_restarting_unit(MIRROR, f"{FOLDER}/settings.json", json.dumps(mirror_settings, indent=1) + "\n"),
+        _file_restarting_unit(
+            SERVER, f"/etc/systemd/system/{SERVER}", render(__package__, "server.service.j2", **values)
+        ),
+        _file_restarting_unit(
+            MIRROR, f"/etc/systemd/system/{MIRROR}", render(__package__, "mirror.service.j2", **values)
+        ),
         Unit(SERVER),
         Unit(MIRROR),
     )
 
 
-def settings(context: Context) -> dict[str, object]:
+def build_mirror_settings(context: Context) -> dict[str, object]:
     """Return the fields of `MirrorSettings` in `service/copying.py`."""
     spec, layer = context.spec, context.layer
     assert spec.other
@@ -69,7 +73,7 @@ def settings(context: Context) -> dict[str, object]:
         "owners": {
             path.rpartition("/")[2]: application_uid(site)
             for site in applications_using(spec, layer)
-            for path in shared(spec, site).values()
+            for path in shared_folder_paths(spec, site).values()
         },
         "far": {name: spec.host(name).address for name in spec.other.layers[layer.name].hosts},
         "port": PORT,
@@ -86,5 +90,5 @@ def _shared_folder(context: Context) -> SharedFolderTerms:
     return context.bound(SharedFolderTerms)[0].offer.terms
 
 
-def _unit_file(unit: str, path: str, content: str) -> File:
+def _file_restarting_unit(unit: str, path: str, content: str) -> File:
     return File(path, content, unit=unit, effect=Effect.RESTART)

@@ -9,9 +9,9 @@ from holdfast.model.site_state import SiteView
 from holdfast.model.warnings import Code
 
 # A heartbeat is written, read and passed on once a second each; a longer delay is lag.
-READY_S = 10.0
+MAX_LAG_S = 10.0
 # Files are copied in passes, and a pass may examine all of them.
-FILES_READY_S = 600.0
+MAX_FILES_LAG_S = 600.0
 Layers = Mapping[str, Sequence[str]]
 
 
@@ -71,7 +71,7 @@ def _transaction_facts(view: SiteView, near: Layers) -> Iterator[tuple[str, str]
 
 def _not_ready_reasons(view: SiteView, standby: Layers, files: Sequence[str]) -> Iterator[str]:
     for layer, hosts in standby.items():
-        reports, ready_s = view.reports(layer, hosts), FILES_READY_S if layer in files else READY_S
+        reports, ready_s = view.reports(layer, hosts), MAX_FILES_LAG_S if layer in files else MAX_LAG_S
         for host in hosts:
             if host not in reports:
                 yield f"no report from {layer} on {host}"

@@ -6,29 +6,29 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from holdfast.components.app.build import account
 from holdfast.components.app.build import build as build_application
+from holdfast.components.app.build import database_account
 from holdfast.components.app.build import declare as declare_application
-from holdfast.components.app.environment import AUTHORITY
+from holdfast.components.app.environment import CA_FILE
 from holdfast.components.app.php import php_command
 from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
 from holdfast.components.app.spec import (
     NO_DATABASE,
     AppOptions,
     Worker,
+    app_data_dir,
     app_name,
-    directory,
+    app_unit,
     environment_file,
-    home,
-    state,
-    unit,
+    install_dir,
+    working_dir,
 )
 from holdfast.components.app.units import SANDBOX
 from holdfast.components.app.workers import per_host_workers
-from holdfast.components.staging.names import Names
+from holdfast.components.staging.names import StagingNames
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.domains import is_wildcard
-from holdfast.model.folders import shared
+from holdfast.model.folders import shared_folder_paths
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, User, systemd_drop_in, value
 from holdfast.model.spec import NO_CACHE, Host, Layer, Spec
 from holdfast.model.sql import SqlTerms
@@ -56,9 +56,12 @@ def find_obstacle(spec: Spec, site: Layer) -> str:
         "staging needs a layer edge": not spec.of_kind("edge"),
         f"staging needs a source directory, and {site.name} is a package or a container": options.image
         or not options.source,
-        f"the copy would be called {Names(site).member}, which is the name of a layer": Names(site).member
+        f"the copy would be called {StagingNames(site).member}, which is the name of a layer": StagingNames(
+            site
+        ).member
         in spec.layers,
-        f"the copy's user {Names(site).user} would have more than 32 characters": len(Names(site).user) > 32,
+        f"the copy's user {StagingNames(site).user} would have more than 32 characters": len(StagingNames(site).user)
+        > 32,
     }
     return next((reason for reason, applies in reasons.items() if applies), "")
 
@@ -67,7 +70,7 @@ def production_domains(spec: Spec, site: Layer) -> tuple[str, ...]:
     """Return the domains or addresses under which visitors reach production, the longest first."""
     domains = [domain for domain in AppOptions.of(site).domains if not is_wildcard(domain)]
     edges = (spec.host(host).external_address for host in spec.hosts_of("edge"))
-    return tuple(sorted(domains or [spec.entry.visited_as or next(edges)], key=len, reverse=True))
+    return tuple(sorted(domains or [spec.entry.visitor_host_header or next(edges)], key=len, reverse=True))
 
 
 def _domain(spec: Spec, site: Layer) -> str:
@@ -80,7 +83,7 @@ def _has_database(spec: Spec, site: Layer) -> bool:
 
 def staging_layer(spec: Spec, site: Layer) -> Layer:
     """Return the copy as a layer. It inherits no job, cache, shared folder or user-supplied secret."""
-    names, original = Names(site), AppOptions.of(site)
+    names, original = StagingNames(site), AppOptions.of(site)
     layer = replace(site, name=names.layer, hosts=place(spec, site), owner=site.name)
     production = re.compile(rf"(?<![\w.@-])({'|'.join(map(re.escape, production_domains(spec, site)))})(?![\w.-])")
     environment = {name: production.sub(_domain(spec, site), text) for name, text in original.environment.items()}
@@ -89,7 +92,7 @@ def staging_layer(spec: Spec, site: Layer) -> Layer:
     )
     options = AppOptions.model_construct(
         command=f"{names.program('serve')} {original.command or php_command(layer)}",
-        php=original.php and posixpath.normpath(f"{directory(site)}/{original.php}"),
+        php=original.php and posixpath.normpath(f"{working_dir(site)}/{original.php}"),
         port=names.port,
         environment=environment | ({"PHP_CHILDREN": str(PHP_CHILDREN)} if original.php else {}),
         # These get new values: with production's, an intruder in the copy could forge production's cookies.
@@ -103,17 +106,17 @@ def staging_layer(spec: Spec, site: Layer) -> Layer:
     return replace(layer, options=options)
 
 
-def _database_arguments(names: Names) -> str:
+def _database_arguments(names: StagingNames) -> str:
     return f"{names.folder}/database {names.database_port} {names.folder}/tls"
 
 
 def declare(spec: Spec, site: Layer, host: Host) -> Declaration:
     """Offer the copy to the edge. It needs only the terms of production's database, which the firewall blocks."""
-    names, declared = Names(site), declare_application(spec, staging_layer(spec, site), host)
+    names, declared = StagingNames(site), declare_application(spec, staging_layer(spec, site), host)
     terms = StagingTerms(_domain(spec, site), names.password, production_domains(spec, site))
     return replace(
         declared,
-        offers=(Offer(terms, names.port, trusting=True),),
+        offers=(Offer(terms, names.port, unauthenticated=True),),
         needs=(*declared.needs, Need("sql", AppOptions.of(site).database, optional=True, flow=False)),
         ports=(names.database_port,),
         untrusted=tuple(replace(entry, user=_without_fixed_uid(entry.user)) for entry in declared.untrusted),
@@ -127,9 +130,9 @@ def _without_fixed_uid(user: User) -> User:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of the copy. Its units run from the start, and wait for `holdfast staging create`."""
-    site, names, app_context = context.layer, Names(context.layer), _as_application(context)
-    properties, web_unit = _unit_properties(site, app_context.layer), unit(app_context.layer)
-    variables = {"names": names, "current": directory(site), "installed": DEPENDENCY_BIN_DIRS}
+    site, names, app_context = context.layer, StagingNames(context.layer), _as_application(context)
+    properties, web_unit = _unit_properties(site, app_context.layer), app_unit(app_context.layer)
+    variables = {"names": names, "current": working_dir(site), "installed": DEPENDENCY_BIN_DIRS}
     serve = render(__package__, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT, **variables)
     run = render(
         __package__,
@@ -156,13 +159,13 @@ def build(context: Context) -> tuple[Part, ...]:
 
 def _as_application(context: Context) -> Context:
     """Return the copy's context as an application, with its database bound to the copy's own server."""
-    names = Names(context.layer)
+    names = StagingNames(context.layer)
     port = names.database_port
     bindings = [binding for binding in context.bindings if not isinstance(binding.offer.terms, SqlTerms)]
     for binding in context.bound(SqlTerms)[:1]:
         terms = replace(binding.offer.terms, secrets=f"{names.secrets}database", stand_in=None)
         # Keep production's account name, because views and triggers name their owner.
-        need = replace(binding.need, account=account(context.layer))
+        need = replace(binding.need, account=database_account(context.layer))
         bindings.append(replace(binding, offer=Offer(terms, port), need=need))
         route = Offer(LocalSqlTerms(port, (port, port)), port)
         bindings.append(Binding(binding.client, binding.client, context.host, route, need))
@@ -177,17 +180,17 @@ def _as_application(context: Context) -> Context:
 
 def _unit_properties(site: Layer, copy: Layer) -> tuple[str, ...]:
     """Return unit settings that mount the copy's files at production's paths, which settings and programs use."""
-    folder = Names(site).folder
+    folder = StagingNames(site).folder
     return (
-        f"TemporaryFileSystem={home(site)}:ro",
-        f"BindPaths={folder}/code:{directory(site)} {state(copy)}:{state(site)}",
-        f"BindReadOnlyPaths=-{home(site)}/dependencies -{folder}/tls.crt:{AUTHORITY}",
+        f"TemporaryFileSystem={install_dir(site)}:ro",
+        f"BindPaths={folder}/code:{working_dir(site)} {app_data_dir(copy)}:{app_data_dir(site)}",
+        f"BindReadOnlyPaths=-{install_dir(site)}/dependencies -{folder}/tls.crt:{CA_FILE}",
         f"ReadWritePaths={folder}/database",
         *LIMITS,
     )
 
 
-def _database_parts(app_context: Context, names: Names) -> Iterator[Part]:
+def _database_parts(app_context: Context, names: StagingNames) -> Iterator[Part]:
     for binding in app_context.bound(SqlTerms):
         secret = binding.offer.terms.secret(binding.need.account)
         yield Package("openssl")
@@ -197,8 +200,12 @@ def _database_parts(app_context: Context, names: Names) -> Iterator[Part]:
 
 
 def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
-    names = Names(context.layer)
-    variables = {"names": names, "domain": _domain(context.spec, context.layer), "current": directory(context.layer)}
+    names = StagingNames(context.layer)
+    variables = {
+        "names": names,
+        "domain": _domain(context.spec, context.layer),
+        "current": working_dir(context.layer),
+    }
     ini = render(__package__, "staging.ini.j2", **variables)
     yield File(names.setting("php/staging.ini"), ini, unit=web_unit, effect=Effect.RESTART)
     for name in ("prepend.php", "update.php"):
@@ -206,9 +213,9 @@ def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
 
 
 def _settings(context: Context, copy: Layer) -> str:
-    site, names, options = context.layer, Names(context.layer), AppOptions.of(context.layer)
-    shared_paths = shared(context.spec, site)
-    load = (names.program("database"), "load", f"{names.folder}/database", account(site))
+    site, names, options = context.layer, StagingNames(context.layer), AppOptions.of(context.layer)
+    shared_paths = shared_folder_paths(context.spec, site)
+    load = (names.program("database"), "load", f"{names.folder}/database", database_account(site))
     has_database = _has_database(context.spec, site)
     listens = [(context.host.address, names.port)]
     if has_database:
@@ -216,12 +223,14 @@ def _settings(context: Context, copy: Layer) -> str:
     settings = {
         "user": names.user,
         "folder": names.folder,
-        "state": state(copy),
-        "units": [unit(copy), *per_host_workers(copy)],
+        "state": app_data_dir(copy),
+        "units": [app_unit(copy), *per_host_workers(copy)],
         "listens": listens,
         "original": app_name(site),
-        "release": directory(site),
-        "files": {folder: shared_paths.get(folder, f"{state(site)}/{folder}") for folder in sorted(options.files)},
+        "release": working_dir(site),
+        "files": {
+            folder: shared_paths.get(folder, f"{app_data_dir(site)}/{folder}") for folder in sorted(options.files)
+        },
         "files_in_code": bool(options.php),
         "load": (*load, names.setting("database-password")) if has_database else (),
     }
@@ -230,4 +239,4 @@ def _settings(context: Context, copy: Layer) -> str:
 
 def command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command that runs ``argv`` with the copy's files, environment and user."""
-    return (Names(context.layer).program("command"), *argv)
+    return (StagingNames(context.layer).program("command"), *argv)

@@ -7,11 +7,11 @@ from holdfast.model.spec import Layer
 
 ROOT = "/var/lib/holdfast-staging"
 # Each copy uses one pair of ports from this range, chosen by a hash of its application's name.
-FIRST_PORT, PAIRS = 18000, 500
+FIRST_PORT, PORT_PAIRS = 18000, 500
 
 
 @dataclass(frozen=True, slots=True)
-class Names:
+class StagingNames:
     """The names of one application's staging copy."""
 
     site: Layer
@@ -44,7 +44,7 @@ class Names:
     @property
     def port(self) -> int:
         """The port of the copy's application."""
-        return FIRST_PORT + 2 * self.site.number_below(PAIRS)
+        return FIRST_PORT + 2 * self.site.name_hash(PORT_PAIRS)
 
     @property
     def database_port(self) -> int:

@@ -3,7 +3,7 @@
 from datetime import datetime
 
 from holdfast.components.app.spec import AppOptions
-from holdfast.components.staging.names import ROOT, Names
+from holdfast.components.staging.names import ROOT, StagingNames
 from holdfast.model.backup_tasks import data_task
 from holdfast.model.component import Context
 from holdfast.model.spec import Layer
@@ -28,7 +28,7 @@ def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -
     reason = "the database comes from the backups; the files of production are only read"
     return data_task(
         context.member,
-        Names(context.layer).tool("fill", *dump),
+        StagingNames(context.layer).tool("fill", *dump),
         description,
         reason,
         "made",
@@ -39,13 +39,13 @@ def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -
 
 def halt_command(site: Layer) -> tuple[str, ...]:
     """Return the command that stops a copy's programs, if the host has a copy. Its units remain and wait."""
-    names = Names(site)
+    names = StagingNames(site)
     return ("sh", "-c", '[ ! -e "$0" ] || { rm "$0" && systemctl try-restart "$1"; }', names.made, names.user)
 
 
 def purge_command(site: Layer) -> tuple[str, ...]:
     """Return the command that removes a copy's leftovers from a host once it has left the design."""
-    names = Names(site)
+    names = StagingNames(site)
     return (
         "bash",
         "-c",
@@ -62,4 +62,4 @@ def purge_command(site: Layer) -> tuple[str, ...]:
 def update_command(site: Layer, plugins: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command that updates the copy's WordPress or installs ``plugins``; empty without PHP."""
     document_root = AppOptions.of(site).php
-    return ("php", Names(site).setting("update.php"), document_root, *plugins) if document_root else ()
+    return ("php", StagingNames(site).setting("update.php"), document_root, *plugins) if document_root else ()

@@ -40,13 +40,13 @@ def build(context: Context) -> tuple[Part, ...]:
     )
 
 
-def unit_for(server: str) -> str:
+def sender_unit(server: str) -> str:
     """Return the unit that sends lines to a host."""
     return f"{NAME}-{server}.service"
 
 
 def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
-    server_name, terms, unit = server.host.name, server.offer.terms, unit_for(server.host.name)
+    server_name, terms, unit = server.host.name, server.offer.terms, sender_unit(server.host.name)
     config = f"{FOLDER}/{server_name}.conf"
     text = render(
         __package__,

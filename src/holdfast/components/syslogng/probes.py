@@ -1,6 +1,6 @@
 """Probe whether a host's log lines reach every log server."""
 
-from holdfast.components.syslogng.build import NAME, unit_for
+from holdfast.components.syslogng.build import NAME, sender_unit
 from holdfast.components.syslogng.readings import read_statistics
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
@@ -19,4 +19,4 @@ done
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the statistics of every sender."""
     servers = [binding.host.name for binding in context.bound(LogStoreTerms)]
-    return (Probe("senders", shell_argv(STATISTICS, *servers), read_statistics, tuple(map(unit_for, servers))),)
+    return (Probe("senders", shell_argv(STATISTICS, *servers), read_statistics, tuple(map(sender_unit, servers))),)

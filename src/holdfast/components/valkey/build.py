@@ -3,7 +3,7 @@
 import json
 from dataclasses import replace
 
-from holdfast.components.valkey.names import Names, names_of
+from holdfast.components.valkey.names import CacheNames, names_of
 from holdfast.components.valkey.spec import ValkeyOptions, min_replicas, quorum, sentinel_hosts
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.damaged_data import PROGRAM
@@ -37,7 +37,7 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     return Declaration(offers, peers=peers)
 
 
-def _cache_terms(names: Names) -> CacheTerms:
+def _cache_terms(names: CacheNames) -> CacheTerms:
     # Deleting a missing key changes nothing, but succeeds only on a primary that accepts writes:
     # a replica refuses, and so does a primary that was cut off or replaced and has no replica left.
     # QUIT is sent along, so that a refusal ends the connection at once and not at the checker's timeout.
@@ -51,7 +51,7 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         *(Secret(names.secret(user)) for user in USERS),
         Package("valkey-tools"),
-        File(names.facts, _render_facts(context), mode=0o600, sensitive=True),
+        File(names.settings_file, _render_settings(context), mode=0o600, sensitive=True),
         *_program_parts(context),
         launcher("cache-tool", f"{PACKAGE}."),
         File(names.script("probe"), _render_probe_script(context), mode=0o755),
@@ -72,7 +72,7 @@ def _program_parts(context: Context) -> tuple[Part, ...]:
     return tuple(replace(part, early=True) if isinstance(part, File) else part for part in parts)
 
 
-def _flush_parts(names: Names) -> tuple[Part, ...]:
+def _flush_parts(names: CacheNames) -> tuple[Part, ...]:
     """Return the units that empty the cache when its site becomes the standby."""
     unit, values = f"flush-{names.group}", {"standby": STANDBY, "command": names.program("flush")}
     texts = {kind: render(__package__, f"flush.{kind}.j2", **values) for kind in ("service", "path")}
@@ -92,7 +92,7 @@ def switchover(context: Context, to_host: str) -> Task:
     )
 
 
-def _render_facts(context: Context) -> str:
+def _render_settings(context: Context) -> str:
     """Return the JSON settings of the cache's programs. `service/cache.py` explains the keys."""
     names, options = names_of(context.layer), ValkeyOptions.of(context.layer)
     auto_sized_hosts = [context.spec.host(name) for name in context.layer.hosts if options.memory_percent(name)]
@@ -188,7 +188,8 @@ def _sentinel_parts(context: Context) -> tuple[Part, ...]:
 def _template_variables(context: Context) -> dict[str, object]:
     names, rotation = names_of(context.layer), context.spec.rotation
     accepted = {
-        user: " ".join(f">{password}" for password in rotation.accepted(names.secret(user))) for user in USERS
+        user: " ".join(f">{password}" for password in rotation.accepted_passwords(names.secret(user)))
+        for user in USERS
     }
     passwords = {user: value(names.secret(user)) for user in USERS}
     return {"names": names, "password": passwords, "accepted": accepted, "check_key": CHECK_KEY}

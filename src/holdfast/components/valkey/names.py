@@ -8,16 +8,16 @@ from holdfast.model.spec import Layer
 # Starts one of the programs that all caches of a host share.
 TOOL = f"{LIBRARY}/cache-tool"
 # A cache with a custom name uses one pair of ports from this range, chosen by a hash of the name.
-FIRST_PORT, PAIRS = 10000, 5000
+FIRST_PORT, PORT_PAIRS = 10000, 5000
 
 
 @dataclass(frozen=True, slots=True)
-class Names:
+class CacheNames:
     """The names of one cache, the same on all of its hosts.
 
     ``group``: the cache's name in the sentinels. ``folder``: its configuration. ``state``: the engines' data.
-    ``facts``: the settings file of its programs. That holds the operator's password, so it is outside ``folder``,
-    which the engine's user may write to. ``library``: its scripts' folder. ``secrets``: its secret names' prefix.
+    ``settings_file``: the settings file of its programs. That holds the operator's password, so it is outside ``folder``,
+    which the engine's user may write to. ``library``: its scripts' folder. ``secret_prefix``: its secret names' prefix.
     """
 
     group: str
@@ -27,10 +27,10 @@ class Names:
     sentinel: str
     folder: str
     state: str
-    facts: str
+    settings_file: str
     probe_password: str
     library: str
-    secrets: str
+    secret_prefix: str
 
     @property
     def sentinel_settings(self) -> str:
@@ -53,20 +53,20 @@ class Names:
 
     def program(self, name: str) -> tuple[str, ...]:
         """Return the command line that runs a shared program for this cache, without further arguments."""
-        return (TOOL, name, self.facts)
+        return (TOOL, name, self.settings_file)
 
     def secret(self, user: str) -> str:
         """Return the name of a user's password."""
-        return f"{self.secrets}/{user}"
+        return f"{self.secret_prefix}/{user}"
 
 
-def names_of(layer: Layer) -> Names:
+def names_of(layer: Layer) -> CacheNames:
     """Return the names of a cache layer."""
     name = layer.name
     if name in ("", layer.kind):
         return DEFAULT_NAMES
-    port = FIRST_PORT + 2 * layer.number_below(PAIRS)
-    return Names(
+    port = FIRST_PORT + 2 * layer.name_hash(PORT_PAIRS)
+    return CacheNames(
         group=name,
         port=port,
         sentinel_port=port + 1,
@@ -75,15 +75,15 @@ def names_of(layer: Layer) -> Names:
         sentinel=f"valkey-sentinel@{name}.service",
         folder=f"/etc/valkey/{name}",
         state=f"/var/lib/valkey-{name}",
-        facts=f"/etc/holdfast/cache-{name}.json",
+        settings_file=f"/etc/holdfast/cache-{name}.json",
         probe_password=f"/etc/holdfast/cache-{name}-probe.env",
         library=f"{LIBRARY}/cache-{name}",
-        secrets=f"cache-{name}",
+        secret_prefix=f"cache-{name}",
     )
 
 
 # The names of the layer that is simply called "cache".
-DEFAULT_NAMES = Names(
+DEFAULT_NAMES = CacheNames(
     group="cache",
     port=6379,
     sentinel_port=26379,
@@ -91,8 +91,8 @@ DEFAULT_NAMES = Names(
     sentinel="valkey-sentinel.service",
     folder="/etc/valkey",
     state="/var/lib/valkey",
-    facts="/etc/holdfast/cache.json",
+    settings_file="/etc/holdfast/cache.json",
     probe_password="/etc/holdfast/cache-probe.env",  # noqa: S106 (its file)
     library=LIBRARY,
-    secrets="cache",
+    secret_prefix="cache",
 )

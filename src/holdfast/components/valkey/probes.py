@@ -7,18 +7,18 @@ from holdfast.components.valkey.readings import PRIMARY, read_sentinel, read_sen
 from holdfast.components.valkey.spec import sentinel_hosts
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import REQUEST_S, Held, Probe, Reading, State, Watch
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, State, Watch, WatchSample
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probes for this host's server and sentinel, if it runs them."""
     host_name, names = context.host.name, names_of(context.layer)
     script = names.script("probe")
-    server = Probe("server", (script, "server"), read_server, (names.server,), REQUEST_S)
+    server = Probe("server", (script, "server"), read_server, (names.server,), LOCAL_REQUEST_TIMEOUT_S)
     keeps_data = host_name in context.layer.hosts
     # The member takes its role from the server, or from the sentinel on a host without data.
     reader = read_sentinel if keeps_data else read_sentinel_only
-    sentinel = Probe("sentinel", (script, "sentinel"), reader, (names.sentinel,), REQUEST_S)
+    sentinel = Probe("sentinel", (script, "sentinel"), reader, (names.sentinel,), LOCAL_REQUEST_TIMEOUT_S)
     return (
         *((server,) if keeps_data else ()),
         *((sentinel,) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
@@ -44,12 +44,12 @@ def _cache_name(context: Context) -> str:
     return context.layer.name or DEFAULT_NAMES.group
 
 
-def read_accepts_writes(answer: str) -> Held | None:
+def read_accepts_writes(answer: str) -> WatchSample | None:
     """Parse a role and a count of good replicas. With 0 a primary refuses writes; ``-`` means it needs none."""
     role, _, good_replicas = answer.partition(" ")
     if role not in ("master", "slave") or not good_replicas:
         return None
-    return Held(role == "master" and good_replicas != "0")
+    return WatchSample(role == "master" and good_replicas != "0")
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ _UNITS = {"kb": 2**10, "mb": 2**20, "gb": 2**30}
 # An empty server takes 1 MB, its replicas and sentinels some more.
 MEMORY_MIN = "4mb"
 # The eviction policy under which a full cache may evict any key.
-ANY_KEY = "allkeys-lru"
+EVICT_ANY_KEY = "allkeys-lru"
 
 
 def _parse_bytes(memory: str) -> int:
@@ -83,7 +83,11 @@ def sentinel_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     These are the layer's data hosts. Two data hosts get a third sentinel in another zone, because two sentinels
     lose their majority when one fails. A single data host cannot fail over, so it gets none.
     """
-    return spec.spread(layer.hosts, (host.name for host in spec.hosts), SENTINELS) if len(layer.hosts) > 1 else ()
+    return (
+        spec.spread_over_zones(layer.hosts, (host.name for host in spec.hosts), SENTINELS)
+        if len(layer.hosts) > 1
+        else ()
+    )
 
 
 def quorum(spec: Spec, layer: Layer) -> int:
@@ -108,13 +112,13 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 def _eviction_findings(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return a finding if an application has workers, but all its caches may evict keys without expiry."""
     site = spec.layers.get(layer.owner)
-    if site is None or not isinstance(site.options, SiteOptions) or not site.options.keeps_jobs:
+    if site is None or not isinstance(site.options, SiteOptions) or not site.options.queues_jobs:
         return ()
-    if any(ValkeyOptions.of(cache).eviction != ANY_KEY for cache in spec.caches_of(site)):
+    if any(ValkeyOptions.of(cache).eviction != EVICT_ANY_KEY for cache in spec.caches_of(site)):
         return ()
-    description = f"{layer.written} may evict any key when it is full, including jobs queued for {site.name}"
+    description = f"{layer.name_in_file} may evict any key when it is full, including jobs queued for {site.name}"
     remedy = "keep jobs in the database, or in a cache of their own: queue: {kind: cache, eviction: noeviction}"
-    return (Finding(description, f"layers.{layer.written}.eviction", remedy),)
+    return (Finding(description, f"layers.{layer.name_in_file}.eviction", remedy),)
 
 
 def _redundancy_findings(spec: Spec, layer: Layer) -> Iterator[Finding]:
@@ -143,12 +147,12 @@ def _cache_outage(seconds: float, description: str, lost: str = "") -> Outage:
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that a loss of members causes, given the sentinels' quorum rules."""
     spec, layer = context.spec, context.layer
-    data_hosts = loss.left & set(layer.hosts)
+    data_hosts = loss.surviving_hosts & set(layer.hosts)
     if not data_hosts:
         return _cache_outage(UNTIL_REPAIRED, "the cache is down", "all its entries")
     if len(data_hosts) == len(layer.hosts) == 1:
         return NO_OUTAGE
-    if len(loss.left & set(sentinel_hosts(spec, layer))) < quorum(spec, layer):
+    if len(loss.surviving_hosts & set(sentinel_hosts(spec, layer))) < quorum(spec, layer):
         return _cache_outage(UNTIL_REPAIRED, "the cache has no quorum and refuses writes", "its newest entries")
     if len(data_hosts) <= min_replicas(layer):
         return _cache_outage(UNTIL_REPAIRED, "the cache has no replica and refuses writes", "its newest entries")

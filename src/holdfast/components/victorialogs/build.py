@@ -16,8 +16,8 @@ from holdfast.model.terms import KeptFilesTerms, LogStoreTerms
 PORT = 9428
 NAME = "victorialogs"
 FOLDER = f"/etc/{NAME}"
-SERVER, UPKEEP = f"{LIBRARY}/victoria-logs", f"{LIBRARY}/{NAME}-upkeep"
-UNIT, TIMER, UPKEEP_UNIT = f"{NAME}.service", f"{NAME}-upkeep.timer", f"{NAME}-upkeep.service"
+SERVER, MAINTENANCE_PROGRAM = f"{LIBRARY}/victoria-logs", f"{LIBRARY}/{NAME}-upkeep"
+UNIT, TIMER, MAINTENANCE_UNIT = f"{NAME}.service", f"{NAME}-upkeep.timer", f"{NAME}-upkeep.service"
 # One file for each hour.
 ARCHIVE = f"/var/lib/{NAME}-archive"
 # Each day has a folder of its own.
@@ -60,7 +60,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File.private(f"{FOLDER}/curl", curl, NAME),
         Step("VictoriaLogs", ("sh", "-c", script), ("sh", "-c", check_script), timeout_s=BUILD_TIMEOUT_S, ahead=True),
         *running_unit(UNIT, _render_unit(context)),
-        *_upkeep_parts(context),
+        *_maintenance_parts(context),
     )
 
 
@@ -81,10 +81,10 @@ def _render_unit(context: Context) -> str:
     )
 
 
-def _upkeep_parts(context: Context) -> Iterable[Part]:
+def _maintenance_parts(context: Context) -> Iterable[Part]:
     """Yield the parts of the timer that fetches missing lines from the other server and archives them."""
     options, stores = LogsOptions.of(context.layer), context.bound(LogStoreTerms)
-    quota_bytes = options.room_gb * 10**9
+    quota_bytes = options.quota_gb * 10**9
     archive = {"folder": ARCHIVE, "days": int(options.archive.removesuffix("d")), "room_bytes": quota_bytes}
     settings = {
         "own": f"{context.host.name}:{PORT}",
@@ -94,9 +94,11 @@ def _upkeep_parts(context: Context) -> Iterable[Part]:
     yield Package("python3")
     yield Directory(ARCHIVE, NAME, NAME, 0o700)
     yield File(f"{FOLDER}/upkeep.json", json.dumps(settings, indent=1) + "\n")
-    yield File(UPKEEP, program_source(__package__, "upkeep"), mode=0o755)
-    service = render(__package__, "upkeep.service.j2", program=UPKEEP, name=NAME, folder=FOLDER, lock=ARCHIVE)
-    yield File(f"/etc/systemd/system/{UPKEEP_UNIT}", service)
+    yield File(MAINTENANCE_PROGRAM, program_source(__package__, "upkeep"), mode=0o755)
+    service = render(
+        __package__, "upkeep.service.j2", program=MAINTENANCE_PROGRAM, name=NAME, folder=FOLDER, lock=ARCHIVE
+    )
+    yield File(f"/etc/systemd/system/{MAINTENANCE_UNIT}", service)
     timer = render(__package__, "upkeep.timer.j2")
     yield from running_unit(TIMER, timer)
 

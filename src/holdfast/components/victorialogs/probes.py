@@ -4,11 +4,14 @@ from holdfast.components.victorialogs.build import FOLDER, PARTITIONS, PORT, UNI
 from holdfast.components.victorialogs.readings import read_metrics
 from holdfast.model.component import Context
 from holdfast.model.damaged_data import quarantine_probe
-from holdfast.model.probes import REQUEST_S, Probe
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probes for the server's metrics and for damaged data that was put aside."""
     url = f"https://{context.host.name}:{PORT}/metrics"
     argv = ("curl", "--config", f"{FOLDER}/curl", url)
-    return (Probe("metrics", argv, read_metrics, (UNIT,), REQUEST_S), quarantine_probe(PARTITIONS, UNIT))
+    return (
+        Probe("metrics", argv, read_metrics, (UNIT,), LOCAL_REQUEST_TIMEOUT_S),
+        quarantine_probe(PARTITIONS, UNIT),
+    )

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from holdfast.components.victorialogs.build import FOLDER, PORT
 from holdfast.model.component import Context
 from holdfast.model.logs import LEVELS, LogLine, LogQuery, LogSearch
-from holdfast.model.probes import object_in
+from holdfast.model.probes import parse_json_object
 
 LEAST_SEVERE_LEVEL = len(LEVELS) - 1
 
@@ -18,7 +18,7 @@ def log_search(context: Context) -> LogSearch:
     argv = ("curl", "--config", f"{FOLDER}/curl", f"https://{context.host.name}:{PORT}/select/logsql/query")
 
     def search(query: LogQuery) -> tuple[str, ...]:
-        return (*argv, "--data", f"limit={query.most}", "--data-urlencode", f"query={to_logsql(query)}")
+        return (*argv, "--data", f"limit={query.limit}", "--data-urlencode", f"query={to_logsql(query)}")
 
     return LogSearch(search, read_lines)
 
@@ -54,7 +54,7 @@ def read_lines(text: str) -> tuple[LogLine, ...]:
 
 
 def _parse_line(text: str) -> LogLine:
-    record = object_in(text)
+    record = parse_json_object(text)
     if "_time" not in record:
         raise ValueError(text)
     return LogLine(

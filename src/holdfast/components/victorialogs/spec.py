@@ -12,7 +12,7 @@ from holdfast.model.storage import Days
 
 LINE_BYTES = 50
 # A rule of thumb: even a quiet server writes a line a second.
-QUIET_LINES_A_DAY = 86_400
+QUIET_LINES_PER_DAY = 86_400
 
 DiskQuota = Annotated[str, PlainValidator(size_validator("10gb", ("gb", "tb"))), size_schema("gb", "tb")]
 
@@ -31,23 +31,23 @@ class LogsOptions(Options):
     )
 
     @property
-    def room_gb(self) -> int:
+    def quota_gb(self) -> int:
         """The disk quota in GB."""
         return int(self.room[:-2]) * (1000 if self.room.endswith("tb") else 1)
 
     @property
-    def lines_a_day(self) -> int:
+    def max_lines_per_day(self) -> int:
         """The number of lines per day that fit in the quota if all are retained for `keep`."""
-        return self.room_gb * 10**9 // LINE_BYTES // int(self.keep[:-1])
+        return self.quota_gb * 10**9 // LINE_BYTES // int(self.keep[:-1])
 
     def hosts_with_files(self, spec: Spec, hosts: tuple[str, ...]) -> tuple[str, ...]:
         """Return the log servers, each of which has an archive of finished hours."""
-        return spec.pair(hosts) if hosts else ()
+        return spec.choose_pair(hosts) if hosts else ()
 
 
 def servers(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the two hosts that each store all log lines."""
-    return spec.pair(layer.hosts) if layer.hosts else ()
+    return spec.choose_pair(layer.hosts) if layer.hosts else ()
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
@@ -56,6 +56,6 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         description = f"all log lines are lost with host {layer.hosts[0]}"
         yield Finding(description, f"layers.{layer.name}.hosts", "name two hosts", severity=Severity.LOW)
     options = LogsOptions.of(layer)
-    if layer.hosts and (lines := options.lines_a_day) < QUIET_LINES_A_DAY * len(spec.hosts):
+    if layer.hosts and (lines := options.max_lines_per_day) < QUIET_LINES_PER_DAY * len(spec.hosts):
         description = f"logs will be deleted before {options.keep}: {options.room} hold only {lines:,} lines a day"
         yield Finding(description, f"layers.{layer.name}.room", "raise room: a million lines a day take 18 GB a year")

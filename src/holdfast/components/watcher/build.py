@@ -15,20 +15,20 @@ from holdfast.model.terms import DcsTerms
 # The name of the Python package on the servers.
 PACKAGE = "holdfast_watch"
 # The watcher of a database with a custom name uses a port from this range, chosen by a hash of the name.
-FIRST_PORT, PORTS = 7400, 200
+FIRST_PORT, PORT_COUNT = 7400, 200
 
 
 @dataclass(frozen=True, slots=True)
-class Names:
-    """The names of one database's watcher. ``own`` is their suffix: "" for the default layer, else "-NAME"."""
+class WatcherNames:
+    """The names of one database's watcher. ``suffix`` is their suffix: "" for the default layer, else "-NAME"."""
 
-    own: str
+    suffix: str
     port: int
 
     @property
     def service(self) -> str:
         """The name of the unit, and of the folders in which the service keeps its state."""
-        return f"holdfast-watch{self.own}"
+        return f"holdfast-watch{self.suffix}"
 
     @property
     def unit(self) -> str:
@@ -38,25 +38,25 @@ class Names:
     @property
     def settings(self) -> str:
         """The path of the settings file."""
-        return f"/etc/holdfast/watch{self.own}.json"
+        return f"/etc/holdfast/watch{self.suffix}.json"
 
     @property
     def tls(self) -> str:
         """The folder of the watcher's certificates."""
-        return f"/etc/holdfast/watch-tls{self.own}"
+        return f"/etc/holdfast/watch-tls{self.suffix}"
 
     @property
     def tables(self) -> dict[str, str]:
         """The names of the nftables tables, by purpose."""
-        suffix = self.own.replace("-", "_")
+        suffix = self.suffix.replace("-", "_")
         return {name: f"holdfast_{name}{suffix}" for name in ("fence", "self_fence", "local_dcs")}
 
 
-def names_of(layer: Layer) -> Names:
+def names_of(layer: Layer) -> WatcherNames:
     """Return the names of a database layer's watcher."""
     if layer.name == layer.kind:
-        return Names("", 7901)
-    return Names(f"-{layer.name}", FIRST_PORT + layer.number_below(PORTS))
+        return WatcherNames("", 7901)
+    return WatcherNames(f"-{layer.name}", FIRST_PORT + layer.name_hash(PORT_COUNT))
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -107,7 +107,7 @@ def lift_fence_command(context: Context, host: Host) -> tuple[str, ...]:
     return ("sh", "-c", script, "-", "/usr/sbin/nft", names_of(context.layer).tables["fence"], host.address)
 
 
-def _certificates(names: Names, host: str) -> Iterable[File]:
+def _certificates(names: WatcherNames, host: str) -> Iterable[File]:
     """Yield the client certificates, keys and trusted CAs for the dcs and for the database's API."""
     for use, purpose, ca_certificate in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
         # A reload only adds trusted CAs. Removing one takes a restart.
@@ -116,12 +116,12 @@ def _certificates(names: Names, host: str) -> Iterable[File]:
         yield _certificate(names, f"{use}.key", f"pki/{purpose}/{host}.key", mode=0o600)
 
 
-def _certificate(names: Names, name: str, content: str, mode: int = 0o644) -> File:
+def _certificate(names: WatcherNames, name: str, content: str, mode: int = 0o644) -> File:
     path, text = f"{names.tls}/{name}", value(content)
     return File(path, text, mode=mode, unit=names.unit, effect=Effect.RELOAD, sensitive=mode == 0o600)
 
 
-def _restarting_file(names: Names, path: str, content: str) -> File:
+def _restarting_file(names: WatcherNames, path: str, content: str) -> File:
     # A restart is harmless: a fence stays in force, and the new process resumes where the old one stopped.
     return File(path, content, unit=names.unit, effect=Effect.RESTART)
 
@@ -138,7 +138,7 @@ def watcher_settings(context: Context) -> dict[str, object]:
         "program": digest(package(__package__, PACKAGE)),
         # With asynchronous replication, the replicas' promises cannot stop the leader from committing.
         "synchronous": context.spec.promises.durability is not Durability.PERFORMANCE,
-        "ours": f"/holdfast-watch/{context.spec.name}{names.own}/",
+        "ours": f"/holdfast-watch/{context.spec.name}{names.suffix}/",
         "tls": {
             use: {
                 "ca": f"{names.tls}/{use}-ca.crt",

@@ -12,7 +12,7 @@ SESSION_S = 180
 def read_tunnel(output: Output, port: int) -> Reading:
     """Read the tunnel's state. A silent peer is only a warning: it may be dead, which is no fault of this host."""
     if output.exit_code:
-        return Reading(State.DOWN, reason=f"the tunnel {output.silence}")
+        return Reading(State.DOWN, reason=f"the tunnel {output.no_answer_message}")
     status = json.loads(output.stdout)
     if status["differs"]:
         return Reading(State.DEGRADED, reason=status["differs"])

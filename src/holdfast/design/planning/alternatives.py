@@ -24,7 +24,7 @@ from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Costs, Size
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.size import (
-    LEAST_DISK_GB,
+    MIN_DISK_GB,
     Duties,
     backups_gb,
     estimate_load,
@@ -107,7 +107,7 @@ def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, 
     spec, names = design.spec, [host.name for host in design.spec.hosts]
     # The lab's floating address is a placeholder for the real entry point, and cluster files cannot describe DNS
     # health checks.
-    by_dns = answers.hosting is Hosting.VPS and not (spec.entry.vip or spec.entry.balanced)
+    by_dns = answers.hosting is Hosting.VPS and not (spec.entry.vip or spec.entry.is_behind_balancer)
     external_entry = by_dns or spec.entry.vip == LAB_VIP
     ignored_edges = {layer.engine for layer in spec.of_kind("edge") if by_dns}
 
@@ -115,7 +115,7 @@ def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, 
         cost = cost_of(design, Failure("", frozenset(hosts)))
         return replace(
             cost, outages={name: outage for name, outage in cost.outages.items() if name not in ignored_edges}
-        ).noticed_s
+        ).longest_impact_s
 
     longest_s = max(*map(outage_s, names), entry_failover_s(answers.hosting) if external_entry else 0)
     copies = len(spec.hosts_of("database"))
@@ -141,14 +141,16 @@ def entry_failover_s(hosting: Hosting) -> float:
     """Return how long visitors are still routed to a failed server."""
     servers = replace(lab_servers(MIN_SERVERS), vip="198.51.100.100" if hosting.provider else "")
     design = sketch_design(interpret_answers({"database": "none", "uploads": "none", "hosting": hosting}), servers)
-    return {Hosting.OWN: 0, Hosting.VPS: DNS_S}.get(hosting, cost_of(design, Failure("", frozenset("a"))).noticed_s)
+    return {Hosting.OWN: 0, Hosting.VPS: DNS_S}.get(
+        hosting, cost_of(design, Failure("", frozenset("a"))).longest_impact_s
+    )
 
 
 def _host_duties(spec: Spec) -> list[Duties]:
     """Return, for each host of one site, the kinds of layers that use its resources."""
     hosts_by_kind = {kind: spec.hosts_of(kind) for kind in ("app", "database")}
     hosts_by_kind["files"] = spec.hosts_of("files") or hosts_by_kind["app"]
-    hosts_by_kind |= {kind: spec.pair(hosts) for kind in ("logs", "metrics") if (hosts := spec.hosts_of(kind))}
+    hosts_by_kind |= {kind: spec.choose_pair(hosts) for kind in ("logs", "metrics") if (hosts := spec.hosts_of(kind))}
     hosts_by_kind["backup"] = tuple(
         repository.host for layer in spec.of_kind("backup") if layer.hosts for repository in repositories(spec, layer)
     )
@@ -159,7 +161,9 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
     """Yield the hosted alternatives that do not use Holdfast, if a server class is large enough for them."""
     load, has_database = estimate_load(answers), bool(answers.databases)
     rented = replace(answers, existing=0, hosting=Hosting.RENTED)
-    if answers.hosted and (sizes := size_servers(answers, prices, [frozenset({"app", "files", "database"})], 0)):
+    if answers.fits_web_host and (
+        sizes := size_servers(answers, prices, [frozenset({"app", "files", "database"})], 0)
+    ):
         name, costs = "managed hosting", _monthly_costs(rented, prices, sizes, 0, prices.managed)
         is_small = processors_needed(answers, load) < SHARED_PROCESSORS and load.data_gb + load.uploads_gb < SHARED_GB
         if is_small and answers.business in (Business.SITE, Business.ASSOCIATION, Business.OTHER):
@@ -187,7 +191,7 @@ def app_server_count(answers: Answers) -> int:
 
 def minimum_price(answers: Answers, prices: Prices) -> int:
     """Return the price of the smallest server, excluding the costs that later answers add."""
-    size = Size(1, "", min(prices.servers, key=lambda server: server.price), 0, Hardware(0, 0, LEAST_DISK_GB))
+    size = Size(1, "", min(prices.servers, key=lambda server: server.price), 0, Hardware(0, 0, MIN_DISK_GB))
     return sum(price for item, price in _monthly_costs(answers, prices, [size], 0) if item in ("servers", "disks"))
 
 
@@ -205,11 +209,11 @@ def _monthly_costs(
     all_servers = [size for size in sizes for _ in range(size.count)]
     existing_size, load = answers.existing_size, estimate_load(answers)
     reused, to_buy = all_servers[: answers.existing], all_servers[answers.existing :]
-    to_buy += [size for size in reused if existing_size and not existing_size.runs(size.need)]
+    to_buy += [size for size in reused if existing_size and not existing_size.can_run(size.need)]
     needing_disks = to_buy + [
         size
         for size in reused
-        if existing_size and existing_size.runs(size.need) and size.need.disk_gb > existing_size.disk_gb
+        if existing_size and existing_size.can_run(size.need) and size.need.disk_gb > existing_size.disk_gb
     ]
     dedicated_price = prices.dedicated if hosting is Hosting.VPS else 0
     rents = (max(size.server.price, dedicated_price if size.need.disk_gb > VPS_GB else 0) for size in to_buy)
@@ -256,6 +260,6 @@ def _unmet_goals(alternative: Alternative, answers: Answers, prices: Prices) -> 
         yield "second_place", "it has no second site that can take over"
     if answers.hosting is Hosting.OWN and not alternative.by_holdfast:
         yield "hosting", "it does not run on your own servers"
-    if (budget := answers.budget) and alternative.monthly > prices.converted(budget):
-        price, budget_text = prices.money(alternative.monthly), prices.in_words(budget)
+    if (budget := answers.budget) and alternative.monthly > prices.convert(budget):
+        price, budget_text = prices.format_price(alternative.monthly), prices.format_with_conversion(budget)
         yield "budget", f"it costs about {price} a month, and your budget is {budget_text}"

@@ -5,7 +5,15 @@ from dataclasses import dataclass
 
 from holdfast.design.planning.choices import Choice
 from holdfast.design.planning.parsers import Hardware, Money, Traffic
-from holdfast.design.planning.software import CACHE_WORDS, EXTENSIONS, LAYOUTS, MYSQL, Database, Layout, Software
+from holdfast.design.planning.software import (
+    CACHE_DESCRIPTION,
+    EXTENSIONS,
+    LAYOUTS,
+    MYSQL,
+    Database,
+    Layout,
+    Software,
+)
 from holdfast.design.planning.units import YEAR_S
 
 _IT_STAFF = "IT team, IT guy, IT staff, IT person, IT people, IT department, technician, outsourced, agency"
@@ -28,7 +36,7 @@ class Extra(Choice):
     """A service that applications need in addition to a database."""
 
     QUEUE = "queue", "a queue for background jobs: background jobs, worker, Celery, Sidekiq"
-    CACHE = "cache", CACHE_WORDS
+    CACHE = "cache", CACHE_DESCRIPTION
     MAIL = "mail", "sending mail: email, e-mail, SMTP, contact form, mailing, newsletter"
     CRON = "cron", ": scheduled jobs, scheduler, nightly"
     STAGING = "staging", "a copy on which to try updates: test site, test copy, test system, test environment"
@@ -192,7 +200,7 @@ class Answers:
         return sum(app.count for app in self.apps if app.database is MYSQL) > 1
 
     @property
-    def hosted(self) -> bool:
+    def fits_web_host(self) -> bool:
         """Whether an ordinary web host could run all applications."""
         return all(app.software.hosted and "queue" not in self.caches(app) for app in self.apps)
 
@@ -202,7 +210,7 @@ class Answers:
         return [name for word, name in EXTENSIONS.items() if word in self.given.get("database", "").lower()]
 
     @property
-    def on_disk(self) -> float:
+    def uploads_share_on_disk(self) -> float:
         """The share of uploads that is on the servers. Beside object storage, PHP sites still keep working files."""
         if self.storage is Storage.FOLDERS:
             return 1
@@ -211,7 +219,7 @@ class Answers:
     @property
     def has_uploads(self) -> bool:
         """Whether an application keeps files on the servers."""
-        size_gb = (self.uploads_gb + self.uploads_growth_gb) * self.on_disk
+        size_gb = (self.uploads_gb + self.uploads_growth_gb) * self.uploads_share_on_disk
         return size_gb > 0 or any(app.layout.folders for app in self.apps)
 
     @property

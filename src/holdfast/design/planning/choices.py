@@ -37,11 +37,11 @@ class Choice(StrEnum):
 
 
 class Pick(NamedTuple):
-    """A selected choice, the ``name`` that matched it, its ``times``, and the unmatched text (``rest``)."""
+    """A selected choice, the ``name`` that matched it, its ``quantity``, and the unmatched text (``rest``)."""
 
     choice: Any
     name: str
-    times: int
+    quantity: int
     rest: str
 
 

@@ -11,7 +11,7 @@ from holdfast.design.parse import parse
 from holdfast.design.planning.answers import Answers, App, Hosting, Loss, SecondPlace
 from holdfast.design.planning.proposal import Size
 from holdfast.design.planning.reading import interpret_answers
-from holdfast.design.planning.size import MOST_CONNECTIONS, connections_needed, estimate_load
+from holdfast.design.planning.size import MAX_PLANNED_CONNECTIONS, connections_needed, estimate_load
 from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL, OLD_PHP
 from holdfast.design.planning.units import DAY_S, slugify
 from holdfast.design.tunnel import is_public
@@ -71,7 +71,7 @@ class Servers:
         """Whether the servers have no private network, and so need WireGuard."""
         return all(map(is_public, self.hosts.values()))
 
-    def suited(self, answers: Answers) -> "Servers":
+    def check_against(self, answers: Answers) -> "Servers":
         """Return ``self``. Raises UsageError if the servers contradict the answers, or visitors cannot fail over."""
         hosting, several = answers.hosting, len(self.hosts) > 1
         if answers.servers not in (0, len(self.hosts)):
@@ -127,7 +127,7 @@ def first_file(name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, 
         on=_placement(servers, bool(databases)),
         backup_hosts=_backup_hosts(list(servers.hosts), bool(databases)),
         known={"default": DEFAULT_DATABASE, "mysql": MYSQL, "old_php": OLD_PHP, "token": TOKEN_FILE},
-        connections=min(connections_needed(answers), MOST_CONNECTIONS),
+        connections=min(connections_needed(answers), MAX_PLANNED_CONNECTIONS),
         logs={"days": round(answers.logs_s / DAY_S), "gb": min(load.logs_gb, 999_999)},
         standby_vip=f", vip: {_LAB_STANDBY_PREFIX}.100" if servers.in_lab and len(servers.standby) > 1 else "",
         rto_s=min(USUAL_RTO_S, answers.outage_s) if sizes else USUAL_RTO_S,

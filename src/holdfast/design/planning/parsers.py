@@ -41,14 +41,14 @@ class Traffic:
     """The load on a usual day. A rate per hour, minute or second is that of the day's busy time."""
 
     count: float
-    counted: TrafficUnit
+    unit: TrafficUnit
     period_s: float
 
     def __str__(self) -> str:
         period = units.format_rough_duration(self.period_s)
         period_names = {"1 s": "a second", "1 hour": "an hour", "7 days": "a week", "30 days": "a month"}
         period = period_names.get(period, f"a {period[2:]}" if period.startswith("1 ") else f"in {period}")
-        return f"{self.count:,.15g} {self.counted}" + ("" if self.counted is TrafficUnit.ONLINE else f" {period}")
+        return f"{self.count:,.15g} {self.unit}" + ("" if self.unit is TrafficUnit.ONLINE else f" {period}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class Hardware:
     memory_gb: float
     disk_gb: float
 
-    def runs(self, need: "Hardware") -> bool:
+    def can_run(self, need: "Hardware") -> bool:
         """Return whether processors and memory meet ``need``. Disk space is ignored, since disks can be added."""
         return self.processors >= need.processors and self.memory_gb >= need.memory_gb
 

@@ -8,7 +8,7 @@ from typing import Annotated
 from pydantic import Field
 
 from holdfast.design import yamltext
-from holdfast.design.errors import Located, SpecError
+from holdfast.design.errors import LocatedError, SpecError
 from holdfast.design.field_validation import validate
 from holdfast.design.load import cluster_text
 from holdfast.design.parse import locate_problems
@@ -54,17 +54,17 @@ class Prices(Section):
     managed: Price
     hour: Price
 
-    def money(self, price: float) -> str:
+    def format_price(self, price: float) -> str:
         """Format a price with the currency of this table."""
         return str(Money(price, self.currency))
 
-    def converted(self, money: Money) -> float:
+    def convert(self, money: Money) -> float:
         """Convert an amount to the currency of this table."""
         return money.amount if money.currency in ("", self.currency) else money.amount * self.rates[money.currency]
 
-    def in_words(self, money: Money) -> str:
+    def format_with_conversion(self, money: Money) -> str:
         """Format an amount as it was given, followed by its conversion if it is in another currency."""
-        converted_text = self.money(self.converted(money))
+        converted_text = self.format_price(self.convert(money))
         return converted_text if money.currency in ("", self.currency) else f"{money} (about {converted_text})"
 
 
@@ -72,7 +72,7 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
     """Parse a price table from YAML; ``file`` is the file name shown in error messages. Raises SpecError."""
     root, syntax_errors = yamltext.read(text, file)
     if syntax_errors or root is None or not isinstance(root.value, dict):
-        raise SpecError(syntax_errors or [Located(file, 1, 1, "this file contains no prices", "remove it")])
+        raise SpecError(syntax_errors or [LocatedError(file, 1, 1, "this file contains no prices", "remove it")])
     known_keys = frozenset((*Prices.model_fields, *ServerClass.model_fields))
     defaults = {} if text == PRICES else read_prices().model_dump(include=_OPTIONAL)
     prices, faults = validate(Prices, defaults | yamltext.to_plain_data(root), (), lambda _: known_keys, {})
@@ -81,7 +81,7 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
         # To YAML, 1.200 is 1.2; to many people it is 1200.
         if price := re.search(r"(?<= )[1-9][0-9]{0,2}\.[0-9]{3}\b", line.partition("#")[0]):
             errors.append(
-                Located(file, line_number, price.start() + 1, f"{price[0]} can be read in two ways", _NOTATION)
+                LocatedError(file, line_number, price.start() + 1, f"{price[0]} can be read in two ways", _NOTATION)
             )
     if prices is None or errors:
         raise SpecError(errors)

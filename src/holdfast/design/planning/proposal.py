@@ -72,24 +72,24 @@ class Alternative:
         """The monthly price, excluding wages."""
         return sum(price for _, price in self.costs)
 
-    def with_work(self, prices: Prices) -> float:
+    def monthly_with_wages(self, prices: Prices) -> float:
         """Return the monthly price including wages."""
         return self.monthly + self.hours * prices.hour
 
-    def tight(self, answers: Answers) -> bool:
+    def has_little_margin(self, answers: Answers) -> bool:
         """Return whether a manual repair that overran by 50 %, as is common, would miss the outage goal."""
         return self.outage_s >= HOUR_S and 1.5 * self.outage_s > answers.outage_s
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """Changed ``answers`` by question key; ``words`` describes what the customer would have to do."""
+    """Changed ``answers`` by question key; ``description`` describes what the customer would have to do."""
 
-    words: str
+    description: str
     answers: Mapping[str, str]
 
     def __add__(self, other: "Change") -> "Change":
-        return Change(f"{self.words}; {other.words}", {**self.answers, **other.answers})
+        return Change(f"{self.description}; {other.description}", {**self.answers, **other.answers})
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,8 +105,8 @@ class Refusal:
     """Why Holdfast does not fit: the question's key, the reason (a clause), advice (sentences), changes to try."""
 
     key: str
-    because: str
-    instead: str
+    reason: str
+    advice: str
     changes: tuple[Change, ...] = ()
 
 

@@ -48,7 +48,7 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
         return _evaluate_design(
             variant,
             prices,
-            sketch_design(variant, servers.suited(variant) if servers else _choose_servers(variant, prices)),
+            sketch_design(variant, servers.check_against(variant) if servers else _choose_servers(variant, prices)),
         )
 
     proposal = _plan_with_remedies(plan, answers)
@@ -103,8 +103,8 @@ def _choose_servers(answers: Answers, prices: Prices) -> Servers:
             len(missed - {"budget"}),
             is_unwise_single,
             price_over_budget,
-            alternative.tight(answers),
-            alternative.with_work(prices),
+            alternative.has_little_margin(answers),
+            alternative.monthly_with_wages(prices),
         )
 
     eligible = (

@@ -14,12 +14,12 @@ from holdfast.design.planning.software import DATABASES, SOFTWARE
 class Question:
     """A question that offers a ``menu``, parses a quantity with ``read``, or else accepts any text.
 
-    ``usual``: the default answer, or "" if it is derived from others.
+    ``default``: the default answer, or "" if it is derived from others.
     ``unit``: the suffix of its field in `Answers`.
     """
 
     text: str
-    usual: str = ""
+    default: str = ""
     examples: str = ""
     read: Callable[[str], Any] | None = None
     unit: str = ""

@@ -13,7 +13,7 @@ from textwrap import wrap
 from typing import Any
 
 from holdfast.design import yamltext
-from holdfast.design.errors import Located, SpecError
+from holdfast.design.errors import LocatedError, SpecError
 from holdfast.design.load import STDIN, cluster_text
 from holdfast.design.planning import software
 from holdfast.design.planning.answers import Answers, App, Business, Extra, Hosting, Loss, SecondPlace, Storage
@@ -36,7 +36,7 @@ from holdfast.model.errors import UsageError
 from holdfast.model.fields import FieldError
 
 ANSWERS_FILE = "answers.yaml"
-LONGEST_ANSWER = 400
+MAX_ANSWER_LENGTH = 400
 _NOT_KNOWN = r"|\?+|(i |we )?(don'?t|do not) (know|care)|unknown|no idea|not sure|n/a"
 _SMALL = "(very )?(tiny|small|little|low)|not much"
 # Extras that people mention in their answers about software or databases.
@@ -49,8 +49,8 @@ _REMARK = r"\(([^()]*)\)"
 def validate_answer(key: str, text: str) -> str:
     """Validate an answer and return it normalized, or "" for "I don't know". Raises FieldError."""
     text = " ".join(text.split())
-    if len(text) > LONGEST_ANSWER or not text.isprintable():
-        raise FieldError(f"must be at most {LONGEST_ANSWER} printable characters")
+    if len(text) > MAX_ANSWER_LENGTH or not text.isprintable():
+        raise FieldError(f"must be at most {MAX_ANSWER_LENGTH} printable characters")
     if key not in QUESTIONS:
         suggestions = get_close_matches(key.lower(), QUESTIONS, n=1, cutoff=0.75)
         hint = f"did you mean {suggestions[0]!r}?" if suggestions else f"known: {', '.join(QUESTIONS)}"
@@ -105,7 +105,7 @@ def _parse_menu_answer(key: str, normalized: str) -> tuple[Any, list[str]]:
     )
     countable = key in ("software", "staff")
     leftovers = [
-        selection.rest if countable or selection.times == 1 else f"{selection.times} {selection.rest}".strip()
+        selection.rest if countable or selection.quantity == 1 else f"{selection.quantity} {selection.rest}".strip()
         for selection in selections
     ]
     leftovers += [selection.name for selection in selections if selection.choice is Extra.OTHER]
@@ -122,7 +122,7 @@ def interpret_answers(given: Mapping[str, str]) -> Answers:
     values: dict[str, Any] = {"rush": None, "existing_size": extract_hardware(given.get("existing", ""))[0]}
     unused: list[tuple[str, str]] = []
     for key, question in QUESTIONS.items():
-        text = given.get(key, question.usual)
+        text = given.get(key, question.default)
         if key == "peak" and not text and re.search(_AT_PEAK, given.get("traffic", "").lower()):
             text, unused = "the same", [entry for entry in unused if not re.match(_AT_PEAK, entry[1])]
         value, leftovers = _parse_answer(key, text) if text else (_derive_default(key, values), [])
@@ -246,13 +246,13 @@ def format_answer(answers: Answers, key: str) -> str:
         return f"{round(value, 2 if value >= 1 else 6):.12g} GB{yearly}" + (" on average" if averaged else "")
     if question.unit == "_s":
         if isinf(value):
-            return question.usual
+            return question.default
         return format_months(value) if key == "horizon" else format_rough_duration(value) + yearly
     if key == "growth":
         return f"{round((value - 1) * 100, 1):g} % a year" if value <= 2 else f"{value:.3g} times as much in a year"
     formats = {"peak": str(answers.rush or "{:g} times") if answers.peak > 1 else "the same", "page_ms": "{:g} ms"}
     formats |= {"budget": "{} a month", "existing": f"{{}} with {size}" if (size := answers.existing_size) else "{}"}
-    return formats.get(key, "{}").format(value) if value else question.usual
+    return formats.get(key, "{}").format(value) if value else question.default
 
 
 def load_answers(file: Path, explicit_path: Path | None = None) -> Answers | None:
@@ -270,10 +270,10 @@ def read_answers(text: str, file: str) -> Answers:
     root, syntax_errors = yamltext.read(text, file)
     if syntax_errors or root is None or not isinstance(root.value, dict) or not root.value:
         raise SpecError(
-            syntax_errors or [Located(file, 1, 1, "this file contains no answers", "write software: PHP")]
+            syntax_errors or [LocatedError(file, 1, 1, "this file contains no answers", "write software: PHP")]
         )
     given = {}
-    errors: list[Located] = []
+    errors: list[LocatedError] = []
     # The databases must fit the applications, so they are read last.
     for key, entry in sorted(root.value.items(), key=lambda item: item[0] == "database"):
         try:
@@ -281,7 +281,7 @@ def read_answers(text: str, file: str) -> Answers:
             if key == "database" and not errors:
                 interpret_answers(given)
         except FieldError as error:
-            errors.append(Located(file, entry.at.line, entry.at.column, f"{key[:60]}: {error}", error.hint))
+            errors.append(LocatedError(file, entry.at.line, entry.at.column, f"{key[:60]}: {error}", error.hint))
     if errors:
         raise SpecError(errors)
     return interpret_answers(given)

@@ -18,7 +18,7 @@ REQUESTS_PER_VISIT = {Business.SHOP: 8, Business.SITE: 4, Business.ASSOCIATION: 
 REQUESTS_PER_VISIT |= {Business.SERVICE: 40, Business.RECORDS: 60, Business.OTHER: 20}
 # Background jobs add to the work of requests. An idle application, worker or cache still takes memory.
 JOBS_FACTOR, IDLE_GB = 1.25, 0.25
-MOST_CONNECTIONS = 1000
+MAX_PLANNED_CONNECTIONS = 1000
 # The busiest hour's share of a day, and its busiest minutes as a multiple of its average.
 BUSY_HOUR, BUSY_MINUTES = 0.12, 2.0
 # Above this processor utilization, requests start to queue.
@@ -30,10 +30,10 @@ MAX_DISK_USAGE = 0.8
 CLUSTER_OVERHEAD, IDLE_PROCESSORS = 1.25, 0.15
 # The database's share of the work for a request. It all falls on the leader, however many replicas there are.
 DATABASE_SHARE = 0.2
-SYSTEM_MEMORY_GB, SYSTEM_DISK_GB, METRICS_GB, LEAST_LOGS_GB = 2.0, 20, 8, 10
-LEAST_DISK_GB, LARGEST_DISK_GB = 40, 30_000
+SYSTEM_MEMORY_GB, SYSTEM_DISK_GB, METRICS_GB, MIN_LOGS_GB = 2.0, 20, 8, 10
+MIN_DISK_GB, MAX_DISK_GB = 40, 30_000
 # The share of the data that should be cached in memory, and the largest useful cache.
-HOT_DATA_SHARE, MOST_HOT_GB = 0.1, 48
+HOT_DATA_SHARE, MAX_HOT_GB = 0.1, 48
 # Multiples of the data size: the database with its log and index rebuilds; two weeks of compressed backups.
 DATABASE_DISK_FACTOR, DATABASE_BACKUPS, UPLOAD_BACKUPS = 1.5, 1.5, 1.2
 LINES_PER_REQUEST, QUIET_LINES_PER_DAY, LINE_GB = 3, 600_000, 50e-9
@@ -58,9 +58,9 @@ def estimate_load(answers: Answers) -> Load:
         usual_per_s * answers.peak * growth,
         ((str(traffic), "at the peak" if answers.rush else "usually"), *per_second, *steps),
         answers.data_gb + years * answers.data_growth_gb,
-        uploads_gb * answers.on_disk,
+        uploads_gb * answers.uploads_share_on_disk,
         uploads_gb if answers.storage is Storage.BUCKET else 0,
-        _round_up(lines * LINE_GB, LEAST_LOGS_GB),
+        _round_up(lines * LINE_GB, MIN_LOGS_GB),
     )
 
 
@@ -70,16 +70,16 @@ def busy_per_s(traffic: Traffic, business: Business) -> float:
 
 
 def _factors(traffic: Traffic, business: Business) -> Iterator[tuple[float, str]]:
-    if traffic.counted is TrafficUnit.ONLINE:
+    if traffic.unit is TrafficUnit.ONLINE:
         yield 0.1, "requests a second from each"
-    if traffic.counted is TrafficUnit.ORDERS:
+    if traffic.unit is TrafficUnit.ORDERS:
         browsing = business in (Business.SHOP, Business.SITE) and traffic.period_s > HOUR_S
         yield VISITS_PER_ORDER if browsing else VISITS_PER_SURE_ORDER, "visits per order"
-    if traffic.counted in (TrafficUnit.ORDERS, TrafficUnit.VISITS):
+    if traffic.unit in (TrafficUnit.ORDERS, TrafficUnit.VISITS):
         yield REQUESTS_PER_VISIT[business], "requests per visit"
     if traffic.period_s >= DAY_S:
         yield BUSY_HOUR * 24, f"in the busiest hour ({BUSY_HOUR * 100:.0f} % of the day's traffic)"
-    if traffic.period_s > MINUTE_S or (traffic.counted is TrafficUnit.ORDERS and traffic.period_s == MINUTE_S):
+    if traffic.period_s > MINUTE_S or (traffic.unit is TrafficUnit.ORDERS and traffic.period_s == MINUTE_S):
         yield BUSY_MINUTES, "in the busiest moments"
 
 
@@ -101,7 +101,7 @@ def connections_needed(answers: Answers) -> int:
 
 def hot_gb(load: Load) -> float:
     """Return the memory for the database's cache."""
-    return min(HOT_DATA_SHARE * load.data_gb, MOST_HOT_GB)
+    return min(HOT_DATA_SHARE * load.data_gb, MAX_HOT_GB)
 
 
 def backups_gb(load: Load, has_database: bool) -> float:
@@ -109,14 +109,14 @@ def backups_gb(load: Load, has_database: bool) -> float:
     return DATABASE_BACKUPS * load.data_gb * has_database + UPLOAD_BACKUPS * load.uploads_gb
 
 
-def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: int) -> tuple[Size, ...]:
+def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], hosts_down: int) -> tuple[Size, ...]:
     """Return a size for each role among the hosts of one site; () if no server class is large enough.
 
-    ``dead`` is the number of hosts that may be down at peak load.
+    ``hosts_down`` is the number of hosts that may be down at peak load.
     """
     load, sizes = estimate_load(answers), []
     cpus = processors_needed(answers, load) * CLUSTER_OVERHEAD
-    serving = max(1, sum("app" in duties for duties in hosts) - dead)
+    serving = max(1, sum("app" in duties for duties in hosts) - hosts_down)
     has_database = any("database" in duties for duties in hosts)
     worker_gb = max(app.software.worker_gb for app in answers.apps)
     for role in dict.fromkeys(_role(duties, has_database) for duties in hosts):
@@ -135,20 +135,20 @@ def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead
             "the database's cache": runs_db * max(hot_gb(load), IDLE_GB * len(answers.databases)),
         }
         used_gb = max(_disk_usage_gb(answers, load, duties, has_database) for duties in role_hosts)
-        disk_gb = max(LEAST_DISK_GB, _round_up(used_gb / MAX_DISK_USAGE, 20))
+        disk_gb = max(MIN_DISK_GB, _round_up(used_gb / MAX_DISK_USAGE, 20))
         min_cpus = busy + IDLE_PROCESSORS
         adequate = [
             candidate
             for candidate in prices.servers
             if candidate.processors >= min_cpus and candidate.memory_gb >= sum(memory.values())
         ]
-        if not adequate or disk_gb > LARGEST_DISK_GB:
+        if not adequate or disk_gb > MAX_DISK_GB:
             return ()
         server = min(adequate, key=lambda candidate: candidate.price)
         need, owned = Hardware(ceil(min_cpus), ceil(sum(memory.values())), disk_gb), answers.existing_size
         if (
             owned
-            and owned.runs(need)
+            and owned.can_run(need)
             and answers.existing >= len(hosts)
             and answers.second_place != SecondPlace.STANDBY
         ):
@@ -174,7 +174,7 @@ def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: b
     # Any kind of application may hold nearly all of the data. Those of one kind share it evenly.
     sharing_apps = min((app.count for app in answers.apps if app.software.sample != "static"), default=1)
     staged_share = 1 / sharing_apps if Extra.STAGING in answers.extras else 0.0
-    logs_copies = 2 if load.logs_gb > LEAST_LOGS_GB else 1
+    logs_copies = 2 if load.logs_gb > MIN_LOGS_GB else 1
     gb_by_duty = {
         # A restore test needs a second copy of the data.
         "database": DATABASE_DISK_FACTOR * load.data_gb + load.data_gb,

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database product. ``instead``: the advice, if Holdfast has no ``engine`` for it.
+    """A database product. ``alternative_protection``: the advice, if Holdfast has no ``engine`` for it.
 
     ``connections``: its default connection limit.
     """
@@ -13,7 +13,7 @@ class Database:
     name: str
     engine: str = ""
     connections: int = 0
-    instead: str = ""
+    alternative_protection: str = ""
 
     def __str__(self) -> str:
         return self.name
@@ -22,20 +22,22 @@ class Database:
 DEFAULT_DATABASE = Database("PostgreSQL", "postgres", 200)
 MYSQL = Database("MySQL", "galera", 500)
 NO_DATABASE, EXTERNAL = Database("none"), Database("external")
-SQLITE = Database("SQLite", instead="continuous off-site backups, such as Litestream's, on one server")
+SQLITE = Database("SQLite", alternative_protection="continuous off-site backups, such as Litestream's, on one server")
 DATABASES = {
     DEFAULT_DATABASE: "also: Postgres, PostGIS, pgvector",
     MYSQL: "also: MariaDB, Percona",
     NO_DATABASE: ": no, no database",
     EXTERNAL: "somebody else runs it, and will continue to: RDS",
     SQLITE: "",
-    Database("SQL Server", instead="log shipping or an Always On availability group"): "also: MSSQL",
-    Database("Oracle", instead="Oracle Data Guard"): "",
-    Database("MongoDB", instead="a replica set, or rent it as a managed service"): "",
-    Database("another database", instead="its vendor's replication"): ": other, Access, Db2, Firebird, Cassandra",
+    Database("SQL Server", alternative_protection="log shipping or an Always On availability group"): "also: MSSQL",
+    Database("Oracle", alternative_protection="Oracle Data Guard"): "",
+    Database("MongoDB", alternative_protection="a replica set, or rent it as a managed service"): "",
+    Database(
+        "another database", alternative_protection="its vendor's replication"
+    ): ": other, Access, Db2, Firebird, Cassandra",
 }
 EXTENSIONS = {"postgis": "postgis", "pgvector": "vector"}
-CACHE_WORDS = "a cache for sessions or pages: Redis"
+CACHE_DESCRIPTION = "a cache for sessions or pages: Redis"
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +45,7 @@ class Software:
     """A kind of application. ``sample``: the starter application used as its placeholder. ``database``: the default.
 
     ``page_ms``: processor time for one page with its queries. ``worker_gb``: the memory of one process. Both are
-    rules of thumb. ``unfit``: why Holdfast cannot run it; ``advice`` then gives an alternative.
+    rules of thumb. ``unsupported_reason``: why Holdfast cannot run it; ``advice`` then gives an alternative.
     """
 
     name: str
@@ -52,7 +54,7 @@ class Software:
     database: Database = DEFAULT_DATABASE
     worker_gb: float = 0.5
     advice: str = ""
-    unfit: str = ""
+    unsupported_reason: str = ""
 
     @property
     def hosted(self) -> bool:
@@ -89,23 +91,23 @@ SOFTWARE = {
     Software("other", 100, worker_gb=1.0): "any other web application for Linux",
     Software(
         "Windows",
-        unfit="your application needs Windows, and Holdfast runs on Debian only",
+        unsupported_reason="your application needs Windows, and Holdfast runs on Debian only",
         advice="Ask its vendor for a hosted version. If it stays with you, keep daily off-site backups of the whole "
         "server, and test a restore. If a day's outage is too long, replicate it as a virtual machine.",
     ): "needs Windows, as older C# does: IIS, .NET Framework, ASP.NET Framework",
     Software(
         "not HTTP",
-        unfit="it balances and fails over web applications only, and yours does not speak HTTP",
+        unsupported_reason="it balances and fails over web applications only, and yours does not speak HTTP",
         advice="Rent it from a provider that specialises in it, or run it on one server with off-site backups.",
     ): ": game server, Minecraft, mail server, file server, telephony, MQTT",
     Software(
         "hosted",
-        unfit="a hosted service ({}) runs on its vendor's servers, and cannot be moved to yours",
+        unsupported_reason="a hosted service ({}) runs on its vendor's servers, and cannot be moved to yours",
         advice="You need no servers for it. Export your data regularly, and keep the domain in your own name.",
     ): "a service that you subscribe to: Shopify, Wix, Squarespace, WordPress.com",
     Software(
         "appliance",
-        unfit="your software ({}) runs as a single instance, or brings its own database and services",
+        unsupported_reason="your software ({}) runs as a single instance, or brings its own database and services",
         advice="Use its vendor's hosted version, or install it as documented, on one server with off-site backups.",
     ): "runs only once, or installs its own services: GitLab, Ghost, Jenkins, Discourse, Gitea, Forgejo",
 }

@@ -9,14 +9,14 @@ from holdfast.design.planning.alternatives import minimum_price
 from holdfast.design.planning.answers import Answers, Business, Hosting, SecondPlace, Staff
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Change, Proposal, Refusal
-from holdfast.design.planning.size import LARGEST_DISK_GB, processors_needed
+from holdfast.design.planning.size import MAX_DISK_GB, processors_needed
 from holdfast.design.planning.units import HOUR_S, MINUTE_S, MONTH_S, format_estimate
 from holdfast.model.spec import Spec
 
 # From these sizes on, object storage and dedicated servers are much cheaper than five copies on cloud volumes.
-MUCH_DATA_GB, DEDICATED_GB = 100, 500
-MUCH_LOGS_GB = 30
-MOST_APPS, AGENCY_HOURS, RARE_PEAK = 60, 5, 10
+LARGE_DATA_GB, DEDICATED_GB = 100, 500
+LARGE_LOGS_GB = 30
+MAX_APPS, AGENCY_HOURS, RARE_PEAK = 60, 5, 10
 _DOWNTIME = "That counts one outage of the whole site a year. Holdfast never switches sites without a person."
 _SINGLE_SERVER = Change(
     "do without failover (a dead server then costs hours, and the latest changes)", {"servers": "1"}
@@ -32,9 +32,9 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     hosting_advice = (
         "Use a managed platform or the vendor's hosted version, where the provider runs servers and backups."
     )
-    if answers.hosted:
+    if answers.fits_web_host:
         hosting_advice = (
-            f"Use a web host with daily backups: shared hosting, at about {prices.money(prices.shared)} a month for "
+            f"Use a web host with daily backups: shared hosting, at about {prices.format_price(prices.shared)} a month for "
             "a small site, or managed hosting for a shop or a busy site. Keep a copy of the backups yourself."
         )
     if answers.shares_mysql and answers.trust == "no":
@@ -43,18 +43,18 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
         yield Refusal(
             "trust", "it cannot isolate applications that share MySQL from each other", separation_advice, (accept,)
         )
-    budget = prices.converted(answers.budget) if answers.budget else float("inf")
+    budget = prices.convert(answers.budget) if answers.budget else float("inf")
     if answers.staff is Staff.NOBODY:
         wages = AGENCY_HOURS * prices.hour
-        hire = Change(f"hire an agency, for about {prices.money(wages)} a month on top", {"staff": "agency"})
+        hire = Change(f"hire an agency, for about {prices.format_price(wages)} a month on top", {"staff": "agency"})
         reason = "somebody must read alerts and replace dead servers, and you have nobody"
         yield Refusal("staff", reason, hosting_advice, (hire,) if budget >= wages else ())
     if answers.hosting is Hosting.SHARED:
         rent = Change("rent servers", {"hosting": "rented"})
         yield Refusal("hosting", "it needs whole servers with root access", hosting_advice, (rent,))
     elif answers.budget and budget < (min_price := minimum_price(answers, prices)):
-        reason = f"even one small server costs about {prices.money(min_price)} a month, and your budget is "
-        yield Refusal("budget", reason + prices.in_words(answers.budget), hosting_advice)
+        reason = f"even one small server costs about {prices.format_price(min_price)} a month, and your budget is "
+        yield Refusal("budget", reason + prices.format_with_conversion(answers.budget), hosting_advice)
     if answers.has_uploads and all(app.software is software.CONTAINER for app in answers.apps):
         instead = "Keep uploads in object storage, or run the application without a container."
         yield Refusal("storage", "containers cannot share a folder of uploads", instead, (_BUCKET,))
@@ -65,33 +65,40 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
 
 
 def _unsupported_software(answers: Answers) -> Iterator[Refusal]:
-    supported = [app for app in answers.apps if not app.software.unfit]
-    unsupported_names = ", ".join(app.name for app in answers.apps if app.software.unfit)
+    supported = [app for app in answers.apps if not app.software.unsupported_reason]
+    unsupported_names = ", ".join(app.name for app in answers.apps if app.software.unsupported_reason)
     reduced_answers = {
         "software": f"{', '.join(map(str, supported))} (only if this runs elsewhere: {unsupported_names})"
     }
     if "database" in answers.given:
         reduced_answers["database"] = ", ".join(str(app.database) for app in supported)
-    for kind in dict.fromkeys(app.software for app in answers.apps if app.software.unfit):
-        reason = kind.unfit.format(" and ".join(app.name for app in answers.apps if app.software is kind))
+    for kind in dict.fromkeys(app.software for app in answers.apps if app.software.unsupported_reason):
+        reason = kind.unsupported_reason.format(
+            " and ".join(app.name for app in answers.apps if app.software is kind)
+        )
         yield Refusal(
             "software", reason, kind.advice, (Change("plan for the rest only", reduced_answers),) if supported else ()
         )
-    if answers.app_count > MOST_APPS:
-        reason = f"it plans at most {MOST_APPS} applications for one cluster"
+    if answers.app_count > MAX_APPS:
+        reason = f"it plans at most {MAX_APPS} applications for one cluster"
         yield Refusal("software", reason, "Divide them into groups, and plan each group in a folder of its own.")
-    for database in dict.fromkeys(app.database for app in supported if app.database.instead):
+    for database in dict.fromkeys(app.database for app in supported if app.database.alternative_protection):
         options = {software.DEFAULT_DATABASE: f"migrate from {database} to {software.DEFAULT_DATABASE} first"}
         if database is not software.SQLITE:
             options[software.EXTERNAL] = f"keep {database} outside the cluster"
-        names_template = ", ".join("{0}" if app.database.instead else str(app.database) for app in supported)
+        names_template = ", ".join(
+            "{0}" if app.database.alternative_protection else str(app.database) for app in supported
+        )
         changes = [
             Change(action, {"database": f"{names_template.format(replacement)} (only if you {action})"})
             for replacement, action in options.items()
         ]
         reason = f"it runs {software.DEFAULT_DATABASE} and {software.MYSQL}, not {database}"
         yield Refusal(
-            "database", reason, f"Keep your database and protect it with {database.instead}.", tuple(changes)
+            "database",
+            reason,
+            f"Keep your database and protect it with {database.alternative_protection}.",
+            tuple(changes),
         )
 
 
@@ -103,7 +110,11 @@ def mismatches(answers: Answers, spec: Spec) -> Iterator[Refusal]:
             yield Refusal("database", f"the cluster file has no {database}", f"Add one: `engine: {database.engine}`.")
     if answers.app_count > len(spec.of_kind("app")):
         yield Refusal("software", "the cluster file lacks some of your applications", "Add a layer for each.")
-    if answers.uploads_gb * answers.on_disk and "uploads" in answers.given and not spec.of_kind("files"):
+    if (
+        answers.uploads_gb * answers.uploads_share_on_disk
+        and "uploads" in answers.given
+        and not spec.of_kind("files")
+    ):
         reason = "the cluster file has no shared folder, so each upload would be on one server only"
         yield Refusal("uploads", reason, "Add `uploads: {kind: files}`, and list the folder under `files`.")
 
@@ -122,7 +133,7 @@ def missed_goals(proposal: Proposal) -> Iterator[Refusal]:
     yield Refusal(
         "traffic",
         f"a server would need more than the price table offers ({max_cpus} processors, "
-        f"{LARGEST_DISK_GB:,} GB of disk). "
+        f"{MAX_DISK_GB:,} GB of disk). "
         f"{format_estimate(load.planned_per_s)} requests a second take "
         f"{format_estimate(max(1, processors_needed(proposal.answers, load)))} "
         f"processors. Data and uploads reach {format_estimate(load.data_gb + load.uploads_gb)} GB",
@@ -163,7 +174,7 @@ def _format_rounded_up(length_s: float) -> str:
 def savings(proposal: Proposal) -> Iterator[Change]:
     """Yield changes that may make the cluster cheaper. A remark "only if ..." carries a condition into the plan."""
     answers, is_shop = proposal.answers, proposal.answers.business is Business.SHOP
-    doubling = answers.growth >= 2 or answers.data_growth_gb >= max(answers.data_gb, MUCH_DATA_GB)
+    doubling = answers.growth >= 2 or answers.data_growth_gb >= max(answers.data_gb, LARGE_DATA_GB)
     horizons_months = (12, 6, 3) if doubling else (12,)
     for count in horizons_months:
         if count * MONTH_S < answers.horizon_s:
@@ -178,7 +189,7 @@ def savings(proposal: Proposal) -> Iterator[Change]:
     if cacheable and answers.business is Business.SITE and "page_ms" not in answers.given:
         description = "have a CDN serve four pages in five"
         yield Change(description, {"page_ms": f"{answers.page_ms / 4:.1f} (only if you {description})"})
-    if proposal.load.uploads_gb > MUCH_DATA_GB:
+    if proposal.load.uploads_gb > LARGE_DATA_GB:
         yield _BUCKET
     if proposal.load.data_gb + proposal.load.uploads_gb > DEDICATED_GB and answers.hosting is not Hosting.OWN:
         yield Change(
@@ -188,5 +199,5 @@ def savings(proposal: Proposal) -> Iterator[Change]:
         yield Change("rent from a smaller provider", {"hosting": "rented"})
     if answers.hosting is Hosting.DIGITALOCEAN and proposal.refusals:
         yield Change("rent from a cheaper provider", {"hosting": Hosting.HETZNER})
-    if proposal.load.logs_gb > MUCH_LOGS_GB and answers.logs_s > 3 * MONTH_S:
+    if proposal.load.logs_gb > LARGE_LOGS_GB and answers.logs_s > 3 * MONTH_S:
         yield Change("keep logs for 90 days, if the law allows", {"logs": "90days"})

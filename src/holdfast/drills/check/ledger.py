@@ -50,7 +50,7 @@ def _check_lost(indexed: LedgerIndex) -> CheckResult:
         "lost",
         [
             _describe_lost_write(indexed, position)
-            for position in bit_positions(indexed.acked & ~indexed.kept_everywhere)
+            for position in bit_positions(indexed.acked & ~indexed.on_all_members)
         ],
         f"All {total} acknowledged writes are present in the final read.",
         f"{{count}} of {total} acknowledged writes are missing from the final read.",
@@ -64,35 +64,35 @@ def _describe_lost_write(indexed: LedgerIndex, position: int) -> str:
 
 
 def _check_phantom(indexed: LedgerIndex) -> CheckResult:
-    if not indexed.answers:
+    if not indexed.read_results:
         return unknown_result("phantom", NO_READ)
     return make_result(
         "phantom",
-        _unique_keys(answer.unexpected for answer in indexed.answers),
-        f"No read returned a key that was never written ({len(indexed.answers)} reads).",
+        _unique_keys(answer.unexpected for answer in indexed.read_results),
+        f"No read returned a key that was never written ({len(indexed.read_results)} reads).",
         "{count} keys were read but never written.",
     )
 
 
 def _check_resurrected(indexed: LedgerIndex) -> CheckResult:
-    if not indexed.answers:
+    if not indexed.read_results:
         return unknown_result("resurrected", NO_READ)
     total = indexed.refused.bit_count()
     return make_result(
         "resurrected",
-        indexed.names(indexed.refused & union(answer.bits for answer in indexed.answers)),
+        indexed.key_names(indexed.refused & union(answer.bits for answer in indexed.read_results)),
         f"None of {total} refused writes had an effect.",
         f"{{count}} of {total} writes that were certainly refused were read nevertheless.",
     )
 
 
 def _check_duplicated(indexed: LedgerIndex) -> CheckResult:
-    if not indexed.answers:
+    if not indexed.read_results:
         return unknown_result("duplicated", NO_READ)
     return make_result(
         "duplicated",
-        _unique_keys(answer.doubled for answer in indexed.answers),
-        f"Each key appeared once in each of {len(indexed.answers)} reads.",
+        _unique_keys(answer.duplicates for answer in indexed.read_results),
+        f"Each key appeared once in each of {len(indexed.read_results)} reads.",
         "{count} keys appeared more than once.",
     )
 
@@ -109,7 +109,7 @@ def _check_vanished(indexed: LedgerIndex) -> CheckResult:
         return unknown_result("vanished", "No read saw any key before the end.")
     return make_result(
         "vanished",
-        indexed.names(seen & ~indexed.kept_everywhere),
+        indexed.key_names(seen & ~indexed.on_all_members),
         f"All {seen.bit_count()} keys that a client ever saw are present in the final read.",
         f"{{count}} of {seen.bit_count()} keys that a client saw are missing from the final read.",
     )

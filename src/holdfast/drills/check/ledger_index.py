@@ -20,10 +20,10 @@ ASCII_ONE = ord("1")
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """A multiset of keys: ``bits`` for written keys, ``doubled`` for duplicates, ``unexpected`` if never written."""
+    """A multiset of keys: ``bits`` for written keys, ``duplicates`` for duplicates, ``unexpected`` if never written."""
 
     bits: int
-    doubled: tuple[str, ...] = ()
+    duplicates: tuple[str, ...] = ()
     unexpected: tuple[str, ...] = ()
 
 
@@ -63,16 +63,16 @@ class LedgerIndex:
         return self.primary + self.replicas
 
     @property
-    def answers(self) -> tuple[Keys, ...]:
+    def read_results(self) -> tuple[Keys, ...]:
         """Return the keys of every read, including the final reads."""
         return (*(observed.keys for observed in self.reads), *self.finals.values())
 
     @property
-    def kept_everywhere(self) -> int:
+    def on_all_members(self) -> int:
         """Return the bitset of the keys that every member has in the end. Requires at least one final read."""
         return reduce(and_, (keys.bits for keys in self.finals.values()))
 
-    def names(self, bits: int) -> tuple[str, ...]:
+    def key_names(self, bits: int) -> tuple[str, ...]:
         """Return the keys that a bitset stands for."""
         return tuple(self.writes[position].key for position in bit_positions(bits))
 

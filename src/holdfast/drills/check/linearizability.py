@@ -28,14 +28,14 @@ class Call:
     after: Value
     expected: str | None = None
 
-    def next(self, state: Value) -> Value | None:
+    def apply(self, state: Value) -> Value | None:
         """Return the register's state after this call, or None if the call is impossible in ``state``."""
         required_state = self.after if self.expected is None else (self.expected, self.after[1] - 1)
         return self.after if state == required_state else None
 
 
 @dataclass(frozen=True, slots=True)
-class Configuration:
+class SearchState:
     """A search state: bitsets of the linearized calls and of the indeterminate writes used, and the register."""
 
     done: int
@@ -48,16 +48,16 @@ class SearchProblem:
     """The calls sorted by start, the indeterminate writes by expected value, and the acknowledged versions."""
 
     calls: tuple[Call, ...]
-    doubtful: Mapping[str, tuple[tuple[int, RegisterWrite], ...]]
-    claimed: frozenset[int] = field(default_factory=frozenset)
+    indeterminate: Mapping[str, tuple[tuple[int, RegisterWrite], ...]]
+    acked_versions: frozenset[int] = field(default_factory=frozenset)
 
 
 @dataclass(frozen=True, slots=True)
 class SearchResult:
-    """``explained`` is None if the search gave up. ``placed`` counts the calls in the longest valid order."""
+    """``linearizable`` is None if the search gave up. ``ordered_calls`` counts the calls in the longest valid order."""
 
-    explained: bool | None
-    placed: int
+    linearizable: bool | None
+    ordered_calls: int
     value: Value
 
 
@@ -66,7 +66,7 @@ def find_linearization(
 ) -> SearchResult:
     """Search for a linearization of one register. ``final`` is its state in the end, or None if it was not read."""
     problem = _build_problem(writes, reads, final)
-    best = start = _apply_reads(problem, Configuration(0, 0, initial))
+    best = start = _apply_reads(problem, SearchState(0, 0, initial))
     stack, visited = [start], {start}
     while stack:
         state = stack.pop()
@@ -120,7 +120,7 @@ def _ready_calls(problem: SearchProblem, done: int) -> tuple[list[int], float]:
     return ready, deadline_s
 
 
-def _apply_reads(problem: SearchProblem, state: Configuration) -> Configuration:
+def _apply_reads(problem: SearchProblem, state: SearchState) -> SearchState:
     """Linearize every read that matches the current value. Reads change nothing, so deferring them never helps."""
     done, progressed = state.done, True
     while progressed:
@@ -129,28 +129,30 @@ def _apply_reads(problem: SearchProblem, state: Configuration) -> Configuration:
         progressed = bool(fitting)
         for position in fitting:
             done |= 1 << position
-    return Configuration(done, state.used, state.value)
+    return SearchState(done, state.used, state.value)
 
 
 def _is_read_of(call: Call, value: Value) -> bool:
     return call.expected is None and call.after == value
 
 
-def _write_successors(problem: SearchProblem, state: Configuration) -> Iterator[Configuration]:
+def _write_successors(problem: SearchProblem, state: SearchState) -> Iterator[SearchState]:
     """Yield the states that one more write can lead to."""
     ready, deadline_s = _ready_calls(problem, state.done)
     for position in ready:
         call = problem.calls[position]
-        after = call.next(state.value)
+        after = call.apply(state.value)
         if call.expected is not None and after:
-            yield Configuration(state.done | 1 << position, state.used, after)
+            yield SearchState(state.done | 1 << position, state.used, after)
     value, version = state.value
-    if version + 1 in problem.claimed:
+    if version + 1 in problem.acked_versions:
         return
     # Try only one of several equivalent indeterminate writes: the others can still take effect later.
     unused = [
-        (position, write) for position, write in problem.doubtful.get(value, ()) if not state.used >> position & 1
+        (position, write)
+        for position, write in problem.indeterminate.get(value, ())
+        if not state.used >> position & 1
     ]
     candidates = {write.value: position for position, write in unused if write.started_s <= deadline_s}
     for after_value, position in candidates.items():
-        yield Configuration(state.done, state.used | 1 << position, (after_value, version + 1))
+        yield SearchState(state.done, state.used | 1 << position, (after_value, version + 1))

@@ -6,13 +6,13 @@ from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.history import History, Outcome
 
 
-def lost_tail(history: LedgerHistory, gone_s: float) -> History:
-    """Return the writes that the site may have accepted before its loss at ``gone_s``, and that no member has.
+def lost_tail(history: LedgerHistory, site_lost_s: float) -> History:
+    """Return the writes that the site may have accepted before its loss at ``site_lost_s``, and that no member has.
 
     Writes acknowledged later went to the other site, and refused writes had no effect.
     """
     surviving_keys = {key for keys in history.final.values() for key in keys}
-    accepted = (write for write in history.writes if (write.ended_s if write.ok else write.started_s) < gone_s)
+    accepted = (write for write in history.writes if (write.ended_s if write.ok else write.started_s) < site_lost_s)
     return tuple(
         write
         for write in accepted
@@ -20,21 +20,23 @@ def lost_tail(history: LedgerHistory, gone_s: float) -> History:
     )
 
 
-def without_tail(history: LedgerHistory, gone_s: float) -> LedgerHistory:
+def without_tail(history: LedgerHistory, site_lost_s: float) -> LedgerHistory:
     """Return the history as if the tail had never been written. Every rule must hold for the result.
 
-    Reads after ``gone_s`` are left unchanged: a read that sees the tail then was served by the abandoned site.
+    Reads after ``site_lost_s`` are left unchanged: a read that sees the tail then was served by the abandoned site.
     """
-    tail = {write.key for write in lost_tail(history, gone_s)}
+    tail = {write.key for write in lost_tail(history, site_lost_s)}
     reads = tuple(
-        replace(read, keys=tuple(key for key in read.keys if key not in tail)) if read.started_s < gone_s else read
+        replace(read, keys=tuple(key for key in read.keys if key not in tail))
+        if read.started_s < site_lost_s
+        else read
         for read in history.reads
     )
     return replace(history, writes=tuple(write for write in history.writes if write.key not in tail), reads=reads)
 
 
-def recovery_point_s(history: LedgerHistory, gone_s: float) -> float:
+def recovery_point_s(history: LedgerHistory, site_lost_s: float) -> float:
     """Return the seconds from the start of the oldest lost write to the last one that the site acknowledged."""
-    lost = [write.started_s for write in lost_tail(history, gone_s) if write.ok]
-    acknowledged = (write.ended_s for write in history.writes if write.ok and write.ended_s < gone_s)
+    lost = [write.started_s for write in lost_tail(history, site_lost_s) if write.ok]
+    acknowledged = (write.ended_s for write in history.writes if write.ok and write.ended_s < site_lost_s)
     return max(acknowledged) - min(lost) if lost else 0.0

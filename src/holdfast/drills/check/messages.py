@@ -8,12 +8,14 @@ MAX_EXAMPLES = 5
 """The number of violations listed as examples. The message still counts all of them."""
 
 
-def make_result(rule: str, violations: Iterable[str], kept: str, broken: str) -> CheckResult:
-    """Return a rule's result with the message ``kept``, or on violations ``broken``, which may use ``{count}``."""
+def make_result(rule: str, violations: Iterable[str], kept_text: str, broken_text: str) -> CheckResult:
+    """Return a rule's result with the message ``kept_text``, or on violations ``broken_text``, which may use ``{count}``."""
     all_violations = tuple(violations)
     if not all_violations:
-        return CheckResult(rule, Verdict.KEPT, kept)
-    return CheckResult(rule, Verdict.BROKEN, broken.format(count=len(all_violations)), all_violations[:MAX_EXAMPLES])
+        return CheckResult(rule, Verdict.KEPT, kept_text)
+    return CheckResult(
+        rule, Verdict.BROKEN, broken_text.format(count=len(all_violations)), all_violations[:MAX_EXAMPLES]
+    )
 
 
 def unknown_result(rule: str, reason: str) -> CheckResult:

@@ -53,7 +53,7 @@ def _find_stale_reads(indexed: LedgerIndex, reads: Sequence[IndexedRead], bound_
             required |= 1 << order[cursor]
             cursor += 1
         if required & ~observed.bits:
-            yield f"{format_read(observed)} lacks {abbreviate(indexed.names(required & ~observed.bits))}"
+            yield f"{format_read(observed)} lacks {abbreviate(indexed.key_names(required & ~observed.bits))}"
 
 
 def _earliest_effect_s(indexed: LedgerIndex, observed: IndexedRead) -> float:
@@ -88,8 +88,8 @@ def check_fork(indexed: LedgerIndex) -> CheckResult:
 
 def _describe_fork(indexed: LedgerIndex, small: IndexedRead, large: IndexedRead) -> str:
     return (
-        f"{format_read(small)} saw {abbreviate(indexed.names(small.bits & ~large.bits))}, "
-        f"{format_read(large)} saw {abbreviate(indexed.names(large.bits & ~small.bits))} instead"
+        f"{format_read(small)} saw {abbreviate(indexed.key_names(small.bits & ~large.bits))}, "
+        f"{format_read(large)} saw {abbreviate(indexed.key_names(large.bits & ~small.bits))} instead"
     )
 
 
@@ -101,7 +101,7 @@ def check_future(indexed: LedgerIndex) -> CheckResult:
     return make_result(
         "future",
         [
-            f"{format_read(observed)} saw {abbreviate(indexed.names(early))}"
+            f"{format_read(observed)} saw {abbreviate(indexed.key_names(early))}"
             for observed in indexed.reads
             if (early := _bits_from(observed.bits, bisect_right(starts_s, observed.read.ended_s)))
         ],
@@ -206,4 +206,4 @@ def _find_session_violations(
             required |= bits << shift
             cursor += 1
         if required & ~observed.bits:
-            yield f"{format_read(observed)} lacks {abbreviate(indexed.names(required & ~observed.bits))}"
+            yield f"{format_read(observed)} lacks {abbreviate(indexed.key_names(required & ~observed.bits))}"

@@ -17,61 +17,61 @@ MAX_SEARCH_OPERATIONS = 5_000
 
 @dataclass(frozen=True, slots=True)
 class Register:
-    """The history of one register. ``final`` is None if unread; ``gone`` means that the final read lacked it."""
+    """The history of one register. ``final`` is None if unread; ``missing`` means that the final read lacked it."""
 
     key: str
     initial: Value
     acked: tuple[RegisterWrite, ...]
-    doubtful: tuple[RegisterWrite, ...]
+    indeterminate: tuple[RegisterWrite, ...]
     reads: tuple[RegisterRead, ...]
     final: Value | None
-    gone: bool
+    missing: bool
 
     @property
     def operations(self) -> int:
         """The number of reads and of writes that may have taken effect."""
-        return len(self.acked) + len(self.doubtful) + len(self.reads)
+        return len(self.acked) + len(self.indeterminate) + len(self.reads)
 
 
 @dataclass(frozen=True, slots=True)
 class VersionEvent:
-    """An operation with a known version: a write that created it (``made``), or a read that saw it."""
+    """An operation with a known version: a write that created it (``is_write``), or a read that saw it."""
 
     started_s: float
     ended_s: float
     version: int
-    made: bool
+    is_write: bool
     session: str
 
     @property
-    def said(self) -> str:
+    def description(self) -> str:
         """A description of the event for messages."""
         return (
-            f"version {self.version} {'made' if self.made else 'read'} "
+            f"version {self.version} {'made' if self.is_write else 'read'} "
             f"by {self.session} at {format_time(self.started_s)}"
         )
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule that checks one register at a time. ``judges`` counts the checked items, the texts' ``{total}``."""
+    """A rule that checks one register at a time. ``count_items`` counts the checked items, the texts' ``{total}``."""
 
     name: str
-    judges: Callable[[Register], int]
+    count_items: Callable[[Register], int]
     violations: Callable[[Register], Iterable[str]]
-    kept: str
-    broken: str
-    nothing: str
+    kept_text: str
+    broken_text: str
+    unknown_text: str
 
 
-def check_register(history: RegisterHistory, searched: int = MAX_SEARCH_OPERATIONS) -> tuple[CheckResult, ...]:
+def check_register(history: RegisterHistory, max_operations: int = MAX_SEARCH_OPERATIONS) -> tuple[CheckResult, ...]:
     """Check a register history and return one result per rule, in a fixed order.
 
-    Registers with more than ``searched`` operations skip the linearizability search. Raises ValueError if a register
+    Registers with more than ``max_operations`` operations skip the linearizability search. Raises ValueError if a register
     has no initial value, an acknowledged write has no version, or an operation ended before it began.
     """
     registers = split_by_register(history)
-    return (*(_apply_rule(rule, registers) for rule in RULES), _check_linearizable(registers, searched))
+    return (*(_apply_rule(rule, registers) for rule in RULES), _check_linearizable(registers, max_operations))
 
 
 def split_by_register(history: RegisterHistory) -> tuple[Register, ...]:
@@ -84,10 +84,10 @@ def split_by_register(history: RegisterHistory) -> tuple[Register, ...]:
             key=key,
             initial=initial,
             acked=tuple(write for write in writes.get(key, ()) if write.outcome is Outcome.OK),
-            doubtful=tuple(write for write in writes.get(key, ()) if write.outcome is Outcome.INDETERMINATE),
+            indeterminate=tuple(write for write in writes.get(key, ()) if write.outcome is Outcome.INDETERMINATE),
             reads=tuple(reads.get(key, ())),
             final=history.final.get(key),
-            gone=bool(history.final) and key not in history.final,
+            missing=bool(history.final) and key not in history.final,
         )
         for key, initial in sorted(history.initial.items())
     )
@@ -108,12 +108,12 @@ def _validate_history(history: RegisterHistory) -> None:
 
 
 def _apply_rule(rule: Rule, registers: Sequence[Register]) -> CheckResult:
-    total = sum(rule.judges(register) for register in registers)
+    total = sum(rule.count_items(register) for register in registers)
     if not total:
-        return unknown_result(rule.name, rule.nothing)
+        return unknown_result(rule.name, rule.unknown_text)
     violations = [f"{register.key}: {text}" for register in registers for text in rule.violations(register)]
     return make_result(
-        rule.name, violations, rule.kept.format(total=total), rule.broken.replace("{total}", str(total))
+        rule.name, violations, rule.kept_text.format(total=total), rule.broken_text.replace("{total}", str(total))
     )
 
 
@@ -148,7 +148,7 @@ def _find_value_conflicts(register: Register) -> Iterator[str]:
 
 def _may_have_been_written(register: Register, value: str, until_s: float) -> bool:
     """Return whether an indeterminate write of ``value`` had begun by ``until_s``."""
-    return any(write.value == value and write.started_s <= until_s for write in register.doubtful)
+    return any(write.value == value and write.started_s <= until_s for write in register.indeterminate)
 
 
 def _version_events(register: Register) -> tuple[VersionEvent, ...]:
@@ -173,15 +173,15 @@ def _find_stale_events(register: Register) -> Iterator[tuple[VersionEvent, str]]
     for event in events:
         while ended[cursor].ended_s < event.started_s:
             if ended[cursor].version > newest:
-                newest, known = ended[cursor].version, ended[cursor].said
+                newest, known = ended[cursor].version, ended[cursor].description
             cursor += 1
-        if event.version < newest + event.made:
-            yield event, f"{event.said} after {known}"
+        if event.version < newest + event.is_write:
+            yield event, f"{event.description} after {known}"
 
 
 def _find_final_conflicts(register: Register) -> Iterator[str]:
     """Describe why the final state is neither the newest known version nor that of a later indeterminate write."""
-    if register.gone:
+    if register.missing:
         yield "it is missing from the final read"
     if register.final is None:
         return
@@ -192,80 +192,82 @@ def _find_final_conflicts(register: Register) -> Iterator[str]:
         yield f"it ended with version {version}, but version {newest} was known"
     if values.get(version, value) != value:
         yield f"it ended as {value}, but version {version} was {values[version]}"
-    if version not in values and not any(write.value == value for write in register.doubtful):
+    if version not in values and not any(write.value == value for write in register.indeterminate):
         yield f"it ended as {value}, which was never written"
     initial_version = register.initial[1]
     acked = sum(initial_version < known_version <= version for known_version in values)
     unacked = version - initial_version - acked
-    if unacked > len(register.doubtful):
-        yield (f"{unacked} of its versions were never acknowledged, and only {len(register.doubtful)} are in doubt")
+    if unacked > len(register.indeterminate):
+        yield (
+            f"{unacked} of its versions were never acknowledged, and only {len(register.indeterminate)} are in doubt"
+        )
 
 
 RULES = (
     Rule(
         name="register writers",
-        judges=lambda register: len(register.acked),
+        count_items=lambda register: len(register.acked),
         violations=_find_duplicate_versions,
-        kept="Each of {total} acknowledged versions has one writer.",
-        broken="{count} versions were acknowledged to two writers ({total} acknowledgements): an update is lost.",
-        nothing="No write to a register was acknowledged.",
+        kept_text="Each of {total} acknowledged versions has one writer.",
+        broken_text="{count} versions were acknowledged to two writers ({total} acknowledgements): an update is lost.",
+        unknown_text="No write to a register was acknowledged.",
     ),
     Rule(
         name="register values",
-        judges=lambda register: len(register.acked) + len(register.reads),
+        count_items=lambda register: len(register.acked) + len(register.reads),
         violations=_find_value_conflicts,
-        kept="{total} acknowledgements and reads agree on the value of each version.",
-        broken="{count} of {total} acknowledgements and reads contradict others about a value.",
-        nothing="No register was written or read.",
+        kept_text="{total} acknowledgements and reads agree on the value of each version.",
+        broken_text="{count} of {total} acknowledgements and reads contradict others about a value.",
+        unknown_text="No register was written or read.",
     ),
     Rule(
         name="register order",
-        judges=lambda register: len(register.acked),
-        violations=lambda register: (text for event, text in _find_stale_events(register) if event.made),
-        kept="The versions of {total} acknowledged writes are in chronological order.",
-        broken="{count} of {total} acknowledged writes created a version that was already outdated.",
-        nothing="No write to a register was acknowledged.",
+        count_items=lambda register: len(register.acked),
+        violations=lambda register: (text for event, text in _find_stale_events(register) if event.is_write),
+        kept_text="The versions of {total} acknowledged writes are in chronological order.",
+        broken_text="{count} of {total} acknowledged writes created a version that was already outdated.",
+        unknown_text="No write to a register was acknowledged.",
     ),
     Rule(
         name="register stale",
-        judges=lambda register: len(register.reads),
-        violations=lambda register: (text for event, text in _find_stale_events(register) if not event.made),
-        kept="Each of {total} reads saw the newest version known when it began, or a newer one.",
-        broken="{count} of {total} reads saw an older version than was known when they began.",
-        nothing="No register was read.",
+        count_items=lambda register: len(register.reads),
+        violations=lambda register: (text for event, text in _find_stale_events(register) if not event.is_write),
+        kept_text="Each of {total} reads saw the newest version known when it began, or a newer one.",
+        broken_text="{count} of {total} reads saw an older version than was known when they began.",
+        unknown_text="No register was read.",
     ),
     Rule(
         name="register final",
-        judges=lambda register: register.gone + (register.final is not None),
+        count_items=lambda register: register.missing + (register.final is not None),
         violations=_find_final_conflicts,
-        kept="{total} registers ended in the state that was acknowledged.",
-        broken="{count} contradictions between the final state of {total} registers and their acknowledgements.",
-        nothing="No register could be read in the end.",
+        kept_text="{total} registers ended in the state that was acknowledged.",
+        broken_text="{count} contradictions between the final state of {total} registers and their acknowledgements.",
+        unknown_text="No register could be read in the end.",
     ),
 )
 
 
-def _check_linearizable(registers: Sequence[Register], searched: int) -> CheckResult:
+def _check_linearizable(registers: Sequence[Register], max_operations: int) -> CheckResult:
     name, total = "register linearizable", sum(register.operations for register in registers)
     if not total:
         return unknown_result(name, "No register was written or read.")
-    searchable = [register for register in registers if register.operations <= searched]
+    searchable = [register for register in registers if register.operations <= max_operations]
     results = {
         register.key: find_linearization(
-            register.initial, register.acked + register.doubtful, register.reads, register.final
+            register.initial, register.acked + register.indeterminate, register.reads, register.final
         )
         for register in searchable
     }
     violations = [
-        f"{key}: no order gets farther than {result.placed} operations, "
+        f"{key}: no order gets farther than {result.ordered_calls} operations, "
         f"to version {result.value[1]} ({result.value[0]})"
         for key, result in results.items()
-        if result.explained is False
+        if result.linearizable is False
     ]
     unchecked = [
         register.key
         for register in registers
-        if register.key not in results or results[register.key].explained is None
+        if register.key not in results or results[register.key].linearizable is None
     ]
     if unchecked and not violations:
         return unknown_result(

@@ -15,7 +15,7 @@ from holdfast.drills.clients.sql import (
     execute,
     run_on_leader,
 )
-from holdfast.drills.history import Kind
+from holdfast.drills.history import RequestKind
 from holdfast.model.sql import SqlDialect
 from holdfast.wire.base import RefusedError, UnansweredError
 from holdfast.wire.sql import SqlSession
@@ -65,7 +65,7 @@ class Bank(SqlLoad):
         self, connector: SqlConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic, seed: int = 0
     ) -> None:
         super().__init__(connector, pace, run, clock)
-        self._dice = random.Random(seed)  # noqa: S311  # Not a secret, and must be reproducible.
+        self._random = random.Random(seed)  # noqa: S311  # Not a secret, and must be reproducible.
         self._balances = partial(_read_balances, dialect=connector.dialect)
         self._reads: list[BankRead] = []
         self._transfers_ok = 0
@@ -78,27 +78,27 @@ class Bank(SqlLoad):
 
     async def start(self, begun_s: float) -> None:
         """See `Load.start`. The sessions and tables must exist already."""
-        self._issuer.begin(self._pace.transfers_per_s, self._pay, begun_s)
-        self._issuer.begin(self._pace.bank_reads_per_s, self._read, begun_s)
+        self._scheduler.begin(self._pace.transfers_per_s, self._transfer, begun_s)
+        self._scheduler.begin(self._pace.bank_reads_per_s, self._read, begun_s)
 
-    async def _pay(self, number: int, intended_s: float) -> None:
-        if (slot := self.taken(number)) is None:
+    async def _transfer(self, number: int, intended_s: float) -> None:
+        if (slot := self.take_slot(number)) is None:
             return
-        source, target = self._dice.sample(range(ACCOUNTS), 2)
-        changes = transfer_changes(source, target, self._dice.randint(1, MAX_AMOUNT))
+        source, target = self._random.sample(range(ACCOUNTS), 2)
+        changes = transfer_changes(source, target, self._random.randint(1, MAX_AMOUNT))
         started_s = self._clock()
         result = await self._pool.use(slot, partial(_run_transfer, changes=changes, timeout_s=self._pace.give_up_s))
         self._transfers_ok += bool(result.value)
-        self.ended(Kind.WRITE, TRANSFER, intended_s, started_s, result)
+        self.record_result(RequestKind.WRITE, TRANSFER, intended_s, started_s, result)
 
     async def _read(self, number: int, intended_s: float) -> None:
-        if (slot := self.taken(number)) is None:
+        if (slot := self.take_slot(number)) is None:
             return
         session, started_s = slot.session, self._clock()
         result = classify_read_result(await self._pool.use(slot, self._balances))
         balances, address = result.value or ((), "")
-        node = self._connector.endpoints.node(address)
-        ended_s = self.ended(Kind.READ, READ, intended_s, started_s, result, host=node)
+        node = self._connector.endpoints.host_name(address)
+        ended_s = self.record_result(RequestKind.READ, READ, intended_s, started_s, result, host=node)
         if result.value is not None:
             self._reads.append(BankRead(session, started_s, ended_s, balances, node))
 

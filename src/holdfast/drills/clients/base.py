@@ -47,8 +47,8 @@ class CustomerPace:
 class LoadPace:
     """The request rates and timeouts of all loads. A rate of zero disables that kind of request.
 
-    ``sessions_each``: ledger sessions opened on every host at the start (other SQL loads open one).
-    ``sessions_max``: the limit per load and host when existing sessions are busy. ``give_up_s``: the statement
+    ``sessions_per_host``: ledger sessions opened on every host at the start (other SQL loads open one).
+    ``max_sessions_per_host``: the limit per load and host when existing sessions are busy. ``give_up_s``: the statement
     timeout, after which the outcome is indeterminate. ``grace_s``: how long running requests may take at the stop.
     """
 
@@ -62,8 +62,8 @@ class LoadPace:
     transfers_per_s: float = 4.0
     bank_reads_per_s: float = 1.0
     cache_writes_per_s: float = 10.0
-    sessions_each: int = 2
-    sessions_max: int = 8
+    sessions_per_host: int = 2
+    max_sessions_per_host: int = 8
     connect_timeout_s: float = 3.0
     give_up_s: float = 30.0
     grace_s: float = 10.0
@@ -74,14 +74,14 @@ class RequestScheduler:
 
     def __init__(self, clock: Clock = time.monotonic) -> None:
         self._clock = clock
-        self._issuing: list[asyncio.Task[None]] = []
+        self._schedules: list[asyncio.Task[None]] = []
         self._running: set[asyncio.Future[None]] = set()
-        self._broken: BaseException | None = None
+        self._first_error: BaseException | None = None
 
     def begin(self, per_s: float, send_request: SendRequest, begun_s: float) -> None:
         """Issue requests from ``begun_s`` on; none at all when ``per_s`` is 0."""
         if per_s > 0:
-            self._issuing.append(asyncio.create_task(self._issue(per_s, send_request, begun_s)))
+            self._schedules.append(asyncio.create_task(self._issue(per_s, send_request, begun_s)))
 
     async def _issue(self, per_s: float, send_request: SendRequest, begun_s: float) -> None:
         for number in count():
@@ -89,32 +89,32 @@ class RequestScheduler:
             await asyncio.sleep(max(0.0, intended_s - self._clock()))
             task = asyncio.ensure_future(send_request(number, intended_s))
             self._running.add(task)
-            task.add_done_callback(self._ended)
+            task.add_done_callback(self._on_request_done)
 
-    def _ended(self, task: asyncio.Future[None]) -> None:
+    def _on_request_done(self, task: asyncio.Future[None]) -> None:
         self._running.discard(task)
         # A bug in the client must not be mistaken for an outage of the service.
         if not task.cancelled() and task.exception():
-            self._broken = self._broken or task.exception()
+            self._first_error = self._first_error or task.exception()
 
     async def stop(self, grace_s: float, hang_up: Callable[[], None]) -> None:
         """Stop issuing requests, and call ``hang_up`` if any are still running after ``grace_s``.
 
         Re-raises the first unexpected exception of a client.
         """
-        await _cancel_all(self._issuing)
+        await _cancel_all(self._schedules)
         if self._running:
             await asyncio.wait(self._running, timeout=grace_s)
         if self._running:
             hang_up()
             await asyncio.wait(self._running, timeout=STOP_GRACE_S)
         await self.close()
-        if self._broken:
-            raise self._broken
+        if self._first_error:
+            raise self._first_error
 
     async def close(self) -> None:
         """Cancel the schedule and all running requests."""
-        await _cancel_all([*self._issuing, *self._running])
+        await _cancel_all([*self._schedules, *self._running])
 
 
 async def _cancel_all(tasks: list[asyncio.Task[None]] | list[asyncio.Future[None]]) -> None:
@@ -132,31 +132,31 @@ class Load:
     def __init__(self, pace: LoadPace, clock: Clock) -> None:
         self._pace = pace
         self._clock = clock
-        self._issuer = RequestScheduler(clock)
-        self._done: dict[str, list[Request]] = {}
-        self.missing: dict[str, str] = {}
+        self._scheduler = RequestScheduler(clock)
+        self._requests: dict[str, list[Request]] = {}
+        self.read_errors: dict[str, str] = {}
 
     @property
     def histories(self) -> Mapping[str, History]:
         """All requests that have ended, by the name of their path (``sql write``)."""
         # Copy first: lab tests read this from another thread while paths are being added.
-        return {path: tuple(requests) for path, requests in list(self._done.items())}
+        return {path: tuple(requests) for path, requests in list(self._requests.items())}
 
     @property
-    def refused(self) -> int:
+    def skipped(self) -> int:
         """The number of requests that were skipped because every session of their host was busy."""
         return 0
 
     @property
-    def present(self) -> Mapping[str, frozenset[str] | None]:
+    def final_keys(self) -> Mapping[str, frozenset[str] | None]:
         """The keys read back in the end, by write path; None if they could not be read."""
         return {}
 
-    def note(self, request: Request) -> None:
+    def record(self, request: Request) -> None:
         """Record a finished request."""
-        self._done.setdefault(request.path, []).append(request)
+        self._requests.setdefault(request.path, []).append(request)
 
-    async def fill(self) -> None:
+    async def prepare(self) -> None:
         """Prepare the load: open sessions and read the initial state. Raises LoadError."""
 
     async def start(self, begun_s: float) -> None:
@@ -165,7 +165,7 @@ class Load:
 
     async def stop(self) -> None:
         """Stop issuing requests and wait for running ones. Re-raises unexpected exceptions of the clients."""
-        await self._issuer.stop(self._pace.grace_s, self.hang_up)
+        await self._scheduler.stop(self._pace.grace_s, self.hang_up)
 
     def hang_up(self) -> None:
         """Abort the connections of running requests."""
@@ -176,7 +176,7 @@ class Load:
     async def close(self) -> None:
         """Abort all requests immediately."""
         self.hang_up()
-        await self._issuer.close()
+        await self._scheduler.close()
 
 
 class NotCommittedError(Exception):

@@ -8,7 +8,7 @@ from typing import TypeVar
 from holdfast.drills.check.values import CacheHistory
 from holdfast.drills.clients.base import DRILL_NAMESPACE, Clock, LoadError, LoadPace
 from holdfast.drills.clients.sessions import Connector, SessionLoad, run_from_any_host
-from holdfast.drills.history import Kind
+from holdfast.drills.history import RequestKind
 from holdfast.wire.cache import CacheAddress, CacheSession, open_cache
 
 T = TypeVar("T")
@@ -24,7 +24,7 @@ class CacheConnector(Connector):
 
     async def primary(self, host: str) -> CacheSession:
         """Open a session from a host through its own route. Raises NotSentError, WireError."""
-        local_port = await self.tunnels.port(host, self.endpoints.port)
+        local_port = await self.tunnels.forward_port(host, self.endpoints.port)
         return await open_cache(CacheAddress(local_port, self.endpoints.user, self.password, self.ca), self.timeout_s)
 
 
@@ -45,13 +45,13 @@ class CacheLoad(SessionLoad[CacheSession]):
     """Writes unique keys to the cache; see `Load`."""
 
     def __init__(self, connector: CacheConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic) -> None:
-        super().__init__(connector.endpoints.clients, connector.primary, pace.sessions_each, pace, clock)
+        super().__init__(connector.endpoints.clients, connector.primary, pace.sessions_per_host, pace, clock)
         self._connector = connector
         self._prefix = f"{DRILL_NAMESPACE}:{run}:"
         self._final: frozenset[str] | None = None
 
     @property
-    def present(self) -> Mapping[str, frozenset[str] | None]:
+    def final_keys(self) -> Mapping[str, frozenset[str] | None]:
         """The keys read back in the end."""
         return {WRITE: self._final}
 
@@ -61,29 +61,31 @@ class CacheLoad(SessionLoad[CacheSession]):
 
     async def start(self, begun_s: float) -> None:
         """See `Load.start`."""
-        self._issuer.begin(self._pace.cache_writes_per_s, self._write, begun_s)
+        self._scheduler.begin(self._pace.cache_writes_per_s, self._write, begun_s)
 
     async def _write(self, number: int, intended_s: float) -> None:
-        if (slot := self.taken(number)) is None:
+        if (slot := self.take_slot(number)) is None:
             return
-        slot.asked += 1
+        slot.write_count += 1
         session, started_s = slot.session, self._clock()
-        key = f"{self._prefix}{session}:{slot.asked}"
+        key = f"{self._prefix}{session}:{slot.write_count}"
         result = await self._pool.use(slot, partial(_put_key, key=key, timeout_s=self._pace.give_up_s))
-        self.ended(Kind.WRITE, WRITE, intended_s, started_s, result, key, session=session)
+        self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key, session=session)
 
     async def read_back(self) -> None:
         """Read the surviving keys. If no host can, store the reason in ``missing``."""
         try:
-            self._final = await self._anywhere(partial(_read_keys, prefix=self._prefix), FINAL_READ_TIMEOUT_S)
+            self._final = await self._run_from_any_host(
+                partial(_read_keys, prefix=self._prefix), FINAL_READ_TIMEOUT_S
+            )
         except LoadError as error:
-            self.missing = {"cache": str(error)}
+            self.read_errors = {"cache": str(error)}
 
     async def clear(self) -> None:
         """Remove the keys of this and of earlier drills. Raises LoadError."""
-        await self._anywhere(partial(_remove_keys, prefix=f"{DRILL_NAMESPACE}:"), FINAL_READ_TIMEOUT_S)
+        await self._run_from_any_host(partial(_remove_keys, prefix=f"{DRILL_NAMESPACE}:"), FINAL_READ_TIMEOUT_S)
 
-    async def _anywhere(self, work: Callable[[CacheSession], Awaitable[T]], timeout_s: float) -> T:
+    async def _run_from_any_host(self, work: Callable[[CacheSession], Awaitable[T]], timeout_s: float) -> T:
         return await run_from_any_host(
             self._connector.endpoints.clients, self._connector.primary, work, timeout_s, "the cache"
         )

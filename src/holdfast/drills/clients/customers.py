@@ -10,7 +10,7 @@ from holdfast.drills.check.values import PRIMARY, LedgerHistory, SetRead
 from holdfast.drills.clients import shop
 from holdfast.drills.clients.base import Clock, Load, LoadError, LoadPace
 from holdfast.drills.clients.shop import Orders
-from holdfast.drills.history import Kind, Outcome, Request
+from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.wire.http import HttpRequester
 
 READ, STATIC, WRITE = "read page", "read static", "write order"
@@ -33,96 +33,100 @@ class CustomerLoad(Load):
     """
 
     def __init__(
-        self, door: HttpRequester, pace: LoadPace, run: str, clock: Clock = time.monotonic, page: str = "/"
+        self, client: HttpRequester, pace: LoadPace, run: str, clock: Clock = time.monotonic, page: str = "/"
     ) -> None:
         super().__init__(pace, clock)
-        self._door = door
-        self._mark = f"{run}-"
-        self._repeats = asyncio.Semaphore(MAX_CONCURRENT_RETRIES)
-        self._first = page
+        self._client = client
+        self._key_prefix = f"{run}-"
+        self._retry_slots = asyncio.Semaphore(MAX_CONCURRENT_RETRIES)
+        self._start_page = page
         self._pages: tuple[str, ...] = PAGES
-        self._begin = 0
+        self._last_old_order = 0
         self._reads: list[SetRead] = []
         self.is_shop = False
         self.orders: Orders | None = None
 
-    async def fill(self) -> None:
+    async def prepare(self) -> None:
         """Detect whether the application is the shop, and find its latest order number. Raises LoadError."""
         # If the application is served under a path, the domain's other pages belong to another application.
-        orders, _ = await shop.orders_page(self._door, 0, limit=1) if self._first == "/" else (None, "")
+        orders, _ = await shop.orders_page(self._client, 0, limit=1) if self._start_page == "/" else (None, "")
         self.is_shop = orders is not None
         if not self.is_shop:
-            self._pages = (self._first,)
+            self._pages = (self._start_page,)
             return
-        existing_orders = await shop.all_orders(self._door)
-        self._begin = existing_orders[-1][1] if existing_orders else 0
-        if (await shop.read(self._door, STATIC_PAGE, TIMEOUT_S)).outcome is Outcome.OK:
+        existing_orders = await shop.all_orders(self._client)
+        self._last_old_order = existing_orders[-1][1] if existing_orders else 0
+        if (await shop.read(self._client, STATIC_PAGE, TIMEOUT_S)).outcome is Outcome.OK:
             self._pages = (*PAGES, STATIC_PAGE)
 
     async def start(self, begun_s: float) -> None:
         """See `Load.start`."""
-        self._issuer.begin(self._pace.customers.reads_per_s, self._read, begun_s)
+        self._scheduler.begin(self._pace.customers.reads_per_s, self._read, begun_s)
         if self.is_shop:
-            self._issuer.begin(self._pace.customers.writes_per_s, self._order, begun_s)
-            self._issuer.begin(self._pace.order_reads_per_s, self._audit, begun_s)
+            self._scheduler.begin(self._pace.customers.writes_per_s, self._order, begun_s)
+            self._scheduler.begin(self._pace.order_reads_per_s, self._audit, begun_s)
 
     async def _read(self, number: int, intended_s: float) -> None:
         page, started_s = self._pages[number % len(self._pages)], self._clock()
-        attempt = await shop.read(self._door, page, self._pace.customers.read_timeout_s, known=self.is_shop)
+        attempt = await shop.read(self._client, page, self._pace.customers.read_timeout_s, is_shop=self.is_shop)
         path = STATIC if page == STATIC_PAGE else READ
-        request = Request(Kind.READ, path, intended_s, started_s, self._clock(), attempt.outcome)
-        self.note(replace(request, host=attempt.host, reason=attempt.reason))
+        request = Request(RequestKind.READ, path, intended_s, started_s, self._clock(), attempt.outcome)
+        self.record(replace(request, host=attempt.host, reason=attempt.reason))
 
     async def _order(self, _number: int, intended_s: float) -> None:
         """Place an order, and retry it with the same key while it is indeterminate, up to ``give_up_s``."""
-        key, pace, started_s = f"{self._mark}{uuid4().hex}", self._pace.customers, self._clock()
-        attempt = first_attempt = await shop.order(self._door, key, pace.write_timeout_s)
+        key, pace, started_s = f"{self._key_prefix}{uuid4().hex}", self._pace.customers, self._clock()
+        attempt = first_attempt = await shop.order(self._client, key, pace.write_timeout_s)
         tries, in_doubt = 1, attempt.outcome is Outcome.INDETERMINATE
         while attempt.repeatable and self._clock() - started_s < pace.give_up_s:
             await asyncio.sleep(min(pace.pause_s * 2 ** (tries - 1), pace.pause_max_s))
-            async with self._repeats:
+            async with self._retry_slots:
                 if self._clock() - started_s >= pace.give_up_s:
                     break
-                attempt = await shop.order(self._door, key, pace.write_timeout_s)
+                attempt = await shop.order(self._client, key, pace.write_timeout_s)
             tries, in_doubt = tries + 1, in_doubt or attempt.outcome is Outcome.INDETERMINATE
         # An earlier unanswered try may have taken effect even if a later one was refused.
         outcome = Outcome.INDETERMINATE if in_doubt and attempt.outcome is Outcome.FAIL else attempt.outcome
-        request = Request(Kind.WRITE, WRITE, intended_s, started_s, self._clock(), outcome, tries, key, attempt.order)
+        request = Request(
+            RequestKind.WRITE, WRITE, intended_s, started_s, self._clock(), outcome, tries, key, attempt.order
+        )
         # Each order is a separate session, which includes its retries.
-        self.note(replace(request, host=attempt.host, reason=first_attempt.reason, session=key))
+        self.record(replace(request, host=attempt.host, reason=first_attempt.reason, session=key))
 
     async def _audit(self, _number: int, _intended_s: float) -> None:
         started_s = self._clock()
-        page, _ = await shop.orders_page(self._door, self._begin)
+        page, _ = await shop.orders_page(self._client, self._last_old_order)
         if page is not None and len(page) < shop.PAGE_SIZE:
-            self._reads.append(SetRead(AUDITOR, PRIMARY, started_s, self._clock(), self._own(page)))
+            self._reads.append(SetRead(AUDITOR, PRIMARY, started_s, self._clock(), self._own_keys(page)))
 
-    def _own(self, orders: list[tuple[str, int]] | Orders) -> tuple[str, ...]:
-        return tuple(key for key, _ in orders if key.startswith(self._mark))
+    def _own_keys(self, orders: list[tuple[str, int]] | Orders) -> tuple[str, ...]:
+        return tuple(key for key, _ in orders if key.startswith(self._key_prefix))
 
     @property
-    def present(self) -> Mapping[str, frozenset[str] | None]:
+    def final_keys(self) -> Mapping[str, frozenset[str] | None]:
         """The keys of the orders read back in the end."""
-        return {WRITE: None if self.orders is None else frozenset(self._own(self.orders))} if self.is_shop else {}
+        return (
+            {WRITE: None if self.orders is None else frozenset(self._own_keys(self.orders))} if self.is_shop else {}
+        )
 
     @property
     def history(self) -> LedgerHistory | None:
         """The history of the orders, or None if the application is not the shop."""
         if not self.is_shop:
             return None
-        final = {} if self.orders is None else {EDGE: self._own(self.orders)}
+        final = {} if self.orders is None else {EDGE: self._own_keys(self.orders)}
         return LedgerHistory(self.histories.get(WRITE, ()), tuple(self._reads), final)
 
     async def stop(self) -> None:
         """Stop issuing requests and wait for running ones; see `Load.stop`."""
         # An abandoned order would be missing from the history, but might exist in the shop.
         pace = self._pace.customers
-        await self._issuer.stop(pace.give_up_s + 2 * pace.write_timeout_s, lambda: None)
+        await self._scheduler.stop(pace.give_up_s + 2 * pace.write_timeout_s, lambda: None)
 
     async def read_back(self) -> None:
         """Read all orders placed since the start. On failure, store the reason in ``missing``."""
         if self.is_shop:
             try:
-                self.orders = await shop.all_orders(self._door, begin=self._begin)
+                self.orders = await shop.all_orders(self._client, begin=self._last_old_order)
             except LoadError as error:
-                self.missing = {EDGE: str(error)}
+                self.read_errors = {EDGE: str(error)}

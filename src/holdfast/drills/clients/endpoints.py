@@ -11,14 +11,14 @@ from typing import TypeVar
 from holdfast.design.design import Design
 from holdfast.drills.faults.targets import is_additional_layer
 from holdfast.model.component import Binding, bindings_of_kind
-from holdfast.model.domains import visited
+from holdfast.model.domains import requestable_names
 from holdfast.model.probes import Output
 from holdfast.model.spec import Spec
 from holdfast.model.sql import SqlDialect, SqlTerms
 from holdfast.model.terms import CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
 from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
-from holdfast.wire.http import HttpDoor
+from holdfast.wire.http import HttpClient
 
 T = TypeVar("T", bound=Terms)
 CLOSE_TIMEOUT_S = 2.0
@@ -26,15 +26,15 @@ CLOSE_TIMEOUT_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """An application as visitors see it: its HTTP endpoint (``door``) and its start page.
+    """An application as visitors see it: its HTTP endpoint (``client``) and its start page.
 
-    ``others`` are fallback endpoints for when ``door`` is unreachable.
+    ``fallbacks`` are fallback endpoints for when ``client`` is unreachable.
     """
 
     name: str
-    door: HttpDoor
+    client: HttpClient
     page: str = "/"
-    others: tuple[HttpDoor, ...] = ()
+    fallbacks: tuple[HttpClient, ...] = ()
 
 
 def applications(design: Design, ca: Path, site: str = "") -> tuple[Application, ...]:
@@ -51,8 +51,8 @@ def applications(design: Design, ca: Path, site: str = "") -> tuple[Application,
         return ()
     result = []
     for name, terms in sorted(terms_by_name.items()):
-        domain = next(iter(visited(terms.domains)), "")
-        clients = tuple(HttpDoor(f"https://{address}", ca, name=domain) for address in addresses)
+        domain = next(iter(requestable_names(terms.domains)), "")
+        clients = tuple(HttpClient(f"https://{address}", ca, name=domain) for address in addresses)
         result.append(Application(name, clients[0], terms.path or "/", clients[1:]))
     return tuple(result)
 
@@ -67,7 +67,7 @@ def _entry_addresses(spec: Spec) -> tuple[str, ...]:
 
 
 @dataclass(frozen=True, slots=True)
-class Server:
+class MemberEndpoint:
     """A member that clients may be routed to."""
 
     member: str
@@ -78,25 +78,25 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Endpoints:
-    """How applications reach a data layer: from the hosts in ``clients``, through a local ``port``, as ``user``.
+    """How applications reach a data layer: from the hosts in ``clients``, through a local ``forward_port``, as ``user``.
 
     ``secret`` names the password in the vault. ``servers`` are the layer's members.
     """
 
     clients: tuple[str, ...]
     port: int
-    servers: tuple[Server, ...]
+    servers: tuple[MemberEndpoint, ...]
     user: str
     secret: str
 
-    def node(self, address: str) -> str:
+    def host_name(self, address: str) -> str:
         """Return the name of the host with this address, or the address if no server has it."""
         return next((server.host for server in self.servers if server.address == address), address)
 
 
 @dataclass(frozen=True, slots=True)
 class SqlEndpoints(Endpoints):
-    """How applications reach a database. ``port`` leads to its leader, ``replica_port`` to a replica."""
+    """How applications reach a database. ``forward_port`` leads to its leader, ``replica_port`` to a replica."""
 
     replica_port: int
     database: str
@@ -157,8 +157,8 @@ def _unique_by_server(bindings: Iterable[Binding[T]]) -> list[Binding[T]]:
     return [next(group) for _, group in groupby(ordered, key=lambda binding: binding.server)]
 
 
-def _make_server(binding: Binding[Terms]) -> Server:
-    return Server(binding.server.name, binding.host.name, binding.host.address, binding.offer.port)
+def _make_server(binding: Binding[Terms]) -> MemberEndpoint:
+    return MemberEndpoint(binding.server.name, binding.host.name, binding.host.address, binding.offer.port)
 
 
 class Tunnels:
@@ -171,14 +171,14 @@ class Tunnels:
         self._connect = connect
         self._wires: dict[str, asyncio.Future[Wire]] = {}
 
-    async def port(self, host: str, port: int, address: str = "127.0.0.1") -> int:
-        """Return a local port that is forwarded to ``address`` and ``port`` through a host. Raises WireError."""
+    async def forward_port(self, host: str, port: int, address: str = "127.0.0.1") -> int:
+        """Return a local port that is forwarded to ``address`` and ``forward_port`` through a host. Raises WireError."""
         wire = await self._wire(host)
         try:
             return await wire.forward(port, address)
         except WireError:
             # The connection died with the host or its network: reconnect once.
-            await self._forget(host, wire)
+            await self._discard(host, wire)
             return await (await self._wire(host)).forward(port, address)
 
     async def run(self, host: str, argv: tuple[str, ...]) -> Output:
@@ -188,7 +188,7 @@ class Tunnels:
             return await wire.run(argv)
         finally:
             if wire.is_lost():
-                await self._forget(host, wire)
+                await self._discard(host, wire)
 
     async def _wire(self, host: str) -> Wire:
         opening = self._wires.get(host)
@@ -197,7 +197,7 @@ class Tunnels:
         # Several clients may be waiting: cancelling one must not cancel the connection for the others.
         return await asyncio.shield(opening)
 
-    async def _forget(self, host: str, wire: Wire) -> None:
+    async def _discard(self, host: str, wire: Wire) -> None:
         opening = self._wires.get(host)
         # Another client may have replaced the connection already.
         if opening and _is_connected(opening) and opening.result() is wire:

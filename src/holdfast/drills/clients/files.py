@@ -35,7 +35,7 @@ class FileLoad(Load):
         """The acknowledged changes and the complete listings so far."""
         return FileHistory(tuple(self._changes), tuple(self._listings))
 
-    async def fill(self) -> None:
+    async def prepare(self) -> None:
         """Create the files that will be shortened or deleted. Raises LoadError."""
         names = [name for name in map(_file_name, range(FILE_COUNT)) if not name.startswith("added")]
         if await self._run(self._hosts[0], shell_argv(_CREATE, self._folder, ORIGINAL, " ".join(names))) is None:
@@ -43,14 +43,14 @@ class FileLoad(Load):
 
     async def start(self, begun_s: float) -> None:
         """Start changing and listing the files."""
-        self._issuer.begin(CHANGES_PER_S, self._change, begun_s)
-        self._issuer.begin(LISTINGS_PER_S, self._list_in_turn, begun_s)
+        self._scheduler.begin(CHANGES_PER_S, self._change, begun_s)
+        self._scheduler.begin(LISTINGS_PER_S, self._list_in_turn, begun_s)
 
     async def read_back(self) -> None:
         """Read all files once more on every host."""
         for host in self._hosts:
             if not await self._list(host):
-                self.missing[f"files@{host}"] = f"cannot read {self._folder}"
+                self.read_errors[f"files@{host}"] = f"cannot read {self._folder}"
 
     async def clear(self) -> None:
         """Remove the folder. Raises LoadError."""

@@ -15,12 +15,12 @@ from holdfast.drills.clients.sql import (
     execute,
     read_all_members,
 )
-from holdfast.drills.history import Kind
+from holdfast.drills.history import RequestKind
 from holdfast.wire.sql import SqlSession
 
 WRITE, READ, READ_REPLICA = "sql write", "sql read", "sql read replica"
 # Reads in a read-only, long-lived session. It never waits for a standby, so only the router can end it.
-READ_KEPT = "sql read in a kept session"
+READ_LONG_LIVED = "sql read in a kept session"
 # No unique constraint: a row that is written twice must appear twice.
 TABLES = ("CREATE TABLE ledger (run text, session text, seq int{row_key})",)
 
@@ -45,15 +45,15 @@ class Ledger(SqlLoad):
     """
 
     def __init__(self, connector: SqlConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic) -> None:
-        super().__init__(connector, pace, run, clock, pace.sessions_each)
-        self._readers = self._made(connector.replica, 1, 2)
-        self._keepers = self._made(connector.leader, 1, 1)
+        super().__init__(connector, pace, run, clock, pace.sessions_per_host)
+        self._replica_pool = self._add_pool(connector.replica, 1, 2)
+        self._long_lived_pool = self._add_pool(connector.leader, 1, 1)
         self._keys = partial(_read_keys, statement=connector.dialect.keys)
         self._reads: list[SetRead] = []
         self._final: dict[str, tuple[str, ...]] = {}
 
     @property
-    def present(self) -> dict[str, frozenset[str] | None]:
+    def final_keys(self) -> dict[str, frozenset[str] | None]:
         """The keys that are on every member that could be read."""
         return {WRITE: frozenset.intersection(*map(frozenset, self._final.values())) if self._final else None}
 
@@ -64,20 +64,20 @@ class Ledger(SqlLoad):
 
     async def start(self, begun_s: float) -> None:
         """See `Load.start`. The sessions and tables must exist already."""
-        self._issuer.begin(self._pace.sql_writes_per_s, self._write, begun_s)
+        self._scheduler.begin(self._pace.sql_writes_per_s, self._write, begun_s)
         # Read in the writers' sessions, to check that each session sees its own writes.
         reads = partial(self._read, self._pool, READ, PRIMARY)
-        self._issuer.begin(self._pace.sql_reads_per_s, reads, begun_s)
-        replica_reads = partial(self._read, self._readers, READ_REPLICA, REPLICA)
-        self._issuer.begin(self._pace.sql_replica_reads_per_s, replica_reads, begun_s)
-        kept_reads = partial(self._read, self._keepers, READ_KEPT, PRIMARY)
-        self._issuer.begin(self._pace.sql_kept_reads_per_s, kept_reads, begun_s)
+        self._scheduler.begin(self._pace.sql_reads_per_s, reads, begun_s)
+        replica_reads = partial(self._read, self._replica_pool, READ_REPLICA, REPLICA)
+        self._scheduler.begin(self._pace.sql_replica_reads_per_s, replica_reads, begun_s)
+        kept_reads = partial(self._read, self._long_lived_pool, READ_LONG_LIVED, PRIMARY)
+        self._scheduler.begin(self._pace.sql_kept_reads_per_s, kept_reads, begun_s)
 
     async def _write(self, number: int, intended_s: float) -> None:
-        if (slot := self.taken(number)) is None:
+        if (slot := self.take_slot(number)) is None:
             return
-        slot.asked += 1
-        session, sequence, started_s = slot.session, slot.asked, self._clock()
+        slot.write_count += 1
+        session, sequence, started_s = slot.session, slot.write_count, self._clock()
         insert = partial(
             _insert_key,
             statement=self._connector.dialect.insert,
@@ -87,19 +87,19 @@ class Ledger(SqlLoad):
         result = await self._pool.use(slot, insert)
         key = f"{self._run}/{session}/{sequence}"
         timeline, address = result.value or (None, "")
-        node = self._connector.endpoints.node(address)
-        self.ended(Kind.WRITE, WRITE, intended_s, started_s, result, key, node, session, timeline)
+        node = self._connector.endpoints.host_name(address)
+        self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key, node, session, timeline)
 
     async def _read(
         self, pool: SessionPool[SqlSession], path: str, endpoint: str, number: int, intended_s: float
     ) -> None:
-        if (slot := self.taken(number, pool)) is None:
+        if (slot := self.take_slot(number, pool)) is None:
             return
         session, started_s = slot.session, self._clock()
         result: Result[tuple[tuple[str, ...], str]] = classify_read_result(await pool.use(slot, self._keys))
         keys, address = result.value or ((), "")
-        node = self._connector.endpoints.node(address)
-        ended_s = self.ended(Kind.READ, path, intended_s, started_s, result, host=node)
+        node = self._connector.endpoints.host_name(address)
+        ended_s = self.record_result(RequestKind.READ, path, intended_s, started_s, result, host=node)
         if result.value is not None:
             # Session names repeat across pools, and only the writers' sessions must see their own writes.
             name = session if path == READ else f"{session} of {path}"
@@ -107,5 +107,5 @@ class Ledger(SqlLoad):
 
     async def read_back(self) -> None:
         """Read the whole set on every member directly, once it has replayed everything."""
-        answers, self.missing = await read_all_members(self._connector, self._keys)
+        answers, self.read_errors = await read_all_members(self._connector, self._keys)
         self._final = {member: keys for member, (keys, _) in answers.items()}

@@ -18,10 +18,10 @@ from holdfast.drills.clients.files import FileLoad
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
 from holdfast.drills.clients.sql import SqlConnector, create_tables, drop_tables
-from holdfast.drills.faults.targets import offering
-from holdfast.drills.history import History, of_application
-from holdfast.drills.record import PathNumbers
-from holdfast.drills.statistics import path_numbers
+from holdfast.drills.faults.targets import members_offering
+from holdfast.drills.history import History, qualify_path
+from holdfast.drills.record import PathStatistics
+from holdfast.drills.statistics import path_statistics
 from holdfast.model.folders import mount_point
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.runner.fleet import Connect
@@ -38,7 +38,7 @@ class Loads:
     def __init__(
         self,
         design: Design,
-        values: Mapping[str, str],
+        secrets: Mapping[str, str],
         connect: Connect,
         applications: tuple[Application, ...],
         ca: Path,
@@ -51,7 +51,7 @@ class Loads:
     ) -> None:
         """Create the loads for a design.
 
-        ``values`` come from the vault. ``connect`` opens the loads' own connections to hosts. ``applications``: the
+        ``secrets`` come from the vault. ``connect`` opens the loads' own connections to hosts. ``applications``: the
         ones that customers visit. ``ca``: the CA's certificate file. ``run``: a short name for this drill; raises
         ValueError unless it consists of letters, digits and ``-``. ``shop_only``: no SQL or cache clients.
         ``ledgers_only``: no registers and no bank, whose rules allow no loss at all. ``changes_files``: add a client
@@ -65,12 +65,16 @@ class Loads:
         # Two sites have two independent caches.
         cache = None if shop_only or len(design.spec.by_site) > 1 else cache_endpoints(design)
         timeout_s = pace.connect_timeout_s
-        sql_connector = SqlConnector(sql, self._tunnels, ca, values[sql.secret], timeout_s) if sql else None
-        cache_connector = CacheConnector(cache, self._tunnels, ca, values[cache.secret], timeout_s) if cache else None
-        self._doors = [client for application in applications for client in (application.door, *application.others)]
+        sql_connector = SqlConnector(sql, self._tunnels, ca, secrets[sql.secret], timeout_s) if sql else None
+        cache_connector = (
+            CacheConnector(cache, self._tunnels, ca, secrets[cache.secret], timeout_s) if cache else None
+        )
+        self._http_clients = [
+            client for application in applications for client in (application.client, *application.fallbacks)
+        ]
         self.customers = {
             application.name if len(applications) > 1 else "": CustomerLoad(
-                FailoverHttpClient((application.door, *application.others)), pace, run, clock, application.page
+                FailoverHttpClient((application.client, *application.fallbacks)), pace, run, clock, application.page
             )
             for application in applications
         }
@@ -79,16 +83,16 @@ class Loads:
         self.bank = Bank(sql_connector, pace, run, clock) if sql_connector and not ledgers_only else None
         self.cache = CacheLoad(cache_connector, pace, run, clock) if cache_connector else None
         self.files = _make_file_load(design, self._tunnels, pace, clock) if changes_files else None
-        self._to_sql = sql_connector
+        self._sql_connector = sql_connector
         self.begun_s = self.ended_s = 0.0
 
     @property
     def all(self) -> tuple[Load, ...]:
         """All active loads."""
-        return tuple(load for _, load in self._named)
+        return tuple(load for _, load in self._named_loads)
 
     @property
-    def _named(self) -> tuple[tuple[str, Load], ...]:
+    def _named_loads(self) -> tuple[tuple[str, Load], ...]:
         """Each load with the name of its application; "" if there is only one, or if the load visits none."""
         data_loads: tuple[Load | None, ...] = (self.ledger, self.registers, self.bank, self.cache, self.files)
         return (*self.customers.items(), *(("", load) for load in data_loads if load is not None))
@@ -98,11 +102,11 @@ class Loads:
 
         Raises LoadError if the cluster is not ready for them.
         """
-        if self._to_sql:
-            await create_tables(self._to_sql, (*ledger.TABLES, *register.TABLES, *bank.TABLES))
+        if self._sql_connector:
+            await create_tables(self._sql_connector, (*ledger.TABLES, *register.TABLES, *bank.TABLES))
         if self.cache:
             await self.cache.clear()
-        await asyncio.gather(*(load.fill() for load in self.all))
+        await asyncio.gather(*(load.prepare() for load in self.all))
         # A full garbage collection of the existing objects would pause all clients for 50 ms.
         gc.freeze()
         self.begun_s = self._clock()
@@ -124,8 +128,8 @@ class Loads:
         """
         errors = await asyncio.gather(*(load.read_back() for load in self.all), return_exceptions=True)
         missing: dict[str, str] = {}
-        for (application, load), error in zip(self._named, errors, strict=True):
-            missing |= {of_application(source, application): reason for source, reason in load.missing.items()}
+        for (application, load), error in zip(self._named_loads, errors, strict=True):
+            missing |= {qualify_path(source, application): reason for source, reason in load.read_errors.items()}
             if isinstance(error, LoadError):
                 missing[type(load).__name__.lower()] = str(error)
             elif isinstance(error, BaseException):
@@ -134,8 +138,8 @@ class Loads:
 
     async def clear(self) -> None:
         """Remove all data that the loads created in the cluster. Raises LoadError."""
-        if self._to_sql:
-            await drop_tables(self._to_sql)
+        if self._sql_connector:
+            await drop_tables(self._sql_connector)
         if self.cache:
             await self.cache.clear()
         if self.files:
@@ -144,39 +148,39 @@ class Loads:
     async def close(self) -> None:
         """End all sessions and connections; safe to call again."""
         await asyncio.gather(*(load.close() for load in self.all), return_exceptions=True)
-        await asyncio.gather(self._tunnels.close(), *(client.close() for client in self._doors))
+        await asyncio.gather(self._tunnels.close(), *(client.close() for client in self._http_clients))
 
     @property
     def histories(self) -> Mapping[str, History]:
         """All requests that have ended, by the name of their path (``write order``, ``sql write``, …)."""
         return {
-            of_application(path, application): history
-            for application, load in self._named
+            qualify_path(path, application): history
+            for application, load in self._named_loads
             for path, history in load.histories.items()
         }
 
     @property
-    def present(self) -> Mapping[str, frozenset[str] | None]:
+    def final_keys(self) -> Mapping[str, frozenset[str] | None]:
         """The keys read back in the end, by write path; None if they could not be read."""
         return {
-            of_application(path, application): keys
-            for application, load in self._named
-            for path, keys in load.present.items()
+            qualify_path(path, application): keys
+            for application, load in self._named_loads
+            for path, keys in load.final_keys.items()
         }
 
-    def numbers(self, first_fault_s: float | None) -> tuple[PathNumbers, ...]:
+    def statistics(self, first_fault_s: float | None) -> tuple[PathStatistics, ...]:
         """Return the statistics of every path, up to the stop, or up to now while the loads are running."""
         end_s = self.ended_s or self._clock()
-        present = self.present
+        present = self.final_keys
         return tuple(
-            path_numbers(path, history, self.begun_s, end_s, first_fault_s, present.get(path))
+            path_statistics(path, history, self.begun_s, end_s, first_fault_s, present.get(path))
             for path, history in self.histories.items()
         )
 
 
 def _make_file_load(design: Design, tunnels: Tunnels, pace: LoadPace, clock: Clock) -> FileLoad | None:
     """Return a client of the design's first shared folder, or None if it has none."""
-    members = offering(design, SharedFolderTerms.kind)
+    members = members_offering(design, SharedFolderTerms.kind)
     if not members:
         return None
     hosts = tuple(member.host for member in members if member.component == members[0].component)

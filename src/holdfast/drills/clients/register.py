@@ -16,7 +16,7 @@ from holdfast.drills.clients.sql import (
     execute,
     run_on_leader,
 )
-from holdfast.drills.history import Kind, Outcome
+from holdfast.drills.history import Outcome, RequestKind
 from holdfast.wire.sql import SqlSession
 
 READ, SET = "register read", "register set"
@@ -65,10 +65,10 @@ class Registers(SqlLoad):
 
     async def start(self, begun_s: float) -> None:
         """See `Load.start`. The sessions and tables must exist already."""
-        self._issuer.begin(self._pace.register_per_s, self._turn, begun_s)
+        self._scheduler.begin(self._pace.register_per_s, self._read_and_set, begun_s)
 
-    async def _turn(self, number: int, intended_s: float) -> None:
-        if (slot := self.taken(number)) is None:
+    async def _read_and_set(self, number: int, intended_s: float) -> None:
+        if (slot := self.take_slot(number)) is None:
             return
         # Rotate keys more slowly than hosts, or each host would always use the same register.
         key = NAMES[(number // len(self._hosts)) % len(NAMES)]
@@ -79,7 +79,7 @@ class Registers(SqlLoad):
     async def _read(self, slot: Slot[SqlSession], key: str, intended_s: float) -> str | None:
         session, started_s = slot.session, self._clock()
         result = classify_read_result(await self._pool.use(slot, partial(_read_register, key=key)))
-        ended_s = self.ended(Kind.READ, READ, intended_s, started_s, result, key)
+        ended_s = self.record_result(RequestKind.READ, READ, intended_s, started_s, result, key)
         if result.value is None:
             return None
         value, version = result.value
@@ -87,15 +87,15 @@ class Registers(SqlLoad):
         return value
 
     async def _set(self, slot: Slot[SqlSession], key: str, expected: str) -> None:
-        slot.asked += 1
+        slot.write_count += 1
         session, started_s = slot.session, self._clock()
-        value = f"{session}:{slot.asked}"
+        value = f"{session}:{slot.write_count}"
         statement, timeout_s = self._connector.dialect.compare_and_set, self._pace.give_up_s
         work = partial(
             _compare_and_set, statement=statement, key=key, value=value, expected=expected, timeout_s=timeout_s
         )
         result = classify_cas_result(await self._pool.use(slot, work))
-        ended_s = self.ended(Kind.WRITE, SET, started_s, started_s, result, key)
+        ended_s = self.record_result(RequestKind.WRITE, SET, started_s, started_s, result, key)
         self._writes.append(
             RegisterWrite(session, key, value, expected, result.value, started_s, ended_s, result.outcome)
         )

@@ -12,7 +12,7 @@ from typing import Generic, Protocol, TypeVar
 
 from holdfast.drills.clients.base import REQUEST_ERRORS, Clock, InDoubtError, Load, LoadError, LoadPace, outcome_of
 from holdfast.drills.clients.endpoints import Endpoints, Tunnels
-from holdfast.drills.history import Kind, Outcome, Request
+from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.wire.base import NotSentError, WireError
 
 
@@ -66,12 +66,12 @@ class LoginQueue:
 
     def __init__(self, turn_s: float = TURN_S) -> None:
         self._turn_s = turn_s
-        self._tunnels: defaultdict[Hashable, asyncio.Semaphore] = defaultdict(partial(asyncio.Semaphore, 1))
+        self._semaphores: defaultdict[Hashable, asyncio.Semaphore] = defaultdict(partial(asyncio.Semaphore, 1))
 
     @asynccontextmanager
-    async def one(self, route: Hashable) -> AsyncIterator[None]:
+    async def take_turn(self, route: Hashable) -> AsyncIterator[None]:
         """Wait for the route's turn and hold it during the block, but at most for ``turn_s``."""
-        semaphore, loop = self._tunnels[route], asyncio.get_running_loop()
+        semaphore, loop = self._semaphores[route], asyncio.get_running_loop()
         await semaphore.acquire()
         release_timer = loop.call_later(self._turn_s, semaphore.release)
         try:
@@ -84,14 +84,14 @@ class LoginQueue:
 
 @dataclass(slots=True, eq=False)
 class Slot(Generic[L]):
-    """A pool slot, used by successive sessions. ``session`` names the current one; ``asked`` counts its writes."""
+    """A pool slot, used by successive sessions. ``session`` names the current one; ``write_count`` counts its writes."""
 
     host: str
     session: str
     connection: L | None = None
     busy: bool = False
     opening: bool = False
-    asked: int = 0
+    write_count: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +107,7 @@ class SessionPool(Generic[L]):
     """The sessions of one load: ``per_host`` on every host at first, and up to ``max_per_host`` while they are busy.
 
     ``opener(host)`` opens a connection or raises NotSentError or WireError. At most ``per_host`` logins run at once
-    on a host. ``refused`` counts the requests that these limits rejected. A login costs far more than an insert: if
+    on a host. ``skipped`` counts the requests that these limits rejected. A login costs far more than an insert: if
     every request without a session started one, the logins after an outage would starve each other, and the drill
     would measure only its own clients.
     """
@@ -121,27 +121,27 @@ class SessionPool(Generic[L]):
         timeout_s: float,
     ) -> None:
         self._opener = opener
-        self._each = per_host
-        self._most = max_per_host
+        self._per_host = per_host
+        self._max_per_host = max_per_host
         self._timeout_s = timeout_s
-        self._made = 0
+        self._session_count = 0
         self.hosts = hosts
         self.slots: list[Slot[L]] = []
-        self.refused = 0
+        self.skipped = 0
         for _ in range(per_host):
             for host in hosts:
-                self._add(host)
+                self._add_slot(host)
 
-    def _add(self, host: str) -> Slot[L]:
-        slot: Slot[L] = Slot(host, self._name(host))
+    def _add_slot(self, host: str) -> Slot[L]:
+        slot: Slot[L] = Slot(host, self._new_session_name(host))
         self.slots.append(slot)
         return slot
 
-    def _name(self, host: str) -> str:
-        self._made += 1
-        return f"{host}.{self._made}"
+    def _new_session_name(self, host: str) -> str:
+        self._session_count += 1
+        return f"{host}.{self._session_count}"
 
-    async def fill(self) -> None:
+    async def open_all(self) -> None:
         """Open the connection of every slot. A connection that fails is retried when its slot is used."""
         await asyncio.gather(*(self._open(slot) for slot in self.slots), return_exceptions=True)
 
@@ -150,13 +150,13 @@ class SessionPool(Generic[L]):
         host_slots = [slot for slot in self.slots if slot.host == host]
         free = [slot for slot in host_slots if not slot.busy]
         slot = next((slot for slot in free if slot.connection), None)
-        if slot is None and sum(slot.opening for slot in host_slots) < self._each:
+        if slot is None and sum(slot.opening for slot in host_slots) < self._per_host:
             if free:
                 slot = free[0]
-            elif len(host_slots) < self._most:
-                slot = self._add(host)
+            elif len(host_slots) < self._max_per_host:
+                slot = self._add_slot(host)
         if slot is None:
-            self.refused += 1
+            self.skipped += 1
             return None
         slot.busy = True
         # Move the slot to the end, so that slots are used in rotation.
@@ -182,7 +182,7 @@ class SessionPool(Generic[L]):
         finally:
             slot.busy = False
         if result.outcome is Outcome.INDETERMINATE:
-            slot.session, slot.asked = self._name(slot.host), 0
+            slot.session, slot.write_count = self._new_session_name(slot.host), 0
         return result
 
     async def _open(self, slot: Slot[L]) -> L:
@@ -225,7 +225,7 @@ class Connector:
     ca: Path
     password: str = field(repr=False)
     timeout_s: float = 3.0
-    turns: LoginQueue = field(default_factory=LoginQueue, repr=False)
+    login_queue: LoginQueue = field(default_factory=LoginQueue, repr=False)
 
 
 class SessionLoad(Load, Generic[L]):
@@ -242,26 +242,26 @@ class SessionLoad(Load, Generic[L]):
         super().__init__(pace, clock)
         self._hosts = hosts
         self._pools: list[SessionPool[L]] = []
-        self._pool = self._made(opener, per_host, pace.sessions_max)
+        self._pool = self._add_pool(opener, per_host, pace.max_sessions_per_host)
 
-    def _made(self, opener: Callable[[str], Awaitable[L]], per_host: int, max_per_host: int) -> SessionPool[L]:
+    def _add_pool(self, opener: Callable[[str], Awaitable[L]], per_host: int, max_per_host: int) -> SessionPool[L]:
         """Create and register another session pool for this load."""
         pool = SessionPool(self._hosts, opener, per_host, max_per_host, self._pace.connect_timeout_s)
         self._pools.append(pool)
         return pool
 
     @property
-    def refused(self) -> int:
+    def skipped(self) -> int:
         """The number of requests for which no pool had a free session."""
-        return sum(pool.refused for pool in self._pools)
+        return sum(pool.skipped for pool in self._pools)
 
-    def taken(self, number: int, pool: SessionPool[L] | None = None) -> Slot[L] | None:
+    def take_slot(self, number: int, pool: SessionPool[L] | None = None) -> Slot[L] | None:
         """Take a free slot for request ``number``, rotating through the hosts; None if none is available."""
         return (pool or self._pool).take(self._hosts[number % len(self._hosts)])
 
-    def ended(
+    def record_result(
         self,
-        kind: Kind,
+        kind: RequestKind,
         path: str,
         intended_s: float,
         started_s: float,
@@ -273,7 +273,7 @@ class SessionLoad(Load, Generic[L]):
     ) -> float:
         """Record a request that ends now, and return its end time."""
         ended_s = self._clock()
-        self.note(
+        self.record(
             Request(
                 kind,
                 path,
@@ -290,9 +290,9 @@ class SessionLoad(Load, Generic[L]):
         )
         return ended_s
 
-    async def fill(self) -> None:
+    async def prepare(self) -> None:
         """Open all sessions."""
-        await asyncio.gather(*(pool.fill() for pool in self._pools))
+        await asyncio.gather(*(pool.open_all() for pool in self._pools))
 
     def hang_up(self) -> None:
         """Abort the connections of running requests."""

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 from holdfast.drills.clients.base import LoadError
 from holdfast.drills.history import Outcome
-from holdfast.model.probes import object_in
+from holdfast.model.probes import parse_json_object
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpRequester, HttpResponse
 
@@ -33,28 +33,28 @@ class Attempt:
         return self.outcome is Outcome.INDETERMINATE or not self.sent
 
 
-async def read(door: HttpRequester, path: str, timeout_s: float, *, known: bool = True) -> Attempt:
-    """Read a page. Unless ``known`` is true, only the status is checked, not the content."""
+async def read(client: HttpRequester, path: str, timeout_s: float, *, is_shop: bool = True) -> Attempt:
+    """Read a page. Unless ``is_shop`` is true, only the status is checked, not the content."""
     try:
-        answer = await door.ask("GET", path, timeout_s=timeout_s)
-        return judge_read(path, answer) if known else judge_visit(answer)
+        answer = await client.ask("GET", path, timeout_s=timeout_s)
+        return judge_read(path, answer) if is_shop else judge_visit(answer)
     except (NotSentError, UnansweredError) as error:
         return Attempt(Outcome.FAIL, reason=str(error))
 
 
-async def visit(door: HttpRequester, path: str, timeout_s: float) -> Attempt:
+async def visit(client: HttpRequester, path: str, timeout_s: float) -> Attempt:
     """Read a page of any application. Only the page itself counts as success, not a redirect or an error."""
     try:
-        return judge_page(path, await door.ask("GET", path, timeout_s=timeout_s))
+        return judge_page(path, await client.ask("GET", path, timeout_s=timeout_s))
     except (NotSentError, UnansweredError) as error:
         return Attempt(Outcome.FAIL, reason=str(error))
 
 
-async def order(door: HttpRequester, key: str, timeout_s: float, product: int = 1) -> Attempt:
+async def order(client: HttpRequester, key: str, timeout_s: float, product: int = 1) -> Attempt:
     """Order one unit of a product. ``key`` is the idempotency key: repeating it repeats the same order."""
     headers, data = {"Idempotency-Key": key}, {"items": [{"product_id": product, "quantity": 1}]}
     try:
-        return judge_order(await door.ask("POST", ORDERS_PATH, timeout_s=timeout_s, data=data, headers=headers))
+        return judge_order(await client.ask("POST", ORDERS_PATH, timeout_s=timeout_s, data=data, headers=headers))
     except NotSentError as error:
         return Attempt(Outcome.FAIL, reason=str(error), sent=False)
     except UnansweredError as error:
@@ -66,7 +66,9 @@ def judge_read(path: str, answer: HttpResponse) -> Attempt:
     host = answer.headers.get("x-served-by", "")
     if answer.status != 200:
         return Attempt(Outcome.FAIL, host, reason=f"HTTP {answer.status}")
-    has_content = bool(object_in(answer.body).get("products")) if path.startswith("/api/") else bool(answer.body)
+    has_content = (
+        bool(parse_json_object(answer.body).get("products")) if path.startswith("/api/") else bool(answer.body)
+    )
     return Attempt(Outcome.OK if has_content else Outcome.FAIL, host, reason="" if has_content else "an empty answer")
 
 
@@ -90,14 +92,14 @@ def judge_page(path: str, answer: HttpResponse) -> Attempt:
 def judge_order(answer: HttpResponse) -> Attempt:
     """Classify the response to an order. Only 4xx proves that nothing was ordered."""
     host = answer.headers.get("x-served-by", "")
-    number = object_in(answer.body).get("id")
+    number = parse_json_object(answer.body).get("id")
     if answer.status in (200, 201) and isinstance(number, int) and number > 0:
         return Attempt(Outcome.OK, host, number)
     refused = 400 <= answer.status < 500
     return Attempt(Outcome.FAIL if refused else Outcome.INDETERMINATE, host, reason=f"HTTP {answer.status}")
 
 
-async def all_orders(door: HttpRequester, timeout_s: float = 60.0, pause_s: float = 0.5, begin: int = 0) -> Orders:
+async def all_orders(client: HttpRequester, timeout_s: float = 60.0, pause_s: float = 0.5, begin: int = 0) -> Orders:
     """Return key and number of every order after number ``begin``, page by page. Raises LoadError.
 
     Call this only after all writers have stopped, because orders may commit out of numerical order.
@@ -106,7 +108,7 @@ async def all_orders(door: HttpRequester, timeout_s: float = 60.0, pause_s: floa
     deadline_s = time.monotonic() + timeout_s
     while True:
         after = orders[-1][1] if orders else begin
-        page, reason = await orders_page(door, after)
+        page, reason = await orders_page(client, after)
         if page == []:
             return tuple(orders)
         if page is None:
@@ -120,12 +122,12 @@ async def all_orders(door: HttpRequester, timeout_s: float = 60.0, pause_s: floa
 
 
 async def orders_page(
-    door: HttpRequester, after: int, limit: int = PAGE_SIZE
+    client: HttpRequester, after: int, limit: int = PAGE_SIZE
 ) -> tuple[list[tuple[str, int]] | None, str]:
     """Return up to ``limit`` (key, number) pairs of orders after ``after``, and ""; or None and the reason."""
     try:
-        answer = await door.ask("GET", f"{ORDERS_PATH}?after={after}&limit={limit}", timeout_s=10.0)
-        orders = object_in(answer.body)["orders"]
+        answer = await client.ask("GET", f"{ORDERS_PATH}?after={after}&limit={limit}", timeout_s=10.0)
+        orders = parse_json_object(answer.body)["orders"]
         return [(str(entry["idempotency_key"]), int(entry["id"])) for entry in orders], ""
     except (NotSentError, UnansweredError) as error:
         return None, str(error)

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, LiteralString, TypeVar
 
 from holdfast.drills.clients.base import REQUEST_ERRORS, Clock, InDoubtError, LoadError, LoadPace
-from holdfast.drills.clients.endpoints import Server, SqlEndpoints
+from holdfast.drills.clients.endpoints import MemberEndpoint, SqlEndpoints
 from holdfast.drills.clients.sessions import PAUSE_S, Connector, Result, SessionLoad, run_from_any_host
 from holdfast.drills.history import Outcome
 from holdfast.model.sql import SqlDialect
@@ -46,16 +46,16 @@ class SqlConnector(Connector):
         """Open a session from a host through its own route to a replica. Raises NotSentError, WireError."""
         return await self._open(host, self.endpoints.replica_port)
 
-    async def member(self, server: Server) -> SqlSession:
+    async def member(self, server: MemberEndpoint) -> SqlSession:
         """Open a session to one member, from its own host. Raises NotSentError, WireError."""
         return await self._open(server.host, server.port, server.address)
 
     async def _open(self, host: str, port: int, address: str = "127.0.0.1") -> SqlSession:
-        local_port = await self.tunnels.port(host, port, address)
+        local_port = await self.tunnels.forward_port(host, port, address)
         endpoints = self.endpoints
         settings = self.dialect.settings
         sql_address = SqlAddress(local_port, endpoints.database, endpoints.user, self.password, self.ca, settings)
-        async with self.turns.one(local_port):
+        async with self.login_queue.take_turn(local_port):
             return await OPENERS[self.dialect.driver](sql_address, self.timeout_s)
 
 
@@ -129,7 +129,7 @@ async def read_all_members(
 
 async def _read_member(
     connector: SqlConnector,
-    server: Server,
+    server: MemberEndpoint,
     position: str,
     read: Callable[[SqlSession], Awaitable[T]],
     timeout_s: float,
@@ -161,9 +161,9 @@ class SqlLoad(SessionLoad[SqlSession]):
         pace: LoadPace,
         run: str,
         clock: Clock = time.monotonic,
-        sessions_each: int = 1,
+        sessions_per_host: int = 1,
     ) -> None:
-        super().__init__(connector.endpoints.clients, connector.leader, sessions_each, pace, clock)
+        super().__init__(connector.endpoints.clients, connector.leader, sessions_per_host, pace, clock)
         self._connector = connector
         self._run = run
 

@@ -5,9 +5,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from holdfast.design.design import Design
-from holdfast.drills.faults.generic import generic_faults, member_fault
+from holdfast.drills.faults.generic import generic_faults, member_fault_name
 from holdfast.drills.faults.scenarios import SCENARIOS
-from holdfast.drills.faults.targets import is_additional_layer, is_target_possible, offering, qualify_target
+from holdfast.drills.faults.targets import is_additional_layer, is_target_possible, members_offering, qualify_target
 from holdfast.drills.record import Unsupported
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Fault
@@ -79,11 +79,11 @@ def _resolve_fault_name(reference: str, design: Design, faults: Mapping[str, Fau
     if not colon:
         return reference
     component = _vip_keeper(design) if kind == "vip" else _default_component(design, kind)
-    return member_fault(design, component, action) if component else ""
+    return member_fault_name(design, component, action) if component else ""
 
 
 def _default_component(design: Design, kind: str) -> str:
-    components = (member.component for member in offering(design, kind))
+    components = (member.component for member in members_offering(design, kind))
     return next((component for component in components if not is_additional_layer(design, component)), "")
 
 
@@ -113,7 +113,7 @@ def _describe_single_target(target: str) -> str:
     return f"the {role.replace('_', ' ')}" + (f" of {component}" if component else "")
 
 
-def unsupported(design: Design) -> tuple[Unsupported, ...]:
+def unsupported_faults(design: Design) -> tuple[Unsupported, ...]:
     """Return the known disasters that no drill of a design simulates, each with the reason."""
     covered = {code for scenario in scenarios(design) for code in scenario.codes}
     return tuple(disaster for disaster in _UNSUPPORTED if not covered.intersection(disaster.codes))

@@ -6,7 +6,7 @@ from holdfast.components.injections import hang_unit, keep_down, kill_unit, on_e
 from holdfast.design.design import Design
 from holdfast.drills.faults.machines import machine_faults
 from holdfast.drills.faults.partitions import partial_faults
-from holdfast.drills.faults.targets import offering, qualify_target
+from holdfast.drills.faults.targets import members_offering, qualify_target
 from holdfast.model.fault import Fault, Injection
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
@@ -20,8 +20,8 @@ _TARGET_OF_KIND = {
     "http": "app",
     "entry": "vip_holder",
 }
-_SERVES = "clients are served within the promised time, and nothing acknowledged is lost"
-_CACHE_SERVES = (
+_SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
+_CACHE_PROMISE = (
     "clients are served within the promised time; the cache may lose its latest writes, but nothing else is lost"
 )
 
@@ -39,7 +39,7 @@ def _member_faults(design: Design) -> Iterable[Fault]:
             yield from (_unit_fault(prefix, action, unit, hosts, target) for action in _ACTIONS)
 
 
-def member_fault(design: Design, component: str, action: str) -> str:
+def member_fault_name(design: Design, component: str, action: str) -> str:
     """Return the name of the fault that does an action (``kill``, ``hang``, …) to the main unit of a component."""
     main_unit = next(iter(units := _service_units(design, component)), "")
     return f"{_fault_prefix(component, main_unit, units)}-{action}"
@@ -75,7 +75,9 @@ def _fault_prefix(component: str, unit: str, units: Iterable[str]) -> str:
 
 def _default_target(design: Design, component: str) -> str:
     kinds = [
-        kind for kind in _TARGET_OF_KIND if any(member.component == component for member in offering(design, kind))
+        kind
+        for kind in _TARGET_OF_KIND
+        if any(member.component == component for member in members_offering(design, kind))
     ]
     if kinds:
         return qualify_target(_TARGET_OF_KIND[kinds[0]], design, component)
@@ -112,7 +114,7 @@ _ACTIONS: dict[str, tuple[Callable[[str, str], Injection], str, str]] = {
 
 def _unit_fault(prefix: str, action: str, unit: str, hosts: frozenset[str], target: str) -> Fault:
     injection, title, diagnosis = _ACTIONS[action]
-    promise = _CACHE_SERVES if target == "cache_primary" else _SERVES
+    promise = _CACHE_PROMISE if target == "cache_primary" else _SERVICE_PROMISE
     name, unit_title, unit_diagnosis = f"{prefix}-{action}", title.format(unit=unit), diagnosis.format(unit=unit)
     return Fault(
         name, unit_title, target, promise, unit_diagnosis, on_each_host(hosts, lambda host: injection(host, unit))

@@ -33,13 +33,13 @@ class Injector:
         self._timeout_s = timeout_s
         self._clock = clock
         self._wires: dict[str, Wire] = {}
-        self._opening: dict[str, asyncio.Lock] = {}
-        self._in_force: dict[tuple[str, str], Injection] = {}
+        self._connect_locks: dict[str, asyncio.Lock] = {}
+        self._active: dict[tuple[str, str], Injection] = {}
 
     @property
-    def in_force(self) -> tuple[tuple[str, str], ...]:
+    def active(self) -> tuple[tuple[str, str], ...]:
         """The place and id of every injection that may be active."""
-        return tuple(self._in_force)
+        return tuple(self._active)
 
     async def open(self, places: Iterable[str]) -> None:
         """Connect to the places concurrently, so that injections start without delay. Raises WireError."""
@@ -51,9 +51,14 @@ class Injector:
         ``id`` identifies the injection on its place. The timer, a dead man's switch, fires after ``undo_after_s``.
         Raises InjectionError; the fault may be active even then, so the caller must heal it.
         """
-        if not injection.once:
-            self._in_force[injection.place, id] = injection
-        request = {"do": "inject", "id": id, "undo_after_s": undo_after_s, "switch": agent.source("switch")}
+        if not injection.is_one_off:
+            self._active[injection.place, id] = injection
+        request = {
+            "do": "inject",
+            "id": id,
+            "undo_after_s": undo_after_s,
+            "switch": agent.read_helper_source("switch"),
+        }
         commands = {"inject": _as_lists(injection.inject), "heal": _as_lists(injection.heal)}
         try:
             answer = await self._ask(injection.place, request | commands)
@@ -65,7 +70,9 @@ class Injector:
 
     async def evidence(self, injection: Injection) -> tuple[str, ...]:
         """Return the sentences that prove an injection is in effect; empty if any piece of evidence is missing."""
-        sentences = await asyncio.gather(*(self._shown(injection.place, check) for check in injection.evidence))
+        sentences = await asyncio.gather(
+            *(self._check_evidence(injection.place, check) for check in injection.evidence)
+        )
         return tuple(sentences) if all(sentences) else ()
 
     async def wait_for_evidence(
@@ -85,7 +92,7 @@ class Injector:
 
         Raises InjectionError after the injector's timeout.
         """
-        if injection.once:
+        if injection.is_one_off:
             return False
         request = {"do": "heal", "id": id, "heal": _as_lists(injection.heal)}
         begun_s = self._clock()
@@ -98,7 +105,7 @@ class Injector:
                     message = f"{_format_place(injection.place)}: {id} not undone after {waited_s:.0f} s: {error}"
                     raise InjectionError(message) from error
             await asyncio.sleep(RETRY_S)
-        self._in_force.pop((injection.place, id), None)
+        self._active.pop((injection.place, id), None)
         return bool(answer["by_switch"])
 
     async def heal_all(self) -> None:
@@ -110,7 +117,7 @@ class Injector:
         for on_hypervisor in (True, False):
             due = [
                 (injection, id)
-                for (place, id), injection in self._in_force.items()
+                for (place, id), injection in self._active.items()
                 if (place == HYPERVISOR) is on_hypervisor
             ]
             results = await asyncio.gather(
@@ -129,7 +136,7 @@ class Injector:
         async with self._wire(place):
             pass
 
-    async def _shown(self, place: str, evidence: Evidence) -> str:
+    async def _check_evidence(self, place: str, evidence: Evidence) -> str:
         try:
             async with self._wire(place) as wire:
                 output = await wire.run(evidence.argv, timeout_s=evidence.timeout_s)
@@ -144,7 +151,7 @@ class Injector:
     @asynccontextmanager
     async def _wire(self, place: str) -> AsyncIterator[Wire]:
         """Yield the connection to a place. A broken one is discarded, so that the next use reconnects."""
-        async with self._opening.setdefault(place, asyncio.Lock()):
+        async with self._connect_locks.setdefault(place, asyncio.Lock()):
             if place not in self._wires:
                 self._wires[place] = await self._connect(place)
             wire = self._wires[place]

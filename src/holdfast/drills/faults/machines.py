@@ -3,14 +3,14 @@
 from collections.abc import Callable
 from dataclasses import replace
 
-from holdfast.components.injections import drop_packets, packets_dropped, run_transient_unit
+from holdfast.components.injections import drop_packets, dropped_packets_evidence, run_transient_unit
 from holdfast.host.disks import MIB, ROOM_MIB
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python_argv, shell_argv
 
-_SERVES = "clients are served within the promised time, and nothing acknowledged is lost"
-_UNNOTICED = "clients notice nothing but slowness, and no role changes"
+_SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
+_SLOWDOWN_PROMISE = "clients notice nothing but slowness, and no role changes"
 # Three lab machines write 8 to 13 times a second to each disk at rest, and 70 to 80 times under the loads of a drill.
 ROTATING_WRITES_PER_S, FAILING_WRITES_PER_S = 100, 20
 _HOG_UNIT = "holdfast-drill-cpu.service"
@@ -88,7 +88,7 @@ def _hypervisor_fault(
     injection: Callable[[Hypervisor, Targets], tuple[Injection, ...]],
     *,
     target: str = "leader",
-    promise: str = _SERVES,
+    promise: str = _SERVICE_PROMISE,
     hold_s: float = 30.0,
 ) -> Fault:
     def injections(targets: Targets, hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
@@ -194,7 +194,7 @@ def _isolate_hosts(targets: Targets) -> tuple[tuple[str, str], ...]:
 
 
 def _isolate_group(targets: Targets) -> tuple[tuple[str, str], ...]:
-    rest = tuple(host for host in targets.everyone if host not in targets.hosts)
+    rest = tuple(host for host in targets.all_hosts if host not in targets.hosts)
     return tuple(pair for host in targets.hosts for other in rest for pair in ((host, other), (other, host)))
 
 
@@ -216,7 +216,7 @@ def _packet_loss_fault(percent: int) -> Fault:
         f"{percent} % of the frames to and from {{hosts}} are lost",
         "loss",
         lambda hypervisor, targets: (hypervisor.lose(targets.hosts, percent),),
-        promise=_UNNOTICED if percent < 10 else _SERVES,
+        promise=_SLOWDOWN_PROMISE if percent < 10 else _SERVICE_PROMISE,
     )
 
 
@@ -227,14 +227,14 @@ def _delay_fault(delay_ms: int) -> Fault:
         f"the link to {{hosts}} has {delay_ms} ms more latency in each direction",
         "delay",
         lambda hypervisor, targets: tuple(hypervisor.delay(host, delay_ms, delay_ms // 5) for host in targets.hosts),
-        promise=_UNNOTICED if delay_ms < 100 else _SERVES,
+        promise=_SLOWDOWN_PROMISE if delay_ms < 100 else _SERVICE_PROMISE,
     )
 
 
 def _dns_fault() -> Fault:
     rules = ("udp dport 53 counter drop", "tcp dport 53 counter drop")
     table = "holdfast_drill_inside_dns"
-    evidence = Evidence(shell_argv(_LOOK_UP_AND_LIST_RULES, table), packets_dropped(table).read)
+    evidence = Evidence(shell_argv(_LOOK_UP_AND_LIST_RULES, table), dropped_packets_evidence(table).read)
 
     def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         injections = (drop_packets(host, "inside_dns", (), rules) for host in targets.hosts)
@@ -263,7 +263,7 @@ def _resource_faults() -> tuple[Fault, ...]:
             "machine-cpu",
             "overload the processors of {hosts} with two busy loops per core",
             "leader",
-            _UNNOTICED,
+            _SLOWDOWN_PROMISE,
             "the processors of {hosts} are busy with unrelated processes",
             _starve_cpu,
         ),
@@ -271,14 +271,14 @@ def _resource_faults() -> tuple[Fault, ...]:
             "machine-disk-full",
             "fill the disk of {hosts} to the last byte",
             "leader",
-            _SERVES,
+            _SERVICE_PROMISE,
             "the disk of {hosts} is full",
             _fill_disk,
             hold_s=35.0,
             needs=("full_disk",),
         ),
-        _slow_disk_fault("machine-slow-disk", ROTATING_WRITES_PER_S, _UNNOTICED),
-        _slow_disk_fault("machine-failing-disk", FAILING_WRITES_PER_S, _SERVES),
+        _slow_disk_fault("machine-slow-disk", ROTATING_WRITES_PER_S, _SLOWDOWN_PROMISE),
+        _slow_disk_fault("machine-failing-disk", FAILING_WRITES_PER_S, _SERVICE_PROMISE),
         _hypervisor_fault(
             "machine-disk-hang",
             "let every write to the disk of {hosts} hang",

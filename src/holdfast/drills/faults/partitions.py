@@ -8,13 +8,13 @@ from collections.abc import Callable, Iterable
 
 from holdfast.components.injections import drop_packets
 from holdfast.design.design import Design
-from holdfast.drills.faults.targets import offering
+from holdfast.drills.faults.targets import members_offering
 from holdfast.model.component import Declaration
 from holdfast.model.fault import Fault, Hypervisor, Injection, Targets
 
 _DROP = "counter drop"
 _VRRP = "ip protocol 112 accept"
-_SERVES = "clients are served within the promised time, and nothing acknowledged is lost"
+_SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
 # Takes the set of peer addresses and the second target's address (or ""); returns the input and output rules.
 _Rules = Callable[[str, str], tuple[tuple[str, ...], tuple[str, ...]]]
 
@@ -71,7 +71,7 @@ def _client_ports(design: Design, kind: str) -> tuple[int, ...]:
 
 def _declarations(design: Design, kind: str) -> tuple[Declaration, ...]:
     """Return the declarations of the members that offer a kind."""
-    return tuple(design.declarations[member] for member in offering(design, kind))
+    return tuple(design.declarations[member] for member in members_offering(design, kind))
 
 
 def _partial_fault(design: Design, name: str, title: str, diagnosis: str, target: str, rules: _Rules) -> Fault:
@@ -85,7 +85,7 @@ def _partial_fault(design: Design, name: str, title: str, diagnosis: str, target
         others = _nft_set(address for host, address in addresses.items() if host != first)
         return (drop_packets(first, tag, *rules(others, addresses[rest[0]] if rest else "")),)
 
-    return Fault(name, title, target, _SERVES, diagnosis, injections, hold_s=40.0)
+    return Fault(name, title, target, _SERVICE_PROMISE, diagnosis, injections, hold_s=40.0)
 
 
 def _nft_set(elements: Iterable[object]) -> str:

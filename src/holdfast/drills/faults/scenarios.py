@@ -11,7 +11,7 @@ from holdfast.drills.scenario import (
     Scenario,
 )
 
-_SERVED = "clients are served within the promised time"
+_SERVICE_PROMISE = "clients are served within the promised time"
 # After this delay, a release or a non-empty apply is restarting its first host or is between two hosts.
 _UNDER_WAY_S = 2.0
 
@@ -25,7 +25,7 @@ SCENARIOS = (
         "kill the local router of an application host, then hang it",
         (PlannedFault("local-sql:kill", "app"), PlannedFault("local-sql:hang", "app", 10.0, 15.0)),
         codes=("A6",),
-        promise=_SERVED,
+        promise=_SERVICE_PROMISE,
     ),
     Scenario(
         "vip-keeper-kill",
@@ -249,13 +249,13 @@ SCENARIOS = (
         "move the floating address while its ARP announcements are dropped",
         (PlannedFault("#C12", "everyone", hold_s=25.0), PlannedFault("machine-power-off", "vip_holder", 1.0, 20.0)),
         codes=("C12",),
-        promise=_SERVED,
+        promise=_SERVICE_PROMISE,
     ),
     Scenario(
         "vip-holder-power-off",
         "cut the power of the host that holds the floating address",
         (PlannedFault("machine-power-off", "vip_holder"),),
-        promise=_SERVED,
+        promise=_SERVICE_PROMISE,
         fast=True,
     ),
     Scenario(

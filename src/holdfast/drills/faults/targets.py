@@ -24,20 +24,20 @@ class UnknownTargetError(TargetError):
     exit = Exit.USAGE
 
 
-class _View(NamedTuple):
+class _TargetContext(NamedTuple):
     design: Design
     status: Status
     draw: Draw
     component: str = ""
 
 
-def resolve(target: str, design: Design, status: Status, draw: Draw) -> tuple[str, ...]:
+def resolve_target(target: str, design: Design, status: Status, draw: Draw) -> tuple[str, ...]:
     """Return the hosts that a target matches now. Raises TargetError.
 
     ``draw`` picks one of several candidates, using the drill's seed. Targets joined by ``+`` are resolved in order,
     and each pick excludes the hosts matched before.
     """
-    view = _View(design, status, draw)
+    view = _TargetContext(design, status, draw)
     hosts: tuple[str, ...] = ()
     for part in target.split("+"):
         hosts += _resolve_single(part.strip(), view, hosts)
@@ -52,14 +52,14 @@ def candidate_hosts(target: str, design: Design, status: Status) -> tuple[str, .
         drawn.extend(names)
         return names[0]
 
-    return tuple(sorted({*resolve(target, design, status, draw), *drawn}))
+    return tuple(sorted({*resolve_target(target, design, status, draw), *drawn}))
 
 
-def words() -> dict[str, str]:
+def target_descriptions() -> dict[str, str]:
     """Return the description of every target, by its name."""
     return {
-        **{target: f"The {description}" for target, (_, description) in _LEADING.items()},
-        **{target: f"A {description}" for target, (_, description, _) in _FOLLOWING.items()},
+        **{target: f"The {description}" for target, (_, description) in _LEADER_TARGETS.items()},
+        **{target: f"A {description}" for target, (_, description, _) in _FOLLOWER_TARGETS.items()},
         **{target: (resolver.__doc__ or "").splitlines()[0].rstrip(".") for target, resolver in _RESOLVERS.items()},
         "zone:NAME": "every host of a zone",
         "NAME, host:NAME": "that host",
@@ -102,13 +102,13 @@ def is_additional_layer(design: Design, component: str, *kinds: str) -> bool:
 # Kinds whose members have roles.
 _KINDS_WITH_LEADER = ("sql", "dcs", "cache")
 # Targets that match a leader: the kind, and a description for messages.
-_LEADING = {
+_LEADER_TARGETS = {
     "leader": ("sql", "leader of the database"),
     "dcs_leader": ("dcs", "leader of the dcs"),
     "cache_primary": ("cache", "primary of the cache"),
 }
 # Targets that match one follower: the kind, a description, and whether the leader must rely on that follower.
-_FOLLOWING = {
+_FOLLOWER_TARGETS = {
     "sync_standby": ("sql", "synchronous standby of the database", True),
     "replica": ("sql", "replica of the database", False),
     "dcs_follower": ("dcs", "follower of the dcs", False),
@@ -116,7 +116,7 @@ _FOLLOWING = {
 }
 # The kind that a target's hosts must offer.
 _KINDS = {
-    **{target: kind for target, (kind, *_) in (*_LEADING.items(), *_FOLLOWING.items())},
+    **{target: kind for target, (kind, *_) in (*_LEADER_TARGETS.items(), *_FOLLOWER_TARGETS.items())},
     **dict.fromkeys(("leader_side", "leader_zone"), "sql"),
     **dict.fromkeys(("minority", "majority"), "dcs"),
     "cache_shard": "cache-shard",
@@ -124,12 +124,12 @@ _KINDS = {
 }
 
 
-def _resolve_single(target: str, view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_single(target: str, view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
     names = {host.name for host in view.design.spec.hosts}
-    if target in _LEADING:
-        return _find_leader(view, *_LEADING[target])
-    if target in _FOLLOWING:
-        return _pick_follower(view, *_FOLLOWING[target], taken)
+    if target in _LEADER_TARGETS:
+        return _find_leader(view, *_LEADER_TARGETS[target])
+    if target in _FOLLOWER_TARGETS:
+        return _pick_follower(view, *_FOLLOWER_TARGETS[target], taken)
     if resolver := _RESOLVERS.get(target):
         return resolver(view, taken)
     kind, colon, name = target.partition(":")
@@ -139,11 +139,11 @@ def _resolve_single(target: str, view: _View, taken: tuple[str, ...]) -> tuple[s
         return _zone_hosts(name, view)
     if (host_name := name if kind == "host" and colon else target) in names:
         return (host_name,)
-    known = ", ".join([*_LEADING, *_FOLLOWING, *_RESOLVERS, "zone:NAME", *sorted(names)])
+    known = ", ".join([*_LEADER_TARGETS, *_FOLLOWER_TARGETS, *_RESOLVERS, "zone:NAME", *sorted(names)])
     raise UnknownTargetError(f"{target!r} is neither a host nor a target name; known: {known}")
 
 
-def _zone_hosts(name: str, view: _View) -> tuple[str, ...]:
+def _zone_hosts(name: str, view: _TargetContext) -> tuple[str, ...]:
     hosts = tuple(host.name for host in view.design.spec.hosts if host.zone == name)
     if not hosts:
         zones = ", ".join(sorted({host.zone for host in view.design.spec.hosts}))
@@ -151,7 +151,7 @@ def _zone_hosts(name: str, view: _View) -> tuple[str, ...]:
     return hosts
 
 
-def offering(design: Design, kind: str) -> tuple[Member, ...]:
+def members_offering(design: Design, kind: str) -> tuple[Member, ...]:
     """Return the members that offer a kind, sorted by host."""
     return tuple(
         member
@@ -162,14 +162,14 @@ def offering(design: Design, kind: str) -> tuple[Member, ...]:
 
 def _members(design: Design, kind: str, component: str = "") -> tuple[Member, ...]:
     """Return one component's members that offer a kind; by default, of the component that has its engine's name."""
-    members = offering(design, kind)
+    members = members_offering(design, kind)
     names = sorted(
         {member.component for member in members}, key=lambda name: (design.components[name].name != name, name)
     )
     return tuple(member for member in members if member.component in ((component,) if component else names[:1]))
 
 
-def _roles(view: _View, kind: str) -> dict[str, str]:
+def _roles(view: _TargetContext, kind: str) -> dict[str, str]:
     """Return host → role of the members that offer a kind; those without a role are left out."""
     members = set(_members(view.design, kind, view.component))
     return {
@@ -177,18 +177,18 @@ def _roles(view: _View, kind: str) -> dict[str, str]:
     }
 
 
-def _role_names(view: _View, kind: str) -> Leading:
+def _role_names(view: _TargetContext, kind: str) -> Leading:
     """Return the role definitions of the engine that offers a kind."""
     members = _members(view.design, kind, view.component)
     return view.design.components[members[0].component].leading if members else Leading()
 
 
-def _leader_hosts(view: _View, kind: str) -> tuple[str, ...]:
+def _leader_hosts(view: _TargetContext, kind: str) -> tuple[str, ...]:
     leader_roles = _role_names(view, kind).roles
     return tuple(host for host, role in _roles(view, kind).items() if role in leader_roles)
 
 
-def _find_leader(view: _View, kind: str, description: str) -> tuple[str, ...]:
+def _find_leader(view: _TargetContext, kind: str, description: str) -> tuple[str, ...]:
     leaders = _leader_hosts(view, kind)
     if len(leaders) > 1:
         raise TargetError(f"{' and '.join(leaders)} both claim to be the {description}: cannot choose a target")
@@ -198,7 +198,7 @@ def _find_leader(view: _View, kind: str, description: str) -> tuple[str, ...]:
 
 
 def _pick_follower(
-    view: _View, kind: str, description: str, relied_on: bool, taken: tuple[str, ...]
+    view: _TargetContext, kind: str, description: str, relied_on: bool, taken: tuple[str, ...]
 ) -> tuple[str, ...]:
     engine = _role_names(view, kind)
     roles = {host: role for host, role in _roles(view, kind).items() if role not in engine.roles}
@@ -206,24 +206,26 @@ def _pick_follower(
     return _pick_host(view, followers, f"a {description}", taken)
 
 
-def _leader(view: _View) -> tuple[str, ...]:
-    return _find_leader(view, *_LEADING["leader"])
+def _leader(view: _TargetContext) -> tuple[str, ...]:
+    return _find_leader(view, *_LEADER_TARGETS["leader"])
 
 
-def _pick_host(view: _View, hosts: Iterable[str], description: str, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _pick_host(
+    view: _TargetContext, hosts: Iterable[str], description: str, taken: tuple[str, ...]
+) -> tuple[str, ...]:
     candidates = sorted(set(hosts) - set(taken))
     if not candidates:
         raise TargetError(f"no host is {description} now" + (f" besides {', '.join(taken)}" if taken else ""))
     return (view.draw(candidates),)
 
 
-def _cache_shard(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _cache_shard(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
     """A host with a shard of a cache that has no primary."""
-    hosts = (member.host for member in offering(view.design, "cache-shard"))
+    hosts = (member.host for member in members_offering(view.design, "cache-shard"))
     return _pick_host(view, hosts, "a host with a cache shard", taken)
 
 
-def _vip_holder(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _vip_holder(view: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
     """The host that holds the floating address."""
     holders = _holders(view)
     if not view.design.spec.entry.vip:
@@ -234,11 +236,11 @@ def _vip_holder(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
     return holders
 
 
-def _holders(view: _View) -> tuple[str, ...]:
+def _holders(view: _TargetContext) -> tuple[str, ...]:
     return tuple(member.host for member, reading in view.status.members if reading.role == "holder")
 
 
-def _vip_standby(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _vip_standby(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
     """A host that would take the floating address over."""
     _vip_holder(view, ())
     keepers = {member.component for member, reading in view.status.members if reading.role == "holder"}
@@ -250,14 +252,14 @@ def _vip_standby(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
     return _pick_host(view, waiting, "a standby for the floating address", taken)
 
 
-def _app(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _app(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
     """A host that runs the application."""
     return _pick_host(view, view.design.spec.hosts_of("app"), "an application host", taken)
 
 
-def _minority(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _minority(view: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
     """As many dcs hosts as may fail without losing the quorum, including the database's leader if it is one."""
-    voters = sorted(member.host for member in offering(view.design, "dcs"))
+    voters = sorted(member.host for member in members_offering(view.design, "dcs"))
     size = (len(voters) - 1) // 2
     if not size:
         raise TargetError(f"the dcs has {len(voters)} members: it cannot tolerate any failure")
@@ -268,29 +270,29 @@ def _minority(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(sorted(chosen))
 
 
-def _majority(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _majority(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
     """All hosts of the dcs but a minority: without them it has no quorum."""
     spared = _minority(view, taken)
-    return tuple(sorted({member.host for member in offering(view.design, "dcs")} - set(spared)))
+    return tuple(sorted({member.host for member in members_offering(view.design, "dcs")} - set(spared)))
 
 
-def _everyone(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _everyone(view: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
     """Every host of the cluster."""
     return tuple(host.name for host in view.design.spec.hosts)
 
 
-def _leader_side(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _leader_side(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
     """The database's leader and, unless it runs the application itself, one host that does."""
     leader = _leader(view)
     return leader if leader[0] in view.design.spec.hosts_of("app") else leader + _app(view, (*taken, *leader))
 
 
-def _leader_zone(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _leader_zone(view: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
     """Every host in the zone of the database's leader."""
     return _zone_hosts(view.design.spec.host(_leader(view)[0]).zone, view)
 
 
-def _other(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _other(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
     """The host with the fewest leading roles, never the database's leader."""
     leading = [host for kind in ("sql", "dcs", "cache") for host in _leader_hosts(view, kind)] + [*_holders(view)]
     candidates = [host for host in _everyone(view, ()) if host not in (*_leader_hosts(view, "sql"), *taken)]
@@ -300,7 +302,7 @@ def _other(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
     )
 
 
-_RESOLVERS: dict[str, Callable[[_View, tuple[str, ...]], tuple[str, ...]]] = {
+_RESOLVERS: dict[str, Callable[[_TargetContext, tuple[str, ...]], tuple[str, ...]]] = {
     "cache_shard": _cache_shard,
     "vip_holder": _vip_holder,
     "vip_standby": _vip_standby,

@@ -11,9 +11,9 @@ ERROR_MARGIN_S = 0.001
 
 @dataclass(frozen=True, slots=True)
 class ClockReading:
-    """One reading of a machine's clocks, taken at ``here_s`` on the drill's clock, give or take ``error_s``."""
+    """One reading of a machine's clocks, taken at ``drill_s`` on the drill's clock, give or take ``error_s``."""
 
-    here_s: float
+    drill_s: float
     mono_s: float
     wall_s: float
     error_s: float
@@ -25,42 +25,42 @@ def make_clock_reading(sent_s: float, received_s: float, mono_s: float, wall_s: 
 
 
 @dataclass(frozen=True, slots=True)
-class Clock:
+class MachineClock:
     """The readings of a machine's clocks during a drill. Each conversion uses the nearest reading."""
 
-    ticks: tuple[ClockReading, ...]
+    readings: tuple[ClockReading, ...]
 
-    def at(self, mono_s: float) -> float:
+    def from_monotonic(self, mono_s: float) -> float:
         """Convert a time of the machine's CLOCK_MONOTONIC to the drill's clock."""
-        nearest = min(self.ticks, key=lambda reading: abs(reading.mono_s - mono_s))
-        return nearest.here_s + (mono_s - nearest.mono_s)
+        nearest = min(self.readings, key=lambda reading: abs(reading.mono_s - mono_s))
+        return nearest.drill_s + (mono_s - nearest.mono_s)
 
-    def at_wall(self, wall_s: float) -> float:
+    def from_wall(self, wall_s: float) -> float:
         """Convert a time of the machine's wall clock to the drill's clock."""
-        nearest = min(self.ticks, key=lambda reading: abs(reading.wall_s - wall_s))
-        return nearest.here_s + (wall_s - nearest.wall_s)
+        nearest = min(self.readings, key=lambda reading: abs(reading.wall_s - wall_s))
+        return nearest.drill_s + (wall_s - nearest.wall_s)
 
-    def wall_at(self, drill_s: float) -> float:
+    def to_wall(self, drill_s: float) -> float:
         """Convert a time of the drill's clock to the machine's wall clock."""
-        nearest = min(self.ticks, key=lambda reading: abs(reading.here_s - drill_s))
-        return nearest.wall_s + (drill_s - nearest.here_s)
+        nearest = min(self.readings, key=lambda reading: abs(reading.drill_s - drill_s))
+        return nearest.wall_s + (drill_s - nearest.drill_s)
 
     @property
     def error_s(self) -> float:
         """The maximum conversion error: half of the longest round trip, plus the drift between readings."""
-        return max(reading.error_s for reading in self.ticks) + self.moved_s
+        return max(reading.error_s for reading in self.readings) + self.drift_s
 
     @property
-    def moved_s(self) -> float:
+    def drift_s(self) -> float:
         """The largest drift between the two monotonic clocks from one reading to the next."""
-        offsets = [reading.here_s - reading.mono_s for reading in self.ticks]
+        offsets = [reading.drill_s - reading.mono_s for reading in self.readings]
         return max((abs(after - before) for before, after in pairwise(offsets)), default=0.0)
 
 
-def build_clock(ticks: Iterable[ClockReading]) -> Clock | None:
+def build_clock(ticks: Iterable[ClockReading]) -> MachineClock | None:
     """Build a clock from the sufficiently precise readings. Returns None if there are no readings."""
-    readings = sorted(ticks, key=lambda reading: reading.here_s)
+    readings = sorted(ticks, key=lambda reading: reading.drill_s)
     if not readings:
         return None
     limit_s = MAX_ERROR_FACTOR * min(reading.error_s for reading in readings) + ERROR_MARGIN_S
-    return Clock(tuple(reading for reading in readings if reading.error_s <= limit_s))
+    return MachineClock(tuple(reading for reading in readings if reading.error_s <= limit_s))

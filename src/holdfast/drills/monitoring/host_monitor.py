@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from holdfast.drills.monitoring.clocks import Clock, ClockReading, build_clock, make_clock_reading
+from holdfast.drills.monitoring.clocks import ClockReading, MachineClock, build_clock, make_clock_reading
 from holdfast.runner import agent
 from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.fleet import Connect
@@ -26,18 +26,18 @@ CLOSE_S = 2.0
 
 @dataclass(slots=True)
 class StreamLog:
-    """The data of one stream: clock readings, and answers (``seen``) with the machine's timestamps."""
+    """The data of one stream: clock readings, and answers (``watch_events``) with the machine's timestamps."""
 
     place: str
     mac: str = ""
-    ticks: list[ClockReading] = field(default_factory=list)
-    seen: list[Data] = field(default_factory=list)
-    last_s: float = 0.0
+    clock_readings: list[ClockReading] = field(default_factory=list)
+    watch_events: list[Data] = field(default_factory=list)
+    ended_s: float = 0.0
 
     @property
-    def clock(self) -> Clock | None:
+    def clock(self) -> MachineClock | None:
         """The machine's clocks, or None before the first reading."""
-        return build_clock(self.ticks)
+        return build_clock(self.clock_readings)
 
 
 class HostMonitor:
@@ -58,33 +58,33 @@ class HostMonitor:
         self.place = place
         self.wire: Wire | None = None
         self.logs: list[StreamLog] = []
-        self.trouble = ""
+        self.error = ""
         self.ready = asyncio.Event()
         self._connect = connect
         self._request = request
         self._clock = clock
         self._on_event = on_event
-        self._over = asyncio.Event()
-        self._heard_s = clock()
+        self._stopping = asyncio.Event()
+        self._last_event_s = clock()
         self._lines: asyncio.Queue[bytes | None] = asyncio.Queue()
-        self._greeted = asyncio.Event()
-        self._sent: dict[str, float] = {}
-        self._answered = asyncio.Event()
+        self._stream_ready = asyncio.Event()
+        self._clock_requests: dict[str, float] = {}
+        self._clock_answered = asyncio.Event()
 
     @property
     def silent_s(self) -> float:
         """The time since the machine's last event."""
-        return self._clock() - self._heard_s
+        return self._clock() - self._last_event_s
 
     def probe(self, number: int) -> None:
         """Request a run of the probes. If the machine answers, the outputs arrive in an event with ``number``."""
-        if self._greeted.is_set():
+        if self._stream_ready.is_set():
             self._lines.put_nowait(f"probe {number}\n".encode())
 
-    async def keep(self) -> None:
+    async def run(self) -> None:
         """Monitor until `end` is called. A broken stream is reopened as soon as the machine answers again."""
         wire: Wire | None = None
-        while not self._over.is_set():
+        while not self._stopping.is_set():
             wire = wire or await self._open()
             if wire is None:
                 await self._pause(RETRY_S)
@@ -94,16 +94,16 @@ class HostMonitor:
 
     async def end(self, timeout_s: float = 5.0) -> None:
         """Read the clocks a last time, and wait up to ``timeout_s`` for the stream to end."""
-        self._over.set()
+        self._stopping.set()
         begun_s = self._clock()
-        while self.logs and not self.logs[-1].last_s and self._clock() - begun_s < timeout_s:
+        while self.logs and not self.logs[-1].ended_s and self._clock() - begun_s < timeout_s:
             if self.silent_s > SILENT_S:
                 return
             await asyncio.sleep(0.02)
 
     async def close(self) -> None:
         """Stop monitoring and close the connection."""
-        self._over.set()
+        self._stopping.set()
         if self.wire is not None:
             await _close_wire(self.wire)
 
@@ -111,7 +111,7 @@ class HostMonitor:
         try:
             return await self._connect(self.place)
         except WireError as error:
-            self.trouble = str(error)
+            self.error = str(error)
             return None
 
     async def _follow(self, wire: Wire) -> Wire | None:
@@ -119,21 +119,21 @@ class HostMonitor:
         stream = asyncio.create_task(self._listen(wire))
         try:
             while not (await asyncio.wait({stream}, timeout=SILENT_S))[0]:
-                new_wire = await self._another(stream)
+                new_wire = await self._reconnect_if_silent(stream)
                 if new_wire is not None:
                     return new_wire
             return None
         finally:
             await _drop_stream(wire, stream)
 
-    async def _another(self, stream: "asyncio.Task[None]") -> Wire | None:
+    async def _reconnect_if_silent(self, stream: "asyncio.Task[None]") -> Wire | None:
         """Return a new connection if the machine accepts one while the old stream stays silent."""
-        if self.silent_s < SILENT_S or self._over.is_set():
+        if self.silent_s < SILENT_S or self._stopping.is_set():
             return None
         connect_task = asyncio.create_task(self._open())
         while not connect_task.done():
             await asyncio.wait({connect_task, stream}, timeout=0.2, return_when=asyncio.FIRST_COMPLETED)
-            if self.silent_s < SILENT_S or self._over.is_set():
+            if self.silent_s < SILENT_S or self._stopping.is_set():
                 connect_task.cancel()
                 break
         with suppress(asyncio.CancelledError):
@@ -146,54 +146,56 @@ class HostMonitor:
 
     async def _listen(self, wire: Wire) -> None:
         log = StreamLog(self.place)
-        self._sent, self._lines = {}, asyncio.Queue()
-        self._greeted.clear()
-        clock_task = asyncio.create_task(self._ask_clock())
+        self._clock_requests, self._lines = {}, asyncio.Queue()
+        self._stream_ready.clear()
+        clock_task = asyncio.create_task(self._poll_clock())
         try:
             async for event in agent.events(wire, "watch", self._request, _iter_lines(self._lines)):
-                self._take(log, event)
+                self._handle_event(log, event)
         except (WireError, HelperError) as error:
-            self.trouble = str(error)
+            self.error = str(error)
         finally:
             clock_task.cancel()
-            self._greeted.clear()
-            log.last_s = log.last_s or self._clock()
+            self._stream_ready.clear()
+            log.ended_s = log.ended_s or self._clock()
 
-    def _take(self, log: StreamLog, event: Data) -> None:
-        now_s = self._heard_s = self._clock()
+    def _handle_event(self, log: StreamLog, event: Data) -> None:
+        now_s = self._last_event_s = self._clock()
         kind = event["event"]
         if kind == "hello":
             log.mac = event["mac"]
             self.logs.append(log)
-            self.trouble = ""
-            self._greeted.set()
-        elif kind == "clock" and event["n"] in self._sent:
-            log.ticks.append(make_clock_reading(self._sent.pop(event["n"]), now_s, event["mono_s"], event["wall_s"]))
-            self._answered.set()
+            self.error = ""
+            self._stream_ready.set()
+        elif kind == "clock" and event["n"] in self._clock_requests:
+            log.clock_readings.append(
+                make_clock_reading(self._clock_requests.pop(event["n"]), now_s, event["mono_s"], event["wall_s"])
+            )
+            self._clock_answered.set()
         elif kind == "seen":
-            log.seen.append(event)
-            if len(event["answers"]) == len(self._request["watches"]) or len(log.seen) > SETTLE_ROUNDS:
+            log.watch_events.append(event)
+            if len(event["answers"]) == len(self._request["watches"]) or len(log.watch_events) > SETTLE_ROUNDS:
                 self.ready.set()
         elif kind == "answer":
             # The helper may still be waiting for a running probe, whose result is no longer needed.
-            log.last_s = now_s
+            log.ended_s = now_s
         self._on_event(self.place, event)
 
-    async def _ask_clock(self) -> None:
+    async def _poll_clock(self) -> None:
         """Request clock readings periodically, and close the stream's input after the last one."""
         # Lines sent before the helper is listening would be lost in its first buffer.
-        await self._greeted.wait()
+        await self._stream_ready.wait()
         number = 0
         while True:
-            stopping = self._over.is_set()
+            stopping = self._stopping.is_set()
             request_count = CLOCK_BURST_REQUESTS if stopping or not number else 1
             for _ in range(request_count):
                 number += 1
-                self._answered.clear()
-                self._sent[str(number)] = self._clock()
+                self._clock_answered.clear()
+                self._clock_requests[str(number)] = self._clock()
                 self._lines.put_nowait(f"clock {number}\n".encode())
                 with suppress(TimeoutError):
-                    await asyncio.wait_for(self._answered.wait(), CLOCK_TIMEOUT_S)
+                    await asyncio.wait_for(self._clock_answered.wait(), CLOCK_TIMEOUT_S)
             if stopping:
                 self._lines.put_nowait(None)
                 return
@@ -201,7 +203,7 @@ class HostMonitor:
 
     async def _pause(self, seconds: float) -> None:
         with suppress(TimeoutError):
-            await asyncio.wait_for(self._over.wait(), seconds)
+            await asyncio.wait_for(self._stopping.wait(), seconds)
 
 
 async def _iter_lines(lines: "asyncio.Queue[bytes | None]") -> AsyncIterator[bytes]:

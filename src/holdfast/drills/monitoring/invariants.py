@@ -20,25 +20,25 @@ MIN_VACANCY_S = 0.6
 class Role:
     """A role that at most one host may hold. ``activity``: what the holder does ("leads the database").
 
-    ``joined``: each member reports only on itself, so all samples are combined. Otherwise each observer sees all
+    ``self_reported``: each member reports only on itself, so all samples are combined. Otherwise each observer sees all
     holders and is evaluated separately, because each side of a network partition may have a holder.
-    ``asked``: the hosts that must answer before the role counts as vacant. ``grace_s``: how long two holders are
+    ``observers``: the hosts that must answer before the role counts as vacant. ``grace_s``: how long two holders are
     tolerated, where an isolated host cannot detect a takeover immediately.
     """
 
     name: str
     activity: str
-    joined: bool = True
-    asked: frozenset[str] = frozenset()
+    self_reported: bool = True
+    observers: frozenset[str] = frozenset()
     grace_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """The holders of a role as observer ``by`` saw them, between ``asked_s`` and ``answered_s`` (drill's clock)."""
+    """The holders of a role as observer ``observer`` saw them, between ``asked_s`` and ``answered_s`` (drill's clock)."""
 
     role: str
-    by: str
+    observer: str
     holders: tuple[str, ...]
     asked_s: float
     answered_s: float
@@ -47,10 +47,10 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class RolePeriod:
-    """A period during which observer ``by`` saw a host in a role without interruption."""
+    """A period during which observer ``observer`` saw a host in a role without interruption."""
 
     role: str
-    by: str
+    observer: str
     host: str
     from_s: float
     to_s: float
@@ -63,7 +63,7 @@ class Overlap:
 
     role: str
     holders: frozenset[tuple[str, str]]
-    seen_by: frozenset[str]
+    observers: frozenset[str]
     from_s: float
     to_s: float
 
@@ -74,9 +74,9 @@ def role_periods(samples: Iterable[Sample]) -> tuple[RolePeriod, ...]:
     for sample in samples:
         # A slower answer cannot be dated precisely enough.
         if sample.answered_s - sample.asked_s <= MAX_SAMPLE_GAP_S:
-            groups.setdefault((sample.role, sample.by), []).append(sample)
+            groups.setdefault((sample.role, sample.observer), []).append(sample)
     periods = [period for group in groups.values() for period in _split_into_periods(group)]
-    return tuple(sorted(periods, key=lambda period: (period.from_s, period.host, period.by)))
+    return tuple(sorted(periods, key=lambda period: (period.from_s, period.host, period.observer)))
 
 
 def _split_into_periods(samples: list[Sample]) -> Iterable[RolePeriod]:
@@ -100,7 +100,9 @@ def _are_too_far_apart(before: Sample, after: Sample) -> bool:
 
 
 def _make_period(key: tuple[str, str], first: Sample, last: Sample) -> RolePeriod:
-    return RolePeriod(first.role, first.by, key[0], first.answered_s, max(last.asked_s, first.answered_s), key[1])
+    return RolePeriod(
+        first.role, first.observer, key[0], first.answered_s, max(last.asked_s, first.answered_s), key[1]
+    )
 
 
 def find_overlaps(
@@ -119,10 +121,14 @@ def find_overlaps(
 
 
 def _collide(role: Role, first: RolePeriod, second: RolePeriod, errors_s: Mapping[str, float]) -> bool:
-    if first.host == second.host or (not role.joined and first.by != second.by):
+    if first.host == second.host or (not role.self_reported and first.observer != second.observer):
         return False
     # Clock errors cancel out if the observer is the same.
-    slack_s = 0.0 if first.by == second.by else errors_s.get(first.by, 0.0) + errors_s.get(second.by, 0.0)
+    slack_s = (
+        0.0
+        if first.observer == second.observer
+        else errors_s.get(first.observer, 0.0) + errors_s.get(second.observer, 0.0)
+    )
     return min(first.to_s, second.to_s) - max(first.from_s, second.from_s) > slack_s
 
 
@@ -130,7 +136,7 @@ def _make_overlap(first: RolePeriod, second: RolePeriod) -> Overlap:
     return Overlap(
         first.role,
         frozenset({(first.host, first.mark), (second.host, second.mark)}),
-        frozenset({first.by, second.by}),
+        frozenset({first.observer, second.observer}),
         max(first.from_s, second.from_s),
         min(first.to_s, second.to_s),
     )
@@ -142,8 +148,8 @@ def _merge_overlaps(collisions: Iterable[Overlap]) -> tuple[Overlap, ...]:
     for current in sorted(collisions, key=lambda overlap: (overlap.role, overlap.from_s)):
         last = merged[-1] if merged else None
         if last is not None and last.role == current.role and current.from_s <= last.to_s:
-            holders, observers = last.holders | current.holders, last.seen_by | current.seen_by
-            merged[-1] = replace(last, holders=holders, seen_by=observers, to_s=max(last.to_s, current.to_s))
+            holders, observers = last.holders | current.holders, last.observers | current.observers
+            merged[-1] = replace(last, holders=holders, observers=observers, to_s=max(last.to_s, current.to_s))
         else:
             merged.append(current)
     return tuple(sorted(merged, key=lambda overlap: overlap.from_s))
@@ -162,17 +168,17 @@ def find_violations(
         Moment(
             overlap.from_s,
             "violation" if overlap.to_s - overlap.from_s > roles_by_name[overlap.role].grace_s else "role",
-            _describe_overlap(overlap, roles_by_name[overlap.role].joined, period_s),
+            _describe_overlap(overlap, roles_by_name[overlap.role].self_reported, period_s),
             until_s=overlap.to_s,
         )
         for overlap in collisions
     )
 
 
-def _describe_overlap(overlap: Overlap, joined: bool, period_s: float) -> str:
+def _describe_overlap(overlap: Overlap, self_reported: bool, period_s: float) -> str:
     holders = " and ".join(_with_mark(host, mark) for host, mark in sorted(overlap.holders))
     length_s = overlap.to_s - overlap.from_s
-    observers = "" if joined else f", observed by {' and '.join(sorted(overlap.seen_by))}"
+    observers = "" if self_reported else f", observed by {' and '.join(sorted(overlap.observers))}"
     return (
         f"{overlap.role}: {holders} at once for {length_s:.2f} s{observers} "
         f"(polled every {period_s:g} s: up to {2 * period_s:g} s more)"
@@ -230,7 +236,9 @@ def _find_gaps(periods: Iterable[RolePeriod], begin_s: float, end_s: float) -> l
 def _was_silent(observer: str, samples: Iterable[Sample], gap: tuple[float, float]) -> bool:
     begin_s, until_s = gap
     answer_times_s = sorted(
-        sample.answered_s for sample in samples if sample.by == observer and begin_s < sample.answered_s < until_s
+        sample.answered_s
+        for sample in samples
+        if sample.observer == observer and begin_s < sample.answered_s < until_s
     )
     return any(after - before > MAX_SAMPLE_GAP_S for before, after in pairwise([begin_s, *answer_times_s, until_s]))
 
@@ -239,7 +247,7 @@ def _vacancy_moment(role: Role, samples: Sequence[Sample], gap: tuple[float, flo
     begin_s, until_s = gap
     silent_observers = [
         observer
-        for observer in sorted(role.asked.union(sample.by for sample in samples))
+        for observer in sorted(role.observers.union(sample.observer for sample in samples))
         if _was_silent(observer, samples, gap)
     ]
     caveat = (

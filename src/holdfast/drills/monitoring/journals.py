@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.design.design import Design
-from holdfast.drills.monitoring.clocks import Clock
+from holdfast.drills.monitoring.clocks import MachineClock
 from holdfast.drills.record import Moment
 from holdfast.model.fault import Milestone
 from holdfast.model.member import Member
@@ -54,23 +54,23 @@ def component_milestones(design: Design, component: str) -> tuple[Milestone, ...
 
 
 async def read_journal(
-    wire: Wire, host: str, units: Iterable[str], clock: Clock, since_s: float
+    wire: Wire, host: str, units: Iterable[str], clock: MachineClock, since_s: float
 ) -> tuple[JournalEntry, ...]:
     """Return the entries of ``units`` on a host since ``since_s`` on the drill's clock. Raises WireError."""
     unit_options = [option for unit in units for option in ("-u", unit)]
-    since = f"--since=@{clock.wall_at(since_s):.3f}"
+    since = f"--since=@{clock.to_wall(since_s):.3f}"
     argv = ["journalctl", "--no-pager", "--output=json", f"--output-fields={FIELDS}", since, *unit_options]
     result = await wire.run(argv, timeout_s=TIMEOUT_S)
     return parse_entries(result.stdout, host, clock)
 
 
-def parse_entries(text: str, host: str, clock: Clock) -> tuple[JournalEntry, ...]:
+def parse_entries(text: str, host: str, clock: MachineClock) -> tuple[JournalEntry, ...]:
     """Parse a journal in JSON lines format, skipping invalid lines."""
     parsed = (_parse_entry(line, host, clock) for line in text.splitlines())
     return tuple(entry for entry in parsed if entry is not None)
 
 
-def _parse_entry(line: str, host: str, clock: Clock) -> JournalEntry | None:
+def _parse_entry(line: str, host: str, clock: MachineClock) -> JournalEntry | None:
     try:
         data: dict[str, Any] = json.loads(line)
         wall_s = int(data["__REALTIME_TIMESTAMP"]) / 1e6
@@ -78,7 +78,7 @@ def _parse_entry(line: str, host: str, clock: Clock) -> JournalEntry | None:
         return None
     # systemd logs its messages about a unit as process 1, and names the unit in UNIT.
     unit = data.get("UNIT") or data.get("_SYSTEMD_UNIT") or ""
-    return JournalEntry(clock.at_wall(wall_s), wall_s, host, str(unit), _decode_message(data.get("MESSAGE")))
+    return JournalEntry(clock.from_wall(wall_s), wall_s, host, str(unit), _decode_message(data.get("MESSAGE")))
 
 
 def _decode_message(message: object) -> str:
@@ -89,11 +89,11 @@ def _decode_message(message: object) -> str:
 
 
 def find_milestones(
-    journal: Iterable[JournalEntry], steps: Sequence[Milestone], window: tuple[float, float]
+    journal: Iterable[JournalEntry], milestones: Sequence[Milestone], window: tuple[float, float]
 ) -> tuple[tuple[Milestone, JournalEntry], ...]:
     """Return the entries within ``window`` that match a milestone, each with its milestone, in time order."""
     begin_s, end_s = window
-    patterns = [(step, re.compile(step.pattern)) for step in steps]
+    patterns = [(step, re.compile(step.pattern)) for step in milestones]
     matches = [
         (step, entry)
         for entry in journal
@@ -131,7 +131,7 @@ def measure_phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: f
 
 def failover_milestones(design: Design) -> tuple[Milestone, ...]:
     """Return the milestones of the first database, and of the components that route clients to it."""
-    engine = design.serving("database")
+    engine = design.member_name_for("database")
     steps = component_milestones(design, engine) if engine else ()
     helpers = [name for name, component in design.components.items() if not component.kind]
     return (
@@ -152,9 +152,9 @@ def _format_utc(wall_s: float) -> str:
     return datetime.fromtimestamp(wall_s, UTC).strftime("%H:%M:%S.%f")[:-3]
 
 
-def mask_secrets(text: str, hidden: Mapping[str, str]) -> str:
-    """Replace each secret value in ``text`` with its placeholder. ``hidden`` maps values to names."""
-    for secret, name in sorted(hidden.items(), key=lambda item: -len(item[0])):
+def mask_secrets(text: str, secret_names: Mapping[str, str]) -> str:
+    """Replace each secret value in ``text`` with its placeholder. ``secret_names`` maps values to names."""
+    for secret, name in sorted(secret_names.items(), key=lambda item: -len(item[0])):
         for line in secret.splitlines():
             if len(line) >= MIN_SECRET_LINE_LENGTH:
                 text = text.replace(line, value(name))

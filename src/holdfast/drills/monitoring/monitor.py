@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from math import inf
 from typing import Self
 
-from holdfast.design.cluster_status import Status, judge, unreachable_readings
+from holdfast.design.cluster_status import Status, derive_status, unreachable_readings
 from holdfast.design.design import Design
 from holdfast.drills.monitoring import journals
 from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_status
@@ -71,38 +71,39 @@ class Monitor:
         design: Design,
         connect: Connect,
         *,
-        hidden: Mapping[str, str] | None = None,
+        secret_names: Mapping[str, str] | None = None,
         hypervisor: bool = False,
         clock: Callable[[], float] = time.monotonic,
         period_s: float = PERIOD_S,
         status_period_s: float = STATUS_PERIOD_S,
     ) -> None:
         self._design = design
-        self._hidden = hidden or {}
+        self._secret_names = secret_names or {}
         self._clock = clock
         self._period_s = period_s
         self._status_period_s = status_period_s
-        self._number = 0
-        self._answered: dict[str, int] = {}
+        self._round_number = 0
+        self._answered_rounds: dict[str, int] = {}
         self._readings: dict[str, Mapping[Member, Reading]] = {}
-        self._found: list[StatusSample] = []
+        self._status_samples: list[StatusSample] = []
         self._begun_s = self._paused_until_s = 0.0
-        self._looking = asyncio.Lock()
+        self._round_lock = asyncio.Lock()
         self._tasks: list[asyncio.Task[None]] = []
         self.status: Status | None = None
         self._watches = {host.name: _watches_on(design, host.name) for host in design.spec.hosts}
         places = [*self._watches, *([HYPERVISOR] if hypervisor else [])]
         self._machines = {
-            place: HostMonitor(place, connect, self._request(place), clock, self._note) for place in places
+            place: HostMonitor(place, connect, self._watch_request(place), clock, self._handle_event)
+            for place in places
         }
 
     async def __aenter__(self) -> Self:
         """Open every stream, and wait for the first answers of all reachable hosts."""
-        self._tasks = [asyncio.create_task(machine.keep()) for machine in self._machines.values()]
-        await asyncio.gather(*(self._first_word(machine) for machine in self._machines.values()))
+        self._tasks = [asyncio.create_task(machine.run()) for machine in self._machines.values()]
+        await asyncio.gather(*(self._wait_until_ready(machine) for machine in self._machines.values()))
         self._begun_s = self._clock()
-        await self._round()
-        self._tasks.append(asyncio.create_task(self._rounds()))
+        await self._run_round()
+        self._tasks.append(asyncio.create_task(self._run_rounds()))
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -114,7 +115,7 @@ class Monitor:
 
     async def pause(self) -> None:
         """Wait for the current round of health probes to finish, then suspend the probes for `PAUSE_S`."""
-        async with self._looking:
+        async with self._round_lock:
             self.extend_pause()
 
     def extend_pause(self) -> None:
@@ -129,12 +130,12 @@ class Monitor:
         them.
         """
         end_s = self._clock()
-        entries = await self._journals()
+        entries = await self._read_journals()
         await asyncio.gather(*(machine.end() for machine in self._machines.values()))
         fault_window = None if fault_s is None else (fault_s, end_s if healed_s is None else healed_s)
-        return self._seen(end_s, fault_window, entries)
+        return self._build_observations(end_s, fault_window, entries)
 
-    def _request(self, place: str) -> Data:
+    def _watch_request(self, place: str) -> Data:
         watches = self._watches.get(place, {})
         spec = self._design.spec
         return {
@@ -148,57 +149,57 @@ class Monitor:
             "probes": probes_to_run(self._design, self._design.on(place)) if place in self._watches else [],
         }
 
-    def _note(self, place: str, event: Data) -> None:
+    def _handle_event(self, place: str, event: Data) -> None:
         if event["event"] == "probed":
             self._readings[place] = readings_of(self._design, self._design.on(place), event["outputs"])
-            self._answered[place] = int(event["n"])
+            self._answered_rounds[place] = int(event["n"])
 
-    async def _first_word(self, machine: HostMonitor) -> None:
+    async def _wait_until_ready(self, machine: HostMonitor) -> None:
         begun_s = self._clock()
-        while self._clock() - begun_s < READY_S and not machine.ready.is_set() and not machine.trouble:
+        while self._clock() - begun_s < READY_S and not machine.ready.is_set() and not machine.error:
             await asyncio.sleep(0.02)
 
-    async def _rounds(self) -> None:
+    async def _run_rounds(self) -> None:
         while True:
             while (left_s := self._paused_until_s - self._clock()) > 0:
                 await asyncio.sleep(left_s)
             begun_s = self._clock()
-            async with self._looking:
-                await self._round()
+            async with self._round_lock:
+                await self._run_round()
             await asyncio.sleep(max(begun_s + self._status_period_s - self._clock(), self._status_period_s / 4))
 
-    async def _round(self) -> None:
+    async def _run_round(self) -> None:
         """Probe all hosts at once, as ``status`` does, and record the resulting cluster status."""
-        self._number += 1
+        self._round_number += 1
         begun_s = self._clock()
         hosts = list(self._watches)
         for host in hosts:
-            self._machines[host].probe(self._number)
-        while any(self._awaited(host) for host in hosts) and self._clock() - begun_s < ROUND_S:
+            self._machines[host].probe(self._round_number)
+        while any(self._is_pending(host) for host in hosts) and self._clock() - begun_s < ROUND_S:
             await asyncio.sleep(0.05)
         readings: dict[Member, Reading] = {}
         for host in hosts:
-            readings |= self._readings[host] if self._has_answered(host) else self._silence(host)
-        self.status = judge(self._design, readings)
-        self._found.append(sample_status(self.status, self._clock()))
+            readings |= self._readings[host] if self._has_answered(host) else self._missing_readings(host)
+        self.status = derive_status(self._design, readings)
+        self._status_samples.append(sample_status(self.status, self._clock()))
 
     def _has_answered(self, host: str) -> bool:
-        return self._answered.get(host) == self._number
+        return self._answered_rounds.get(host) == self._round_number
 
-    def _awaited(self, host: str) -> bool:
+    def _is_pending(self, host: str) -> bool:
         return not self._has_answered(host) and self._machines[host].silent_s < SILENT_S
 
-    def _silence(self, host: str) -> Mapping[Member, Reading]:
-        if self._awaited(host):
+    def _missing_readings(self, host: str) -> Mapping[Member, Reading]:
+        if self._is_pending(host):
             # The host still sends events, so it is not down.
             timed_out = Reading(State.UNKNOWN, reason="its probes timed out", timed_out=True)
             return dict.fromkeys(self._design.on(host), timed_out)
-        return unreachable_readings(self._design.on(host), self._machines[host].trouble or "no answer")
+        return unreachable_readings(self._design.on(host), self._machines[host].error or "no answer")
 
-    async def _journals(self) -> dict[str, tuple[JournalEntry, ...]]:
+    async def _read_journals(self) -> dict[str, tuple[JournalEntry, ...]]:
         """Return the journals of all hosts that answer."""
         hosts = list(self._watches)
-        results = await asyncio.gather(*(self._journal(host) for host in hosts), return_exceptions=True)
+        results = await asyncio.gather(*(self._read_journal(host) for host in hosts), return_exceptions=True)
         entries_by_host: dict[str, tuple[JournalEntry, ...]] = {}
         for host, result in zip(hosts, results, strict=True):
             if not isinstance(result, BaseException):
@@ -207,7 +208,7 @@ class Monitor:
                 raise result
         return entries_by_host
 
-    async def _journal(self, host: str) -> tuple[JournalEntry, ...]:
+    async def _read_journal(self, host: str) -> tuple[JournalEntry, ...]:
         machine = self._machines[host]
         clock = machine.logs[-1].clock if machine.logs else None
         if machine.wire is None or clock is None or machine.silent_s > SILENT_S:
@@ -218,19 +219,19 @@ class Monitor:
         journal_read = journals.read_journal(machine.wire, host, units, clock, self._begun_s)
         return await asyncio.wait_for(journal_read, journals.TIMEOUT_S)
 
-    def _seen(
+    def _build_observations(
         self, end_s: float, fault_window: tuple[float, float] | None, entries: Mapping[str, tuple[JournalEntry, ...]]
     ) -> Observations:
         begun_s = self._begun_s
         roles, samples = self._roles(), self._samples()
-        steps = self._steps(entries, (begun_s, end_s))
+        steps = self._find_milestones(entries, (begun_s, end_s))
         errors_s = {place: max_clock_error_s(logs) for place, logs in self._logs().items()}
         overlap_moments = find_violations(roles, samples, errors_s, self._period_s)
         overlaps = tuple(moment for moment in overlap_moments if moment.kind == "role")
         moments = (
             *role_moments(roles, samples, begun_s, end_s),
             *overlaps,
-            *alarm_moments(self._found),
+            *alarm_moments(self._status_samples),
             *journals.milestone_moments(steps),
         )
         failover = journals.failover_milestones(self._design)
@@ -239,7 +240,7 @@ class Monitor:
             violations=tuple(moment for moment in overlap_moments if moment.kind != "role"),
             overlaps=overlaps,
             phases_s=_failover_phases(steps, failover, fault_window),
-            journals=self._texts(entries),
+            journals=self._format_journals(entries),
         )
 
     def _logs(self) -> dict[str, list[StreamLog]]:
@@ -251,7 +252,8 @@ class Monitor:
             for watch in watches.values():
                 hosts_by_role.setdefault((watch.role, watch.activity), set()).add(host)
         roles = {
-            role: Role(role, activity, asked=frozenset(hosts)) for (role, activity), hosts in hosts_by_role.items()
+            role: Role(role, activity, observers=frozenset(hosts))
+            for (role, activity), hosts in hosts_by_role.items()
         }
         return (*roles.values(), *address_roles(self._design.spec))
 
@@ -266,7 +268,7 @@ class Monitor:
             for sample in extract_samples(log, place, answers[place])
         )
 
-    def _steps(
+    def _find_milestones(
         self, entries: Mapping[str, tuple[JournalEntry, ...]], window: tuple[float, float]
     ) -> tuple[tuple[Milestone, JournalEntry], ...]:
         all_milestones = [
@@ -276,11 +278,11 @@ class Monitor:
             (entry for host_entries in entries.values() for entry in host_entries), all_milestones, window
         )
 
-    def _texts(self, entries: Mapping[str, tuple[JournalEntry, ...]]) -> dict[str, str]:
+    def _format_journals(self, entries: Mapping[str, tuple[JournalEntry, ...]]) -> dict[str, str]:
         return {
             member.name: journals.mask_secrets(
                 journals.format_journal(entries[member.host], journals.journal_units(self._design, member)),
-                self._hidden,
+                self._secret_names,
             )
             for member in self._design.members
             if member.host in entries
@@ -295,8 +297,10 @@ def address_roles(spec: Spec) -> tuple[Role, ...]:
     activity = f"holds the {ADDRESS_ROLE}"
     if spec.entry.moved_by_provider:
         # Each host reports on itself, and each site has a holder. Two are allowed: the provider routes to only one.
-        return (Role(ADDRESS_ROLE, activity, joined=not spec.sites, grace_s=inf),)
-    return (Role(ADDRESS_ROLE, activity, joined=False, grace_s=ISOLATION_GRACE_S if min(edge_counts) > 2 else inf),)
+        return (Role(ADDRESS_ROLE, activity, self_reported=not spec.sites, grace_s=inf),)
+    return (
+        Role(ADDRESS_ROLE, activity, self_reported=False, grace_s=ISOLATION_GRACE_S if min(edge_counts) > 2 else inf),
+    )
 
 
 def _watches_on(design: Design, host: str) -> dict[str, Watch]:

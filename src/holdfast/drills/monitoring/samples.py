@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from holdfast.drills.monitoring.clocks import Clock
+from holdfast.drills.monitoring.clocks import MachineClock
 from holdfast.drills.monitoring.host_monitor import StreamLog
 from holdfast.drills.monitoring.invariants import Sample
 from holdfast.model.probes import Watch
@@ -18,32 +18,55 @@ class SampleContext:
     macs: Mapping[str, str]
 
 
-def extract_samples(log: StreamLog, place: str, answers: SampleContext) -> tuple[Sample, ...]:
+def extract_samples(log: StreamLog, place: str, context: SampleContext) -> tuple[Sample, ...]:
     """Return a stream's answers as samples on the drill's clock, or no samples if its clocks were never read."""
     clock = log.clock
     if clock is None:
         return ()
     samples: list[Sample] = []
-    for event in log.seen:
-        samples += (_watch_sample(place, answers.watches[key], answer, clock) for key, *answer in event["answers"])
+    for event in log.watch_events:
+        samples += (_watch_sample(place, context.watches[key], answer, clock) for key, *answer in event["answers"])
         if event["arp"]:
             asked_s, answered_s, macs = event["arp"]
-            holders = tuple(answers.macs.get(mac, mac) for mac in macs)
-            samples.append(Sample(answers.address_role, place, holders, clock.at(asked_s), clock.at(answered_s)))
+            holders = tuple(context.macs.get(mac, mac) for mac in macs)
+            samples.append(
+                Sample(
+                    context.address_role,
+                    place,
+                    holders,
+                    clock.from_monotonic(asked_s),
+                    clock.from_monotonic(answered_s),
+                )
+            )
         elif event["holds"]:
             asked_s, answered_s, is_holder = event["holds"]
             holders = (place,) if is_holder else ()
-            samples.append(Sample(answers.address_role, place, holders, clock.at(asked_s), clock.at(answered_s)))
+            samples.append(
+                Sample(
+                    context.address_role,
+                    place,
+                    holders,
+                    clock.from_monotonic(asked_s),
+                    clock.from_monotonic(answered_s),
+                )
+            )
     return tuple(sample for sample in samples if sample.role)
 
 
-def _watch_sample(place: str, watch: Watch, answer: Sequence[float | str], clock: Clock) -> Sample:
+def _watch_sample(place: str, watch: Watch, answer: Sequence[float | str], clock: MachineClock) -> Sample:
     asked_s, answered_s, text = float(answer[0]), float(answer[1]), str(answer[2])
     held = watch.read(text)
     # An unreadable answer gets no role, so the caller discards it.
     role = watch.role if held else ""
     holders = (place,) if held and held.here else ()
-    return Sample(role, place, holders, clock.at(asked_s), clock.at(answered_s), held.mark if held else "")
+    return Sample(
+        role,
+        place,
+        holders,
+        clock.from_monotonic(asked_s),
+        clock.from_monotonic(answered_s),
+        held.mark if held else "",
+    )
 
 
 def max_clock_error_s(logs: Iterable[StreamLog]) -> float:

@@ -20,7 +20,7 @@ REQUEST_QUOTA = 60
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """An HTTP request. ``sender`` is its source address."""
+    """An HTTP request. ``find_sender`` is its source address."""
 
     method: str
     path: str
@@ -73,10 +73,12 @@ class Move:
 class Cloud:
     """A project at a provider. ``lead`` is called to reroute the network after a move. Not thread-safe."""
 
-    def __init__(self, plan: LabPlan, lead: Callable[[Move], None], clock: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self, plan: LabPlan, reroute: Callable[[Move], None], clock: Callable[[], float] = time.time
+    ) -> None:
         self.plan = plan
         self.clock = clock
-        self._lead = lead
+        self._reroute = reroute
         self._moves: list[Move] = []
         self._pending: list[Move] = []
         self._orders = 0
@@ -98,7 +100,7 @@ class Cloud:
         self._allowance -= 1
         return None
 
-    def order(self, address: str, machine: MachinePlan | None) -> Move | Refusal:
+    def start_move(self, address: str, machine: MachinePlan | None) -> Move | Refusal:
         """Start to move an address. The second order and every third after it fail, to simulate a flaky API."""
         if machine is None:
             return Refusal.INVALID
@@ -115,7 +117,7 @@ class Cloud:
     def finish_moves(self) -> None:
         """Complete the moves that are due."""
         while self._pending and self._pending[0].ends_s <= self.clock():
-            self._lead(self._pending.pop(0))
+            self._reroute(self._pending.pop(0))
 
     def is_done(self, move: Move) -> bool:
         """Return whether a move has completed."""
@@ -130,15 +132,15 @@ class Cloud:
         holders = [move.machine for move in self._moves if move.address == address and self.is_done(move)]
         return holders[-1] if holders else None
 
-    def move(self, number: str) -> Move | None:
+    def find_move(self, number: str) -> Move | None:
         """Return the move with this number, if any."""
         return next((move for move in self._moves if str(move.number) == number), None)
 
-    def machine(self, number: object) -> MachinePlan | None:
+    def find_machine(self, number: object) -> MachinePlan | None:
         """Return the machine with this ID, if any."""
         return next((machine for machine in self.plan.machines if resource_id(machine.name) == number), None)
 
-    def sender(self, request: Request) -> MachinePlan | None:
+    def find_sender(self, request: Request) -> MachinePlan | None:
         """Return the machine that sent a request, if any."""
         return next(
             (machine for machine in self.plan.machines if request.sender in addresses_of(self.plan, machine)), None

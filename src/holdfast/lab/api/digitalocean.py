@@ -34,7 +34,7 @@ def handle_request(cloud: Cloud, request: Request) -> Response:
 
 
 def _handle_metadata(cloud: Cloud, request: Request) -> Response:
-    machine, key = cloud.sender(request), "/".join(request.route[3:])
+    machine, key = cloud.find_sender(request), "/".join(request.route[3:])
     if machine is None:
         return Response(404, "not found")
     held_addresses = [reserved_ip for reserved_ip in cloud.plan.reserved if cloud.holder(reserved_ip) == machine]
@@ -59,9 +59,9 @@ def _handle_api(cloud: Cloud, request: Request) -> Response | Refusal:
             return Response(200, {"reserved_ip": _reserved_ip_json(cloud, address)})
         case ("POST", "v2", "reserved_ips", address, "actions") if address in addresses:
             droplet = request.body.get("droplet_id") if request.body.get("type") == "assign" else None
-            result = cloud.order(address, cloud.machine(droplet))
+            result = cloud.start_move(address, cloud.find_machine(droplet))
             return result if isinstance(result, Refusal) else Response(201, {"action": _action_json(cloud, result)})
-        case ("GET", "v2", *_, "actions", number) if move := cloud.move(number):
+        case ("GET", "v2", *_, "actions", number) if move := cloud.find_move(number):
             return Response(200, {"action": _action_json(cloud, move)})
         case _:
             return Refusal.NOT_FOUND

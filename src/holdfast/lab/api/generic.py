@@ -27,7 +27,7 @@ def _handle_api(cloud: Cloud, request: Request) -> Response | Refusal:
             machine = next((candidate for candidate in cloud.plan.machines if candidate.name == host), None)
             if machine and cloud.holder(address) == machine and not cloud.is_locked(address):
                 return Response(200, "there")
-            result = cloud.order(address, machine)
+            result = cloud.start_move(address, machine)
             return result if isinstance(result, Refusal) else Response(202, "accepted")
         case _:
             return Refusal.NOT_FOUND

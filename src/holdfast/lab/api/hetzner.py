@@ -36,7 +36,7 @@ def handle_request(cloud: Cloud, request: Request) -> Response:
 
 
 def _handle_metadata(cloud: Cloud, request: Request) -> Response:
-    machine, key = cloud.sender(request), "/".join(request.route[4:])
+    machine, key = cloud.find_sender(request), "/".join(request.route[4:])
     if machine is None:
         return Response(404, "not found")
     metadata = {
@@ -58,12 +58,12 @@ def _handle_api(cloud: Cloud, request: Request) -> Response | Refusal:
         case ("GET", "v1", "floating_ips", number) if number in addresses:
             return Response(200, {"floating_ip": _floating_ip_json(cloud, addresses[number])})
         case ("POST", "v1", "floating_ips", number, "actions", "assign") if number in addresses:
-            result = cloud.order(addresses[number], cloud.machine(request.body.get("server")))
+            result = cloud.start_move(addresses[number], cloud.find_machine(request.body.get("server")))
             return result if isinstance(result, Refusal) else Response(201, {"action": _action_json(cloud, result)})
         case ("GET", "v1", "actions"):
-            moves = filter(None, map(cloud.move, request.query.get("id", ())))
+            moves = filter(None, map(cloud.find_move, request.query.get("id", ())))
             return _paginated_response("actions", [_action_json(cloud, move) for move in moves])
-        case ("GET", "v1", *_, "actions", number) if move := cloud.move(number):
+        case ("GET", "v1", *_, "actions", number) if move := cloud.find_move(number):
             return Response(200, {"action": _action_json(cloud, move)})
         case _:
             return Refusal.NOT_FOUND

@@ -19,7 +19,7 @@ from holdfast.lab import provider_rules
 from holdfast.lab.api import digitalocean, generic, hetzner
 from holdfast.lab.api.cloud import LATENCY_S, Cloud, Move, Request, Response
 from holdfast.lab.computer import LABS, run
-from holdfast.lab.plan import LabPlan, Topology, plan_of
+from holdfast.lab.plan import LabPlan, Topology, parse_plan
 from holdfast.lab.topology import METADATA_ADDRESS
 
 PLAN, LOG = "plan.json", "api.log"
@@ -56,15 +56,15 @@ def is_listening() -> bool:
         return probe.connect_ex((METADATA_ADDRESS, 80)) == 0
 
 
-class Server(ThreadingMixIn, TCPServer):
+class ApiServer(ThreadingMixIn, TCPServer):
     """The API server of one lab. Not an HTTPServer, which would block on a DNS lookup of its own name."""
 
     allow_reuse_address = daemon_threads = True
 
     def __init__(self, lab: str) -> None:
         super().__init__((METADATA_ADDRESS, 80), Handler)
-        self._place, self._lock = LABS / lab, threading.Lock()
-        self._cloud = Cloud(self._plan(), self._lead)
+        self._lab_dir, self._lock = LABS / lab, threading.Lock()
+        self._cloud = Cloud(self._read_plan(), self._reroute)
 
     def answer(self, request: Request) -> Response:
         """Answer a request after the simulated latency."""
@@ -73,11 +73,11 @@ class Server(ThreadingMixIn, TCPServer):
         time.sleep(LATENCY_S if request.token else 0)
         with self._lock:
             # Machines may have been added.
-            plan = self._cloud.plan = self._plan()
-            dialect, sender = DIALECTS.get(plan.topology), self._cloud.sender(request)
+            plan = self._cloud.plan = self._read_plan()
+            dialect, sender = DIALECTS.get(plan.topology), self._cloud.find_sender(request)
             answer = dialect(self._cloud, request) if dialect else Response(404, "this network has no API")
             sender_name = sender.name if sender else request.sender
-            self._note(Event(received_s, sender_name, f"{request.method} {request.path}", str(answer.status)))
+            self._log_event(Event(received_s, sender_name, f"{request.method} {request.path}", str(answer.status)))
         return answer
 
     def service_actions(self) -> None:
@@ -85,22 +85,22 @@ class Server(ThreadingMixIn, TCPServer):
         with self._lock:
             self._cloud.finish_moves()
 
-    def _plan(self) -> LabPlan:
-        return plan_of((self._place / PLAN).read_text())
+    def _read_plan(self) -> LabPlan:
+        return parse_plan((self._lab_dir / PLAN).read_text())
 
-    def _lead(self, move: Move) -> None:
+    def _reroute(self, move: Move) -> None:
         run(*provider_rules.floating_move_command(self._cloud.plan, move.address, move.machine))
-        self._note(Event(time.monotonic(), move.machine.name, move.address, MOVED))
+        self._log_event(Event(time.monotonic(), move.machine.name, move.address, MOVED))
 
-    def _note(self, event: Event) -> None:
-        with (self._place / LOG).open("a") as log:
+    def _log_event(self, event: Event) -> None:
+        with (self._lab_dir / LOG).open("a") as log:
             print(json.dumps(asdict(event)), file=log)
 
 
 class Handler(BaseHTTPRequestHandler):
     """One connection to the API."""
 
-    server: Server
+    server: ApiServer
 
     def respond(self) -> None:
         """Read the request, and send its answer."""
@@ -131,4 +131,4 @@ def _parse_json_object(body: bytes) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    Server(sys.argv[1]).serve_forever(POLL_S)
+    ApiServer(sys.argv[1]).serve_forever(POLL_S)

@@ -9,10 +9,10 @@ from pathlib import Path
 from holdfast.host import files
 from holdfast.host.activity import Stall
 from holdfast.host.commands import Limit
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.ledger import Ledger, read_ledger, text_digest, write_ledger
 from holdfast.runner.onhost.certificates import fill_server_values, has_certificate, install_certificate
-from holdfast.runner.onhost.look import look_unit, look_user
+from holdfast.runner.onhost.look import inspect_unit, inspect_user
 from holdfast.runner.onhost.packages import install
 from holdfast.runner.onhost.processes import TIMED_OUT, ask, run, run_checked
 from holdfast.runner.onhost.protocol import Data, emit_event
@@ -63,7 +63,7 @@ def group_by_kind(parts: list[Data]) -> dict[str, list[Data]]:
 def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]) -> None:
     """Apply the parts of one member in the fixed order of kinds. Raises Failed."""
     before = copy.deepcopy(ledger)
-    record_owed_restarts(ledger, parts_by_kind["file"] + parts_by_kind["link"])
+    record_pending_restarts(ledger, parts_by_kind["file"] + parts_by_kind["link"])
     for part in parts_by_kind["user"]:
         add_user(part)
     for part in parts_by_kind["directory"]:
@@ -81,7 +81,7 @@ def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data
         verify(parts_by_kind["unit"] if regular_files or parts_by_kind["link"] or restarts else [])
         for part in parts_by_kind["once"]:
             mark_once(part)
-    except Failed:
+    except HostError:
         for path, previous in saved.items():
             restore_snapshot(Path(path), previous)
         write_ledger(before)
@@ -96,7 +96,7 @@ def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data
             return
 
 
-def record_owed_restarts(ledger: Ledger, parts: list[Data]) -> None:
+def record_pending_restarts(ledger: Ledger, parts: list[Data]) -> None:
     """Record the reloads and restarts that parts need before changing anything, in case apply is interrupted."""
     for part in parts:
         if part["unit"] and EFFECT_RANKS[part["effect"]] > EFFECT_RANKS[ledger["owed"].get(part["unit"], "none")]:
@@ -131,7 +131,7 @@ def back_up_former_file(path: Path) -> None:
 def add_user(part: Data) -> None:
     """Create a system user and add it to its groups."""
     name = part["name"]
-    if look_user(part, {}).get("state") == "absent":
+    if inspect_user(part, {}).get("state") == "absent":
         options = ["--system", "--user-group", "--home-dir", part["home"], "--shell", "/usr/sbin/nologin"]
         if part["number"] and is_uid_free(part["number"]):
             options += ["--uid", str(part["number"])]
@@ -163,7 +163,7 @@ def verify(units: list[Data]) -> None:
         if part["verify"] and (result := run(part["verify"], VERIFY_TIMEOUT_S)).exit_code:
             output = (result.stderr or result.stdout).strip()
             verdict = "timed out checking" if result.exit_code in TIMED_OUT else "refuses"
-            raise Failed(f"{part['name']} {verdict} its new configuration (old files restored): {output[-1500:]}")
+            raise HostError(f"{part['name']} {verdict} its new configuration (old files restored): {output[-1500:]}")
 
 
 def snapshot(path: Path) -> tuple[bytes, os.stat_result] | None:
@@ -199,7 +199,7 @@ def apply_units(ledger: Ledger, member: str, units: list[Data], changed: list[st
             write_ledger(ledger)
             limit = Stall(part["timeout_s"], part["name"]) if part["loads_data"] else part["timeout_s"]
             ensure_running(ledger, part["name"], ledger["owed"].get(part["name"], "none"), limit)
-        elif look_unit(part, {"units": unit_states([part["name"]])}):
+        elif inspect_unit(part, {"units": unit_states([part["name"]])}):
             run_checked(["systemctl", "mask", "--now", "--quiet", "--", part["name"]], 90)
         emit_event(event="done", key=part["key"])
 
@@ -240,7 +240,7 @@ def start_or_explain(action: str, name: str, timeout_s: Limit) -> None:
     result = run(["systemctl", action, "--", name], timeout_s)
     if result.exit_code:
         lines = run(["journalctl", "-u", name, "-n", "8", "--no-pager", "-o", "cat"], 10).stdout
-        raise Failed(f"systemctl {action} {name}: {result.stderr.strip()}\n{lines.rstrip()}")
+        raise HostError(f"systemctl {action} {name}: {result.stderr.strip()}\n{lines.rstrip()}")
 
 
 def run_step(part: Data) -> bool:
@@ -254,14 +254,14 @@ def run_step(part: Data) -> bool:
         # The step's check may test only a file name, and a name reaches the disk before the data does.
         files.flush(*files.SYSTEM)
         if result.exit_code not in (0, os.EX_TEMPFAIL):
-            raise Failed(result.failure)
+            raise HostError(result.failure)
         if output := result.stdout.strip():
             emit_event(event="note", text=output)
         if result.exit_code:
             return False
         after = ask(part["unless"])
         if not after.ok:
-            raise Failed(f"step {part['name']} ran, but its check still fails: {after.stdout or after.stderr}")
+            raise HostError(f"step {part['name']} ran, but its check still fails: {after.stdout or after.stderr}")
     emit_event(event="done", key=part["key"])
     return True
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import IO
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.files import opened
 
 # The owner of all untrusted files, so that their links are not trusted like root's.
@@ -23,12 +23,12 @@ NONE_UNPACKED: Unpacked = MappingProxyType({})
 
 
 @contextmanager
-def received(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
+def receive_stdin(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
     """Copy standard input to an anonymous file in a folder, and yield the file. Raises Failed for a wrong size."""
     with opened(folder, make=True) as folder_fd, tempfile.TemporaryFile(dir=f"/proc/self/fd/{folder_fd}") as file:
         shutil.copyfileobj(sys.stdin.buffer, file)
         if file.tell() != size_bytes:
-            raise Failed(f"only {file.tell()} of {size_bytes} bytes arrived")
+            raise HostError(f"only {file.tell()} of {size_bytes} bytes arrived")
         file.seek(0)
         yield file
 
@@ -53,15 +53,15 @@ def extract_here(
     """
     folder.mkdir(parents=True, exist_ok=True)
     if any(folder.iterdir()):
-        raise Failed(f"{folder.resolve()} is not empty, so nothing was unpacked")
+        raise HostError(f"{folder.resolve()} is not empty, so nothing was unpacked")
     sources = [(source, member) for source in (archive, *more) for member in source.getmembers()]
     members = [member for _, member in sources]
     for member in members:
         if reason := _rejection_reason(member):
-            raise Failed(f"{member.name!r} is not allowed in an archive: {reason}")
+            raise HostError(f"{member.name!r} is not allowed in an archive: {reason}")
     size_bytes, free_bytes = sum(member.size for member in members if member.isfile()), shutil.disk_usage(folder).free
     if size_bytes > free_bytes:
-        raise Failed(
+        raise HostError(
             f"the archive needs {size_bytes / 1e9:.1f} GB unpacked, but only {free_bytes / 1e9:.1f} GB are free"
         )
     for source, member in sources:
@@ -79,7 +79,7 @@ def extract_here(
     for path in links:
         # A link can escape through a chain of other links that all look harmless.
         if not path.readlink().is_absolute() and not any(map(path.resolve().is_relative_to, allowed_roots)):
-            raise Failed(f"{path.relative_to(folder)} is not allowed in an archive: it links outside the archive")
+            raise HostError(f"{path.relative_to(folder)} is not allowed in an archive: it links outside the archive")
 
 
 def _extract_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, unpacked: Path | None) -> None:
@@ -110,13 +110,13 @@ def _escapes_folder(path: str) -> bool:
     return os.path.normpath(path).startswith(("..", "/"))
 
 
-def give(folder: Path, owner: int) -> None:
+def chown_tree(folder: Path, owner: int) -> None:
     """Change the owner and group of a directory tree. Raises Failed for a file with several hard links."""
     with opened(folder) as top_fd:
         for parent, folders, file_names, parent_fd in os.fwalk(".", dir_fd=top_fd):
             for name in (*folders, *file_names):
                 status = os.stat(name, dir_fd=parent_fd, follow_symlinks=False)
                 if not stat.S_ISDIR(status.st_mode) and status.st_nlink > 1:
-                    raise Failed(f"{folder / parent / name} has several hard links, so its owner was not changed")
+                    raise HostError(f"{folder / parent / name} has several hard links, so its owner was not changed")
                 os.chown(name, owner, owner, dir_fd=parent_fd, follow_symlinks=False)
         os.chown(f"/proc/self/fd/{top_fd}", owner, owner)

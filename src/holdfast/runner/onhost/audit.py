@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.files import reading
 from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
@@ -126,7 +126,7 @@ def find_readable_files() -> Iterator[Path]:
 
 def is_private_key(path: Path) -> bool:
     """Return whether a file holds a private key; its content is never reported."""
-    with suppress(OSError, Failed), reading(path) as file:
+    with suppress(OSError, HostError), reading(path) as file:
         return PRIVATE_KEY_HEADER.search(file.read(KEY_MAX_BYTES)) is not None
     return False
 
@@ -155,7 +155,7 @@ def authorized_keys_path(name: str, user: pwd.struct_passwd) -> Path:
 
 def read_authorized_keys(path: Path) -> list[Data]:
     """Return the keys of a file: kind, length, fingerprint and comment."""
-    with suppress(OSError, Failed), reading(path) as file:
+    with suppress(OSError, HostError), reading(path) as file:
         lines = file.read(2**20).decode(errors="replace").splitlines()
         return [key for line in lines if (key := parse_authorized_key(line))]
     return []

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import IO
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.files import (
     copy,
     digest_of,
@@ -35,9 +35,9 @@ from holdfast.host.files import (
     scratch,
 )
 from holdfast.host.ledger import LEDGER, read_ledger
-from holdfast.host.locks import Busy, locked
+from holdfast.host.locks import LockBusyError, hold_lock
 from holdfast.runner.onhost import packages as apt
-from holdfast.runner.onhost.archives import NOBODY, give, received
+from holdfast.runner.onhost.archives import NOBODY, chown_tree, receive_stdin
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES, group_into_bundles, piece_name
 from holdfast.runner.onhost.processes import run, run_checked
 from holdfast.runner.onhost.protocol import Data, emit_event
@@ -82,24 +82,24 @@ def answer(request: Data) -> Data:
     source arrives on standard input, except for its ``pieces``, which are already stored beside ``source``.
     """
     make_folder(FOLDER, 0o700, 0, 0)
-    with received(FOLDER, request["size_bytes"]) as source, ExitStack() as stack:
+    with receive_stdin(FOLDER, request["size_bytes"]) as source, ExitStack() as stack:
         try:
             # A build whose operator has disconnected ends within seconds.
-            stack.enter_context(locked(FOLDER / "lock", 2 * MAX_REPORT_INTERVAL_S))
-        except Busy:
-            raise Failed("another release is being built on this host") from None
+            stack.enter_context(hold_lock(FOLDER / "lock", 2 * MAX_REPORT_INTERVAL_S))
+        except LockBusyError:
+            raise HostError("another release is being built on this host") from None
         # Stop a build that a disconnected operator left running.
         run(["systemctl", "stop", f"{UNIT}.service"])
         make_folder(SECRETS_FILE.parent, 0o700, 0, 0)
         replace(SECRETS_FILE, request["given"].encode(), 0o600)
         try:
-            make(request, source)
+            run_recipe(request, source)
         finally:
             remove(SECRETS_FILE.parent)
     return {}
 
 
-def make(request: Data, source: IO[bytes]) -> None:
+def run_recipe(request: Data, source: IO[bytes]) -> None:
     """Run the commands of a recipe that the wanted outputs need, and send the results. Raises Failed."""
     if request["on_server"]:
         ensure_packages(request["packages"])
@@ -110,7 +110,7 @@ def make(request: Data, source: IO[bytes]) -> None:
     if dependencies_dir and "dependencies" in request["wanted"]:
         send_directory("dependencies", dependencies_dir, ())
     if "release" in request["wanted"]:
-        finish(root, dependencies_dir, request, source)
+        build_release(root, dependencies_dir, request, source)
 
 
 def ensure_packages(packages: list[str]) -> None:
@@ -181,7 +181,7 @@ def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> N
         make_folder(dependencies_dir, 0o755, 0, 0)
         for name, text in request["inputs"].items():
             replace(dependencies_dir / name, text.encode(), 0o644)
-        give(dependencies_dir, NOBODY)
+        chown_tree(dependencies_dir, NOBODY)
         run_build_commands(root, request["needed"], request["install"], {}, SYSTEM_PATH)
         check_build_output(dependencies_dir)
     except BaseException:
@@ -197,7 +197,7 @@ def unfinished_marker(folder: Path) -> Path:
     return folder.with_name(f"{folder.name}.unfinished")
 
 
-def finish(root: Path, dependencies_dir: Path | None, request: Data, source: IO[bytes]) -> None:
+def build_release(root: Path, dependencies_dir: Path | None, request: Data, source: IO[bytes]) -> None:
     """Run the release's build commands in its directory, and send the result. Raises Failed."""
     release_dir = path_in_root(root, request["own"])
     remove(release_dir)
@@ -208,7 +208,7 @@ def finish(root: Path, dependencies_dir: Path | None, request: Data, source: IO[
         for name in links:
             link(release_dir / name, f"{request['needed']}/{name}")
         if not request["on_server"]:
-            give(release_dir, NOBODY)
+            chown_tree(release_dir, NOBODY)
         programs = [f"{request['own']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
         search_path = ":".join((*programs, SYSTEM_PATH))
         run_build_commands(
@@ -263,7 +263,7 @@ def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
             "--files-from=-",
         ]
         if not (result := commands.run(argv, TIMEOUT_S, feed=b"\0".join(map(os.fsencode, members)))).ok:
-            raise Failed(f"the build output could not be bundled ({result.failure})")
+            raise HostError(f"the build output could not be bundled ({result.failure})")
         for member in members:
             discard(release_dir / member)
     return piece_paths
@@ -272,7 +272,7 @@ def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
 def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
     """Return the files that untrusted commands left in a directory. Raises Failed if they cannot form a release."""
     if os.path.lexists(folder / PIECES):
-        raise Failed(
+        raise HostError(
             f"the build created {PIECES} in {folder}. That name is reserved for Holdfast's index of large files, "
             "so the build was discarded. Find out which command or package created it, and why; "
             f"if it is harmless, remove it in the last build command: rm -r {PIECES}"
@@ -282,12 +282,12 @@ def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
     for path, status in entries:
         if not stat.S_ISREG(status.st_mode):
             problem = f"the build left {str(path.relative_to(folder))!r}, which is a pipe, socket or device"
-            raise Failed(f"{problem}: remove it in the last build command")
+            raise HostError(f"{problem}: remove it in the last build command")
     size_bytes, free_bytes = sum(status.st_size for _, status in entries), shutil.disk_usage(folder).free
     if size_bytes > free_bytes:
         largest = str(max(entries, key=lambda entry: entry[1].st_size)[0].relative_to(folder))
         sizes = f"{size_bytes / 1e9:.1f} GB, but only {free_bytes / 1e9:.1f} GB are free"
-        raise Failed(f"the build output needs {sizes}; the largest file is {largest!r}")
+        raise HostError(f"the build output needs {sizes}; the largest file is {largest!r}")
     return entries
 
 
@@ -321,7 +321,7 @@ def run_with_progress(argv: list[str], label: str) -> None:
     If the operator disconnects, the command is stopped, and the next build starts over.
     """
     try:
-        with commands.started(argv, TIMEOUT_S, stderr=commands.STDOUT) as process:
+        with commands.spawn(argv, TIMEOUT_S, stderr=commands.STDOUT) as process:
             last_lines = report_progress(process)
             process.wait()
     except BaseException:
@@ -329,7 +329,7 @@ def run_with_progress(argv: list[str], label: str) -> None:
         raise
     if process.returncode:
         output = "\n".join(f"  {line}" for line in last_lines)
-        raise Failed(f"{label} failed (exit code {process.returncode}):\n{output}")
+        raise HostError(f"{label} failed (exit code {process.returncode}):\n{output}")
 
 
 def report_progress(process: "subprocess.Popen[bytes]") -> deque[str]:
@@ -364,10 +364,10 @@ def send_directory(name: str, folder: Path, excluded: Iterable[str], first: Path
     argv = [*TAR, "--use-compress-program=gzip -1", "--sort=name", "--no-wildcards"]
     argv += [f"--directory={first.parent}", f"./{first.name}"] if first else []
     argv += [f"--directory={folder}", *(f"--exclude=./{entry}" for entry in excluded), "."]
-    with commands.started(argv, TIMEOUT_S, stderr=None) as process:
+    with commands.spawn(argv, TIMEOUT_S, stderr=None) as process:
         assert process.stdout
         while data := process.stdout.read(CHUNK_BYTES):
             emit_event(event="data", part=name, data=base64.b64encode(data).decode())
         process.wait()
     if process.returncode:
-        raise Failed(f"the build output could not be packed (exit code {process.returncode})")
+        raise HostError(f"the build output could not be packed (exit code {process.returncode})")

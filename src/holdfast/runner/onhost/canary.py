@@ -20,7 +20,7 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.canary import Verdict
 from holdfast.runner.onhost.protocol import Data
 
@@ -44,9 +44,9 @@ def answer(request: Data) -> Data:
             else try_destroy_by_sftp(storage, key_prefix, name)
         )
     except FileNotFoundError as error:
-        raise Failed(f"{error.filename or 'a key'} is missing: run holdfast apply") from None
+        raise HostError(f"{error.filename or 'a key'} is missing: run holdfast apply") from None
     except (OSError, HTTPException) as error:
-        raise Failed(f"no answer: {error}") from None
+        raise HostError(f"no answer: {error}") from None
     return {"verdict": verdict, "why": reason}
 
 
@@ -65,7 +65,7 @@ class S3Object:
     keys: str
     name: str
 
-    def ask(self, method: str, version: str = "", body: bytes = b"", bypass: bool = False) -> Reply:
+    def send_request(self, method: str, version: str = "", body: bytes = b"", bypass: bool = False) -> Reply:
         """Send a request. Raises OSError, HTTPException, or Failed for any error other than denied access."""
         host, bucket = self.storage["endpoint"], self.storage["bucket"]
         is_virtual_hosted = host.endswith(".amazonaws.com") and "." not in bucket
@@ -79,7 +79,7 @@ class S3Object:
         # The backup engines accept a private CA without the extensions that Python requires.
         tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         with closing(HTTPSConnection(host, timeout=TIMEOUT_S, context=tls)) as connection:
-            signed = self._signed((method, path, query), headers, body)
+            signed = self._sign_headers((method, path, query), headers, body)
             connection.request(method, f"{path}?{query}" if query else path, body, signed)
             reply = connection.getresponse()
             response_text = reply.read(4096).decode(errors="replace")
@@ -88,11 +88,11 @@ class S3Object:
         refused = code == "AccessDenied" or "WORM" in response_text
         allowed = reply.status < HTTPStatus.MULTIPLE_CHOICES
         if not allowed and not refused:
-            raise Failed(f"{method} of the canary failed with {reply.status} {code}")
+            raise HostError(f"{method} of the canary failed with {reply.status} {code}")
         new_version = reply.getheader("x-amz-version-id", "null")
         return Reply(allowed, "" if new_version == "null" else new_version)
 
-    def _signed(self, request: tuple[str, ...], headers: dict[str, str], body: bytes) -> dict[str, str]:
+    def _sign_headers(self, request: tuple[str, ...], headers: dict[str, str], body: bytes) -> dict[str, str]:
         """Return the headers, signed with AWS Signature Version 4."""
         now, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
         headers = dict(sorted((headers | {"x-amz-date": now, "x-amz-content-sha256": digest}).items()))
@@ -110,24 +110,24 @@ class S3Object:
 
 def try_destroy_in_bucket(canary: S3Object) -> Outcome:
     """Try each way to destroy an object. Raises as `S3Object.ask`."""
-    written, version = canary.ask("PUT", body=CONTENT)
+    written, version = canary.send_request("PUT", body=CONTENT)
     if not written:
-        raise Failed("the key may not write a canary")
+        raise HostError("the key may not write a canary")
     if not version:
-        destroyed = canary.ask("DELETE").allowed or canary.ask("PUT", body=b"overwritten").allowed
+        destroyed = canary.send_request("DELETE").allowed or canary.send_request("PUT", body=b"overwritten").allowed
         return (Verdict.DELETABLE, "the bucket keeps no versions") if destroyed else WRITE_ONCE
-    if canary.ask("DELETE", version).allowed:
+    if canary.send_request("DELETE", version).allowed:
         return Verdict.DELETABLE, "the bucket keeps versions, but the key may delete them"
-    if canary.ask("DELETE", version, bypass=True).allowed:
+    if canary.send_request("DELETE", version, bypass=True).allowed:
         return Verdict.DELETABLE, "Object Lock is in governance mode, and the key may bypass it"
     # A delete marker is a version that is never locked, so it shows what the key may do once a lock has ended.
-    marker = canary.ask("DELETE").version
+    marker = canary.send_request("DELETE").version
     if not marker:
         return Verdict.LOCKED, "the canary has survived, but it is unknown whether the key may delete older files"
-    if not canary.ask("DELETE", marker).allowed:
+    if not canary.send_request("DELETE", marker).allowed:
         return Verdict.PROTECTED, "the bucket keeps versions, and the key may not delete them"
     # So that the bucket's lifecycle rule removes the canary.
-    canary.ask("DELETE")
+    canary.send_request("DELETE")
     return Verdict.LOCKED, "Object Lock holds, but the key may delete versions, and backups outlive their lock"
 
 
@@ -149,11 +149,11 @@ def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
 
         Path(folder, "canary").write_bytes(CONTENT)
         Path(folder, "other").write_bytes(b"overwritten")
-        sftp(f"-mkdir {path.parent}", f"put canary {path}").checked()
+        sftp(f"-mkdir {path.parent}", f"put canary {path}").stdout_or_raise()
         if sftp(f"rm {path}").ok:
             return Verdict.DELETABLE, "the canary was deleted; snapshots of the server cannot be seen from here"
         # Use one session, so that a lost connection is not mistaken for a refusal.
         attempts = (f"-rm {path}", f"-put other {path}", f"-put other {path}.new", f"-rename {path}.new {path}")
-        sftp(*attempts, f"get {path} left").checked()
+        sftp(*attempts, f"get {path} left").stdout_or_raise()
         is_intact = Path(folder, "left").read_bytes() == CONTENT
     return WRITE_ONCE if is_intact else (Verdict.DELETABLE, "the canary was overwritten")

@@ -7,7 +7,7 @@ from holdfast.host import certificates
 from holdfast.host.certificates import paths_of
 from holdfast.host.files import digest_of, make_folder, replace
 from holdfast.host.ledger import Ledger, text_digest, write_ledger
-from holdfast.runner.onhost.names import own_names
+from holdfast.runner.onhost.names import local_host_lines
 from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
 
@@ -15,7 +15,7 @@ from holdfast.runner.onhost.protocol import Data
 OWN_NAMES = "host/names"
 
 
-def look_certificates(parts: list[Data]) -> dict[str, Data]:
+def inspect_certificates(parts: list[Data]) -> dict[str, Data]:
     """Return each certificate's state by key: it must exist, have the right issuer, and stay valid long enough."""
     valid_names = find_valid_certificates([part for part in parts if paths_of(part["name"])[0].is_file()])
     return {part["key"]: _certificate_state(part, valid_names) for part in parts}
@@ -55,7 +55,7 @@ def _certificate_state(part: Data, valid_names: set[str]) -> Data:
 
 
 def install_certificate(ledger: Ledger, member: str, part: Data) -> None:
-    """Install a new certificate and its issuer. The issuer goes last, because `look_certificates` relies on it."""
+    """Install a new certificate and its issuer. The issuer goes last, because `inspect_certificates` relies on it."""
     certificate, issuer = paths_of(part["name"])
     make_folder(certificates.FOLDER, 0o700, 0, 0)
     for path, text in ((certificate, part["pem"]), (issuer, part["issuer"])):
@@ -68,7 +68,9 @@ def fill_server_values(part: Data) -> str:
     """Return a file's content with the server's own values filled in. Raises Failed if a value is missing."""
     text: str = part["content"]
     for name in part.get("certificates", []):
-        text = text.replace(f"@@{name}@@", own_names(text) if name == OWN_NAMES else certificates.value_of(name))
+        text = text.replace(
+            f"@@{name}@@", local_host_lines(text) if name == OWN_NAMES else certificates.read_mark_value(name)
+        )
     return text
 
 

@@ -7,8 +7,8 @@ import sys
 import time
 from importlib import import_module
 
-from holdfast.host.errors import Failed
-from holdfast.runner.onhost.processes import Unanswered, lower_own_priority
+from holdfast.host.errors import HostError
+from holdfast.runner.onhost.processes import NoAnswerError, lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
 
 DISK_FULL = (
@@ -41,7 +41,7 @@ def _answer(request: Data) -> None:
         try:
             answer = import_module(f"holdfast.runner.onhost.{request['ask']}").answer(request)
             emit_event(event="answer", answer=answer, seconds=round(time.monotonic() - started_s, 3))
-        except (Failed, Unanswered) as failure:
+        except (HostError, NoAnswerError) as failure:
             emit_event(event="failed", why=str(failure))
         except Exception as error:
             is_disk_full = isinstance(error, OSError) and error.errno == errno.ENOSPC

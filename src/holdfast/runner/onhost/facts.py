@@ -17,12 +17,12 @@ from pathlib import Path
 
 from holdfast.host import commands, records
 from holdfast.host.ledger import read_ledger
-from holdfast.host.mounts import DISKS, mount_points
-from holdfast.model.preflight import TEMPORARY, Facts, Inspection, Listener, Place
+from holdfast.host.mounts import DISK_FILE_SYSTEMS, mount_points
+from holdfast.model.preflight import TEMPORARY_FOLDERS, Inspection, Listener, PathStatus, PreflightFacts
 from holdfast.runner.onhost import alterations, sources
 from holdfast.runner.onhost.identity import read_text_or_empty
 from holdfast.runner.onhost.look import installed_packages
-from holdfast.runner.onhost.neighbours import Neighbours
+from holdfast.runner.onhost.neighbours import ArpProber
 from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.units import find_foreign_services, unit_of
@@ -48,7 +48,7 @@ def answer(request: Data) -> Data:
     os.environ["RES_OPTIONS"] = "timeout:2 attempts:2"
     container = ask(["systemd-detect-virt", "--container", "--quiet"]).ok
     sshd = ask(["sshd", "-T"]).stdout
-    known_places = places((*inspection.paths, *inspection.data))
+    known_places = inspect_paths((*inspection.paths, *inspection.data))
     # Measure first, before apt and the other checks load the disk and the memory.
     flush_s, (memory_bytes, available_bytes) = measure_flush_s("/var/lib"), read_memory()
     installed = installed_packages()
@@ -63,9 +63,9 @@ def answer(request: Data) -> Data:
         time_servers = pool.submit(check_time_servers, inspection.time_servers, container)
         claimed = pool.map(find_arp_claimants, inspection.addresses)
         services = find_foreign_services(inspection.units, inspection.ports, read_ledger())
-        facts = Facts(
+        facts = PreflightFacts(
             container=container,
-            lacking=lacking(read_text_or_empty("/proc/self/status")),
+            lacking=find_missing_capabilities(read_text_or_empty("/proc/self/status")),
             mapped=read_text_or_empty("/proc/self/uid_map").split()[:2] not in ([], ["0", "0"]),
             memory_bytes=memory_bytes,
             available_bytes=available_bytes,
@@ -73,11 +73,11 @@ def answer(request: Data) -> Data:
             flush_s=flush_s,
             synchronised=not container and ask(["timedatectl", "show", "-P", "NTPSynchronized"]).stdout == "yes\n",
             default_route=bool(ask(["ip", "-4", "route", "show", "table", "all", "default"]).stdout),
-            listeners=tuple(listeners(ask(["ss", "-Hlntup"]).stdout)),
+            listeners=tuple(parse_listening_ports(ask(["ss", "-Hlntup"]).stdout)),
             in_the_way={service["unit"]: tuple(service["ports"]) for service in services},
-            running=running(),
+            running=list_running_services(),
             failed=list_units("--failed"),
-            filters=filters(ask(["nft", "--json", "list", "ruleset"]).stdout),
+            filters=find_filtering_tables(ask(["nft", "--json", "list", "ruleset"]).stdout),
             needs_reboot=needs_reboot(container),
             forwards_ports=not re.search("allowtcpforwarding no|disableforwarding yes", sshd),
             accepts_passwords="passwordauthentication yes" in sshd,
@@ -95,7 +95,7 @@ def answer(request: Data) -> Data:
     return {"facts": records.dump(facts)}
 
 
-def lacking(status: str) -> tuple[str, ...]:
+def find_missing_capabilities(status: str) -> tuple[str, ...]:
     """Return the required capabilities that a process lacks, given the text of its status file."""
     effective = int(re.findall(r"CapEff:\s*(\w+)", status)[0], 16)
     return tuple(name for bit, name in CAPABILITIES.items() if not effective >> bit & 1)
@@ -110,20 +110,20 @@ def read_memory() -> tuple[int, int]:
     return total, min(total, available)
 
 
-def places(paths: Iterable[str]) -> tuple[Place, ...]:
+def inspect_paths(paths: Iterable[str]) -> tuple[PathStatus, ...]:
     """Return file system facts for the given paths, and for the disks that are mounted directly in /var/lib."""
     kinds = {Path(mount): kind for mount, kind in mount_points(read_text_or_empty("/proc/self/mounts")).items()}
-    data = (str(mount) for mount in kinds if mount.parent == Path("/var/lib") and kinds[mount] in DISKS)
-    return tuple(_inspect_place(path, kinds) for path in dict.fromkeys((*paths, *data)))
+    data = (str(mount) for mount in kinds if mount.parent == Path("/var/lib") and kinds[mount] in DISK_FILE_SYSTEMS)
+    return tuple(_inspect_path(path, kinds) for path in dict.fromkeys((*paths, *data)))
 
 
-def _inspect_place(path: str, kinds: dict[Path, str]) -> Place:
+def _inspect_path(path: str, kinds: dict[Path, str]) -> PathStatus:
     real = Path(path).resolve()
     existing = next(candidate for candidate in (real, *real.parents) if candidate.exists())
     mount = next((candidate for candidate in (existing, *existing.parents) if candidate in kinds), Path("/"))
     disk = os.statvfs(existing)
     read_only = bool(disk.f_flag & os.ST_RDONLY)
-    return Place(
+    return PathStatus(
         path=path,
         mount=str(mount),
         kind=kinds.get(mount, ""),
@@ -143,12 +143,12 @@ def has_data(folder: str) -> bool:
     return bool(sample) and not ask(["dpkg-query", "--search", *sample]).ok
 
 
-def find_scratch_folder(candidates: Iterable[Place]) -> str:
+def find_scratch_folder(candidates: Iterable[PathStatus]) -> str:
     """Return a folder for temporary files with enough free space for apt's lists; "" if there is none."""
     writable = (place for place in candidates if not place.read_only and not place.immutable)
     with_inodes = (place for place in writable if place.free_inodes is None or place.free_inodes > LISTS_INODES)
     usable = {place.path for place in with_inodes if place.free_bytes > LISTS_BYTES}
-    return next((path for path in TEMPORARY if path in usable), "")
+    return next((path for path in TEMPORARY_FOLDERS if path in usable), "")
 
 
 def measure_flush_s(folder: str) -> float | None:
@@ -211,21 +211,21 @@ def resolve(names: Iterable[str]) -> dict[str, tuple[str, ...]] | None:
 
 def find_arp_claimants(address: str) -> tuple[str, ...]:
     """Return the hardware addresses of other machines that answer ARP for an address."""
-    prober, macs = Neighbours(address), set()
+    prober, macs = ArpProber(address), set()
     for _ in range(ARP_PROBES):
-        prober.ask(0.0)
+        prober.send_probe(0.0)
         deadline_s = time.monotonic() + ARP_TIMEOUT_S
         while (
             prober.fd
             and (remaining_s := deadline_s - time.monotonic()) > 0
             and select.select([prober.fd], [], [], remaining_s)[0]
         ):
-            prober.hear(0.0)
-        macs |= set(report[2] if (report := prober.tell(0.0)) else ())
+            prober.read_reply(0.0)
+        macs |= set(report[2] if (report := prober.result(0.0)) else ())
     return tuple(sorted(macs - {prober.mac, *map(read_text_or_empty, Path("/sys/class/net").glob("*/address"))}))
 
 
-def listeners(sockets: str) -> Iterator[Listener]:
+def parse_listening_ports(sockets: str) -> Iterator[Listener]:
     """Yield the ports in use, from the output of ``ss``."""
     matches = re.findall(r'^(tcp|udp) .*?:(\d+)\s+\S+\s+users:\(\("(.*?)",pid=(\d+)', sockets, re.MULTILINE)
     for protocol, port, program, pid in dict.fromkeys(matches):
@@ -240,14 +240,14 @@ def list_units(*options: str) -> tuple[str, ...]:
     return tuple(line.split()[0] for line in lines if line.strip())
 
 
-def running() -> tuple[str, ...]:
+def list_running_services() -> tuple[str, ...]:
     """Return the running services. ufw is judged by its configuration, as its unit is active even when it is off."""
     services = {*list_units("--type=service", "--state=running,activating")} - {"ufw.service"}
     ufw = re.search(r"^ENABLED=yes", read_text_or_empty("/etc/ufw/ufw.conf"), re.MULTILINE)
     return tuple(sorted(services | {"ufw.service"} if ufw else services))
 
 
-def filters(ruleset: str) -> tuple[str, ...]:
+def find_filtering_tables(ruleset: str) -> tuple[str, ...]:
     """Return the tables of an nftables ruleset in JSON that drop or reject something."""
     entries = (item for entry in json.loads(ruleset or "{}").get("nftables", ()) for item in entry.values())
     dropping = (item for item in entries if "table" in item and re.search('"(drop|reject)"', json.dumps(item)))

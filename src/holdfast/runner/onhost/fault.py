@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 from holdfast.host.commands import DEVNULL, output
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.files import is_folder, make_folder, remove, remove_empty, replace
 from holdfast.host.waiting import holds_within
 from holdfast.runner.onhost.processes import run
@@ -55,14 +55,14 @@ def inject(request: Data) -> Data:
     started_s = time.monotonic()
     for argv in request["inject"]:
         if error := try_command(argv):
-            raise Failed("; ".join([error, *roll_back_injection(folder, request["heal"])]))
+            raise HostError("; ".join([error, *roll_back_injection(folder, request["heal"])]))
     return {"took_s": round(time.monotonic() - started_s, 3)}
 
 
 def folder_of(fault: str) -> Path:
     """Return the folder of a fault. Raises Failed for an invalid name."""
     if not ID.fullmatch(fault):
-        raise Failed(f"{fault!r} is not a valid fault name: use up to 100 letters, digits, '.', '_' and '-'")
+        raise HostError(f"{fault!r} is not a valid fault name: use up to 100 letters, digits, '.', '_' and '-'")
     return STATE / fault
 
 
@@ -71,7 +71,7 @@ def arm(folder: Path, request: Data) -> None:
     if is_abandoned(folder):
         heal({"id": folder.name, "heal": []})
     if is_folder(folder):
-        raise Failed(f"fault {folder.name} is already armed: heal it first")
+        raise HostError(f"fault {folder.name} is already armed: heal it first")
     make_folder(folder, 0o700, os.geteuid(), os.getegid())
     state = {"undo_after_s": request["undo_after_s"], "heal": request["heal"]}
     for name, text in ((ARMED, json.dumps(state)), ("switch.py", request["switch"])):
@@ -79,7 +79,7 @@ def arm(folder: Path, request: Data) -> None:
     start_switch(folder)
     if not holds_within((folder / READY).exists, READY_TIMEOUT_S, POLL_S):
         remove(folder)
-        raise Failed(f"the dead man's switch did not start within {READY_TIMEOUT_S:g} s, so no fault was injected")
+        raise HostError(f"the dead man's switch did not start within {READY_TIMEOUT_S:g} s, so no fault was injected")
 
 
 def start_switch(folder: Path) -> None:
@@ -110,7 +110,7 @@ def heal(request: Data) -> Data:
     with lock_fault(folder):
         fired = (folder / FIRED).exists()
         if errors := run_undo_commands(request["heal"] or (read_optional_json(folder / ARMED) or {}).get("heal", [])):
-            raise Failed("; ".join(errors))
+            raise HostError("; ".join(errors))
         disarm(folder)
     return {"by_switch": fired, "took_s": round(time.monotonic() - started_s, 3)}
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TextIO
 
 from holdfast.host.ledger import APPLY_LOCK, read_ledger
-from holdfast.host.locks import Busy, locked
+from holdfast.host.locks import LockBusyError, hold_lock
 from holdfast.runner.onhost.protocol import Data, emit_event
 from holdfast.runner.onhost.task import current_task
 
@@ -24,9 +24,9 @@ def answer(request: Data) -> Data:
     The running task of an interrupted operation reserves the lock for the same command; ``left`` describes the task.
     """
     try:
-        with locked(APPLY_LOCK, timeout_s=0) as file:
+        with hold_lock(APPLY_LOCK, timeout_s=0) as file:
             return {"held": False, "by": _hold(file, request["owner"])}
-    except Busy:
+    except LockBusyError:
         return {"held": False, "by": APPLY_LOCK.read_text()}
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from holdfast.host import commands, records
 from holdfast.host.ledger import read_ledger
-from holdfast.model.preflight import Card, Identity
+from holdfast.model.preflight import Identity, InterfaceInfo
 from holdfast.runner.onhost.processes import ask, run_checked
 from holdfast.runner.onhost.protocol import Data
 
@@ -32,10 +32,10 @@ def answer(_request: Data) -> Data:
     return {"identity": records.dump(identity)}
 
 
-def list_interfaces() -> tuple[Card, ...]:
+def list_interfaces() -> tuple[InterfaceInfo, ...]:
     """Return the network interfaces that are up. Raises Failed."""
     return tuple(
-        Card(
+        InterfaceInfo(
             interface["ifname"],
             interface["mtu"],
             tuple(

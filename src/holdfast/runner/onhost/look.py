@@ -9,10 +9,10 @@ from pathlib import Path
 
 from holdfast.host import files
 from holdfast.host.certificates import paths_of
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.ledger import read_ledger, text_digest
 from holdfast.runner.onhost import manifests
-from holdfast.runner.onhost.certificates import fill_server_values, look_certificates
+from holdfast.runner.onhost.certificates import fill_server_values, inspect_certificates
 from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.systemd import read_unit_properties
@@ -44,9 +44,9 @@ def answer(request: Data) -> Data:
         parts_by_kind.setdefault(part["kind"], []).append(part)
     # Query systemd and the engines in parallel while files are read: those queries mostly wait.
     with ThreadPoolExecutor(max_workers=8) as pool:
-        units = pool.submit(look_at_systemd, parts_by_kind)
+        units = pool.submit(inspect_systemd, parts_by_kind)
         steps = [
-            (part["key"], pool.submit(look_step, part))
+            (part["key"], pool.submit(inspect_step, part))
             for part in (*parts_by_kind.pop("step", []), *parts_by_kind.pop("once", []))
         ]
         foreign_services = (
@@ -54,20 +54,20 @@ def answer(request: Data) -> Data:
         )
         facts: Data = {
             "packages": installed_packages(),
-            "loose": attribute_loose_units(parts_by_kind.get("package", []), find_autostart_units(ledger)),
+            "loose": group_autostart_units(parts_by_kind.get("package", []), find_autostart_units(ledger)),
         }
         facts["installing"] = ledger["installing"]
         design_paths = {part["path"] for part in parts if part["kind"] in ("file", "link")}
         certificate_parts = parts_by_kind.pop("certificate", [])
         design_paths |= {str(path) for part in certificate_parts for path in paths_of(part["name"])}
-        certificates = look_certificates(certificate_parts)
+        certificates = inspect_certificates(certificate_parts)
         facts["reissued"] = {part["name"] for part in certificate_parts if certificates[part["key"]]}
         unnamed = () if request.get("partial") else (path for path in ledger["files"] if path not in design_paths)
         extra = {path: files.digest_of(Path(path)) for path in unnamed}
         remaining = [part for kind, group in parts_by_kind.items() if kind != "unit" for part in group]
-        states = certificates | {part["key"]: look_part(part, facts) for part in remaining}
+        states = certificates | {part["key"]: inspect_part(part, facts) for part in remaining}
         facts |= units.result()
-    states |= {part["key"]: look_unit(part, facts) for part in parts_by_kind.get("unit", [])}
+    states |= {part["key"]: inspect_unit(part, facts) for part in parts_by_kind.get("unit", [])}
     states |= {key: future.result() for key, future in steps}
     states = {key: {"state": "same"} | state for key, state in states.items()}
     return {
@@ -78,16 +78,16 @@ def answer(request: Data) -> Data:
     }
 
 
-def look_part(part: Data, facts: Data) -> Data:
+def inspect_part(part: Data, facts: Data) -> Data:
     """Return the state of a part. A path behind an untrusted link counts as differing; ``act`` will refuse it."""
     try:
-        state: Data = LOOK_BY_KIND[part["kind"]](part, facts)
-    except Failed as error:
+        state: Data = INSPECTORS_BY_KIND[part["kind"]](part, facts)
+    except HostError as error:
         return {"state": "differs", "why": str(error)}
     return state
 
 
-def look_at_systemd(parts_by_kind: dict[str, list[Data]]) -> Data:
+def inspect_systemd(parts_by_kind: dict[str, list[Data]]) -> Data:
     """Return the properties of all units, and which are outdated. Uses one query, as systemd is slow per unit."""
     names = [part["name"] for part in parts_by_kind.get("unit", [])]
     units = read_unit_properties(names, "Id,ActiveState,UnitFileState,LoadState,ExecMainStartTimestamp")
@@ -105,7 +105,7 @@ def packages_by_running_unit(parts_by_kind: dict[str, list[Data]]) -> dict[str, 
     return {name: [part["name"] for part in packages if part["unit"] == name] for name in names}
 
 
-def look_package(part: Data, facts: Data) -> Data:
+def inspect_package(part: Data, facts: Data) -> Data:
     """Check that a package is installed and, for an application's package, that its own services cannot start."""
     if part["name"] not in facts["packages"]:
         needless = part.get("physical_only") and ask(["systemd-detect-virt", "--quiet"]).ok
@@ -116,18 +116,18 @@ def look_package(part: Data, facts: Data) -> Data:
     return {"state": "differs", "why": f"would start {', '.join(loose)} beside Holdfast's units"} if loose else {}
 
 
-def attribute_loose_units(packages: list[Data], loose: dict[str, list[str]]) -> dict[str, list[str]]:
+def group_autostart_units(packages: list[Data], autostart_units: dict[str, list[str]]) -> dict[str, list[str]]:
     """Group units that would autostart by the design's package; the first package gets those of dependencies."""
     app_packages = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
     by_package: dict[str, list[str]] = {}
     if not app_packages:
         return by_package
-    for package, units in loose.items():
+    for package, units in autostart_units.items():
         by_package.setdefault(package if package in app_packages else app_packages[0], []).extend(units)
     return by_package
 
 
-def look_user(part: Data, facts: Data) -> Data:
+def inspect_user(part: Data, facts: Data) -> Data:
     """Check that a user exists and is in its groups."""
     try:
         user = pwd.getpwnam(part["name"])
@@ -139,20 +139,20 @@ def look_user(part: Data, facts: Data) -> Data:
     return {"state": "differs", "why": f"not in group {', '.join(missing)}"} if missing else {}
 
 
-def look_directory(part: Data, facts: Data) -> Data:
+def inspect_directory(part: Data, facts: Data) -> Data:
     """Check that a directory exists with the right owner and mode."""
     status = files.status(Path(part["path"]))
-    return look_owner(part, status) if status and stat.S_ISDIR(status.st_mode) else {"state": "absent"}
+    return inspect_ownership(part, status) if status and stat.S_ISDIR(status.st_mode) else {"state": "absent"}
 
 
-def look_owner(part: Data, status: os.stat_result) -> Data:
+def inspect_ownership(part: Data, status: os.stat_result) -> Data:
     """Compare owner, group and mode."""
     actual = f"{user_name(status.st_uid)}:{group_name(status.st_gid)} {stat.S_IMODE(status.st_mode):04o}"
     expected = f"{part['owner']}:{part['group']} {part['mode']:04o}"
     return {} if actual == expected else {"state": "differs", "why": f"{actual}, should be {expected}"}
 
 
-def look_file(part: Data, facts: Data) -> Data:
+def inspect_file(part: Data, facts: Data) -> Data:
     """Compare content, owner and mode. Differing content is included for the diff, unless sensitive or large."""
     path = Path(part["path"])
     if not files.is_file(path):
@@ -166,18 +166,18 @@ def look_file(part: Data, facts: Data) -> Data:
     if any(name.rpartition(".")[0] in facts["reissued"] for name in names):
         return {"state": "differs", "why": "its certificate is reissued", "sha256": actual_digest}
     if actual_digest == (text_digest(fill_server_values(part)) if names else part["sha256"]):
-        return look_owner(part, status) | {"sha256": actual_digest}
+        return inspect_ownership(part, status) | {"sha256": actual_digest}
     can_show = not part["sensitive"] and len(data) <= MAX_DIFF_BYTES
     text = {"text": data.decode(errors="replace")} if can_show else {}
     return {"state": "differs", "why": "content", "sha256": actual_digest} | text
 
 
-def look_archive(part: Data, facts: Data) -> Data:
+def inspect_archive(part: Data, facts: Data) -> Data:
     """Check that an archive is unpacked and still has its original files."""
     return manifests.state_of(Path(part["path"]), part["beside"])
 
 
-def look_link(part: Data, facts: Data) -> Data:
+def inspect_link(part: Data, facts: Data) -> Data:
     """Compare the target."""
     path = Path(part["path"])
     if not path.is_symlink():
@@ -186,7 +186,7 @@ def look_link(part: Data, facts: Data) -> Data:
     return {} if target == part["target"] else {"state": "differs", "why": f"points to {target}"}
 
 
-def look_unit(part: Data, facts: Data) -> Data:
+def inspect_unit(part: Data, facts: Data) -> Data:
     """Check that a unit is enabled and running, or masked and stopped, as the part demands."""
     properties = facts["units"].get(part["name"], {})
     # A unit in a restart loop counts as active here; its probe reports the problem.
@@ -205,7 +205,7 @@ def look_unit(part: Data, facts: Data) -> Data:
     return {"outdated": facts["outdated"][part["name"]]} if part["name"] in facts["outdated"] else {}
 
 
-def look_step(part: Data) -> Data:
+def inspect_step(part: Data) -> Data:
     """Run the check of a Step or Once part. Raises NoAnswerError."""
     result = ask(part["unless"])
     if result.ok:
@@ -213,11 +213,11 @@ def look_step(part: Data) -> Data:
     return {"state": "differs", "why": (result.stdout or result.stderr).strip()[:300] or "not done yet"}
 
 
-LOOK_BY_KIND = {
-    "package": look_package,
-    "user": look_user,
-    "directory": look_directory,
-    "file": look_file,
-    "archive": look_archive,
-    "link": look_link,
+INSPECTORS_BY_KIND = {
+    "package": inspect_package,
+    "user": inspect_user,
+    "directory": inspect_directory,
+    "file": inspect_file,
+    "archive": inspect_archive,
+    "link": inspect_link,
 }

@@ -31,7 +31,7 @@ def make_manifest(folder: Path) -> dict[str, str]:
     return {name: _describe_entry(folder / name) for name in names if not f"{name}/".startswith(BUNDLES)}
 
 
-def keep(folder: Path, manifest: Mapping[str, str]) -> None:
+def write_manifest(folder: Path, manifest: Mapping[str, str]) -> None:
     """Store the manifest of a directory."""
     files.replace(_metadata_path(folder, "json"), json.dumps(manifest), 0o600)
 

@@ -10,7 +10,7 @@ HOSTS, FORMER = Path("/etc/hosts"), Path("/var/lib/holdfast/former/etc/hosts")
 OWN_ADDRESS = "127.0.1.1"
 
 
-def own_names(cluster_hosts: str) -> str:
+def local_host_lines(cluster_hosts: str) -> str:
     """Return the lines to keep in ``/etc/hosts`` besides the cluster's, which are given as text."""
     source = FORMER if str(HOSTS) in read_ledger()["files"] else HOSTS
     former_hosts = source.read_text(errors="replace") if source.is_file() else ""

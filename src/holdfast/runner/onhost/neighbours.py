@@ -19,7 +19,7 @@ RETRY_S = 2.0
 LOCAL_ADDRESSES = Path("/proc/net/fib_trie")
 
 
-class Neighbours:
+class ArpProber:
     """Sends ARP probes for an address, one at a time. A machine cannot probe itself, so it is checked locally."""
 
     def __init__(self, address: str) -> None:
@@ -42,7 +42,7 @@ class Neighbours:
         """The file descriptor on which frames arrive; None while the interface is missing."""
         return self._socket.fileno() if self._socket else None
 
-    def ask(self, now_s: float) -> None:
+    def send_probe(self, now_s: float) -> None:
         """Send one probe."""
         self._asked_s = self._answered_s = now_s
         self._macs = {self.mac} if is_local_address(self._address) else set()
@@ -52,11 +52,11 @@ class Neighbours:
             self._open()
         try:
             if self._socket:
-                self._socket.send(probe(self._mac, self._bytes))
+                self._socket.send(build_probe_frame(self._mac, self._bytes))
         except OSError:
             self._close()
 
-    def hear(self, now_s: float) -> None:
+    def read_reply(self, now_s: float) -> None:
         """Receive one frame, and record its sender if it replies to the probe."""
         try:
             frame = self._socket.recv(2048) if self._socket else b""
@@ -69,7 +69,7 @@ class Neighbours:
             self._macs.add(sender.hex(":"))
             self._answered_s = now_s
 
-    def tell(self, now_s: float) -> list[Any] | None:
+    def result(self, now_s: float) -> list[Any] | None:
         """Return the times of the probe and the last reply, and the replying MACs; None if no probe was sent."""
         if self._socket is None:
             return None
@@ -94,7 +94,7 @@ class Neighbours:
         self._socket = None
 
 
-def probe(mac: bytes, address: bytes) -> bytes:
+def build_probe_frame(mac: bytes, address: bytes) -> bytes:
     """Return the ARP probe frame for an address."""
     return _ARP_FRAME.pack(_BROADCAST, mac, _ARP, 1, 0x0800, 6, 4, _REQUEST, mac, _NO_SENDER, bytes(6), address)
 

@@ -11,14 +11,14 @@ from holdfast.runner.onhost.protocol import Data
 MAX_PARALLEL_PROBES = min(8, (os.cpu_count() or 1) + 1)
 
 
-def answer(request: Data, aside: bool = False) -> Data:
+def answer(request: Data, low_priority: bool = False) -> Data:
     """Run probes and return their outputs by key.
 
-    ``aside`` runs them at low priority, for a caller that has not lowered its own.
+    ``low_priority`` runs them at low priority, for a caller that has not lowered its own.
     """
     probes = request["probes"]
     with ThreadPoolExecutor(max_workers=MAX_PARALLEL_PROBES) as pool:
-        outputs = pool.map(lambda probe: run(probe["argv"], probe["timeout_s"], aside=aside), probes)
+        outputs = pool.map(lambda probe: run(probe["argv"], probe["timeout_s"], low_priority=low_priority), probes)
     return {
         probe["key"]: {"exit_code": result.exit_code, "stdout": result.stdout, "stderr": result.stderr}
         for probe, result in zip(probes, outputs, strict=True)

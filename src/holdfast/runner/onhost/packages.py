@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.ledger import Ledger, write_ledger
 from holdfast.host.waiting import polls
 from holdfast.runner.onhost.look import installed_packages
@@ -90,7 +90,7 @@ def repair(ledger: Ledger) -> None:
 def finish_interrupted() -> None:
     """Finish an interrupted installation, whichever program began it. Raises Failed."""
     # dpkg fails if a dependency is not fully unpacked yet; apt repairs that below.
-    with suppress(Failed):
+    with suppress(HostError):
         run_apt(["dpkg", "--configure", "-a", "--force-confold"], 600)
     statuses = run_checked(["dpkg-query", "--show", "--showformat=${Status} ${binary:Package}\n"])
     if re.search(r"^install \S+ (half-\w+|unpacked) ", statuses, re.MULTILINE):
@@ -144,11 +144,13 @@ def run_apt(argv: list[str], timeout_s: float) -> str:
             result = run(argv, timeout_s)
             # Another process may have taken the lock since the check.
             if result.ok or not _LOCKED.search(result.stderr):
-                return result.checked()
+                return result.stdout_or_raise()
         elif holder != announced:
             emit_event(event="note", text=f"waiting for apt, which is in use by {holder}")
             announced = holder
-    raise Failed(f"apt is still in use by {announced} after {LOCK_TIMEOUT_S:.0f} s; try again when it has finished")
+    raise HostError(
+        f"apt is still in use by {announced} after {LOCK_TIMEOUT_S:.0f} s; try again when it has finished"
+    )
 
 
 def find_lock_holder(lock_path: str) -> str:

@@ -17,7 +17,7 @@ TIMED_OUT = (commands.TIMED_OUT, 28)
 NO_BUS_TIMEOUT = {"SYSTEMD_BUS_TIMEOUT": "1d"}
 
 
-class Unanswered(Exception):
+class NoAnswerError(Exception):
     """A query got no answer, so its result is unknown. Not a `Failed`, so that no caller takes it for a "no"."""
 
 
@@ -41,13 +41,13 @@ def lower_priority(pid: int) -> None:
             Path(f"/proc/{pid}/autogroup").write_text(str(READ_ONLY_NICE))
 
 
-def run(argv: Argv, timeout_s: commands.Limit = 60.0, aside: bool = False) -> Result:
+def run(argv: Argv, timeout_s: commands.Limit = 60.0, low_priority: bool = False) -> Result:
     """Run a command; see `commands.run`. Output has Unix line endings, and failures quote the start of ``argv``.
 
-    ``aside`` runs it at low priority with a timeout that does not stretch, because a drill polls in fixed rounds.
+    ``low_priority`` runs it at low priority with a timeout that does not stretch, because a drill polls in fixed rounds.
     """
     env = os.environ | NO_BUS_TIMEOUT
-    if aside:
+    if low_priority:
         result = commands.run(argv, timeout_s, on_start=lower_priority, env=env, start_new_session=True)
     else:
         result = commands.run(argv, timeout_s, stretch=True, env=env, process_group=0)
@@ -56,7 +56,7 @@ def run(argv: Argv, timeout_s: commands.Limit = 60.0, aside: bool = False) -> Re
 
 def run_checked(argv: Argv, timeout_s: float = 60.0) -> str:
     """Run a command that must succeed, and return its output. Raises Failed."""
-    return run(argv, timeout_s).checked()
+    return run(argv, timeout_s).stdout_or_raise()
 
 
 def ask(argv: Argv, timeout_s: float = 20.0) -> Result:
@@ -64,6 +64,6 @@ def ask(argv: Argv, timeout_s: float = 20.0) -> Result:
     for attempt_timeout_s in (timeout_s, timeout_s * RETRY_FACTOR):
         if (result := run(argv, attempt_timeout_s)).exit_code not in TIMED_OUT:
             return result
-    raise Unanswered(
+    raise NoAnswerError(
         f"{' '.join(map(str, argv[:2]))} timed out twice: the queried service hangs, or the host is too busy"
     )

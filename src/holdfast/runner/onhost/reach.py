@@ -48,22 +48,24 @@ class Prober:
 
     async def reach(self, targets: Sequence[Target]) -> Reach:
         """Try every target, then measure the route to each host that answered."""
-        echoes = await self.echoes(targets)
+        echoes = await self.collect_echoes(targets)
         # TCP sorts last and so wins where there is a choice: it carries the data.
         ordered = sorted(echoes, key=lambda pair: pair[0].protocol == "tcp")
         reachable = {
             target.host: target for target, echo in ordered if echo.host == target.host and target.protocol != "vrrp"
         }
-        return Reach(echoes, tuple(await asyncio.gather(*map(self.route, reachable.values()))))
+        return Reach(echoes, tuple(await asyncio.gather(*map(self.measure_route, reachable.values()))))
 
-    async def echoes(self, targets: Sequence[Target]) -> tuple[tuple[Target, Echo], ...]:
+    async def collect_echoes(self, targets: Sequence[Target]) -> tuple[tuple[Target, Echo], ...]:
         """Try targets concurrently, and return each with its reply."""
         echoes: list[Echo] = []
         for start in range(0, len(targets), MAX_PARALLEL_TARGETS):
-            echoes += await asyncio.gather(*map(self.insist, targets[start : start + MAX_PARALLEL_TARGETS]))
+            echoes += await asyncio.gather(
+                *map(self.exchange_with_retries, targets[start : start + MAX_PARALLEL_TARGETS])
+            )
         return tuple(zip(targets, echoes, strict=True))
 
-    async def route(self, target: Target) -> Route:
+    async def measure_route(self, target: Target) -> Route:
         """Measure round-trip time, loss and the largest packet that reaches a responding target."""
         round_trips_s: list[float] = []
         lost = 0
@@ -79,11 +81,11 @@ class Prober:
         mtu = passes_bytes = _route_mtu(target.address)
         if (await self.exchange(target, mtu))[0].error:
             sizes = [mtu, *(size for size in USUAL_MTUS if size < mtu)]
-            echoes = await asyncio.gather(*(self.insist(target, size) for size in sizes))
+            echoes = await asyncio.gather(*(self.exchange_with_retries(target, size) for size in sizes))
             passes_bytes = next((size for size, echo in zip(sizes, echoes, strict=True) if not echo.error), 0)
         return Route(target.host, mtu, passes_bytes, min(round_trips_s, default=0.0), len(round_trips_s) + lost, lost)
 
-    async def insist(self, target: Target, size_bytes: int = 0) -> Echo:
+    async def exchange_with_retries(self, target: Target, size_bytes: int = 0) -> Echo:
         """Repeat the exchange until it succeeds or the tries run out; return the last reply."""
         for _ in range(self.tries):
             if not (echo := (await self.exchange(target, size_bytes))[0]).error:
@@ -105,8 +107,8 @@ class Prober:
                 )
                 async with asyncio.timeout(self.timeout_s):
                     started_s = time.monotonic()
-                    await loop.sock_sendall(sock, self._question(payload_bytes))
-                    echo, round_trip_s = await self._echo(sock), time.monotonic() - started_s
+                    await loop.sock_sendall(sock, self._build_query(payload_bytes))
+                    echo, round_trip_s = await self._receive_echo(sock), time.monotonic() - started_s
                 return echo, None if _has_retransmitted(sock) else round_trip_s
         except TimeoutError:
             return Echo(error=NO_ANSWER), None
@@ -119,7 +121,7 @@ class Prober:
             sock.setsockopt(socket.IPPROTO_IP, _IP_TRANSPARENT, 1)
             sock.bind((address, 0))
             for target in (*targets,) * self.tries:
-                sock.sendto(self._question(0), (target.address, target.port))
+                sock.sendto(self._build_query(0), (target.address, target.port))
 
     async def _connect(self, sock: socket.socket, target: Target) -> None:
         if target.protocol != "tcp":
@@ -129,10 +131,10 @@ class Prober:
         async with asyncio.timeout(self.timeout_s):
             await asyncio.get_running_loop().sock_connect(sock, (target.address, target.port))
 
-    def _question(self, size_bytes: int) -> bytes:
+    def _build_query(self, size_bytes: int) -> bytes:
         return VRRP_HEADER + query_suffix(self.token).rjust(size_bytes - len(VRRP_HEADER))
 
-    async def _echo(self, sock: socket.socket) -> Echo:
+    async def _receive_echo(self, sock: socket.socket) -> Echo:
         # A raw socket also receives the peer's own requests, and real VRRP advertisements.
         while data := await asyncio.get_running_loop().sock_recv(sock, MAX_MESSAGE_BYTES):
             if match := re.search(rb"!" + self.token + rb" (\S+) (\S+)\n", data):

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.ledger import LEDGER, Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost.act import FORMER, UNIT_FILES
 from holdfast.runner.onhost.processes import ask, run, run_checked
@@ -24,7 +24,7 @@ def answer(request: Data) -> Data:
     if not ledger["vault"]:
         return {"left": []}
     if ledger["vault"] != request["vault"]:
-        raise Failed("it now belongs to another cluster, so nothing was removed from it (see --without)")
+        raise HostError("it now belongs to another cluster, so nothing was removed from it (see --without)")
     if "member" not in request:
         return {"left": clear_server(ledger, request["system"], request["unmask"])}
     member_units = [name for name, member in members_by_unit(ledger).items() if member == request["member"]]

@@ -6,7 +6,7 @@ import shutil
 
 from holdfast.host.files import make_folder, remove, replace, replacing
 from holdfast.host.ledger import LEDGER, read_ledger, write_ledger
-from holdfast.runner.onhost.archives import received
+from holdfast.runner.onhost.archives import receive_stdin
 from holdfast.runner.onhost.protocol import Data
 
 FOLDER = LEDGER.with_name("state")
@@ -22,7 +22,7 @@ def answer(request: Data) -> Data:
         make_folder(FOLDER, 0o700, os.geteuid(), os.getegid())
     if "large" in request:
         path = FOLDER / request["large"]
-        with received(FOLDER, request["size_bytes"]) as source, replacing(path, 0o644) as destination:
+        with receive_stdin(FOLDER, request["size_bytes"]) as source, replacing(path, 0o644) as destination:
             shutil.copyfileobj(source, destination)
         return {}
     if "wanted" not in request:

@@ -4,9 +4,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.host.files import Refused
+from holdfast.host.files import UnsafePathError
 from holdfast.runner.onhost import manifests, observe, units
-from holdfast.runner.onhost.processes import Unanswered
+from holdfast.runner.onhost.processes import NoAnswerError
 from holdfast.runner.onhost.protocol import Data
 
 
@@ -21,7 +21,7 @@ def answer(request: Data) -> Data:
         result = {"probes": observe.answer(request), "archives": archives.result()}
     try:
         return result | unit_states.result()
-    except Unanswered as error:
+    except NoAnswerError as error:
         return result | {"outdated": {}, "idle": [], "unanswered": str(error)}
 
 
@@ -30,6 +30,6 @@ def read_archive_states(archives: dict[str, str]) -> dict[str, Data]:
     states: dict[str, Data] = {}
     for path, beside in archives.items():
         # The path is behind an untrusted link. A plan reports that; the rest must still be reported here.
-        with suppress(Refused):
+        with suppress(UnsafePathError):
             states[path] = manifests.state_of(Path(path), beside) | {"in_use": manifests.is_live(Path(path))}
     return states

@@ -1,6 +1,6 @@
 """Query systemd for the properties of units."""
 
-from holdfast.runner.onhost.processes import Unanswered, ask
+from holdfast.runner.onhost.processes import NoAnswerError, ask
 
 Properties = dict[str, str]
 
@@ -16,7 +16,7 @@ def read_unit_properties(names: list[str], properties: str) -> dict[str, Propert
         return {}
     result = ask(["systemctl", "show", "--timestamp=unix", "-p", properties, "--", *names])
     if not result.ok and not result.stdout:
-        raise Unanswered(result.failure)
+        raise NoAnswerError(result.failure)
     blocks = result.stdout.strip().split("\n\n")
     unit_properties = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in blocks]
     return dict(zip(names, unit_properties, strict=False))

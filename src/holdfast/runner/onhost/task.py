@@ -10,9 +10,9 @@ import select
 import time
 from pathlib import Path
 
-from holdfast.host.activity import disk_bytes_of
+from holdfast.host.activity import measure_disk_bytes
 from holdfast.host.commands import TIMED_OUT
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.files import make_folder, remove, replace
 from holdfast.host.ledger import APPLY_LOCK
 from holdfast.runner.onhost.processes import run_checked
@@ -70,7 +70,7 @@ def start_task(request: Data) -> None:
         run_checked(RESET_FAILED_ARGV)
     make_folder(FOLDER, 0o700, 0, 0)
     if not (owner := APPLY_LOCK.read_text()):
-        raise Failed("the lock on this host expired after 30 s without a heartbeat; run the command again")
+        raise HostError("the lock on this host expired after 30 s without a heartbeat; run the command again")
     task_info = json.loads(owner) | {"what": request["what"], "aloud": request.get("aloud", False)}
     replace(INFO_FILE, json.dumps(task_info).encode(), 0o600)
     remove(OUTPUT_FILE)
@@ -103,7 +103,7 @@ def follow_task() -> Data:
             reported_s = time.monotonic()
             last_line = "so far" if streaming else "".join(read_output_lines()[-1:])
             text = f"{reported_s - started_s:.0f} s  {last_line}".strip()
-            emit_event(event="progress", text=text, again=replaces_progress, disk_bytes=disk_bytes_of([UNIT]))
+            emit_event(event="progress", text=text, again=replaces_progress, disk_bytes=measure_disk_bytes([UNIT]))
             replaces_progress = True
     if streaming:
         forward_output(offset_bytes)

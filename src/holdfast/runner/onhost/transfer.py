@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import commands, disks, files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.runner.onhost.processes import lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
 
@@ -30,12 +30,12 @@ def answer(request: Data) -> Data:
         owner = pwd.getpwnam(request["user"])
         files.make_folder(folder, 0o700, owner.pw_uid, owner.pw_gid)
     lower_own_priority()
-    commands.become(request["user"])
+    commands.become_user(request["user"])
     os.umask(0o027)
     if step == "list":
         return {"files": list_entries(folder, request["patterns"])}
     if step == "begin":
-        return {"aside": begin(folder, request["patterns"])}
+        return {"aside": begin_seeding(folder, request["patterns"])}
     if step == "abandon":
         return {"aside": abandon_seeding(folder, request["patterns"])}
     if step == "send":
@@ -43,8 +43,8 @@ def answer(request: Data) -> Data:
     elif step == "receive":
         for name in request["remove"]:
             files.remove(path_within(folder, name))
-        if refusal := request["size_bytes"] and disks.refuses_copy(folder, request["size_bytes"]):
-            raise Failed(f"{folder}: {refusal}")
+        if refusal := request["size_bytes"] and disks.find_copy_obstacle(folder, request["size_bytes"]):
+            raise HostError(f"{folder}: {refusal}")
         receive_files(folder, map(json.loads, sys.stdin.buffer))
     else:
         files.remove(folder / SEEDING)
@@ -66,7 +66,7 @@ def list_entries(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]
     return entries
 
 
-def begin(folder: Path, patterns: list[str]) -> str:
+def begin_seeding(folder: Path, patterns: list[str]) -> str:
     """Mark a folder as being seeded and move its old files aside, as they may exist nowhere else.
 
     Returns their new location, or "" if nothing was moved.
@@ -121,7 +121,7 @@ def receive_files(folder: Path, events: Iterator[Data]) -> None:
             while "data" in (chunk := next(events, {})):
                 file.write(base64.b64decode(chunk["data"]))
             if not chunk:
-                raise Failed(f"only a part of {path} arrived")
+                raise HostError(f"only a part of {path} arrived")
             file.flush()
             # Retention and recovery depend on the time at which a file arrived on its first host.
             os.utime(file.fileno(), ns=(event["time_ns"], event["time_ns"]))
@@ -130,5 +130,5 @@ def receive_files(folder: Path, events: Iterator[Data]) -> None:
 def path_within(folder: Path, name: str) -> Path:
     """Return the path for a name received from another host. Raises Failed if it lies outside ``folder``."""
     if ".." in (path := folder / name).parts or folder not in path.parents:
-        raise Failed(f"{name!r} is not within {folder}")
+        raise HostError(f"{name!r} is not within {folder}")
     return path

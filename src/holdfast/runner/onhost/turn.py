@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from holdfast.host.locks import Busy, locked
+from holdfast.host.locks import LockBusyError, hold_lock
 from holdfast.runner.onhost.protocol import emit_event
 
 LOCK = Path("/run/holdfast-act.lock")
@@ -21,10 +21,10 @@ def exclusive_change() -> Iterator[None]:
     """Wait for an earlier request to end, and make later ones wait. Raises Busy."""
     with ExitStack() as stack:
         try:
-            stack.enter_context(locked(LOCK, timeout_s=0))
-        except Busy:
+            stack.enter_context(hold_lock(LOCK, timeout_s=0))
+        except LockBusyError:
             emit_event(event="note", text=f"waiting up to {TIMEOUT_S:.0f} s for the last step of an interrupted run")
-            stack.enter_context(locked(LOCK, TIMEOUT_S))
+            stack.enter_context(hold_lock(LOCK, TIMEOUT_S))
             # Writing an event ends this request if its own operator has disconnected meanwhile.
             emit_event(event="note", text="that step has ended")
         yield

@@ -15,7 +15,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import IO
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.files import (
     digest_of,
     flush,
@@ -33,7 +33,7 @@ from holdfast.host.files import (
 )
 from holdfast.host.ledger import Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost import manifests
-from holdfast.runner.onhost.archives import extract, received
+from holdfast.runner.onhost.archives import extract, receive_stdin
 from holdfast.runner.onhost.pieces import BUNDLES, PIECE_NAME_PATTERN, PIECES, piece_name
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.reserve import release_reserve_if_full
@@ -55,7 +55,7 @@ def answer(request: Data) -> Data:
     # The root folder of all releases. The design grants access later, once its user exists.
     if not is_folder(path.parent.parent):
         make_folder(path.parent.parent, 0o700, os.geteuid(), os.getegid())
-    with received(path.parent, request["size_bytes"]) as file:
+    with receive_stdin(path.parent, request["size_bytes"]) as file:
         if "piece" in request:
             store_piece(pieces_dir / request["piece"], file)
             return {}
@@ -81,7 +81,7 @@ def store_piece(piece: Path, file: IO[bytes]) -> None:
         member = next((entry for entry in archive if entry.isfile()), None)
         data = archive.extractfile(member) if member and PIECE_NAME_PATTERN.fullmatch(piece.name) else None
         if member is None or data is None:
-            raise Failed(f"{piece.name} is not a valid piece of a release")
+            raise HostError(f"{piece.name} is not a valid piece of a release")
         with replacing(
             piece, 0o755 if piece.name.endswith("x") else 0o644, os.geteuid(), os.getegid()
         ) as destination:
@@ -89,7 +89,7 @@ def store_piece(piece: Path, file: IO[bytes]) -> None:
                 digest.update(block)
                 destination.write(block)
             if digest.hexdigest() != piece.name.removesuffix("x"):
-                raise Failed(f"{piece.name} does not match its checksum: rebuild the release")
+                raise HostError(f"{piece.name} does not match its checksum: rebuild the release")
 
 
 def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
@@ -107,7 +107,7 @@ def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
         make_folder(new_dir, 0o755, os.geteuid(), os.getegid())
         # Keep a live copy that was never checked: its host has not been drained. The next inspection checks it.
         spared = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
-        manifests.keep(path, manifests.make_manifest(new_dir))
+        manifests.write_manifest(path, manifests.make_manifest(new_dir))
         is_new = not spared and bool(manifests.state_of(path, ""))
         if is_new:
             swap_into_place(ledger, part, new_dir)
@@ -173,7 +173,7 @@ def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:
     names: dict[str, str] = json.loads(file.read(_NAMES_MAX_BYTES)) if file else {}
     for name, piece in names.items():
         if os.path.normpath(name).startswith(("..", "/")) or not PIECE_NAME_PATTERN.fullmatch(piece):
-            raise Failed(f"{name!r} ({piece!r}) is not allowed in a release")
+            raise HostError(f"{name!r} ({piece!r}) is not allowed in a release")
     return names
 
 

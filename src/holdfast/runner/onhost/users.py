@@ -5,21 +5,21 @@ import pwd
 from contextlib import suppress
 from functools import cache
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 
 def uid(name: str) -> int:
     """Return a user's ID. Raises Failed if the user does not exist."""
     with suppress(KeyError):
         return pwd.getpwnam(name).pw_uid
-    raise Failed(f"no user {name} on this machine")
+    raise HostError(f"no user {name} on this machine")
 
 
 def gid(name: str) -> int:
     """Return a group's ID. Raises Failed if the group does not exist."""
     with suppress(KeyError):
         return grp.getgrnam(name).gr_gid
-    raise Failed(f"no group {name} on this machine")
+    raise HostError(f"no group {name} on this machine")
 
 
 @cache

@@ -14,10 +14,10 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
-from holdfast.host.commands import DEVNULL, PIPE, started
+from holdfast.host.commands import DEVNULL, PIPE, spawn
 from holdfast.host.waiting import FOREVER
 from holdfast.runner.onhost import observe
-from holdfast.runner.onhost.neighbours import Neighbours, is_local_address
+from holdfast.runner.onhost.neighbours import ArpProber, is_local_address
 from holdfast.runner.onhost.protocol import Data, emit_event
 
 # The delay before a command that exited is restarted. Polling a server that is down must be cheap, especially while
@@ -37,9 +37,9 @@ class CommandPoller:
         self._argv = argv
         self._question = question.encode() + b"\n"
         self._process: subprocess.Popen[bytes] | None = None
-        self._running = ExitStack()
+        self._exit_stack = ExitStack()
         self._asked_s: float | None = None
-        self._text = b""
+        self._partial_line = b""
         self._retry_s = 0.0
 
     @property
@@ -52,7 +52,7 @@ class CommandPoller:
         """The command's PID, or None while it is not running."""
         return self._process.pid if self._process else None
 
-    def ask(self, now_s: float) -> None:
+    def send_question(self, now_s: float) -> None:
         """Send the question unless the previous one is unanswered; start the command first if a start is due."""
         if self._process is None and now_s >= self._retry_s:
             self._start(now_s)
@@ -62,7 +62,7 @@ class CommandPoller:
             os.write(self._process.stdin.fileno(), self._question)
             self._asked_s = now_s
 
-    def hear(self, now_s: float) -> list[Any] | None:
+    def read_reply(self, now_s: float) -> list[Any] | None:
         """Read available output; return [key, question time, reply time, answer] once a line is complete."""
         fd = self.fd
         data = os.read(fd, 65536) if fd is not None else b""
@@ -70,7 +70,7 @@ class CommandPoller:
             self.stop()
             self._retry_s = now_s + RETRY_S
             return None
-        *lines, self._text = (self._text + data).split(b"\n")
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         if not lines or self._asked_s is None:
             return None
         asked_s, self._asked_s = self._asked_s, None
@@ -78,15 +78,15 @@ class CommandPoller:
 
     def stop(self) -> None:
         """Stop the command and discard any pending question."""
-        self._running.close()
-        self._process, self._asked_s, self._text = None, None, b""
+        self._exit_stack.close()
+        self._process, self._asked_s, self._partial_line = None, None, b""
 
     def _start(self, now_s: float) -> None:
         self._retry_s = now_s + RETRY_S  # In case the command cannot be started at all.
         with suppress(OSError):
             # The command runs for the whole drill.
-            command = started(self._argv, FOREVER, stdin=PIPE, stderr=DEVNULL, cwd="/")
-            self._process = self._running.enter_context(command)
+            command = spawn(self._argv, FOREVER, stdin=PIPE, stderr=DEVNULL, cwd="/")
+            self._process = self._exit_stack.enter_context(command)
 
 
 class WatchSession:
@@ -94,59 +94,61 @@ class WatchSession:
 
     def __init__(self, request: Data) -> None:
         self._request = request
-        self._probing: threading.Thread | None = None
+        self._probe_thread: threading.Thread | None = None
         self._period_s = float(request["period_s"])
-        self._askers = [CommandPoller(watch["key"], watch["argv"], watch["question"]) for watch in request["watches"]]
+        self._pollers = [
+            CommandPoller(watch["key"], watch["argv"], watch["question"]) for watch in request["watches"]
+        ]
         self._address = request["address"]
-        self._neighbours = Neighbours(self._address) if self._address and not request["routed"] else None
+        self._arp_prober = ArpProber(self._address) if self._address and not request["routed"] else None
         self._answers: list[list[Any]] = []
         self._silent_rounds = 0
-        self._heard = b""
+        self._partial_line = b""
 
-    def keep(self) -> None:
+    def run(self) -> None:
         """Watch until standard input is closed or has been idle for `IDLE_TIMEOUT_S`."""
-        mac = self._neighbours.mac if self._neighbours else ""
+        mac = self._arp_prober.mac if self._arp_prober else ""
         emit_locked(event="hello", boot=BOOT_ID.read_text().strip(), mac=mac, **self._clock())
         # Count rounds, not seconds: time during which the machine was frozen is not idle time.
         while self._silent_rounds * self._period_s < IDLE_TIMEOUT_S:
             self._silent_rounds += 1
-            self._ask(time.monotonic())
-            if not self._listen(time.monotonic() + self._period_s):
+            self._send_questions(time.monotonic())
+            if not self._collect_answers(time.monotonic() + self._period_s):
                 return
-            self._tell()
+            self._report_round()
 
     def stop(self) -> None:
         """Stop all polled commands."""
-        for poller in self._askers:
+        for poller in self._pollers:
             poller.stop()
 
-    def _ask(self, now_s: float) -> None:
-        for poller in self._askers:
-            poller.ask(now_s)
-        if self._neighbours:
-            self._neighbours.ask(now_s)
+    def _send_questions(self, now_s: float) -> None:
+        for poller in self._pollers:
+            poller.send_question(now_s)
+        if self._arp_prober:
+            self._arp_prober.send_probe(now_s)
 
-    def _listen(self, deadline_s: float) -> bool:
+    def _collect_answers(self, deadline_s: float) -> bool:
         """Collect answers for one round; return whether the operator's side is still connected."""
         while (remaining_s := deadline_s - time.monotonic()) > 0:
-            fds = [poller.fd for poller in self._askers if poller.fd is not None]
-            if self._neighbours and self._neighbours.fd is not None:
-                fds.append(self._neighbours.fd)
+            fds = [poller.fd for poller in self._pollers if poller.fd is not None]
+            if self._arp_prober and self._arp_prober.fd is not None:
+                fds.append(self._arp_prober.fd)
             ready = select.select([sys.stdin.fileno(), *fds], [], [], remaining_s)[0]
             now_s = time.monotonic()
-            if sys.stdin.fileno() in ready and not self._hear_operator():
+            if sys.stdin.fileno() in ready and not self._read_operator_input():
                 return False
-            for poller in self._askers:
-                if poller.fd in ready and (reply := poller.hear(now_s)):
+            for poller in self._pollers:
+                if poller.fd in ready and (reply := poller.read_reply(now_s)):
                     self._answers.append(reply)
-            if self._neighbours and self._neighbours.fd in ready:
-                self._neighbours.hear(now_s)
+            if self._arp_prober and self._arp_prober.fd in ready:
+                self._arp_prober.read_reply(now_s)
         return True
 
-    def _hear_operator(self) -> bool:
+    def _read_operator_input(self) -> bool:
         # Unbuffered: select must see every line.
         data = os.read(sys.stdin.fileno(), 4096)
-        *lines, self._heard = (self._heard + data).split(b"\n")
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         for line in lines:
             verb, _, number = line.decode(errors="replace").partition(" ")
             if verb == "probe":
@@ -158,20 +160,20 @@ class WatchSession:
 
     def _probe(self, number: str) -> None:
         """Run the probes in a background thread, unless the previous run is still in progress."""
-        if self._probing is None or not self._probing.is_alive():
-            self._probing = threading.Thread(target=_run_probes, args=(self._request, number), daemon=True)
-            self._probing.start()
+        if self._probe_thread is None or not self._probe_thread.is_alive():
+            self._probe_thread = threading.Thread(target=_run_probes, args=(self._request, number), daemon=True)
+            self._probe_thread.start()
 
     def _clock(self) -> Data:
         return {"mono_s": time.monotonic(), "wall_s": time.time()}
 
-    def _tell(self) -> None:
+    def _report_round(self) -> None:
         answers, self._answers = self._answers, []
-        arp = self._neighbours.tell(time.monotonic()) if self._neighbours else None
-        holds = self._holds() if self._address and not arp else None
+        arp = self._arp_prober.result(time.monotonic()) if self._arp_prober else None
+        holds = self._check_floating_address() if self._address and not arp else None
         emit_locked(event="seen", mono_s=time.monotonic(), answers=answers, arp=arp, holds=holds)
 
-    def _holds(self) -> list[Any]:
+    def _check_floating_address(self) -> list[Any]:
         """Return the start and end time of the check, and whether this machine had the floating address."""
         asked_s, has_address = time.monotonic(), is_local_address(self._address)
         return [asked_s, time.monotonic(), has_address]
@@ -181,7 +183,7 @@ def answer(request: Data) -> Data:
     """Watch until the operator's side ends the session or disconnects."""
     session = WatchSession(request)
     try:
-        session.keep()
+        session.run()
     finally:
         session.stop()
     return {}
@@ -189,7 +191,7 @@ def answer(request: Data) -> Data:
 
 def _run_probes(request: Data, number: str) -> None:
     with suppress(BrokenPipeError):
-        emit_locked(event="probed", n=number, outputs=observe.answer(request, aside=True))
+        emit_locked(event="probed", n=number, outputs=observe.answer(request, low_priority=True))
 
 
 def emit_locked(**event: Any) -> None:

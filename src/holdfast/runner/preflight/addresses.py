@@ -6,7 +6,7 @@ from itertools import combinations
 
 from holdfast.model.finding import Finding
 from holdfast.model.grouping import group_by_key
-from holdfast.model.preflight import Card, Facts, Identity
+from holdfast.model.preflight import Identity, InterfaceInfo, PreflightFacts
 from holdfast.model.spec import Host, Spec
 from holdfast.runner.preflight.findings import Check, refusal, warning
 
@@ -56,10 +56,10 @@ def check_architectures(identities: Identities) -> Iterator[Finding]:
             )
 
 
-def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: Facts) -> Iterator[Finding]:
+def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: PreflightFacts) -> Iterator[Finding]:
     """Check that a host has its address, and that no other host has its public address."""
     identity = identities[host.name]
-    if not spec.wireguard and not identity.card_of(host.address):
+    if not spec.wireguard and not identity.interface_with(host.address):
         addresses = [
             address
             for interface in identity.cards
@@ -75,7 +75,11 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
             Check.ADDRESS, host.name, problem, "unless that is a router with proxy ARP, renumber one of them"
         )
     for name, other_identity in identities.items():
-        if host.public and other_identity.card_of(host.public) and other_identity.instance != identity.instance:
+        if (
+            host.public
+            and other_identity.interface_with(host.public)
+            and other_identity.instance != identity.instance
+        ):
             problem = f"its public address {host.public} belongs to {name}"
             yield refusal(Check.ADDRESS, host.name, problem, "correct the public option in the cluster file")
     if not spec.wireguard:
@@ -86,7 +90,7 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
             yield warning(Check.ADDRESS, host.name, problem, "choose another network in the cluster file")
 
 
-def find_interface_towards(identity: Identity, address: str) -> Card | None:
+def find_interface_towards(identity: Identity, address: str) -> InterfaceInfo | None:
     """Return the interface whose subnet contains ``address``, where neighbours resolve the address by ARP."""
     networks = (
         (interface, IPv4Interface(cidr).network) for interface in identity.cards for cidr in interface.addresses
@@ -114,10 +118,10 @@ def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[F
         yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP_REMEDY)
 
 
-def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Facts) -> Iterator[Finding]:
+def check_vip_unused(site: Spec, host: str, identity: Identity, facts: PreflightFacts) -> Iterator[Finding]:
     """Check that the floating address of a cluster that is not running yet is unused."""
     vip, routed = site.entry.vip or "", site.entry.moved_by_provider
-    if interface := identity.card_of(vip):
+    if interface := identity.interface_with(vip):
         problem = f"the floating address {vip} is already set on {interface.name}"
         remedy = "remove it from the server's network settings: Holdfast sets it on one host at a time"
         yield (warning if routed else refusal)(Check.VIP, host, problem, remedy)
@@ -126,7 +130,7 @@ def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Facts) ->
         yield refusal(Check.VIP, host, problem, "choose a free address for vip, outside the range of DHCP")
 
 
-def check_domains(spec: Spec, host: str, facts: Facts) -> Iterator[Finding]:
+def check_domains(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check that the resolved domains point to the cluster."""
     cluster_addresses = {
         *(site.entry.vip for site in spec.by_site),
@@ -134,7 +138,8 @@ def check_domains(spec: Spec, host: str, facts: Facts) -> Iterator[Finding]:
     }
     # Behind the user's own router, the public address is not in the cluster file.
     has_public_address = (
-        any(IPv4Address(address).is_global for address in cluster_addresses if address) and not spec.entry.balanced
+        any(IPv4Address(address).is_global for address in cluster_addresses if address)
+        and not spec.entry.is_behind_balancer
     )
     for name, addresses in (facts.resolved or {}).items():
         if name in spec.domains and (

@@ -14,7 +14,7 @@ from holdfast.host import records
 from holdfast.model.domains import is_wildcard
 from holdfast.model.finding import Finding
 from holdfast.model.parts import Package
-from holdfast.model.preflight import Echo, Facts, Identity, Inspection, Reach, Target
+from holdfast.model.preflight import Echo, Identity, Inspection, PreflightFacts, Reach, Target
 from holdfast.model.spec import Spec
 from holdfast.runner import agent
 from holdfast.runner.agent import Data
@@ -32,14 +32,14 @@ PUBLIC_TRIES, PUBLIC_TRY_TIMEOUT_S = 2, 1.5
 
 
 async def examine(
-    design: Design, fleet: Fleet, vault: str, is_first_apply: bool, spared: tuple[str, ...] = ()
+    design: Design, fleet: Fleet, vault: str, is_first_apply: bool, skipped_addresses: tuple[str, ...] = ()
 ) -> Preflight:
     """Examine the hosts that are not set up yet, without changing them or leaving anything behind.
 
     ``vault`` is the ID of the cluster's vault. ``is_first_apply`` means that no earlier host of the cluster can be
-    holding its floating address. ``spared`` lists addresses that this computer must not connect to.
+    holding its floating address. ``skipped_addresses`` lists addresses that this computer must not connect to.
     """
-    return await _Examination(design, fleet, spared).run(vault, is_first_apply)
+    return await _Examination(design, fleet, skipped_addresses).run(vault, is_first_apply)
 
 
 def build_inspection(design: Design, host: str) -> Inspection:
@@ -61,7 +61,7 @@ def build_inspection(design: Design, host: str) -> Inspection:
 
 
 def judge_hosts(
-    design: Design, identities: Mapping[str, Identity], facts: Mapping[str, Facts], is_first_apply: bool
+    design: Design, identities: Mapping[str, Identity], facts: Mapping[str, PreflightFacts], is_first_apply: bool
 ) -> Iterator[Finding]:
     """Yield the problems of new hosts, given their facts and the identities of all hosts. Pure."""
     yield from addresses.check_clones(identities)
@@ -85,23 +85,23 @@ class _Examination:
 
     design: Design
     fleet: Fleet
-    spared: tuple[str, ...]
-    found: list[Finding] = field(default_factory=list)
+    skipped_addresses: tuple[str, ...]
+    findings: list[Finding] = field(default_factory=list)
     token: str = field(default_factory=lambda: secrets.token_hex(8))
 
     async def run(self, vault: str, is_first_apply: bool) -> Preflight:
         for host, reason in self.fleet.unreachable.items():
-            self.found.append(
+            self.findings.append(
                 refusal(Check.LOGIN, host, reason, "check its address, the firewalls, and your SSH key")
             )
-        system_infos = await self._each(self.fleet.wires, lambda _, wire: system.fetch_system_info(wire))
+        system_infos = await self._run_on_hosts(self.fleet.wires, lambda _, wire: system.fetch_system_info(wire))
         unusable = {
             host: obstacle
             for host, system_info in system_infos.items()
             if (obstacle := system.check_usable(host, system_info))
         }
-        self.found += unusable.values()
-        identities = await self._each(
+        self.findings += unusable.values()
+        identities = await self._run_on_hosts(
             system_infos.keys() - unusable, lambda _, wire: _request_record(wire, "identity", Identity)
         )
         new_hosts = [host for host, identity in identities.items() if not identity.vault]
@@ -109,23 +109,23 @@ class _Examination:
             remedy = (
                 "if it is yours, holdfast join gets its secrets; else correct the address, or reinstall the server"
             )
-            self.found.append(refusal(Check.IDENTITY, host, "it belongs to a cluster with other secrets", remedy))
+            self.findings.append(refusal(Check.IDENTITY, host, "it belongs to a cluster with other secrets", remedy))
         if new_hosts:
             for host in new_hosts:
-                self.found += system.check_clock(host, system_infos[host])
-            facts = await self._each(new_hosts, self._facts)
-            self.found += judge_hosts(
+                self.findings += system.check_clock(host, system_infos[host])
+            facts = await self._run_on_hosts(new_hosts, self._fetch_facts)
+            self.findings += judge_hosts(
                 self.design, identities, facts, is_first_apply and len(new_hosts) == len(identities)
             )
             # Run this after the facts: otherwise the test's ports would seem taken, and apt's load would add delay.
             await self._try_network(identities, new_hosts)
         set_up = identities.keys() - new_hosts
         examined = {*self.fleet.wires, *self.fleet.unreachable} - set_up
-        return Preflight(tuple(sorted(examined)), tuple(sorted(set_up)), merge_obstacles(self.found))
+        return Preflight(tuple(sorted(examined)), tuple(sorted(set_up)), merge_obstacles(self.findings))
 
-    async def _facts(self, host: str, wire: Wire) -> Facts:
+    async def _fetch_facts(self, host: str, wire: Wire) -> PreflightFacts:
         return await _request_record(
-            wire, "facts", Facts, inspection=records.dump(build_inspection(self.design, host))
+            wire, "facts", PreflightFacts, inspection=records.dump(build_inspection(self.design, host))
         )
 
     async def _try_network(self, identities: Mapping[str, Identity], new_hosts: list[str]) -> None:
@@ -154,7 +154,7 @@ class _Examination:
                 for host in {target.host for target in all_targets}
             }
             stack.callback(finished.set)
-            ready = await self._each(echoes, lambda host, _: echoes[host].ready())
+            ready = await self._run_on_hosts(echoes, lambda host, _: echoes[host].read_open_ports())
             listening = {
                 target for target in all_targets if [target.protocol, target.port] in ready.get(target.host, ())
             }
@@ -167,16 +167,16 @@ class _Examination:
                 return await _request_record(wire, "reach", Reach, slowness=slowness, **request)
 
             prober = Prober(self.token.encode(), PUBLIC_TRY_TIMEOUT_S * slowness, PUBLIC_TRIES)
-            public_probe = prober.echoes(
-                [target for target in public if target in listening and target.address not in self.spared]
+            public_probe = prober.collect_echoes(
+                [target for target in public if target in listening and target.address not in self.skipped_addresses]
             )
-            reaches, public_echoes = await asyncio.gather(self._each(addressable, reach), public_probe)
+            reaches, public_echoes = await asyncio.gather(self._run_on_hosts(addressable, reach), public_probe)
             finished.set()
-            seen_sources = await self._each(ready, lambda host, _: echoes[host].heard())
-        self.found += judge_network(spec, identities, reaches, public_echoes)
+            seen_sources = await self._run_on_hosts(ready, lambda host, _: echoes[host].read_source_addresses())
+        self.findings += judge_network(spec, identities, reaches, public_echoes)
         for vip in set(vips.values()):
             senders = {host: host_reach for host, host_reach in reaches.items() if vips.get(host) == vip}
-            self.found += network.check_vip_filtering(vip, senders, seen_sources)
+            self.findings += network.check_vip_filtering(vip, senders, seen_sources)
 
     def _listen(
         self,
@@ -192,7 +192,7 @@ class _Examination:
         stack.push_async_exit(aclosing(events))
         return events
 
-    async def _each(self, hosts: Iterable[str], work: Callable[[str, Wire], Awaitable[T]]) -> dict[str, T]:
+    async def _run_on_hosts(self, hosts: Iterable[str], work: Callable[[str, Wire], Awaitable[T]]) -> dict[str, T]:
         async def run_with_timeout(host: str, wire: Wire) -> T:
             try:
                 return await asyncio.wait_for(work(host, wire), TIMEOUT_S)
@@ -204,7 +204,7 @@ class _Examination:
         )
         for host, reason in failures.items():
             problem = f"its checks could not be completed: {reason}"
-            self.found.append(warning(Check.UNCHECKED, host, problem, "run holdfast check servers again"))
+            self.findings.append(warning(Check.UNCHECKED, host, problem, "run holdfast check servers again"))
         return answers
 
 
@@ -214,10 +214,10 @@ class _EchoListener:
 
     events: AsyncIterator[Data]
 
-    async def ready(self) -> list[list[str | int]]:
+    async def read_open_ports(self) -> list[list[str | int]]:
         return list((await anext(self.events))["ports"])
 
-    async def heard(self) -> list[str]:
+    async def read_source_addresses(self) -> list[str]:
         return [address async for event in self.events for address in event["answer"]["heard"]]
 
 
@@ -241,7 +241,7 @@ def _has_address(spec: Spec, host: str, identities: Mapping[str, Identity]) -> b
     """Return whether a host's paths are worth testing: it has its address, and is not an alias of another host."""
     identity = identities[host]
     is_first = host == min(name for name, other in identities.items() if other.instance == identity.instance)
-    return is_first and (spec.wireguard or identity.card_of(spec.host(host).address) is not None)
+    return is_first and (spec.wireguard or identity.interface_with(spec.host(host).address) is not None)
 
 
 def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict[str, str]:
@@ -254,12 +254,12 @@ def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict
         vip = site.entry.vip
         if not vip or site.entry.moved_by_provider or spec.wireguard:
             continue
-        if any(identity.vault or identity.card_of(vip) for identity in identities.values()):
+        if any(identity.vault or identity.interface_with(vip) for identity in identities.values()):
             continue
         for host in site.hosts_of("edge"):
             if host not in identities:
                 continue
-            cluster_interface = identities[host].card_of(site.host(host).address)
+            cluster_interface = identities[host].interface_with(site.host(host).address)
             if addresses.find_interface_towards(identities[host], vip) == cluster_interface:
                 vips[host] = vip
     return vips

@@ -64,7 +64,7 @@ class Preflight:
     @property
     def refuses(self) -> bool:
         """Whether an obstacle must be fixed before an apply."""
-        return any(obstacle.refuses for obstacle in self.obstacles)
+        return any(obstacle.fails_preflight for obstacle in self.obstacles)
 
     def as_json(self) -> dict[str, Any]:
         """Return the result as stable JSON data (``schema_version`` 1)."""

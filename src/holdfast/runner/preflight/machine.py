@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping
 
 from holdfast.design.design import Design
 from holdfast.model.finding import Finding
-from holdfast.model.preflight import TEMPORARY, Alterations, Facts, Packages, Place
+from holdfast.model.preflight import TEMPORARY_FOLDERS, Alterations, Packages, PathStatus, PreflightFacts
 from holdfast.model.spec import Spec
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
-from holdfast.model.warnings import KEYS_ONLY, PASSWORD_LOGIN
+from holdfast.model.warnings import KEYS_ONLY_REMEDY, PASSWORD_LOGIN
 from holdfast.runner.preflight.findings import Check, refusal, warning
 from holdfast.runner.preflight.system import DEBIAN, SUITE
 
@@ -26,7 +26,7 @@ REQUIRED_FREE = {
     "/usr/local": _SMALL_MINIMUM,
     "/etc": _SMALL_MINIMUM,
     "/var/log": _SMALL_MINIMUM,
-    **dict.fromkeys(TEMPORARY, _SMALL_MINIMUM),
+    **dict.fromkeys(TEMPORARY_FOLDERS, _SMALL_MINIMUM),
     SHARED_MEMORY: _SMALL_MINIMUM,
     "/run": (5 * MB, 200),
     "/etc/hosts": (0, 0),
@@ -37,14 +37,14 @@ REQUIRED_MODES = {
         (*REQUIRED_FREE, "/", "/var", "/usr/bin", "/usr/sbin", "/usr/lib", "/etc/ssl", "/etc/ssl/certs"), 0o1
     ),
     **dict.fromkeys(("/etc/hosts", "/etc/passwd", "/etc/group", "/etc/nsswitch.conf", "/etc/resolv.conf"), 0o4),
-    **dict.fromkeys((*TEMPORARY, SHARED_MEMORY), 0o1777),
+    **dict.fromkeys((*TEMPORARY_FOLDERS, SHARED_MEMORY), 0o1777),
     "/dev/urandom": 0o4,
     "/dev/null": 0o6,
 }
 DATA_ADVISED_BYTES = 5 * GB
 # Programs, releases and package scripts run from these paths.
 EXECUTABLE_PATHS = ("/usr", "/usr/local", "/opt", "/var/lib")
-VOLATILE_PATHS = ("/run", "/var/cache", "/var/log", SHARED_MEMORY, *TEMPORARY)
+VOLATILE_PATHS = ("/run", "/var/cache", "/var/log", SHARED_MEMORY, *TEMPORARY_FOLDERS)
 FLUSH_WARN_S = 0.02
 _OWN_FIREWALL = "Holdfast installs its own firewall, and a packet has to pass both"
 _CONTAINERS = "Holdfast's firewall forwards nothing, so its containers will lose their network"
@@ -65,7 +65,7 @@ _SYSTEMD_CONFIG_HINT = "/etc/systemd/system.conf and system.conf.d, and reboot"
 _EXPECTED_REMOVALS = {"systemd-timesyncd"}
 
 
-def check_machine(design: Design, host: str, facts: Facts) -> Iterator[Finding]:
+def check_machine(design: Design, host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Yield all problems of a server that do not involve other hosts."""
     yield from check_privileges(host, facts)
     yield from check_memory(design.spec, host, facts)
@@ -81,7 +81,7 @@ def check_machine(design: Design, host: str, facts: Facts) -> Iterator[Finding]:
     yield from check_services(host, facts)
     yield from check_leftovers(host, facts)
     yield from check_alterations(host, facts.alterations)
-    yield from ports(host, facts, listening_ports_of(design, host))
+    yield from check_ports(host, facts, listening_ports_of(design, host))
 
 
 def format_size(size_bytes: int) -> str:
@@ -89,7 +89,7 @@ def format_size(size_bytes: int) -> str:
     return f"{size_bytes / GB:.1f} GB" if size_bytes >= GB else f"{size_bytes // MB} MB"
 
 
-def check_privileges(host: str, facts: Facts) -> Iterator[Finding]:
+def check_privileges(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check that root has full privileges."""
     remedy = "use a virtual machine, or a privileged container with a network of its own"
     if facts.lacking:
@@ -100,7 +100,7 @@ def check_privileges(host: str, facts: Facts) -> Iterator[Finding]:
         yield warning(Check.CONTAINER, host, problem, remedy)
 
 
-def check_memory(spec: Spec, host: str, facts: Facts) -> Iterator[Finding]:
+def check_memory(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check the amount of memory. A host without a database or an application may be small."""
     bytes_by_layer = {
         name: layer.options.memory_bytes(host) for name, layer in spec.layers.items() if host in layer.hosts
@@ -125,7 +125,7 @@ def check_memory(spec: Spec, host: str, facts: Facts) -> Iterator[Finding]:
         yield warning(Check.MEMORY, host, problem, "stop large processes (ps aux --sort -rss | head), or add memory")
 
 
-def check_mount(host: str, place: Place) -> Iterator[Finding]:
+def check_mount(host: str, place: PathStatus) -> Iterator[Finding]:
     """Check the file system and mount options of a path."""
     permanently = f"{place.mount}, and correct /etc/fstab"
     if place.read_only:
@@ -135,7 +135,7 @@ def check_mount(host: str, place: Place) -> Iterator[Finding]:
         yield refusal(Check.MOUNT, host, f"root cannot write to {place.path}", f"chattr -i {place.path}")
     elif place.mount == "/etc/hosts":
         yield refusal(Check.MOUNT, host, "/etc/hosts is a mount, so it cannot be replaced", "umount /etc/hosts")
-    if place.noexec and place.path in (*EXECUTABLE_PATHS, *TEMPORARY):
+    if place.noexec and place.path in (*EXECUTABLE_PATHS, *TEMPORARY_FOLDERS):
         problem = f"{place.mount} is mounted noexec, so no program can run from it"
         make_obstacle = refusal if place.path in EXECUTABLE_PATHS else warning
         yield make_obstacle(Check.MOUNT, host, problem, f"mount -o remount,exec {permanently}")
@@ -155,7 +155,7 @@ def check_permissions(host: str, modes: Mapping[str, int]) -> Iterator[Finding]:
             yield refusal(Check.MOUNT, host, problem, f"chmod {mode | needed:o} {path}")
 
 
-def check_free_space(host: str, places: tuple[Place, ...]) -> Iterator[Finding]:
+def check_free_space(host: str, places: tuple[PathStatus, ...]) -> Iterator[Finding]:
     """Check the free space and inodes of each file system against its most demanding path."""
     ordered = sorted(places, key=lambda place: (REQUIRED_FREE.get(place.path, _LARGE_MINIMUM), place.path))
     for place in {place.mount: place for place in ordered if not place.read_only}.values():
@@ -181,7 +181,7 @@ def check_flush_time(host: str, flush_s: float | None) -> Iterator[Finding]:
         yield warning(Check.FLUSH, host, problem, "use an SSD, or a volume with more IOPS")
 
 
-def check_time_servers(host: str, facts: Facts) -> Iterator[Finding]:
+def check_time_servers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check the time servers. Without any, a server never becomes healthy unless something else sets its clock."""
     if unreachable := [name for name, responded in facts.time_servers.items() if not responded]:
         has_no_time = len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container
@@ -191,7 +191,7 @@ def check_time_servers(host: str, facts: Facts) -> Iterator[Finding]:
         )
 
 
-def check_dns_and_gateway(host: str, facts: Facts) -> Iterator[Finding]:
+def check_dns_and_gateway(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check DNS and the default route.
 
     A proxy may replace both, so `check_apt_sources` checks that packages are reachable.
@@ -242,7 +242,7 @@ def check_installation(host: str, packages: Packages) -> Iterator[Finding]:
         yield warning(Check.PACKAGES, host, problem, "dpkg --configure -a && apt-get --fix-broken install")
 
 
-def check_services(host: str, facts: Facts) -> Iterator[Finding]:
+def check_services(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check a server's other services, packet filters, pending reboot and sshd settings."""
     conflicting = sorted(CONFLICTING_SERVICES.keys() & set(facts.running))
     for unit in conflicting:
@@ -258,13 +258,13 @@ def check_services(host: str, facts: Facts) -> Iterator[Finding]:
     if facts.needs_reboot:
         yield warning(Check.SERVICES, host, "an update requires a reboot", "reboot it now, before it is in use")
     if facts.accepts_passwords:
-        yield warning(Check.LOGIN, host, PASSWORD_LOGIN, KEYS_ONLY)
+        yield warning(Check.LOGIN, host, PASSWORD_LOGIN, KEYS_ONLY_REMEDY)
     if not facts.forwards_ports:
         problem = "sshd does not allow port forwarding, which holdfast show console, tunnel and drill need"
         yield warning(Check.LOGIN, host, problem, "set AllowTcpForwarding yes in /etc/ssh/sshd_config")
 
 
-def check_leftovers(host: str, facts: Facts) -> Iterator[Finding]:
+def check_leftovers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check for masked units and old data left from an earlier use of the server."""
     if facts.masked:
         problem = f"somebody has masked {', '.join(facts.masked)}, which the cluster needs"
@@ -298,10 +298,10 @@ def listening_ports_of(design: Design, host: str) -> frozenset[tuple[str, int]]:
     """Return the protocols and ports that the members of a host will listen on."""
     declared = [design.declarations[member] for member in design.on(host)]
     udp = (("udp", peer.port) for declaration in declared for peer in declaration.peers if peer.protocol == "udp")
-    return frozenset((*udp, *(("tcp", port) for declaration in declared for port in declaration.listens)))
+    return frozenset((*udp, *(("tcp", port) for declaration in declared for port in declaration.listening_ports)))
 
 
-def ports(host: str, facts: Facts, needed_ports: frozenset[tuple[str, int]]) -> Iterator[Finding]:
+def check_ports(host: str, facts: PreflightFacts, needed_ports: frozenset[tuple[str, int]]) -> Iterator[Finding]:
     """Check for other programs that occupy the ports and units that the design needs."""
     for unit, used_ports in facts.in_the_way.items():
         on_ports = f" on port {', '.join(used_ports)}" if used_ports else ""

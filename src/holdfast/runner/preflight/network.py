@@ -54,7 +54,7 @@ def public_targets(design: Design, hosts: Collection[str]) -> tuple[Target, ...]
     targets = {
         Target(host.name, host.external_address, "tcp", port)
         for host, port in offered
-        if not spec.entry.balanced and (host.public or not (host.ssh or spec.ssh.jump))
+        if not spec.entry.is_behind_balancer and (host.public or not (host.ssh or spec.ssh.jump))
     }
     return tuple(sorted(targets))
 
@@ -165,7 +165,9 @@ def _group_routes_by_pair(reaches: Mapping[str, Reach]) -> dict[tuple[str, ...],
 def check_mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Finding]:
     """Check that a site's interfaces share one MTU. TCP negotiates the smaller one, so a test would not show this."""
     interfaces = (
-        (identities[host.name].card_of(host.address), host.name) for host in site.hosts if host.name in identities
+        (identities[host.name].interface_with(host.address), host.name)
+        for host in site.hosts
+        if host.name in identities
     )
     hosts = group_by_key((interface.mtu, name) for interface, name in interfaces if interface)
     if len(hosts) > 1 and not site.wireguard:
@@ -188,7 +190,7 @@ def check_public_ports(
         if others:
             problem = f"its address {address} leads to {min(others)}"
             yield refusal(Check.ADDRESS, host, problem, "correct the addresses in the cluster file")
-        elif len(failed) == len(results) and not identities[host].card_of(address):
+        elif len(failed) == len(results) and not identities[host].interface_with(address):
             problem = f"no interface has the address {address}, and this computer cannot reach the host at it"
             yield warning(Check.ADDRESS, host, problem, f"correct it, or allow {format_ports(failed)} {_FIREWALLS}")
         elif failed:

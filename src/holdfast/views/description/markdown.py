@@ -61,11 +61,11 @@ def _proposal_blocks(proposal: Proposal) -> Iterator[str]:
 def _server_rows(subject: Subject) -> Iterator[tuple[str, ...]]:
     spec = subject.design.spec
     for host in spec.hosts:
-        layers = unique(layer.written for layer in spec.layers.values() if host.name in layer.hosts)
+        layers = unique(layer.name_in_file for layer in spec.layers.values() if host.name in layer.hosts)
         yield host.name, host.address, host.site, ", ".join(layers)
 
 
 def _move_outages(subject: Subject) -> Iterator[str]:
     for application, move in subject.moves.items():
-        if outage := describe_move_outage(subject.main, application, move):
+        if outage := describe_move_outage(subject.main_design, application, move):
             yield escape_prose(f"{application}: {outage}")

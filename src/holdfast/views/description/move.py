@@ -8,7 +8,7 @@ from holdfast.design.planning.answers import Answers
 from holdfast.design.planning.size import estimate_load
 from holdfast.design.planning.units import format_rough_duration
 from holdfast.model.dump import Dumps
-from holdfast.model.progress import size_words
+from holdfast.model.progress import format_decimal_size
 from holdfast.model.spec import SiteOptions
 from holdfast.model.sql import SqlTerms
 from holdfast.moving.plan import FETCH_SHARE, FILES_PER_S, SWITCH_S, Move, Transfer, estimate_outage_s
@@ -79,7 +79,7 @@ def describe_bucket_copy(answers: Answers) -> str:
     return (
         f"Unless they are there already, copy the {answers.uploads_gb:,g} GB of uploads to object storage while the "
         f"old site still runs. Allow {format_rough_duration(copy.import_s)}, "
-        f"at {size_words(copy.bytes_per_s)} a second."
+        f"at {format_decimal_size(copy.bytes_per_s)} a second."
     )
 
 
@@ -89,7 +89,7 @@ def _exceeds_night(transfer: Transfer) -> bool:
 
 def _find_dumps(design: Design, application: str) -> Dumps | None:
     """Return how an application's database is imported, or None if it has no database in the cluster."""
-    servers = design.contexts[design.of(design.serving(application))[0]].bound(SqlTerms)
+    servers = design.contexts[design.of(design.member_name_for(application))[0]].bound(SqlTerms)
     return next((server.offer.terms.dumps for server in servers if server.offer.terms.dumps), None)
 
 
@@ -110,17 +110,17 @@ def _transfers(design: Design, application: str, move: Move) -> dict[str, Transf
 def _explain_estimate(parts: Mapping[str, Transfer]) -> Iterator[str]:
     for name, part in parts.items():
         estimate = (
-            f"Importing {name} ({size_words(part.size_bytes)}) "
+            f"Importing {name} ({format_decimal_size(part.size_bytes)}) "
             f"takes about {format_rough_duration(max(part.import_s, 1))}"
         )
         if trial := part.rehearsal:
             yield (
-                f"{estimate}. On {trial.day}, {size_words(trial.size_bytes)} "
+                f"{estimate}. On {trial.day}, {format_decimal_size(trial.size_bytes)} "
                 f"took {format_rough_duration(trial.took_s)}."
             )
         elif part.size_bytes:
             per_file = f", and a second for every {FILES_PER_S:g} files" if part.files else ""
-            yield f"{estimate}, assuming {size_words(part.bytes_per_s)} a second, uncompressed{per_file}."
+            yield f"{estimate}, assuming {format_decimal_size(part.bytes_per_s)} a second, uncompressed{per_file}."
         else:
             yield (
                 f"Allow {format_rough_duration(1e9 / part.bytes_per_s)} "
@@ -173,7 +173,7 @@ def _move_steps(design: Design, application: str, contents: str) -> Iterator[str
         f"**Copy {contents} again,** with the same commands. The import replaces the rehearsal's data and checks "
         "that everything has arrived. If it fails, repeat it or reopen the old site."
     )
-    target = "the load balancer" if design.spec.entry.balanced else "the cluster's public address"
+    target = "the load balancer" if design.spec.entry.is_behind_balancer else "the cluster's public address"
     yield f"**Switch.** Test the new site, switch mail and payments on, and point DNS at {target}. The outage ends."
     backup = "Run `holdfast backup run`. " if design.spec.of_kind("backup") else ""
     yield f"**Afterwards.** {backup}Keep the old system, closed, for two weeks. {REIMPORT_WARNING}"

@@ -14,22 +14,22 @@ class Situation(NamedTuple):
     """A row of the table: an event, its effect on visitors, the data lost, and how the service recovers."""
 
     event: str
-    noticed: str
-    lost: str
+    visitor_impact: str
+    data_loss: str
     recovery: str
 
 
 def describe_server_failure(subject: Subject) -> str:
     """Return a sentence that says whether the main site survives the failure of any one server."""
     costs = _server_costs(subject)
-    if fatal := [cost.failure.name for cost in costs if cost.noticed_s == UNTIL_REPAIRED]:
+    if fatal := [cost.failure.name for cost in costs if cost.longest_impact_s == UNTIL_REPAIRED]:
         return f"There is a single point of failure: server {join_names(fatal, 'or')}."
     return "If any one server fails, the others take over automatically."
 
 
 def list_situations(subject: Subject) -> Iterator[Situation]:
     """Yield the events that matter to an owner, from the most likely to the rarest."""
-    design, servers = subject.main, _server_costs(subject)
+    design, servers = subject.main_design, _server_costs(subject)
     zones = [cost_of(design, failure) for failure in single_failures(design) if len(failure.hosts) > 1]
     pairs = [cost_of(design, failure) for failure in double_failures(design) if failure.hosts == set(failure.parts)]
     for costs in _group_by_recovery(servers):
@@ -53,7 +53,11 @@ def list_situations(subject: Subject) -> Iterator[Situation]:
 
 
 def _server_costs(subject: Subject) -> list[Cost]:
-    return [cost_of(subject.main, failure) for failure in single_failures(subject.main) if len(failure.hosts) == 1]
+    return [
+        cost_of(subject.main_design, failure)
+        for failure in single_failures(subject.main_design)
+        if len(failure.hosts) == 1
+    ]
 
 
 def _name_failures(costs: Sequence[Cost]) -> str:
@@ -62,8 +66,8 @@ def _name_failures(costs: Sequence[Cost]) -> str:
 
 def _group_by_recovery(costs: Sequence[Cost]) -> list[list[Cost]]:
     """Group failures: first those that the cluster recovers from automatically, then those that need a repair."""
-    automatic = [cost for cost in costs if cost.noticed_s < UNTIL_REPAIRED]
-    lasting = [cost for cost in costs if cost.noticed_s == UNTIL_REPAIRED]
+    automatic = [cost for cost in costs if cost.longest_impact_s < UNTIL_REPAIRED]
+    lasting = [cost for cost in costs if cost.longest_impact_s == UNTIL_REPAIRED]
     return [group for group in (automatic, lasting) if group]
 
 
@@ -71,7 +75,7 @@ def _make_situation(event: str, costs: Sequence[Cost]) -> Situation:
     """Return the row for the worst case among several failures."""
     outages = {f"{cost.failure.name}: {name}": outage for cost in costs for name, outage in cost.outages.items()}
     worst = Cost(Failure("any"), outages)
-    recovery = "Somebody brings a server back" if worst.noticed_s == UNTIL_REPAIRED else "Automatic"
+    recovery = "Somebody brings a server back" if worst.longest_impact_s == UNTIL_REPAIRED else "Automatic"
     return Situation(event, capitalize_first(describe_visitor_impact(worst)), _describe_data_loss(worst), recovery)
 
 
@@ -84,7 +88,7 @@ def _describe_data_loss(cost: Cost) -> str:
     ]
     if lost := unique(outage.lost for outage in outages if outage.lost):
         return f"Possibly {join_names(lost)}"
-    return "None, if the disks survive" if any(outage.lasts for outage in outages) else "None"
+    return "None, if the disks survive" if any(outage.lasts_until_repair for outage in outages) else "None"
 
 
 def _accidental_deletion(subject: Subject) -> Situation:

@@ -16,7 +16,7 @@ from holdfast.runner.runs import RunSummary
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class RunRecord:
     """A run and its stored results."""
 
     run: RunSummary
@@ -38,11 +38,11 @@ class Subject:
     design: Design
     findings: tuple[Finding, ...] = ()
     proposal: Proposal | None = None
-    records: tuple[Record, ...] = ()
+    records: tuple[RunRecord, ...] = ()
     moves: Mapping[str, Move] = field(default_factory=dict)
 
     @cached_property
-    def main(self) -> Design:
+    def main_design(self) -> Design:
         """The design without its standby site."""
         sites = self.design.spec.sites
         return self.design.at(sites[0].name if sites else "")
@@ -50,7 +50,7 @@ class Subject:
     @property
     def spec(self) -> Spec:
         """The spec of the main site; its ``other`` is the standby site."""
-        return self.main.spec
+        return self.main_design.spec
 
     @property
     def backup(self) -> BackupOptions | None:
@@ -72,4 +72,4 @@ class Subject:
     @property
     def alerts_somebody(self) -> bool:
         """Whether alerts have a receiver."""
-        return any(MonitoringOptions.of(layer).alerts_somebody for layer in self.spec.layers.values())
+        return any(MonitoringOptions.of(layer).has_alert_receiver for layer in self.spec.layers.values())

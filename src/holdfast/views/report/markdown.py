@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from textwrap import wrap
 
-from holdfast.drills.record import CheckResult, DrillRecord, InjectedFault, PathNumbers, Proof
+from holdfast.drills.record import CheckResult, DrillRecord, InjectedFault, PathStatistics, Proof
 from holdfast.views.report.outcomes import (
     describe_loss,
     describe_moment,
@@ -70,19 +70,19 @@ def code_block(text: str) -> str:
     return f"{fence}sh\n{line}\n{fence}"
 
 
-def table(head: Sequence[str], rows: Iterable[Sequence[str]], numeric: int = 99) -> str:
-    """Return an aligned table, or "" if there are no rows. Columns from index ``numeric`` on are right-aligned."""
+def table(head: Sequence[str], rows: Iterable[Sequence[str]], first_numeric: int = 99) -> str:
+    """Return an aligned table, or "" if there are no rows. Columns from index ``first_numeric`` on are right-aligned."""
     lines = [[escape_markdown(cell) for cell in row] for row in rows]
     if not lines:
         return ""
     widths = [max(3, *map(len, column)) for column in zip(head, *lines, strict=True)]
-    rule = ["-" * (width - 1) + ":" if index >= numeric else "-" * width for index, width in enumerate(widths)]
-    return "\n".join(_table_row(line, widths, numeric) for line in (head, rule, *lines))
+    rule = ["-" * (width - 1) + ":" if index >= first_numeric else "-" * width for index, width in enumerate(widths)]
+    return "\n".join(_table_row(line, widths, first_numeric) for line in (head, rule, *lines))
 
 
-def _table_row(cells: Sequence[str], widths: Sequence[int], numeric: int) -> str:
+def _table_row(cells: Sequence[str], widths: Sequence[int], first_numeric: int) -> str:
     padded = (
-        cell.rjust(width) if index >= numeric else cell.ljust(width)
+        cell.rjust(width) if index >= first_numeric else cell.ljust(width)
         for index, (cell, width) in enumerate(zip(cells, widths, strict=True))
     )
     return f"| {' | '.join(padded)} |"
@@ -187,7 +187,7 @@ def _describe_fault(fault: InjectedFault) -> str:
     )
 
 
-def _paths_table(paths: Sequence[PathNumbers]) -> str:
+def _paths_table(paths: Sequence[PathStatistics]) -> str:
     head = (
         "client path",
         "acknowledged",

@@ -12,7 +12,7 @@ from holdfast.drills.record import (
     DrillRecord,
     InjectedFault,
     Moment,
-    PathNumbers,
+    PathStatistics,
     Promise,
     Proof,
     Unsupported,
@@ -94,7 +94,7 @@ def headline(proof: Proof) -> str:
     return f"{', '.join(parts)}, of {counted(total, 'drill')}"
 
 
-def is_write(path: PathNumbers) -> bool:
+def is_write(path: PathStatistics) -> bool:
     """Return whether a path writes."""
     return "write" in without_application(path.name).lower().split()
 
@@ -146,20 +146,20 @@ def path_gap_s(drill: DrillRecord, name: str) -> float | None:
     return next((path.longest_gap_s for path in drill.paths if path.name == name), None)
 
 
-def count_lost_writes(paths: Sequence[PathNumbers]) -> int | None:
+def count_lost_writes(paths: Sequence[PathStatistics]) -> int | None:
     """Return how many acknowledged writes were lost; None when nothing was read back."""
     known = [path.lost for path in paths if path.lost is not None]
     return sum(known) if known else None
 
 
-def describe_lossy_paths(paths: Sequence[PathNumbers]) -> str:
+def describe_lossy_paths(paths: Sequence[PathStatistics]) -> str:
     """List the paths that lost writes or could not be read back. Returns "" if there are none."""
     with_loss = unique(path.name for path in paths if path.lost)
     unverified = unique(path.name for path in paths if is_write(path) and path.lost is None and path.acknowledged)
     return "; ".join((*with_loss, *(f"{name} not read back" for name in unverified)))
 
 
-def describe_loss(paths: Sequence[PathNumbers]) -> str:
+def describe_loss(paths: Sequence[PathStatistics]) -> str:
     """Describe how many acknowledged writes were lost, and on which paths: ``3 (write order)``."""
     details = describe_lossy_paths(paths)
     return (

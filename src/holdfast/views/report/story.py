@@ -5,9 +5,9 @@ from typing import Any
 
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.drill import PAUSE_MAX_S, DrillError, DrillRun
-from holdfast.drills.history import History, Kind, of_kind
-from holdfast.drills.record import CheckResult, PathNumbers, Verdict
-from holdfast.drills.statistics import format_seconds, is_steady, longest_gap, path_numbers, success_times
+from holdfast.drills.history import History, RequestKind, requests_of_kind
+from holdfast.drills.record import CheckResult, PathStatistics, Verdict
+from holdfast.drills.statistics import format_seconds, is_steady, longest_gap, path_statistics, success_times
 
 # Ordering has recovered if orders succeed without a pause for this long, before power is restored.
 STEADY_S = 3.0
@@ -33,27 +33,27 @@ class DemoResult:
     host: str
     leader: str
     promised_rto_s: float
-    calm: Phase
+    before_cut: Phase
     outage: Phase
     recovery: Phase
     healthy_after_s: float | None
     writes_came_back: bool
     history: History
-    reads: PathNumbers
-    writes: PathNumbers
+    reads: PathStatistics
+    writes: PathStatistics
     checks: tuple[CheckResult, ...]
 
-    def gap_s(self, kind: Kind, phase: Phase | None = None) -> float:
+    def gap_s(self, kind: RequestKind, phase: Phase | None = None) -> float:
         """Return the longest time without a success in ``phase``, by default in the whole demo."""
-        span = phase or Phase(self.calm.from_s, self.recovery.to_s)
+        span = phase or Phase(self.before_cut.from_s, self.recovery.to_s)
         return longest_gap(success_times(self.history, kind), span.from_s, span.to_s).length_s
 
     @property
     def kept(self) -> bool | None:
         """Whether the promises were kept; None (inconclusive) if no write succeeded before the cut."""
-        if not [at_s for at_s in success_times(self.history, Kind.WRITE) if at_s < self.outage.from_s]:
+        if not [at_s for at_s in success_times(self.history, RequestKind.WRITE) if at_s < self.outage.from_s]:
             return None
-        in_time = self.writes_came_back and self.gap_s(Kind.WRITE) <= self.promised_rto_s
+        in_time = self.writes_came_back and self.gap_s(RequestKind.WRITE) <= self.promised_rto_s
         return in_time and not self.broken and self.healthy_after_s is not None
 
     @property
@@ -69,10 +69,10 @@ class DemoResult:
             "leader": self.leader,
             "kept": self.kept,
             "promised_rto_s": self.promised_rto_s,
-            "read_gap_s": self.gap_s(Kind.READ),
-            "write_gap_s": self.gap_s(Kind.WRITE),
-            "recovery_read_gap_s": self.gap_s(Kind.READ, self.recovery),
-            "recovery_write_gap_s": self.gap_s(Kind.WRITE, self.recovery),
+            "read_gap_s": self.gap_s(RequestKind.READ),
+            "write_gap_s": self.gap_s(RequestKind.WRITE),
+            "recovery_read_gap_s": self.gap_s(RequestKind.READ, self.recovery),
+            "recovery_write_gap_s": self.gap_s(RequestKind.WRITE, self.recovery),
             "healthy_after_s": self.healthy_after_s,
             "writes_came_back": self.writes_came_back,
             "reads": asdict(self.reads),
@@ -90,23 +90,25 @@ def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoRes
     shop = next((customer for customer in loads.customers.values() if customer.is_shop), None)
     orders = shop.history if shop else None
     if not shop or not orders or not orders.final:
-        raise DrillError(f"the orders could not be counted: {', '.join(drill.unread.values()) or 'there is no shop'}")
+        raise DrillError(
+            f"the orders could not be counted: {', '.join(drill.read_errors.values()) or 'there is no shop'}"
+        )
     power_on_s = fault.from_s + (drill.scenario.faults[0].hold_s or 0.0)
     history = tuple(operation for operations in shop.histories.values() for operation in operations)
-    reads, writes = of_kind(history, Kind.READ), of_kind(history, Kind.WRITE)
+    reads, writes = requests_of_kind(history, RequestKind.READ), requests_of_kind(history, RequestKind.WRITE)
     span_s = loads.begun_s, loads.ended_s, fault.from_s
     return DemoResult(
         host=", ".join(fault.hosts),
         leader=leader,
         promised_rto_s=promised_rto_s,
-        calm=Phase(drill.loads.begun_s, fault.from_s),
+        before_cut=Phase(drill.loads.begun_s, fault.from_s),
         outage=Phase(fault.from_s, power_on_s),
         recovery=Phase(power_on_s, drill.loads.ended_s),
-        healthy_after_s=None if drill.whole_after_s is None else drill.healed_s + drill.whole_after_s - power_on_s,
-        writes_came_back=is_steady(success_times(writes, Kind.WRITE), power_on_s, STEADY_S, PAUSE_MAX_S),
+        healthy_after_s=None if drill.recovery_s is None else drill.healed_s + drill.recovery_s - power_on_s,
+        writes_came_back=is_steady(success_times(writes, RequestKind.WRITE), power_on_s, STEADY_S, PAUSE_MAX_S),
         history=history,
-        reads=path_numbers("reads", reads, *span_s),
-        writes=path_numbers("orders", writes, *span_s, *shop.present.values()),
+        reads=path_statistics("reads", reads, *span_s),
+        writes=path_statistics("orders", writes, *span_s, *shop.final_keys.values()),
         checks=check_ledger(orders),
     )
 
@@ -115,8 +117,8 @@ def describe_demo(result: DemoResult) -> tuple[str, ...]:
     """Return the result in plain words, one sentence a line."""
     return (
         f"{result.host}, the machine that led the database, lost its power; {result.leader or 'nobody'} leads now.",
-        f"Reading: the longest gap between two successful reads was {format_seconds(result.gap_s(Kind.READ))}; "
-        f"{_describe_failures(result, Kind.READ)} ({_describe_latency(result.reads)}).",
+        f"Reading: the longest gap between two successful reads was {format_seconds(result.gap_s(RequestKind.READ))}; "
+        f"{_describe_failures(result, RequestKind.READ)} ({_describe_latency(result.reads)}).",
         *_describe_writes(result),
         *_describe_order_loss(result),
         _describe_recovery(result),
@@ -125,23 +127,23 @@ def describe_demo(result: DemoResult) -> tuple[str, ...]:
 
 
 def _describe_writes(result: DemoResult) -> tuple[str, ...]:
-    writes, gap_s = result.writes, result.gap_s(Kind.WRITE)
+    writes, gap_s = result.writes, result.gap_s(RequestKind.WRITE)
     total = writes.acknowledged + writes.failed + writes.indeterminate
     return (
         f"Ordering: the longest gap between two acknowledged orders was {format_seconds(gap_s)} "
-        f"(promised: at most {format_seconds(result.promised_rto_s)}); {_describe_failures(result, Kind.WRITE)} "
+        f"(promised: at most {format_seconds(result.promised_rto_s)}); {_describe_failures(result, RequestKind.WRITE)} "
         f"and were repeated by their customers ({_describe_latency(writes)}).",
         f"In the end {writes.acknowledged} of {total} orders were acknowledged, {writes.failed} were certainly not "
         f"placed, and {writes.indeterminate} stayed in doubt ({writes.took_effect} of these took effect).",
     )
 
 
-def _describe_failures(result: DemoResult, kind: Kind) -> str:
-    operations = of_kind(result.history, kind)
+def _describe_failures(result: DemoResult, kind: RequestKind) -> str:
+    operations = requests_of_kind(result.history, kind)
     return f"{sum(op.failed_tries for op in operations)} of {sum(op.tries for op in operations)} requests failed"
 
 
-def _describe_latency(numbers: PathNumbers) -> str:
+def _describe_latency(numbers: PathStatistics) -> str:
     return f"half took at most {format_seconds(numbers.p50_s)}, 99 % at most {format_seconds(numbers.p99_s)}"
 
 
@@ -156,8 +158,8 @@ def _describe_recovery(result: DemoResult) -> str:
         return f"{result.host} did not become a healthy member again in time: holdfast status says why."
     return (
         f"{result.host} was a healthy replica {format_seconds(result.healthy_after_s)} after its power came back; "
-        f"meanwhile the longest gap was {format_seconds(result.gap_s(Kind.READ, result.recovery))} between reads and "
-        f"{format_seconds(result.gap_s(Kind.WRITE, result.recovery))} between orders."
+        f"meanwhile the longest gap was {format_seconds(result.gap_s(RequestKind.READ, result.recovery))} between reads and "
+        f"{format_seconds(result.gap_s(RequestKind.WRITE, result.recovery))} between orders."
     )
 
 

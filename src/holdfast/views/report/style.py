@@ -12,11 +12,11 @@ STATES: Mapping[Verdict, State] = {
     Verdict.UNKNOWN: State.UNKNOWN,
 }
 # The icon colours are too pale for small text on white. These have a contrast ratio above 4.5.
-_INKS: Mapping[str, Mapping[Verdict, str]] = {
+_TEXT_COLOURS: Mapping[str, Mapping[Verdict, str]] = {
     LIGHT.page: {Verdict.KEPT: "#0b6b34", Verdict.BROKEN: "#b01c1c", Verdict.UNKNOWN: "#64517a"},
     DARK.page: {Verdict.KEPT: "#6fdc8c", Verdict.BROKEN: "#ff9c95", Verdict.UNKNOWN: "#cdb8df"},
 }
-_TINTS: Mapping[str, Mapping[Verdict, str]] = {
+_BACKGROUND_COLOURS: Mapping[str, Mapping[Verdict, str]] = {
     LIGHT.page: {Verdict.KEPT: "#e6f5ec", Verdict.BROKEN: "#fde9e9", Verdict.UNKNOWN: "#f2edf7"},
     DARK.page: {Verdict.KEPT: "#15301f", Verdict.BROKEN: "#421c1f", Verdict.UNKNOWN: "#2d2638"},
 }
@@ -133,7 +133,7 @@ def css() -> str:
 
 
 def _theme_css(theme: Theme) -> str:
-    inks, signs = _INKS[theme.page], {verdict: theme.states[state][0] for verdict, state in STATES.items()}
+    inks, signs = _TEXT_COLOURS[theme.page], {verdict: theme.states[state][0] for verdict, state in STATES.items()}
     light = theme is LIGHT
     root = {
         "page": theme.page,
@@ -154,7 +154,7 @@ def _theme_css(theme: Theme) -> str:
     }
     rules = [_variables_rule(":root", root)]
     for verdict in Verdict:
-        colours = {"sign": signs[verdict], "ink": inks[verdict], "tint": _TINTS[theme.page][verdict]}
+        colours = {"sign": signs[verdict], "ink": inks[verdict], "tint": _BACKGROUND_COLOURS[theme.page][verdict]}
         rules.append(_variables_rule(f".{verdict.value}", colours))
     return "".join(rules)
 

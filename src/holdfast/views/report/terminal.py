@@ -10,7 +10,7 @@ from holdfast.drills.record import (
     CheckResult,
     DrillRecord,
     InjectedFault,
-    PathNumbers,
+    PathStatistics,
     Promise,
     Proof,
     Verdict,
@@ -32,20 +32,20 @@ from holdfast.views.report.outcomes import (
     summarize_proof,
 )
 from holdfast.views.svg_elements import truncate
-from holdfast.views.symbols import Look
+from holdfast.views.symbols import StyledSymbol
 from holdfast.views.text import clean, counted
 
-VERDICTS: Mapping[Verdict, Look] = {
-    Verdict.KEPT: Look("●", "bold green"),
-    Verdict.BROKEN: Look("✖", "bold red"),
-    Verdict.UNKNOWN: Look("?", "bold magenta"),
+VERDICTS: Mapping[Verdict, StyledSymbol] = {
+    Verdict.KEPT: StyledSymbol("●", "bold green"),
+    Verdict.BROKEN: StyledSymbol("✖", "bold red"),
+    Verdict.UNKNOWN: StyledSymbol("?", "bold magenta"),
 }
 _MAX_PATHS, _MAX_FAULTS = 4, 2
 # Titles in the table are cut to this many characters, so that the table fits the terminal.
 _MAX_TITLE_LENGTH = 44
 
 
-def summary(drill: DrillRecord) -> RenderableType:
+def drill_summary_lines(drill: DrillRecord) -> RenderableType:
     """Summarize a drill in at most 15 lines: its verdict, faults, measurements, and the command to repeat it."""
     look = VERDICTS[drill.verdict]
     first = make_line(
@@ -77,13 +77,13 @@ def _fault_lines(injected: Sequence[InjectedFault]) -> Iterable[Line]:
         yield make_line(("done: ", "dim"), f"and {counted(len(injected) - _MAX_FAULTS, 'more fault')}", indent=2)
 
 
-def _path_lines(paths: Sequence[PathNumbers]) -> Iterable[Line]:
+def _path_lines(paths: Sequence[PathStatistics]) -> Iterable[Line]:
     # If there are too many paths, show those with the longest gaps.
     longest = sorted(range(len(paths)), key=lambda index: -paths[index].longest_gap_s)[:_MAX_PATHS]
     return columns((_path_row(paths[index]) for index in sorted(longest)), indent=2)
 
 
-def _path_row(path: PathNumbers) -> tuple[Text, ...]:
+def _path_row(path: PathStatistics) -> tuple[Text, ...]:
     doubt = f", {format_count(path.indeterminate)} in doubt" if path.indeterminate else ""
     return (
         Text(clean(path.name)),
@@ -143,7 +143,7 @@ def _broken_rule_lines(checks: Sequence[CheckResult]) -> Iterable[Line]:
         yield make_line((f"✖ {message}", "bold red"), indent=2, hang=2)
 
 
-def matrix(proof: Proof) -> RenderableType:
+def proof_table_lines(proof: Proof) -> RenderableType:
     """Render a proof as a table of its drills, followed by the totals and the number of unsupported faults."""
     names = path_names(proof.drills)
     head = heading_row("drill", "verdict", *map(clean, names), "lost")

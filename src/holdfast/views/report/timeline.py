@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
 
-from holdfast.drills.record import DrillRecord, InjectedFault, Moment, PathNumbers
+from holdfast.drills.record import DrillRecord, InjectedFault, Moment, PathStatistics
 from holdfast.drills.statistics import Gap
 from holdfast.views.picture_layout import Box
 from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, fault_bands, plot_svg, time_axis
@@ -37,13 +37,13 @@ LANES: Mapping[str, str] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Note:
-    """A moment placed in a row. ``words`` is its label, empty if none fits; ``before`` puts it left of the mark."""
+class PlacedMoment:
+    """A moment placed in a row. ``label`` is its label, empty if none fits; ``label_on_left`` puts it left of the mark."""
 
     moment: Moment
     row: int
-    words: str
-    before: bool = False
+    label: str
+    label_on_left: bool = False
 
 
 def timeline(drill: DrillRecord, name: str) -> str:
@@ -60,9 +60,9 @@ def timeline(drill: DrillRecord, name: str) -> str:
         y += _LANE
     y += 8
     for kind in LANES:
-        placed = place_notes(moments_of_kind(drill, kind), time)
+        placed = place_moments(moments_of_kind(drill, kind), time)
         if placed:
-            body += [_rule(y), *_notes(kind, placed, time, y + 4)]
+            body += [_rule(y), *_draw_moments(kind, placed, time, y + 4)]
             y += 8 + _ROW * (1 + max(note.row for note in placed))
     grounds = (fault_bands(drill, time, 4, y), time_axis(time, 4, y))
     return plot_svg(
@@ -103,7 +103,7 @@ def _fault(injected: InjectedFault, time: TimeScale, y: float) -> str:
     return group(rect(box, class_, 3), caption, title=f"{injected.title}{caveat}")
 
 
-def find_visible_gaps(drill: DrillRecord, numbers: PathNumbers) -> tuple[Gap, ...]:
+def find_visible_gaps(drill: DrillRecord, numbers: PathStatistics) -> tuple[Gap, ...]:
     """Return the visible gaps of a client path: the longest one, and any others between its successful requests."""
     longest = Gap(numbers.gap_from_s, numbers.gap_from_s + numbers.longest_gap_s)
     success_times_s = sorted(
@@ -123,7 +123,7 @@ def _overlaps(first: Gap, second: Gap) -> bool:
     return first.from_s < second.to_s and second.from_s < first.to_s
 
 
-def _lane(drill: DrillRecord, numbers: PathNumbers, time: TimeScale, y: float) -> str:
+def _lane(drill: DrillRecord, numbers: PathStatistics, time: TimeScale, y: float) -> str:
     visible_gaps = find_visible_gaps(drill, numbers)
     edges = [0.0, *(edge for gap in visible_gaps for edge in (gap.from_s, gap.to_s)), drill.length_s]
     served = zip(edges[::2], edges[1::2], strict=True)
@@ -146,7 +146,7 @@ def _draw_gap(gap: Gap, time: TimeScale, y: float) -> str:
     return rect(box, "hole", 2) + beside
 
 
-def place_notes(lane_moments: Sequence[Moment], time: TimeScale) -> tuple[Note, ...]:
+def place_moments(lane_moments: Sequence[Moment], time: TimeScale) -> tuple[PlacedMoment, ...]:
     """Assign each moment a row in which its label overlaps no other. If no row is free, the label is dropped."""
     row_ends = [0.0] * _MAX_ROWS
     placed = []
@@ -155,9 +155,9 @@ def place_notes(lane_moments: Sequence[Moment], time: TimeScale) -> tuple[Note, 
         left, right, before = _extent(moment, label, time)
         row = next((index for index, end in enumerate(row_ends) if end <= left), None)
         if row is None:
-            placed.append(Note(moment, _MAX_ROWS - 1, ""))
+            placed.append(PlacedMoment(moment, _MAX_ROWS - 1, ""))
         else:
-            placed.append(Note(moment, row, label, before))
+            placed.append(PlacedMoment(moment, row, label, before))
             row_ends[row] = right
     return tuple(placed)
 
@@ -173,29 +173,29 @@ def _extent(moment: Moment, label: str, time: TimeScale) -> tuple[float, float, 
     return begin - width, max(end, begin) + 6, True
 
 
-def _notes(kind: str, placed: Sequence[Note], time: TimeScale, y: float) -> Iterable[str]:
+def _draw_moments(kind: str, placed: Sequence[PlacedMoment], time: TimeScale, y: float) -> Iterable[str]:
     yield _label(LANES[kind], y, _ROW)
     for note in placed:
-        yield _note(kind, note, time, y + _ROW * note.row + _ROW / 2)
+        yield _draw_moment(kind, note, time, y + _ROW * note.row + _ROW / 2)
 
 
-def _note(kind: str, note: Note, time: TimeScale, y: float) -> str:
+def _draw_moment(kind: str, note: PlacedMoment, time: TimeScale, y: float) -> str:
     moment, x = note.moment, time.x(note.moment.at_s)
     end = x if moment.until_s is None else time.x(moment.until_s)
     bar = rect(Box(x, y - 5, end - x, 10), f"span {kind}", 3) if end > x else ""
     mark = tag("path", d=MARKS[kind], transform=f"translate({x:g} {y:g})", class_=f"mark {kind}")
     until = "" if moment.until_s is None else f" to {format_offset(moment.until_s)}"
     title = f"{format_offset(moment.at_s)}{until}: {describe_moment(moment)}"
-    return group(bar, mark, _note_label(note, x, end, y + 4), title=title)
+    return group(bar, mark, _moment_label(note, x, end, y + 4), title=title)
 
 
-def _note_label(note: Note, x: float, end: float, y: float) -> str:
-    if not note.words:
+def _moment_label(note: PlacedMoment, x: float, end: float, y: float) -> str:
+    if not note.label:
         return ""
-    if note.before:
-        return text(x - 9, y, note.words, "note", "end")
-    inside = end - x > _CHAR_WIDTH * len(note.words) + 22
-    return text(x + 9 if inside or end == x else end + 6, y, note.words, "note")
+    if note.label_on_left:
+        return text(x - 9, y, note.label, "note", "end")
+    inside = end - x > _CHAR_WIDTH * len(note.label) + 22
+    return text(x + 9 if inside or end == x else end + 6, y, note.label, "note")
 
 
 def legend() -> Iterable[tuple[str, str, str]]:

@@ -9,9 +9,9 @@ import time
 from pathlib import Path
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed
-from holdfast.host.hooks import last_words
-from holdfast.host.waiting import holds_within, retried, wait_until
+from holdfast.host.errors import HostError
+from holdfast.host.hooks import masked_last_line
+from holdfast.host.waiting import holds_within, retry_call, wait_until
 
 from .hook import Hook
 from .providers import PROVIDERS, ApiError, DigitalOcean, Hetzner
@@ -29,7 +29,7 @@ RECLAIM_DELAY_S = 90.0
 # Every API refuses a call now and then. Only this many failures in a row are reported.
 REPORT_AFTER_FAILURES = 5
 # All but Failed result from a response that differs from the provider's documentation.
-ANNOUNCE_ERRORS = (Failed, LookupError, TypeError, ValueError)
+ANNOUNCE_ERRORS = (HostError, LookupError, TypeError, ValueError)
 
 
 def current_claim(settings: AnnouncerSettings) -> str | None:
@@ -52,7 +52,7 @@ def provider_api(settings: AnnouncerSettings) -> Hetzner | DigitalOcean:
     """Return a client for the configured provider's API. Raises Failed if the key file holds no plain token."""
     token = Path(settings.key).read_text().strip()
     if not re.fullmatch(r"[!-~]+", token):
-        raise Failed("the key file must hold the API token, and nothing else")
+        raise HostError("the key file must hold the API token, and nothing else")
     return PROVIDERS[settings.provider](settings.endpoint, token, settings.addresses[0])
 
 
@@ -60,7 +60,7 @@ def must_not_reclaim(settings: AnnouncerSettings, done_file: Path) -> bool:
     """Return whether this host is isolated and recently had the address. If that is gone, another host is alive."""
     alone_file = Path(settings.alone)
     is_alone = alone_file.exists() and alone_file.read_text().strip() == "1"
-    return settings.can_ask and is_alone and time.time() - done_file.stat().st_mtime < RECLAIM_DELAY_S
+    return settings.can_locate_address and is_alone and time.time() - done_file.stat().st_mtime < RECLAIM_DELAY_S
 
 
 def make_mover(settings: AnnouncerSettings, term: str) -> Hetzner | DigitalOcean | Hook:
@@ -83,7 +83,7 @@ def bring_address_here(settings: AnnouncerSettings, term: str, is_new_claim: boo
     if mover.is_here() and (not (is_new_claim and settings.holder) or address_stays(settings, term)):
         return
     if not may_move:
-        raise Failed("another host has taken the address, and this host is isolated: not reclaiming it yet")
+        raise HostError("another host has taken the address, and this host is isolated: not reclaiming it yet")
     if settings.holder:
         # The query above has used up part of the settling time.
         held_s = time.time() - Path(settings.holder).stat().st_mtime
@@ -91,7 +91,7 @@ def bring_address_here(settings: AnnouncerSettings, term: str, is_new_claim: boo
     if current_claim(settings) != term:
         return
     mover.move()
-    if settings.can_ask:
+    if settings.can_locate_address:
         print(f"the provider is moving {settings.addresses[0]} here", flush=True)
     wait_until(
         "the provider to move the address",
@@ -108,7 +108,7 @@ def announce(settings: AnnouncerSettings, term: str | None) -> None:
     """
     done_file, fingerprint = Path(settings.state, "done"), f"{term} {settings}"
     is_new_claim = not done_file.exists() or done_file.read_text() != fingerprint
-    if term is not None and (is_new_claim or settings.holder or settings.can_ask):
+    if term is not None and (is_new_claim or settings.holder or settings.can_locate_address):
         bring_address_here(
             settings, term, is_new_claim, may_move=is_new_claim or not must_not_reclaim(settings, done_file)
         )
@@ -132,8 +132,8 @@ def backoff_s(settings: AnnouncerSettings, failures: int, error: Exception) -> f
 
 def format_error(settings: AnnouncerSettings, error: Exception) -> str:
     """Format an error as one readable line."""
-    text = str(error) if isinstance(error, Failed) else f"unexpected response: {error!r}"
-    return last_words(text, Path(settings.key).read_text())
+    text = str(error) if isinstance(error, HostError) else f"unexpected response: {error!r}"
+    return masked_last_line(text, Path(settings.key).read_text())
 
 
 def try_announce(settings: AnnouncerSettings) -> bool:
@@ -166,7 +166,7 @@ def dry_run(settings: AnnouncerSettings) -> str:
     try:
         if settings.provider:
             # A single refusal must not cause a warning for a whole day.
-            retried(lambda: provider_api(settings).is_here(), ANNOUNCE_ERRORS, 3 * POLL_S, POLL_S)
+            retry_call(lambda: provider_api(settings).is_here(), ANNOUNCE_ERRORS, 3 * POLL_S, POLL_S)
         else:
             Hook(settings, "").dry_run()
     except ANNOUNCE_ERRORS as error:

@@ -4,7 +4,7 @@ import os
 from dataclasses import dataclass
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .settings import AnnouncerSettings
 
@@ -51,7 +51,7 @@ class Hook:
         # In its own process group, so the timeout also kills its children, which might move the address much later.
         result = commands.run(argv, self.settings.timeout_s, feed=stdin, env=environment, process_group=0).as_text()
         if result.exit_code not in answers:
-            raise Failed((result.stderr or result.stdout).strip() or f"exit code {result.exit_code}")
+            raise HostError((result.stderr or result.stdout).strip() or f"exit code {result.exit_code}")
         return result.exit_code
 
 

@@ -10,14 +10,14 @@ from functools import cached_property
 from typing import Any
 from urllib.parse import urlsplit
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 # The metadata service, from which a cloud server gets its own ID without a token.
 METADATA = "http://169.254.169.254"
 TIMEOUT_S = 10.0
 
 
-class ApiError(Failed):
+class ApiError(HostError):
     """An API returned an error. ``retry_s`` is its Retry-After header, or 0 without one."""
 
     def __init__(self, message: str, retry_s: float) -> None:
@@ -43,7 +43,7 @@ def request(endpoint: str, path: str, token: str = "", body: object = None) -> A
         if response.status < http.client.MULTIPLE_CHOICES:
             return json.loads(data)
     except (OSError, ValueError, http.client.HTTPException) as error:
-        raise Failed(f"no usable answer from {url.netloc}: {error}") from None
+        raise HostError(f"no usable answer from {url.netloc}: {error}") from None
     retry_after = response.getheader("Retry-After", "")
     detail = " ".join(data.decode(errors="replace").split())
     raise ApiError(
@@ -55,16 +55,16 @@ class Api:
     """A provider's API for one address, as used by this server for one attempt. Every method may raise Failed."""
 
     ENDPOINT: str
-    OWN_ID: str
+    SERVER_ID_PATH: str
 
     def __init__(self, endpoint: str, token: str, address: str) -> None:
         self.endpoint, self.token, self.address = endpoint or self.ENDPOINT, token, address
-        self.action = 0
+        self.action_id = 0
 
     @cached_property
-    def server(self) -> int:
+    def server_id(self) -> int:
         """The provider's ID of this server."""
-        return int(request(METADATA, self.OWN_ID))
+        return int(request(METADATA, self.SERVER_ID_PATH))
 
     def call(self, path: str, body: object = None) -> Any:
         """Send an authenticated request and return the decoded response."""
@@ -74,7 +74,7 @@ class Api:
 class Hetzner(Api):
     """A Floating IP of Hetzner Cloud."""
 
-    ENDPOINT, OWN_ID = "https://api.hetzner.cloud", "/hetzner/v1/metadata/instance-id"
+    ENDPOINT, SERVER_ID_PATH = "https://api.hetzner.cloud", "/hetzner/v1/metadata/instance-id"
 
     @cached_property
     def floating_ip(self) -> Any:
@@ -86,45 +86,45 @@ class Hetzner(Api):
                 if floating_ip["ip"] == self.address:
                     return floating_ip
             page = response["meta"]["pagination"]["next_page"]
-        raise Failed(f"the token's project has no Floating IP {self.address}")
+        raise HostError(f"the token's project has no Floating IP {self.address}")
 
     def is_here(self) -> bool:
         """Return whether the address is assigned to this server."""
-        return bool(self.floating_ip["server"] == self.server)
+        return bool(self.floating_ip["server"] == self.server_id)
 
     def move(self) -> None:
         """Start assigning the address to this server."""
         path = f"/v1/floating_ips/{self.floating_ip['id']}/actions/assign"
-        self.action = self.call(path, {"server": self.server})["action"]["id"]
+        self.action_id = self.call(path, {"server": self.server_id})["action"]["id"]
 
     def has_arrived(self) -> bool:
         """Return whether the move is complete."""
-        action = self.call(f"/v1/actions/{self.action}")["action"]
+        action = self.call(f"/v1/actions/{self.action_id}")["action"]
         if action["status"] == "error":
-            raise Failed(f"Hetzner gave up the move: {action['error']['message']}")
+            raise HostError(f"Hetzner gave up the move: {action['error']['message']}")
         return bool(action["status"] == "success")
 
 
 class DigitalOcean(Api):
     """A Reserved IP of DigitalOcean."""
 
-    ENDPOINT, OWN_ID = "https://api.digitalocean.com", "/metadata/v1/id"
+    ENDPOINT, SERVER_ID_PATH = "https://api.digitalocean.com", "/metadata/v1/id"
 
     def is_here(self) -> bool:
         """Return whether the address is assigned to this Droplet and not locked. A locked one may be moving away."""
         reserved_ip = self.call(f"/v2/reserved_ips/{self.address}")["reserved_ip"]
-        return self.server == (reserved_ip["droplet"] or {}).get("id") and not reserved_ip.get("locked")
+        return self.server_id == (reserved_ip["droplet"] or {}).get("id") and not reserved_ip.get("locked")
 
     def move(self) -> None:
         """Start assigning the address to this Droplet."""
-        body = {"type": "assign", "droplet_id": self.server}
-        self.action = self.call(f"/v2/reserved_ips/{self.address}/actions", body)["action"]["id"]
+        body = {"type": "assign", "droplet_id": self.server_id}
+        self.action_id = self.call(f"/v2/reserved_ips/{self.address}/actions", body)["action"]["id"]
 
     def has_arrived(self) -> bool:
         """Return whether the move is complete."""
-        status = self.call(f"/v2/reserved_ips/{self.address}/actions/{self.action}")["action"]["status"]
+        status = self.call(f"/v2/reserved_ips/{self.address}/actions/{self.action_id}")["action"]["status"]
         if status == "errored":
-            raise Failed("DigitalOcean gave up the move")
+            raise HostError("DigitalOcean gave up the move")
         return bool(status == "completed")
 
 

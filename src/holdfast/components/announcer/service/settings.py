@@ -30,7 +30,7 @@ class AnnouncerSettings:
     names: list[str]
 
     @property
-    def can_ask(self) -> bool:
+    def can_locate_address(self) -> bool:
         """Whether there is a way to learn where the address is."""
         return bool(self.provider or self.is_here)
 

@@ -21,13 +21,13 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed, TimedOut
-from holdfast.host.waiting import FOREVER, retried
+from holdfast.host.errors import HostError, TimedOutError
+from holdfast.host.waiting import FOREVER, retry_call
 
 # The pauses before a migration that gave way to other sessions is retried.
 PAUSES_S = (5, 10, 20, 30, 45, 60, 60, 60, 60)
 # Exit codes of the database's watcher: nothing happened, the migration gave way, it kept customers waiting.
-QUIET, GAVE_WAY, HELD_UP = 0, 3, 4
+NO_LOCK_CONFLICT, CANCELLED_FOR_LOCK, BLOCKED_TOO_LONG = 0, 3, 4
 # How long a query may take, and how long recording a release is retried.
 QUERY_TIMEOUT_S, RECORD_TIMEOUT_S = 120.0, 60.0
 
@@ -63,10 +63,10 @@ def main(path: str, verb: str, *arguments: str) -> None:
             print(json.dumps(history.read()))
         else:
             sys.exit(__doc__)
-    except Failed as error:
+    except HostError as error:
         print(error, file=sys.stderr)
         # A database that timed out must not be taken for "not done yet".
-        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) else 1)
+        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOutError) else 1)
 
 
 class FileHistory:
@@ -124,18 +124,18 @@ class DatabaseHistory:
 
     def read(self) -> dict[str, float]:
         """Return the Unix time at which the command ran, by release. Raises Failed if the query fails."""
-        return records.parse(dict[str, float], self._ask("list", self.name))
+        return records.parse(dict[str, float], self._query("list", self.name))
 
     def add(self, release: str) -> None:
         """Record that the command ran for a release now. Raises Failed."""
-        self._ask("note", self.name, release)
+        self._query("note", self.name, release)
 
     def now(self) -> str:
         """Return the time of the database's clock."""
-        return self._ask("now").strip()
+        return self._query("now").strip()
 
-    def _ask(self, *arguments: str) -> str:
-        return commands.run((*self.argv, *arguments), QUERY_TIMEOUT_S, stretch=True).checked()
+    def _query(self, *arguments: str) -> str:
+        return commands.run((*self.argv, *arguments), QUERY_TIMEOUT_S, stretch=True).stdout_or_raise()
 
 
 def run(
@@ -147,20 +147,20 @@ def run(
         return
     for pause_s in (*PAUSES_S, 0):
         exit_code, watcher_code = run_once(settings, history, folder, command)
-        if watcher_code == HELD_UP:
-            raise Failed("the migration blocked customers and was aborted: split it up, or raise longest_lock")
+        if watcher_code == BLOCKED_TOO_LONG:
+            raise HostError("the migration blocked customers and was aborted: split it up, or raise longest_lock")
         # The exit code is not enough: a program may skip the cancelled step and still succeed.
-        if watcher_code == QUIET:
+        if watcher_code == NO_LOCK_CONFLICT:
             break
         if not pause_s:
-            raise Failed("other sessions blocked every attempt: end them, or release later")
+            raise HostError("other sessions blocked every attempt: end them, or release later")
         print(f"the migration was cancelled to avoid blocking other sessions; retrying in {pause_s} s", flush=True)
         time.sleep(pause_s)
     if exit_code:
-        raise Failed(
+        raise HostError(
             f"the command failed: exit code {exit_code}. Its changes remain, and the next attempt runs it again"
         )
-    retried(lambda: history.add(release), (Failed,), RECORD_TIMEOUT_S, interval_s=1)
+    retry_call(lambda: history.add(release), (HostError,), RECORD_TIMEOUT_S, interval_s=1)
 
 
 def run_once(
@@ -172,10 +172,10 @@ def run_once(
     # The enclosing unit has the timeout.
     migrate = partial(commands.run, argv, FOREVER, env=environment, stdout=None, stderr=None)
     if isinstance(history, FileHistory):
-        return migrate().exit_code, QUIET
+        return migrate().exit_code, NO_LOCK_CONFLICT
     # Use the database's own clock: anything that starts there from now on may belong to the command.
     watch = [*history.argv, "watch", history.now(), str(settings.longest_lock_s)]
-    with commands.started(watch, FOREVER, stdin=commands.PIPE, stdout=None, stderr=None) as watcher:
+    with commands.spawn(watch, FOREVER, stdin=commands.PIPE, stdout=None, stderr=None) as watcher:
         exit_code = migrate().exit_code
         assert watcher.stdin
         watcher.stdin.close()

@@ -21,8 +21,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
-from holdfast.model.htaccess import HTTPS, OURS, Setting, lines, settings
+from holdfast.host.errors import HostError
+from holdfast.model.htaccess import HTTPS, MANAGED_SETTINGS, Setting, parse_directives, parse_php_settings
 
 APACHE, TIMEOUT_S = "/usr/sbin/apache2", 60.0
 VISITOR_HTTPS_RULES = (
@@ -36,9 +36,11 @@ _SETS_VARIABLE = re.compile(r"""(?im)^\s*SetEnv\s+['"]?([\w.:-]+)""")
 LIST_CHANGEABLE = 'foreach (ini_get_all() as $name => $info) if ($info["access"] & INI_PERDIR) echo $name, "\\n";'
 
 
-def ini(folder: Path, root: Path, text: str, changeable: Collection[str]) -> str:
+def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collection[str]) -> str:
     """Return a file's PHP settings in ini syntax. The document root's must come first: they have no section."""
-    applicable = (setting for setting in settings(text) if setting.name in changeable and _should_apply(setting))
+    applicable = (
+        setting for setting in parse_php_settings(text) if setting.name in changeable and _should_apply(setting)
+    )
     directives = "".join(f"{setting.name} = {_quote(setting.value)}\n" for setting in applicable)
     return f"[PATH={folder}]\n{directives}" if directives and folder != root else directives
 
@@ -46,7 +48,9 @@ def ini(folder: Path, root: Path, text: str, changeable: Collection[str]) -> str
 def _should_apply(setting: Setting) -> bool:
     # A path of the old server would break every page.
     is_gone = setting.value.startswith("/") and not os.path.lexists(setting.value)
-    return not (setting.partial or setting.name in OURS or (is_gone and setting.name != "session.cookie_path"))
+    return not (
+        setting.partial or setting.name in MANAGED_SETTINGS or (is_gone and setting.name != "session.cookie_path")
+    )
 
 
 def _quote(value: str) -> str:
@@ -60,7 +64,9 @@ def to_directory_section(folder: Path, text: str, known: Collection[str]) -> str
         return re.split(r"[\s>]", line.replace("</", "<", 1))[0].lower() in known
 
     known_lines = (
-        directive.text for directive in lines(text) if all(map(is_known, (directive.text, *directive.inside)))
+        directive.text
+        for directive in parse_directives(text)
+        if all(map(is_known, (directive.text, *directive.inside)))
     )
     rules = HTTPS.sub("%{ENV:VISITOR_HTTPS}", "\n".join(known_lines))
     block = f'<Directory "{folder}">\nAllowOverride None\n{rules}\n</Directory>\n'
@@ -90,10 +96,11 @@ def main(root: Path, conf: str, output: Path, writable: Collection[str]) -> None
     """Write all files. A section that Apache refuses is left out, and its file stays in force. Raises Failed."""
     texts = dict(find_htaccess_files(root, writable))
     hide_variables("\n".join(texts.values()), output, writable)
-    if selected := {folder: text for folder, text in texts.items() if any(settings(text))}:
+    if selected := {folder: text for folder, text in texts.items() if any(parse_php_settings(text))}:
         changeable = commands.output(("php", "-r", LIST_CHANGEABLE), TIMEOUT_S).split()
         _write(
-            output / "htaccess.ini", "".join(ini(folder, root, text, changeable) for folder, text in selected.items())
+            output / "htaccess.ini",
+            "".join(format_ini_settings(folder, root, text, changeable) for folder, text in selected.items()),
         )
     if selected := {folder: text for folder, text in texts.items() if HTTPS.search(text)}:
         directive_list = commands.output((APACHE, "-e", "error", "-f", conf, "-L"), TIMEOUT_S)
@@ -115,5 +122,5 @@ def _write(path: Path, text: str) -> None:
 if __name__ == "__main__":
     try:
         main(Path(sys.argv[1]), sys.argv[2], Path(sys.argv[3]), set(sys.argv[4:]))
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(f".htaccess files: {error}")

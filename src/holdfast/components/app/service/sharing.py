@@ -17,9 +17,9 @@ from itertools import count
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
-SQLITE_MAGIC, SMALLEST_PAGE = b"SQLite format 3\0", 512
+SQLITE_MAGIC, SQLITE_MIN_PAGE_BYTES = b"SQLite format 3\0", 512
 # Holdfast's own record of the releases that ran here.
 NOT_SHARED = ".released"
 REPORT_LENGTH_MAX = 2000
@@ -32,19 +32,19 @@ def check(local_folder: Path, shared: Path) -> None:
     if local_folder.is_symlink():
         old_target = local_folder.readlink()
         if old_target != shared and old_target.is_dir() and any(old_target.iterdir()):
-            raise Failed(
+            raise HostError(
                 f"the files of {local_folder} are in {old_target}, but would now be expected in {shared}. "
                 "Put `files` back into its former order, "
                 f"or move them there and remove the link {local_folder} on every host"
             )
         return
     if not os.access(local_folder.parent, os.W_OK):
-        raise Failed(
+        raise HostError(
             f"{local_folder} cannot become a link: give {local_folder.parent} to the application's user (chown)"
         )
     for path in walk(local_folder):
         if is_sqlite(path):
-            raise Failed(
+            raise HostError(
                 f"{path} is an SQLite database, which a shared folder would damage. Name its folder under "
                 "`local` too, or move the data into the cluster's database"
             )
@@ -54,7 +54,7 @@ def is_sqlite(path: Path) -> bool:
     """Return whether a file is an SQLite database. Most are ruled out by size; any may vanish meanwhile."""
     with suppress(FileNotFoundError):
         file_stat = path.lstat()
-        if stat.S_ISREG(file_stat.st_mode) and file_stat.st_size % SMALLEST_PAGE == 0:
+        if stat.S_ISREG(file_stat.st_mode) and file_stat.st_size % SQLITE_MIN_PAGE_BYTES == 0:
             with path.open("rb") as file:
                 return file.read(len(SQLITE_MAGIC)) == SQLITE_MAGIC
     return False
@@ -95,7 +95,7 @@ def copy_and_set_aside(local_folder: Path, shared: Path) -> None:
         )
     else:
         report = copy_tree(local_folder, shared, old_copy)
-    with suppress(Failed, OSError):
+    with suppress(HostError, OSError):
         files.replace(report_file(local_folder), f"{report}\n".encode(errors="replace"))
     files.move(local_folder, old_copy)
 
@@ -123,7 +123,7 @@ def copy_entry(path: Path, target: Path) -> bool:
     except FileNotFoundError:
         target_stat = None
     if target_stat and stat.S_IFMT(target_stat.st_mode) != stat.S_IFMT(source_stat.st_mode):
-        raise Failed(f"{path} and {target} are of different types (file, folder, link): rename one of them")
+        raise HostError(f"{path} and {target} are of different types (file, folder, link): rename one of them")
     if stat.S_ISDIR(source_stat.st_mode):
         target.mkdir(mode=source_stat.st_mode & 0o777 | 0o700, exist_ok=True)
     elif stat.S_ISLNK(source_stat.st_mode):
@@ -149,7 +149,7 @@ def report_file(local_folder: Path) -> Path:
     return local_folder.with_name(f"{local_folder.name}.untold")
 
 
-def tell(report_path: Path) -> None:
+def print_report(report_path: Path) -> None:
     """Print a report and remove it. The file is untrusted: the application may have replaced it."""
     with suppress(OSError):
         if report_path.is_file():
@@ -163,7 +163,7 @@ def main(verb: str, *arguments: str) -> None:
     paths = [Path(argument) for argument in arguments]
     if verb == "tell":
         for local_folder in paths:
-            tell(report_file(local_folder))
+            print_report(report_file(local_folder))
         return
     for local_folder, shared in zip(paths[::2], paths[1::2], strict=True):
         {"check": check, "merge": merge}[verb](local_folder, shared)
@@ -172,5 +172,5 @@ def main(verb: str, *arguments: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))

@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from holdfast.host import commands, records
-from holdfast.host.dcs import DcsError, Gateway
+from holdfast.host.dcs import DcsError, DcsGateway
 from holdfast.host.notify import notify
-from holdfast.host.peers import credentials
+from holdfast.host.peers import client_tls_context
 from holdfast.host.waiting import FOREVER
 
 Data = dict[str, Any]
@@ -58,13 +58,13 @@ class GuardSettings(NamedTuple):
     jobs: dict[str, Job]
 
 
-class Store:
+class LockStore:
     """The application's lock and job records in the dcs, accessed through the brokers: see `LockTerms`."""
 
     def __init__(self, settings: GuardSettings) -> None:
         # Certificates are read again for each connection.
-        self._brokers = Gateway(
-            settings.endpoints, "", lambda: credentials(settings.tls), timeout_s=REQUEST_TIMEOUT_S
+        self._brokers = DcsGateway(
+            settings.endpoints, "", lambda: client_tls_context(settings.tls), timeout_s=REQUEST_TIMEOUT_S
         )
         self._lock = settings.lock
 
@@ -73,26 +73,26 @@ class Store:
         if self.read("host"):
             return ""
         # The first broker is the one that has just answered.
-        broker = Gateway(self._brokers.endpoints[:1], "", self._brokers.context, timeout_s=TAKE_TIMEOUT_S)
+        broker = DcsGateway(self._brokers.endpoints[:1], "", self._brokers.context, timeout_s=TAKE_TIMEOUT_S)
         return str(broker.post("/take", {"lock": self._lock, "lease_s": LEASE_S})["lease"])
 
     def renew(self, lease: str) -> bool:
         """Renew a lease; return False when it has ended. Raises DcsError."""
-        return bool(self._ask("/renew", lease=lease)["held"])
+        return bool(self._post("/renew", lease=lease)["held"])
 
     def release(self, lease: str) -> None:
         """End a lease. Raises DcsError."""
-        self._ask("/release", lease=lease)
+        self._post("/release", lease=lease)
 
     def read(self, name: str) -> str:
         """Return the text stored under a name, or "" if there is none. Raises DcsError."""
-        return str(self._ask("/read", name=name)["text"])
+        return str(self._post("/read", name=name)["text"])
 
     def write(self, name: str, text: str) -> None:
         """Store a text under a name. Raises DcsError."""
-        self._ask("/write", name=name, text=text)
+        self._post("/write", name=name, text=text)
 
-    def _ask(self, path: str, **fields: str) -> Data:
+    def _post(self, path: str, **fields: str) -> Data:
         return self._brokers.post(path, {"lock": self._lock} | fields)
 
 
@@ -100,7 +100,7 @@ def systemctl(*arguments: str) -> str:
     """Run systemctl and return stdout. Raises Failed if it cannot start: the guard's exit then kills all units."""
     # A stop waits for a job as long as its unit allows; the watchdog ends a guard that hangs.
     result = commands.systemctl(*arguments, timeout_s=FOREVER)
-    return result.checked() if result.exit_code == commands.NOT_FOUND else result.stdout
+    return result.stdout_or_raise() if result.exit_code == commands.NOT_FOUND else result.stdout
 
 
 def log(text: str) -> None:
@@ -110,7 +110,7 @@ def log(text: str) -> None:
 
 def watch(settings: GuardSettings) -> None:
     """Take the lock whenever it is free, until this service stops."""
-    store, stopping = Store(settings), threading.Event()
+    store, stopping = LockStore(settings), threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
     # Kill whatever a previous guard left running: another host may have taken over already.
     systemctl("kill", "--signal=KILL", *settings.units)
@@ -124,7 +124,7 @@ def watch(settings: GuardSettings) -> None:
         stopping.wait(POLL_S)
 
 
-def hold_lease(store: Store, settings: GuardSettings, lease: str, stopping: threading.Event) -> None:
+def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stopping: threading.Event) -> None:
     """Run the single workers and jobs for as long as the lease is held. Raises DcsError only before they start."""
     overdue_units = find_overdue_jobs(store, settings)
     # Taking the lock and reading the job records may have used up the lease, or the margin for fencing.
@@ -153,7 +153,7 @@ def hold_lease(store: Store, settings: GuardSettings, lease: str, stopping: thre
         store.release(lease)
 
 
-def find_overdue_jobs(store: Store, settings: GuardSettings) -> list[str]:
+def find_overdue_jobs(store: LockStore, settings: GuardSettings) -> list[str]:
     """Return the units of the jobs that are due now, and log the jobs that died with their host.
 
     A job is due if its time came while no host held the lease, or if a release interrupted it.
@@ -188,7 +188,7 @@ def next_due(calendar: str, after: datetime) -> datetime:
 
 def record_job_event(settings: GuardSettings, event: str, name: str) -> None:
     """Record in the dcs that a job began, or that it ended and with which result."""
-    store, now, calendar = Store(settings), datetime.now(UTC), settings.jobs[name].at
+    store, now, calendar = LockStore(settings), datetime.now(UTC), settings.jobs[name].at
     with suppress(DcsError):
         job_state: Data = json.loads(store.read(f"jobs/{name}") or "{}")
         if event == "began":
@@ -197,7 +197,7 @@ def record_job_event(settings: GuardSettings, event: str, name: str) -> None:
             outcome = {"result": os.environ.get("SERVICE_RESULT", ""), "status": os.environ.get("EXIT_STATUS", "")}
             if is_stopping(settings.target):
                 outcome["result"] = STOPPED
-            job_state |= ended(job_state, calendar, now) | outcome
+            job_state |= end_record(job_state, calendar, now) | outcome
         store.write(f"jobs/{name}", json.dumps(job_state))
 
 
@@ -212,7 +212,7 @@ def start_record(last_run: Data, calendar: str, now: datetime) -> Data:
     return {"began": now.isoformat(), "due": now.isoformat(), "late_s": max(int((now - due).total_seconds()), 0)}
 
 
-def ended(last_run: Data, calendar: str, now: datetime) -> Data:
+def end_record(last_run: Data, calendar: str, now: datetime) -> Data:
     """Return the fields to add when a job ends. ``left_out`` is a due time that it missed by still running."""
     due = next_due(calendar, datetime.fromisoformat(last_run["began"])) if "began" in last_run else now
     return {"ended": now.isoformat()} | ({"left_out": due.isoformat()} if due < now else {})
@@ -220,7 +220,7 @@ def ended(last_run: Data, calendar: str, now: datetime) -> Data:
 
 def status(settings: GuardSettings) -> Data:
     """Return the lock's holder, the states of the units if that is this host, and each job's last run."""
-    store = Store(settings)
+    store = LockStore(settings)
     host = store.read("host")
     units = settings.units if host == settings.host else []
     blocks = systemctl("show", f"--property={UNIT_PROPERTIES}", *units).split("\n\n") if units else []

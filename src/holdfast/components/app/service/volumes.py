@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 
 def read_volumes(image: Path) -> set[str]:
@@ -30,7 +30,7 @@ def read_volumes(image: Path) -> set[str]:
         config = _read_blob(image, manifest["config"]["digest"]).get("config") or {}
         return {posixpath.normpath("/" + path.lstrip("/")) for path in config.get("Volumes") or ()}
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
-        raise Failed(f"cannot tell which volumes the image {image} has: {error}") from error
+        raise HostError(f"cannot tell which volumes the image {image} has: {error}") from error
 
 
 def _read_blob(image: Path, digest: str) -> Any:
@@ -54,14 +54,14 @@ def refuse_volumes(container: str, allowed: Collection[str], new: set[str], runn
             lines.append(f"  {shlex.join(copy)}")
     lines.append(f"Configure the application to keep its data in {state_dir}, and move any saved files there.")
     lines.append(f"Then add to its layer: discard_volumes: {json.dumps(sorted({*allowed, *erased}))}")
-    raise Failed("\n".join(lines))
+    raise HostError("\n".join(lines))
 
 
 def main(container: str, *arguments: str) -> None:
     """Check a release, and the live one if its container may be running. Raises Failed."""
     *allowed, image = arguments
     live = Path("/opt/holdfast", container, "current")
-    state = commands.systemctl("show", "--value", "--property=ActiveState", f"{container}.service").checked()
+    state = commands.systemctl("show", "--value", "--property=ActiveState", f"{container}.service").stdout_or_raise()
     running = read_volumes(live) if state.strip() == "active" else set()
     refuse_volumes(container, allowed, read_volumes(Path(image)), running)
 
@@ -69,5 +69,5 @@ def main(container: str, *arguments: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except Failed as failure:
+    except HostError as failure:
         sys.exit(str(failure))

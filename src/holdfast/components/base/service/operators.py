@@ -35,12 +35,12 @@ def find_unlisted_keys(folder: Path, allowed: list[str]) -> list[str]:
     ]
 
 
-def is_settled(folder: Path, allowed: list[str]) -> bool:
+def has_only_allowed_keys(folder: Path, allowed: list[str]) -> bool:
     """Return whether exactly the allowed keys may log in."""
     return read_keys(folder / KEYS) == allowed and not read_keys(folder / LEGACY_KEYS)
 
 
-def settle(folder: Path, allowed: list[str]) -> None:
+def authorize_only(folder: Path, allowed: list[str]) -> None:
     """Authorize exactly the allowed keys. A full disk or a power cut leaves either the old file or the new one."""
     folder.mkdir(mode=0o700, exist_ok=True)
     removed = [*read_keys(folder / REMOVED), *find_unlisted_keys(folder, allowed)]
@@ -51,7 +51,7 @@ def settle(folder: Path, allowed: list[str]) -> None:
 
 
 def main(verb: str, user_name: str, list_file: str) -> None:
-    """Run ``check`` or ``settle``. Exit with 0 if exactly the listed keys are authorized."""
+    """Run ``check`` or ``authorize_only``. Exit with 0 if exactly the listed keys are authorized."""
     allowed, user = read_keys(Path(list_file)), pwd.getpwnam(user_name)
     if not allowed:
         sys.exit(f"{list_file} has no key")
@@ -64,8 +64,8 @@ def main(verb: str, user_name: str, list_file: str) -> None:
     if unlisted_keys := find_unlisted_keys(folder, allowed):
         print(f"removes the keys of {', '.join(ascii(line.split()[-1][-40:]) for line in unlisted_keys)}")
     if verb == "settle":
-        settle(folder, allowed)
-    sys.exit(0 if is_settled(folder, allowed) else 1)
+        authorize_only(folder, allowed)
+    sys.exit(0 if has_only_allowed_keys(folder, allowed) else 1)
 
 
 if __name__ == "__main__":

@@ -2,8 +2,8 @@
 """base-reserve check|settle|usage: reserve space on every disk with data, in a file that nothing needs.
 
 When a disk is full, the file is deleted: engines start again, and there is time to remove something. When there is
-enough free space again, the file is recreated. ``check`` prints the action that is due and what fills the disk; it
-exits 0 if none is due. ``usage`` prints at any time what fills each disk.
+enough free space again, the file is recreated. ``describe_due_actions`` prints the action that is due and what fills the disk; it
+exits 0 if none is due. ``describe_disks`` prints at any time what fills each disk.
 """
 
 import os
@@ -14,7 +14,7 @@ from glob import glob
 from pathlib import Path
 
 from holdfast.host import commands
-from holdfast.host.mounts import DISKS, file_systems
+from holdfast.host.mounts import DISK_FILE_SYSTEMS, file_systems
 
 MOUNTS = Path("/proc/self/mounts")
 # On the disk of the ledger, which an apply has to write.
@@ -39,7 +39,7 @@ def reserve_paths(mounts: str) -> list[Path]:
     data_mounts = [
         mount_point
         for mount_point, kind in file_systems(mounts).items()
-        if mount_point.startswith(DATA) and kind in DISKS
+        if mount_point.startswith(DATA) and kind in DISK_FILE_SYSTEMS
     ]
     others = sorted({Path(mount_point) for mount_point in data_mounts if not mount_point.startswith(CONTAINERS)})
     return [
@@ -52,15 +52,15 @@ def reserve_paths(mounts: str) -> list[Path]:
     ]
 
 
-def size_mib(total_mib: int) -> int:
+def reserve_size_mib(total_mib: int) -> int:
     """Return how large the reserve of a disk is."""
     return min(RESERVE_MAX_MIB, total_mib // DISK_DIVISOR)
 
 
-def due_action(total_mib: int, free_mib: int, there: bool) -> str:
-    """Return the action that is due on a disk: ``release``, ``make`` or "". ``there``: the reserve exists now."""
-    size = size_mib(total_mib)
-    if there:
+def due_action(total_mib: int, free_mib: int, has_reserve: bool) -> str:
+    """Return the action that is due on a disk: ``release``, ``make`` or "". ``has_reserve``: the reserve exists now."""
+    size = reserve_size_mib(total_mib)
+    if has_reserve:
         return "release" if free_mib < size // FULL_DIVISOR else ""
     return "make" if free_mib >= MIN_FREE_RESERVES * size else ""
 
@@ -115,7 +115,7 @@ def measure_disk(path: Path) -> tuple[Path, int, int]:
     return mount_point, stats.f_blocks * stats.f_frsize // MIB, stats.f_bavail * stats.f_frsize // MIB
 
 
-def check(paths: Sequence[Path]) -> str:
+def describe_due_actions(paths: Sequence[Path]) -> str:
     """Describe the actions that are due on all disks, or return "" if there are none."""
     messages = []
     for path in paths:
@@ -129,12 +129,12 @@ def check(paths: Sequence[Path]) -> str:
                 )
             case "make":
                 messages.append(
-                    f"{size_mib(total_mib)} MB of the disk of {mount_point} will be reserved for emergencies"
+                    f"{reserve_size_mib(total_mib)} MB of the disk of {mount_point} will be reserved for emergencies"
                 )
     return "; ".join(messages)
 
 
-def usage(paths: Sequence[Path]) -> str:
+def describe_disks(paths: Sequence[Path]) -> str:
     """Return a line for each disk: how much is left, and what takes most of it."""
     return "\n".join(
         f"{mount_point}: {free_mib} of {total_mib} MB left; "
@@ -143,7 +143,7 @@ def usage(paths: Sequence[Path]) -> str:
     )
 
 
-def settle(paths: Sequence[Path]) -> None:
+def adjust_reserves(paths: Sequence[Path]) -> None:
     """Release or create each reserve as needed."""
     for path in paths:
         _, total_mib, free_mib = measure_disk(path)
@@ -153,14 +153,14 @@ def settle(paths: Sequence[Path]) -> None:
             case "make":
                 # An engine may own the folder: mode "x" never opens an existing file, and follows no link.
                 with path.open("xb") as file:
-                    os.posix_fallocate(file.fileno(), 0, size_mib(total_mib) * MIB)
+                    os.posix_fallocate(file.fileno(), 0, reserve_size_mib(total_mib) * MIB)
 
 
 if __name__ == "__main__":
     PATHS = reserve_paths(MOUNTS.read_text())
     if sys.argv[1:] == ["settle"]:
-        settle(PATHS)
+        adjust_reserves(PATHS)
     elif sys.argv[1:] == ["usage"]:
-        print(usage(PATHS))
-    elif MESSAGE := check(PATHS):
+        print(describe_disks(PATHS))
+    elif MESSAGE := describe_due_actions(PATHS):
         sys.exit(MESSAGE)

@@ -14,7 +14,7 @@ from holdfast.host.waiting import FOREVER, holds_within
 
 from .login import Login
 from .sources import Sources
-from .web import ConsoleHandler, Server
+from .web import ConsoleHandler, ConsoleServer
 
 IDLE_S = 600.0
 FIRST_SOCKET = 3
@@ -30,11 +30,11 @@ def main() -> None:
         listener = socket.socket(fileno=descriptor)
         # Connections to localhost come through an SSH tunnel, and need no TLS.
         is_local = listener.getsockname()[0] == "127.0.0.1"
-        server = Server(listener, None if is_local else make_tls_context(folder))
+        server = ConsoleServer(listener, None if is_local else make_tls_context(folder))
         threading.Thread(target=server.serve_forever, daemon=True).start()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     # Keep serving while requests arrive.
-    holds_within(lambda: time.monotonic() - ConsoleHandler.asked_s >= IDLE_S, FOREVER, interval_s=5)
+    holds_within(lambda: time.monotonic() - ConsoleHandler.last_request_s >= IDLE_S, FOREVER, interval_s=5)
 
 
 def make_tls_context(folder: Path) -> ssl.SSLContext:

@@ -1,4 +1,4 @@
-"""The page's API. Each function in `ANSWERS` serves the endpoint of its name."""
+"""The page's API. Each function in `API_HANDLERS` serves the endpoint of its name."""
 
 import json
 import time
@@ -12,20 +12,20 @@ from .sources import Sources
 
 Data = dict[str, Any]
 # The query parameters of a request: "hours", "words", …
-Words = Mapping[str, str]
+QueryParameters = Mapping[str, str]
 
 HOUR_S, DAY_S = 3600.0, 86400.0
 # The states of members by the value of their metric.
 STATES = {-1: "unavailable", 0: "ok", 1: "starting", 2: "degraded", 3: "unknown", 4: "down"}
-ACKNOWLEDGED = timedelta(hours=12)
+SILENCE_DURATION = timedelta(hours=12)
 LONGEST_HOURS = 24.0 * 90
 POINTS = 240
 SHORTEST_STEP_S, SHORTEST_RANGE_S = 15.0, 60.0
 LOG_FIELDS = ("_time", "host", "unit", "program", "level", "_msg")
-MOST_LINES, MOST_CHANGES = 200, 50
+MAX_LOG_LINES, MAX_CHANGES = 200, 50
 
 
-def members(sources: Sources, _parameters: Words) -> Data:
+def members(sources: Sources, _parameters: QueryParameters) -> Data:
     """Return the state of every host and member, as `holdfast status` does."""
     by_member: dict[tuple[str, str], Data] = {}
     for labels, number in sources.samples("holdfast_member_state"):
@@ -47,7 +47,7 @@ def members(sources: Sources, _parameters: Words) -> Data:
     }
 
 
-def alerts(sources: Sources, _parameters: Words) -> list[Data]:
+def alerts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     """Return the active alerts: unacknowledged before acknowledged, then urgent ones first."""
     active = [
         {
@@ -65,12 +65,12 @@ def alerts(sources: Sources, _parameters: Words) -> list[Data]:
 
 
 def acknowledge(sources: Sources, labels: Mapping[str, str], user: str) -> None:
-    """Silence an alert for `ACKNOWLEDGED`, because ``user`` is working on it."""
+    """Silence an alert for `SILENCE_DURATION`, because ``user`` is working on it."""
     now = datetime.now(UTC)
-    sources.acknowledge(labels, user, now.isoformat(), (now + ACKNOWLEDGED).isoformat())
+    sources.acknowledge(labels, user, now.isoformat(), (now + SILENCE_DURATION).isoformat())
 
 
-def backups(sources: Sources, _parameters: Words) -> list[Data]:
+def backups(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     """Return when the newest backups were made, and when a restore test last proved one."""
     by_member: dict[tuple[str, str], Data] = {}
     for labels, timestamp in sources.samples('holdfast_member_fact{fact=~"newest_backup|proven"}'):
@@ -82,22 +82,22 @@ def backups(sources: Sources, _parameters: Words) -> list[Data]:
     ]
 
 
-def changes(sources: Sources, _parameters: Words) -> list[Data]:
+def changes(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     """Return the last week's events, newest first: leader changes, unreachable hosts and operators' commands."""
     end_s, step_s = time.time(), 300.0
     week = (end_s - 7 * DAY_S, end_s, step_s)
     roles = sources.curves("holdfast_member_role", *week)
     availability = sources.curves('avg_over_time(up{job="host"}[5m])', *week)
-    lines = sources.lines("_time:7d program:=holdfast", 500)
-    commands = ((moment(line["_time"]), line["_msg"]) for line in lines)
+    lines = sources.log_lines("_time:7d program:=holdfast", 500)
+    commands = ((parse_timestamp(line["_time"]), line["_msg"]) for line in lines)
     events = sorted(
         (*find_leader_changes(roles), *find_host_outages(availability, step_s), *deduplicate_actions(commands)),
         reverse=True,
     )
-    return [{"at": timestamp, "what": description} for timestamp, description in events[:MOST_CHANGES]]
+    return [{"at": timestamp, "what": description} for timestamp, description in events[:MAX_CHANGES]]
 
 
-def forecasts(sources: Sources, _parameters: Words) -> list[Data]:
+def forecasts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     """Return the resources that run out or expire within a year, the soonest first.
 
     Exhaustion is forecast from the last two weeks. An expiry has a fixed date, and only people can renew it.
@@ -118,7 +118,7 @@ def _expiries(sources: Sources) -> Iterator[Data]:
             yield {"what": labels["fact"].removeprefix("days until ").removesuffix(" ends"), "days": days}
 
 
-def charts(sources: Sources, parameters: Words) -> list[Data]:
+def charts(sources: Sources, parameters: QueryParameters) -> list[Data]:
     """Return all charts over the last hours: a curve for each host."""
     length_s = min(float(parameters.get("hours", "24")), LONGEST_HOURS) * HOUR_S
     end_s, step_s = time.time(), max(length_s / POINTS, SHORTEST_STEP_S)
@@ -138,26 +138,26 @@ def _request_charts(sources: Sources, length_s: float, step_s: float) -> Iterato
     for title, status_filter in (("Requests", ""), ("Requests that failed", " http.status:>=500")):
         query = f"_time:{length_s:.0f}s file:=http{status_filter} | stats by (_time:{step_s:.0f}s, host) count() n"
         curves: dict[str, list[tuple[float, float]]] = {}
-        for row in sources.lines(query, POINTS * 100):
-            curves.setdefault(row["host"], []).append((moment(row["_time"]), int(row["n"]) / step_s))
+        for row in sources.log_lines(query, POINTS * 100):
+            curves.setdefault(row["host"], []).append((parse_timestamp(row["_time"]), int(row["n"]) / step_s))
         yield {"title": title, "unit": "a second", "curves": sorted(curves.items())}
 
 
-def moment(text: str) -> float:
+def parse_timestamp(text: str) -> float:
     """Convert the time of a log line to Unix time."""
     return datetime.fromisoformat(text).timestamp()
 
 
-def logs(sources: Sources, parameters: Words) -> list[Data]:
+def logs(sources: Sources, parameters: QueryParameters) -> list[Data]:
     """Return the newest log lines, filtered by the parameters words, level (or worse), host and hours."""
     query = [f"_time:{float(parameters.get('hours', '24')):g}h", f"level:<={int(parameters.get('level', '7'))}"]
     query += [json.dumps(term, ensure_ascii=False) for term in parameters.get("words", "").split()]
     if host := parameters.get("host"):
         query.append(f"host:={json.dumps(host)}")
-    lines = sources.lines(" ".join(query), MOST_LINES)
+    lines = sources.log_lines(" ".join(query), MAX_LOG_LINES)
     return [{name: line.get(name, "") for name in LOG_FIELDS} for line in lines]
 
 
-ANSWERS: Mapping[str, Callable[[Sources, Words], object]] = {
+API_HANDLERS: Mapping[str, Callable[[Sources, QueryParameters], object]] = {
     f"/api/{handler.__name__}": handler for handler in (members, alerts, backups, changes, forecasts, charts, logs)
 }

@@ -13,7 +13,7 @@ class Login:
     def __init__(self, users: Mapping[str, str], key: str) -> None:
         self._users, self._key = users, key.encode()
 
-    def session(self, user: str, password: str, now_s: float | None = None) -> str:
+    def create_session(self, user: str, password: str, now_s: float | None = None) -> str:
         """Return a new session token, or "" if the user or password is wrong."""
         expected_password = self._users.get(user, "")
         if not expected_password or not hmac.compare_digest(expected_password.encode(), password.encode()):
@@ -21,7 +21,7 @@ class Login:
         end_s = int((now_s or time.time()) + SESSION_LIFETIME_S)
         return f"{user}.{end_s}.{self._sign(user, end_s)}"
 
-    def user(self, session: str, now_s: float | None = None) -> str:
+    def verify_session(self, session: str, now_s: float | None = None) -> str:
         """Return the user of a session token, or "" if the token is invalid or expired."""
         user, _, rest = session.partition(".")
         end, _, signature = rest.partition(".")

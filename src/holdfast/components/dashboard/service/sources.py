@@ -27,7 +27,7 @@ class Sources:
         self._tls = ssl.create_default_context(cafile=str(folder / "ca.crt"))
         self._tls.load_cert_chain(folder / "client.pem")
         # Servers that were unreachable last time are tried last.
-        self._silent: set[str] = set()
+        self._unreachable: set[str] = set()
 
     def samples(self, expression: str) -> list[tuple[dict[str, str], float]]:
         """Evaluate a PromQL expression now; return each series' labels and value. Raises SourceUnavailableError."""
@@ -56,7 +56,7 @@ class Sources:
         silence = {"matchers": matchers, "startsAt": begin, "endsAt": end, "createdBy": user, "comment": "seen"}
         self._alertmanager("POST", "silences", json.dumps(silence))
 
-    def lines(self, query: str, limit: int) -> list[dict[str, Any]]:
+    def log_lines(self, query: str, limit: int) -> list[dict[str, Any]]:
         """Return the newest log lines that match a LogsQL query, oldest first. Raises SourceUnavailableError."""
         logs = self.settings["logs"]
         if not logs:
@@ -64,27 +64,27 @@ class Sources:
         login = f"{logs['user']}:{self.settings['log_password']}"
         headers = {**FORM_HEADERS, "Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
         body = urlencode({"query": query, "limit": limit})
-        text = self._ask(logs["servers"], "POST", "/select/logsql/query", body, headers)
+        text = self._request(logs["servers"], "POST", "/select/logsql/query", body, headers)
         # Not splitlines(): log messages may contain other characters that it treats as line ends.
         return sorted(map(json.loads, filter(None, text.split("\n"))), key=lambda entry: str(entry["_time"]))
 
     def _metrics(self, endpoint: str, **params: object) -> list[Any]:
-        text = self._ask(self.settings["figures"], "POST", f"/api/v1/{endpoint}", urlencode(params), FORM_HEADERS)
+        text = self._request(self.settings["figures"], "POST", f"/api/v1/{endpoint}", urlencode(params), FORM_HEADERS)
         result: list[Any] = json.loads(text)["data"]["result"]
         return result
 
     def _alertmanager(self, method: str, path: str, body: str = "") -> Any:
         headers = {"Content-Type": "application/json"}
-        return json.loads(self._ask(self.settings["alerts"], method, f"/api/v2/{path}", body, headers))
+        return json.loads(self._request(self.settings["alerts"], method, f"/api/v2/{path}", body, headers))
 
-    def _ask(self, servers: Iterable[str], method: str, path: str, body: str, headers: Mapping[str, str]) -> str:
+    def _request(self, servers: Iterable[str], method: str, path: str, body: str, headers: Mapping[str, str]) -> str:
         reasons = []
-        for server in sorted(servers, key=self._silent.__contains__):
+        for server in sorted(servers, key=self._unreachable.__contains__):
             connection = HTTPSConnection(server, timeout=CONNECT_TIMEOUT_S, context=self._tls)
             try:
                 connection.connect()
                 connection.sock.settimeout(TIMEOUT_S)
-                self._silent.discard(server)
+                self._unreachable.discard(server)
                 connection.request(method, path, body or None, dict(headers))
                 response = connection.getresponse()
                 text = response.read().decode()
@@ -92,7 +92,7 @@ class Sources:
                     return text
                 reasons.append(f"{server}: {response.status} {text[:300]}")
             except (OSError, HTTPException) as error:
-                self._silent.add(server)
+                self._unreachable.add(server)
                 reasons.append(f"{server}: {error}")
             finally:
                 connection.close()

@@ -15,7 +15,7 @@ from socket import SHUT_RDWR, socket
 from typing import Any, ClassVar
 from urllib.parse import parse_qs, urlsplit
 
-from .answers import ANSWERS, acknowledge
+from .answers import API_HANDLERS, acknowledge
 from .login import Login
 from .sources import Sources, SourceUnavailableError
 
@@ -52,7 +52,7 @@ def _parse_form(text: str) -> dict[str, str]:
     return {name: values[0] for name, values in parse_qs(text).items()}
 
 
-class Server(ThreadingHTTPServer):
+class ConsoleServer(ThreadingHTTPServer):
     """Serves one of the sockets that systemd opened. ``tls`` is None for clients that connect through SSH."""
 
     daemon_threads = True
@@ -91,56 +91,56 @@ class ConsoleHandler(BaseHTTPRequestHandler):
 
     login: ClassVar[Login]
     sources: ClassVar[Sources]
-    asked_s: ClassVar[float] = time.monotonic()
+    last_request_s: ClassVar[float] = time.monotonic()
     protocol_version = "HTTP/1.1"
     server_version, sys_version = "holdfast", ""
     timeout = 20.0
 
     def do_GET(self) -> None:
         """Serve the page, its files and its data to logged-in users, and the login form to others."""
-        ConsoleHandler.asked_s = time.monotonic()
+        ConsoleHandler.last_request_s = time.monotonic()
         url, user = urlsplit(self.path), self._user()
         if url.path == "/page.css":
-            self._file(*STATIC[url.path])
+            self._send_file(*STATIC[url.path])
         elif url.path == "/runbook":
             # The runbook reveals nothing about this cluster, so an alert's link works without a password.
-            self._end(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
+            self._send(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
         elif not user and url.path == "/":
-            self._login_form(wrong=url.query == WRONG_PASSWORD_QUERY)
+            self._send_login_form(wrong=url.query == WRONG_PASSWORD_QUERY)
         elif not user:
-            self._end(HTTPStatus.UNAUTHORIZED)
+            self._send(HTTPStatus.UNAUTHORIZED)
         elif url.path == "/":
-            self._file(HERE / "index.html", "text/html")
+            self._send_file(HERE / "index.html", "text/html")
         elif url.path in STATIC:
-            self._file(*STATIC[url.path])
-        elif url.path in ANSWERS:
-            self._answer(lambda: ANSWERS[url.path](self.sources, _parse_form(url.query)))
+            self._send_file(*STATIC[url.path])
+        elif url.path in API_HANDLERS:
+            self._send_json(lambda: API_HANDLERS[url.path](self.sources, _parse_form(url.query)))
         else:
-            self._end(HTTPStatus.NOT_FOUND)
+            self._send(HTTPStatus.NOT_FOUND)
 
     def do_POST(self) -> None:
         """Log in or out, or acknowledge an alert."""
-        ConsoleHandler.asked_s = time.monotonic()
+        ConsoleHandler.last_request_s = time.monotonic()
         size = self.headers.get("Content-Length", "")
         if not CONTENT_LENGTH_PATTERN.fullmatch(size):
             self.close_connection = True
-            self._end(HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
+            self._send(HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
             return
         body = self.rfile.read(int(size)).decode(errors="replace")
         if self.path == "/login":
             form = _parse_form(body)
-            session = self.login.session(form.get("user", ""), form.get("password", ""))
+            session = self.login.create_session(form.get("user", ""), form.get("password", ""))
             if not session:
                 time.sleep(WRONG_PASSWORD_DELAY_S)
-            self._to_page(session, "" if session else f"?{WRONG_PASSWORD_QUERY}")
+            self._redirect_to_page(session, "" if session else f"?{WRONG_PASSWORD_QUERY}")
         elif self.path == "/logout":
-            self._to_page("", "")
+            self._redirect_to_page("", "")
         elif not (user := self._user()):
-            self._end(HTTPStatus.UNAUTHORIZED)
+            self._send(HTTPStatus.UNAUTHORIZED)
         elif self.path == "/api/acknowledge" and self.headers.get_content_type() == "application/json":
-            self._answer(lambda: acknowledge(self.sources, json.loads(body), user))
+            self._send_json(lambda: acknowledge(self.sources, json.loads(body), user))
         else:
-            self._end(HTTPStatus.NOT_FOUND)
+            self._send(HTTPStatus.NOT_FOUND)
 
     def log_message(self, *_args: object) -> None:
         """Log no requests, for the users' privacy."""
@@ -150,30 +150,30 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             cookies = SimpleCookie(self.headers.get("Cookie", ""))
         except CookieError:
             return ""
-        return self.login.user(cookies[COOKIE].value) if COOKIE in cookies else ""
+        return self.login.verify_session(cookies[COOKIE].value) if COOKIE in cookies else ""
 
-    def _to_page(self, session: str, query: str) -> None:
+    def _redirect_to_page(self, session: str, query: str) -> None:
         secure = "; Secure" if isinstance(self.connection, ssl.SSLSocket) else ""
         cookie = f"{COOKIE}={session}; Path=/; HttpOnly; SameSite=Strict{secure}"
-        self._end(HTTPStatus.SEE_OTHER, headers={"Location": f"/{query}", "Set-Cookie": cookie})
+        self._send(HTTPStatus.SEE_OTHER, headers={"Location": f"/{query}", "Set-Cookie": cookie})
 
-    def _login_form(self, wrong: bool) -> None:
+    def _send_login_form(self, wrong: bool) -> None:
         text = (HERE / "login.html").read_bytes()
-        self._end(HTTPStatus.OK, text.replace(b" hidden>", b">") if wrong else text, {"Content-Type": "text/html"})
+        self._send(HTTPStatus.OK, text.replace(b" hidden>", b">") if wrong else text, {"Content-Type": "text/html"})
 
-    def _file(self, path: Path, content_type: str) -> None:
-        self._end(HTTPStatus.OK, path.read_bytes(), {"Content-Type": f"{content_type}; charset=utf-8"})
+    def _send_file(self, path: Path, content_type: str) -> None:
+        self._send(HTTPStatus.OK, path.read_bytes(), {"Content-Type": f"{content_type}; charset=utf-8"})
 
-    def _answer(self, get_payload: Callable[[], object]) -> None:
+    def _send_json(self, get_payload: Callable[[], object]) -> None:
         try:
             status, payload = HTTPStatus.OK, get_payload()
         except SourceUnavailableError as error:
             status, payload = HTTPStatus.BAD_GATEWAY, {"error": str(error)}
         except (ValueError, KeyError) as error:
             status, payload = HTTPStatus.BAD_REQUEST, {"error": repr(error)}
-        self._end(status, json.dumps(payload).encode(), {"Content-Type": "application/json"})
+        self._send(status, json.dumps(payload).encode(), {"Content-Type": "application/json"})
 
-    def _end(self, status: HTTPStatus, body: bytes = b"", headers: Mapping[str, str] = HEADERS) -> None:
+    def _send(self, status: HTTPStatus, body: bytes = b"", headers: Mapping[str, str] = HEADERS) -> None:
         self.send_response(status)
         for name, text in {**HEADERS, **headers, "Content-Length": str(len(body))}.items():
             self.send_header(name, text)

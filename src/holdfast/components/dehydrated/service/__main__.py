@@ -5,28 +5,28 @@ import sys
 from pathlib import Path
 
 from holdfast.host import files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from . import dns01, exchange, renewal, store
-from .settings import Settings
+from .settings import AcmeSettings
 
 
-def _renew(settings: Settings) -> None:
+def _renew(settings: AcmeSettings) -> None:
     """Run a renewal. A failure does not harm the host, so it is only recorded for `holdfast status`."""
     try:
         reason = renewal.renew(settings)
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         reason = str(error)
     if reason:
-        files.replace(settings.failure, reason + "\n")
+        files.replace(settings.failure_file, reason + "\n")
         print(reason)
     else:
-        files.remove(settings.failure)
+        files.remove(settings.failure_file)
 
 
 def main(settings_file: str, verb: str, *args: str) -> None:
     """Run the subcommand ``verb``. Raises Failed."""
-    settings = records.read(Settings, Path(settings_file))
+    settings = records.read(AcmeSettings, Path(settings_file))
     match verb:
         case "begin":
             # Before the edge starts, so that a new host never shows visitors the cluster's own certificate.
@@ -43,5 +43,5 @@ def main(settings_file: str, verb: str, *args: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except Failed as failure:
+    except HostError as failure:
         sys.exit(str(failure))

@@ -6,17 +6,17 @@ from pathlib import Path
 from zlib import crc32
 
 from holdfast.host import commands, files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .certificates import DUE_FRACTION, Bundle, parse_bundle
-from .settings import Settings
+from .settings import AcmeSettings
 
 # With DNS-01 this includes the wait for all name servers.
 ORDER_TIMEOUT_S = 900.0
 TIMEOUT_S = 120.0
 
 
-def read_last_ordered(settings: Settings) -> Bundle | None:
+def read_last_ordered(settings: AcmeSettings) -> Bundle | None:
     """Return the bundle that this host last ordered from the configured authority, or None."""
     folder = _certificate_folder(settings)
     try:
@@ -26,7 +26,7 @@ def read_last_ordered(settings: Settings) -> Bundle | None:
     return Bundle(settings.authority, chain, key, settings.generation)
 
 
-def order(settings: Settings, names: tuple[str, ...]) -> None:
+def order(settings: AcmeSettings, names: tuple[str, ...]) -> None:
     """Order a certificate, which `read_last_ordered` then returns. Raises Failed with the authority's reason."""
     _refuse_repeat(settings, names)
     _remove_damaged_files(settings)
@@ -36,7 +36,7 @@ def order(settings: Settings, names: tuple[str, ...]) -> None:
     files.flush(settings.state)
 
 
-def _refuse_repeat(settings: Settings, names: tuple[str, ...]) -> None:
+def _refuse_repeat(settings: AcmeSettings, names: tuple[str, ...]) -> None:
     """Raise Failed if the same names were ordered recently.
 
     If the clock is far ahead, every certificate looks old, and the weekly rate limit would be used up in hours.
@@ -45,10 +45,10 @@ def _refuse_repeat(settings: Settings, names: tuple[str, ...]) -> None:
     if bundle and (issued := parse_bundle(bundle)) and issued.names == set(names):
         age_s = time.time() - (_certificate_folder(settings) / "fullchain.pem").stat().st_mtime
         if 0 <= age_s < (issued.end - issued.begin) * DUE_FRACTION:
-            raise Failed(f"the same certificate was ordered {age_s / 3600:.0f} hours ago: is the clock right?")
+            raise HostError(f"the same certificate was ordered {age_s / 3600:.0f} hours ago: is the clock right?")
 
 
-def _remove_damaged_files(settings: Settings) -> None:
+def _remove_damaged_files(settings: AcmeSettings) -> None:
     """Remove account keys and certificates that a power cut left half written. Both can be obtained again."""
     for key in settings.state.glob("accounts/*/account_key.pem"):
         result = commands.run(("openssl", "pkey", "-noout", "-in", key), TIMEOUT_S)
@@ -58,12 +58,12 @@ def _remove_damaged_files(settings: Settings) -> None:
         files.remove(_certificate_folder(settings))
 
 
-def _run_dehydrated(settings: Settings, timeout_s: float, *args: str) -> None:
+def _run_dehydrated(settings: AcmeSettings, timeout_s: float, *args: str) -> None:
     # dehydrated's own lock would survive a power cut.
     argv = ("dehydrated", "--config", str(settings.config), "--no-lock", *args)
     result = commands.run(argv, timeout_s, process_group=0)
     if not result.ok:
-        raise Failed(extract_failure_reason(result))
+        raise HostError(extract_failure_reason(result))
 
 
 def extract_failure_reason(result: commands.Result) -> str:
@@ -72,7 +72,7 @@ def extract_failure_reason(result: commands.Result) -> str:
     return "; ".join(dict.fromkeys(details)).replace("\\", "") or result.failure
 
 
-def _certificate_folder(settings: Settings) -> Path:
+def _certificate_folder(settings: AcmeSettings) -> Path:
     """Return a folder per authority and generation, so that no test or stolen certificate counts as current."""
     suffix = f"-{crc32(settings.authority.encode()):08x}" if settings.authority else ""
     suffix += f"-{settings.generation}" if settings.generation else ""

@@ -34,11 +34,11 @@ class IssuedCertificate:
     begin: float
     end: float
 
-    def left(self, now: float) -> float:
+    def remaining_fraction(self, now: float) -> float:
         """Return the remaining fraction of the lifetime, which is negative after expiry."""
         return (self.end - now) / max(self.end - self.begin, 1)
 
-    def covered(self, domains: Iterable[str]) -> tuple[str, ...]:
+    def covered_domains(self, domains: Iterable[str]) -> tuple[str, ...]:
         """Return those of ``domains`` that the certificate is valid for."""
         return tuple(name for name in domains if covers(self.names, name))
 
@@ -57,7 +57,7 @@ def parse_bundle(bundle: Bundle) -> IssuedCertificate | None:
 def _run_openssl(pem: str, *args: str) -> str:
     result = commands.run(("openssl", *args), TIMEOUT_S, feed=pem)
     # A timeout raises: it must not look like a missing certificate and cause an order.
-    return result.checked() if result.ok or result.timed_out else ""
+    return result.stdout_or_raise() if result.ok or result.timed_out else ""
 
 
 def choose_best_certificate(
@@ -76,11 +76,13 @@ def choose_best_certificate(
     def rank(issued: IssuedCertificate) -> tuple[bool, bool, int, float, str]:
         return (
             issued.bundle.generation == generation,
-            issued.left(now) > URGENT_FRACTION,
-            len(issued.covered(domains)),
+            issued.remaining_fraction(now) > URGENT_FRACTION,
+            len(issued.covered_domains(domains)),
             issued.begin,
             issued.bundle.chain,
         )
 
-    usable = (issued for issued in candidates if issued.bundle.authority == authority and issued.covered(domains))
+    usable = (
+        issued for issued in candidates if issued.bundle.authority == authority and issued.covered_domains(domains)
+    )
     return max(usable, key=rank, default=None)

@@ -7,15 +7,15 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
-from holdfast.host.hooks import last_words
+from holdfast.host.errors import HostError
+from holdfast.host.hooks import masked_last_line
 from holdfast.host.waiting import holds_within
 
-from .settings import Dns
+from .settings import DnsSettings
 
 Action = Literal["add", "remove"]
 TIMEOUT_S = 120.0
-PROPAGATION_TIMEOUT_S, LOOK_S = 300.0, 3.0
+PROPAGATION_TIMEOUT_S, POLL_S = 300.0, 3.0
 TTL_S = 30
 MAX_CNAMES = 8
 # No zone uses this label, so only a wildcard matches it.
@@ -38,7 +38,7 @@ def parse_challenge_records(args: Sequence[str]) -> tuple[Record, ...]:
     return tuple(Record(f"_acme-challenge.{domain.removeprefix('*.')}", value) for domain, value in pairs)
 
 
-def hook(dns: Dns, event: str, args: Sequence[str]) -> None:
+def hook(dns: DnsSettings, event: str, args: Sequence[str]) -> None:
     """Handle one of dehydrated's hook events; most are ignored. Raises Failed."""
     if event == "deploy_challenge":
         records = [follow_cnames(dns, record) for record in parse_challenge_records(args)]
@@ -46,13 +46,13 @@ def hook(dns: Dns, event: str, args: Sequence[str]) -> None:
             _change_record(dns, "add", record)
         name_servers = {record: _find_name_servers(dns, record.name) for record in records}
         # Continue after a timeout too: the authority may reach name servers that this host cannot.
-        holds_within(lambda: all(_is_served(*item) for item in name_servers.items()), PROPAGATION_TIMEOUT_S, LOOK_S)
+        holds_within(lambda: all(_is_served(*item) for item in name_servers.items()), PROPAGATION_TIMEOUT_S, POLL_S)
     elif event == "clean_challenge":
         for record in parse_challenge_records(args):
             _change_record(dns, "remove", follow_cnames(dns, record))
 
 
-def follow_cnames(dns: Dns, record: Record) -> Record:
+def follow_cnames(dns: DnsSettings, record: Record) -> Record:
     """Return the record moved to the end of its CNAME chain, where the authority will look. Raises Failed."""
     name = record.name
     for _ in range(MAX_CNAMES):
@@ -61,10 +61,10 @@ def follow_cnames(dns: Dns, record: Record) -> Record:
         if not target or target == _resolve_cname(dns, f"{UNUSED_LABEL}.{name.partition('.')[2]}"):
             return replace(record, name=name)
         name = target
-    raise Failed(f"acme_dns found too many CNAMEs at {record.name}: check for a loop")
+    raise HostError(f"acme_dns found too many CNAMEs at {record.name}: check for a loop")
 
 
-def _resolve_cname(dns: Dns, name: str) -> str:
+def _resolve_cname(dns: DnsSettings, name: str) -> str:
     """Return a name's CNAME target, or "". Falls back to the resolver: the server may have only the target zone."""
     targets = (_dig((dns.server,), name, "CNAME") if dns.server else None) or _dig((), name, "CNAME")
     return targets[0].lower().removesuffix(".") if targets and _NAME.fullmatch(targets[0]) else ""
@@ -76,7 +76,7 @@ def format_nsupdate_input(server: str, action: Action, record: Record) -> str:
     return f'server {server}\nupdate {change} TXT "{record.value}"\nsend\n'
 
 
-def _change_record(dns: Dns, action: Action, record: Record) -> None:
+def _change_record(dns: DnsSettings, action: Action, record: Record) -> None:
     if dns.server:
         result = commands.run(
             ("nsupdate", "-v", "-k", dns.key), TIMEOUT_S, feed=format_nsupdate_input(dns.server, action, record)
@@ -90,11 +90,13 @@ def _change_record(dns: Dns, action: Action, record: Record) -> None:
         }
         result = commands.run(("sh", "-ec", dns.command), TIMEOUT_S, env=environment)
     if not result.ok:
-        reason = last_words(result.stderr or result.stdout, dns.key.read_text()) or f"exit code {result.exit_code}"
-        raise Failed(f"acme_dns could not {action} {record.name}: {reason}")
+        reason = (
+            masked_last_line(result.stderr or result.stdout, dns.key.read_text()) or f"exit code {result.exit_code}"
+        )
+        raise HostError(f"acme_dns could not {action} {record.name}: {reason}")
 
 
-def _find_name_servers(dns: Dns, name: str) -> tuple[str, ...]:
+def _find_name_servers(dns: DnsSettings, name: str) -> tuple[str, ...]:
     """Return the name servers of a name's zone. Polling a resolver instead would make it cache a negative answer."""
     primary, labels = (dns.server,) if dns.server else (), name.split(".")
     for zone in (".".join(labels[first:]) for first in range(len(labels) - 1)):

@@ -12,7 +12,7 @@ from holdfast.host import locks, peers
 
 from . import store
 from .certificates import Bundle, IssuedCertificate
-from .settings import Settings
+from .settings import AcmeSettings
 
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 # A concurrent reply that checks the flag also holds the lock for a moment.
@@ -31,14 +31,17 @@ class Message:
 class Survey:
     """The best certificate of all hosts, the peers whose flag is raised, and the unreachable peers."""
 
-    held: IssuedCertificate | None
+    certificate: IssuedCertificate | None
     ordering: frozenset[str]
-    silent: frozenset[str]
+    unreachable: frozenset[str]
 
 
-def survey_peers(settings: Settings) -> Survey:
+def survey_peers(settings: AcmeSettings) -> Survey:
     """Offer this host's certificate to all peers, and adopt the best of theirs. Raises Failed."""
-    local_message, context = _make_message(store.find_best_certificate(settings)), peers.credentials(settings.tls)
+    local_message, context = (
+        _make_message(store.find_best_certificate(settings)),
+        peers.client_tls_context(settings.tls),
+    )
 
     def ask(host: str) -> Message:
         address = settings.peers[host]
@@ -46,19 +49,19 @@ def survey_peers(settings: Settings) -> Survey:
             peers.send(link, local_message)
             return next(peers.receive(Message, link, ANSWER_TIMEOUT_S))
 
-    answers, unreachable = peers.ask_all(settings.peers, ask)
+    answers, unreachable = peers.query_peers(settings.peers, ask)
     certificate = store.adopt(settings, [answer.bundle for answer in answers.values()])
     return Survey(
         certificate, frozenset(host for host, answer in answers.items() if answer.is_ordering), frozenset(unreachable)
     )
 
 
-def serve(settings: Settings, connection: socket.socket) -> None:
+def serve(settings: AcmeSettings, connection: socket.socket) -> None:
     """Answer one connection, if it comes from an edge host. Raises Failed."""
-    peers.Server(settings.tls, partial(_reply, settings), CONNECT_TIMEOUT_S).answer(connection)
+    peers.TlsServer(settings.tls, partial(_reply, settings), CONNECT_TIMEOUT_S).serve_connection(connection)
 
 
-def _reply(settings: Settings, link: ssl.SSLSocket) -> None:
+def _reply(settings: AcmeSettings, link: ssl.SSLSocket) -> None:
     offered = next(peers.receive(Message, link, CONNECT_TIMEOUT_S))
     # Check the flag first: once it is down, the certificate that was ordered under it is on disk.
     is_ordering = _is_ordering(settings)
@@ -68,11 +71,11 @@ def _reply(settings: Settings, link: ssl.SSLSocket) -> None:
         store.adopt(settings, [offered.bundle])
 
 
-def _is_ordering(settings: Settings) -> bool:
+def _is_ordering(settings: AcmeSettings) -> bool:
     try:
-        with locks.locked(settings.flag, FLAG_CHECK_TIMEOUT_S):
+        with locks.hold_lock(settings.ordering_lock, FLAG_CHECK_TIMEOUT_S):
             return False
-    except locks.Busy:
+    except locks.LockBusyError:
         return True
 
 

@@ -14,16 +14,16 @@ Names = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class NameSelection:
-    """The names that stay in the certificate (``kept``), those to add, and those that do not resolve."""
+    """The names that stay in the certificate (``retained``), those to add, and those that do not resolve."""
 
-    kept: Names
+    retained: Names
     new: Names
-    unknown: Names
+    unresolved: Names
 
     def orders(self, is_due: bool) -> tuple[Names, ...]:
         """Return the orders to try until one succeeds. A new name that points elsewhere must not block a renewal."""
-        full_order = (self.kept + self.new,) if self.new else ()
-        renewal = (self.kept,) if is_due and self.kept else ()
+        full_order = (self.retained + self.new,) if self.new else ()
+        renewal = (self.retained,) if is_due and self.retained else ()
         return tuple(map(_drop_redundant_names, full_order + renewal))
 
 
@@ -33,16 +33,16 @@ def _drop_redundant_names(names: Names) -> Names:
 
 
 def classify_names(
-    domains: Iterable[str], covered: Collection[str], lasts: bool, resolves: Callable[[str], bool | None]
+    domains: Iterable[str], covered: Collection[str], has_time: bool, resolves: Callable[[str], bool | None]
 ) -> NameSelection:
     """Classify the domains as kept, new or unknown. ``resolves`` returns None if DNS does not answer.
 
-    A name that no longer exists makes the authority refuse the whole order. It is dropped once ``lasts`` is false,
+    A name that no longer exists makes the authority refuse the whole order. It is dropped once ``has_time`` is false,
     that is, when the certificate must be replaced urgently.
     """
     retained, new, unknown = list[str](), list[str](), list[str]()
     for name in domains:
-        if name in covered and (lasts or resolves(name) is not False):
+        if name in covered and (has_time or resolves(name) is not False):
             retained.append(name)
         elif resolves(name):
             new.append(name)

@@ -9,14 +9,14 @@ from collections.abc import Callable
 from enum import Enum, auto
 
 from holdfast.host import locks
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import polls
 
 from . import authority, exchange
 from .certificates import DUE_FRACTION, URGENT_FRACTION
 from .exchange import Survey
 from .names import Names, NameSelection, classify_names, exists_in_dns
-from .settings import Settings
+from .settings import AcmeSettings
 
 # An unreachable host may have the certificate, and only be booting or in the middle of an apply.
 SILENCE_S = 60.0
@@ -36,30 +36,30 @@ def decide_turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
     """Return the host's next action. Of two hosts that see each other's flag, the first by name keeps its flag up."""
     if any(other < host for other in peer_survey.ordering):
         return Turn.GIVE_WAY
-    return Turn.WAIT if peer_survey.ordering or (peer_survey.silent and waited_s < SILENCE_S) else Turn.ORDER
+    return Turn.WAIT if peer_survey.ordering or (peer_survey.unreachable and waited_s < SILENCE_S) else Turn.ORDER
 
 
 def is_due(peer_survey: Survey, host_count: int, now: float) -> bool:
     """Return whether to renew. A host that reaches less than half of the hosts waits until renewal is urgent."""
-    if not peer_survey.held:
+    if not peer_survey.certificate:
         return True
-    is_in_minority = 2 * len(peer_survey.silent) > host_count
-    return peer_survey.held.left(now) <= (URGENT_FRACTION if is_in_minority else DUE_FRACTION)
+    is_in_minority = 2 * len(peer_survey.unreachable) > host_count
+    return peer_survey.certificate.remaining_fraction(now) <= (URGENT_FRACTION if is_in_minority else DUE_FRACTION)
 
 
-def renew(settings: Settings) -> str:
+def renew(settings: AcmeSettings) -> str:
     """Renew the certificate if needed. Returns a message about names that it still lacks, or "". Raises Failed."""
     selection, orders = _plan_orders(settings, exchange.survey_peers(settings))
     if not orders:
         return _describe_missing_names(selection)
     for _ in polls(TURN_TIMEOUT_S, RETRY_S):
-        with locks.locked(settings.flag, TURN_TIMEOUT_S):
+        with locks.hold_lock(settings.ordering_lock, TURN_TIMEOUT_S):
             if (shortfall := _take_turn(settings)) is not None:
                 return shortfall
-    raise TimedOut(f"other edge hosts have been ordering for {TURN_TIMEOUT_S:g} s")
+    raise TimedOutError(f"other edge hosts have been ordering for {TURN_TIMEOUT_S:g} s")
 
 
-def _take_turn(settings: Settings) -> str | None:
+def _take_turn(settings: AcmeSettings) -> str | None:
     """Order, unless another host has done so meanwhile. Returns None if this host must give way."""
     for waited_s in polls(TURN_TIMEOUT_S, LOOK_S):
         peer_survey = exchange.survey_peers(settings)
@@ -80,23 +80,23 @@ def _take_turn(settings: Settings) -> str | None:
     return None
 
 
-def _plan_orders(settings: Settings, peer_survey: Survey) -> tuple[NameSelection, tuple[Names, ...]]:
-    now, certificate = time.time(), peer_survey.held
+def _plan_orders(settings: AcmeSettings, peer_survey: Survey) -> tuple[NameSelection, tuple[Names, ...]]:
+    now, certificate = time.time(), peer_survey.certificate
     # An intruder may have planted a certificate of another generation, or have its key. Serve it only until renewal.
     is_distrusted = certificate is not None and certificate.bundle.generation != settings.generation
     # With DNS-01 a name does not have to resolve yet.
     exists: Callable[[str], bool | None] = (lambda _: True) if settings.dns else exists_in_dns
-    covered = certificate.covered(settings.names) if certificate else ()
-    has_time = certificate is not None and certificate.left(now) > URGENT_FRACTION
+    covered = certificate.covered_domains(settings.names) if certificate else ()
+    has_time = certificate is not None and certificate.remaining_fraction(now) > URGENT_FRACTION
     selection = classify_names(settings.names, covered, has_time and not is_distrusted, exists)
     return selection, selection.orders(is_distrusted or is_due(peer_survey, len(settings.peers) + 1, now))
 
 
-def _order_with_fallback(settings: Settings, orders: tuple[Names, ...]) -> str:
+def _order_with_fallback(settings: AcmeSettings, orders: tuple[Names, ...]) -> str:
     """Try the first order, then the second. Returns why the first was refused, or "". Raises Failed."""
     try:
         authority.order(settings, orders[0])
-    except Failed as error:
+    except HostError as error:
         if not orders[1:]:
             raise
         authority.order(settings, orders[1])
@@ -105,7 +105,7 @@ def _order_with_fallback(settings: Settings, orders: tuple[Names, ...]) -> str:
 
 
 def _describe_missing_names(selection: NameSelection) -> str:
-    unknown = ", ".join(selection.unknown)
-    if not selection.kept + selection.new:
+    unknown = ", ".join(selection.unresolved)
+    if not selection.retained + selection.new:
         return f"none of the domains resolves: {unknown}"
     return f"cannot resolve {unknown}: the certificate covers the other domains" if unknown else ""

@@ -5,7 +5,7 @@ from pathlib import Path
 
 
 @dataclass(frozen=True, slots=True)
-class Dns:
+class DnsSettings:
     """How to set a TXT record: by dynamic updates to ``server``, or by ``command``. Both use the file ``key``."""
 
     server: str
@@ -14,7 +14,7 @@ class Dns:
 
 
 @dataclass(frozen=True, slots=True)
-class Edge:
+class EdgeSettings:
     """The edge's unit, the certificate and key that it reads, and the pair from the cluster's own CA."""
 
     unit: str
@@ -25,7 +25,7 @@ class Edge:
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class AcmeSettings:
     """The settings of one edge host.
 
     ``peers``: the address of every other edge host, at both sites. ``tls``: the folder with the credentials for them.
@@ -41,16 +41,16 @@ class Settings:
     authority: str
     config: Path
     state: Path
-    edge: Edge
-    dns: Dns | None
+    edge: EdgeSettings
+    dns: DnsSettings | None
     generation: str = ""
 
     @property
-    def failure(self) -> Path:
+    def failure_file(self) -> Path:
         """The file that records why the last renewal failed or left out names."""
         return self.state / "failure"
 
     @property
-    def flag(self) -> Path:
+    def ordering_lock(self) -> Path:
         """The lock that is held while this host orders a certificate or waits for its turn."""
         return self.state / "ordering.lock"

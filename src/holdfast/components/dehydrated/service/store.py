@@ -8,12 +8,12 @@ from holdfast.host import commands, files, locks, records
 
 from . import authority
 from .certificates import Bundle, IssuedCertificate, choose_best_certificate, parse_bundle
-from .settings import Edge, Settings
+from .settings import AcmeSettings, EdgeSettings
 
 LOCK, TIMEOUT_S = "store.lock", 120.0
 
 
-def find_best_certificate(settings: Settings, offered: Iterable[Bundle | None] = ()) -> IssuedCertificate | None:
+def find_best_certificate(settings: AcmeSettings, offered: Iterable[Bundle | None] = ()) -> IssuedCertificate | None:
     """Return the best of this host's certificates and the ``offered`` ones. Raises Failed.
 
     The last ordered certificate counts even if the power failed before it was installed.
@@ -23,31 +23,31 @@ def find_best_certificate(settings: Settings, offered: Iterable[Bundle | None] =
     return choose_best_certificate(intact, settings.authority, settings.names, time.time(), settings.generation)
 
 
-def adopt(settings: Settings, offered: Iterable[Bundle | None] = ()) -> IssuedCertificate | None:
+def adopt(settings: AcmeSettings, offered: Iterable[Bundle | None] = ()) -> IssuedCertificate | None:
     """Install the best available certificate for the edge, and return it. Raises Failed."""
-    with locks.locked(settings.state / LOCK, TIMEOUT_S):
+    with locks.hold_lock(settings.state / LOCK, TIMEOUT_S):
         certificate = find_best_certificate(settings, offered)
         if certificate and (
             certificate.bundle != _read_installed(settings) or not _combined_pem(settings.edge).exists()
         ):
             _install(settings.edge, certificate.bundle)
             records.write(_state_file(settings), certificate.bundle, mode=0o600)
-            if certificate.covered(settings.names) == settings.names:
-                files.remove(settings.failure)
+            if certificate.covered_domains(settings.names) == settings.names:
+                files.remove(settings.failure_file)
             print(f"a new public certificate is in use, for {', '.join(sorted(certificate.names))}")
         return certificate
 
 
-def link_internal_certificate(settings: Settings) -> None:
+def link_internal_certificate(settings: AcmeSettings) -> None:
     """Serve the certificate from the cluster's own CA until there is a public one."""
     edge = settings.edge
-    with locks.locked(settings.state / LOCK, TIMEOUT_S):
+    with locks.hold_lock(settings.state / LOCK, TIMEOUT_S):
         for path, internal_path in ((edge.key, edge.own_key), (edge.certificate, edge.own_certificate)):
             if not path.exists():
                 files.link(path, str(internal_path))
 
 
-def _install(edge: Edge, bundle: Bundle) -> None:
+def _install(edge: EdgeSettings, bundle: Bundle) -> None:
     """Install a bundle. Key and certificate link to one file, so a power cut cannot leave a mismatched pair."""
     combined, paths = _combined_pem(edge), (edge.key, edge.certificate)
     if not combined.exists() and all(path.exists() for path in paths):
@@ -55,16 +55,16 @@ def _install(edge: Edge, bundle: Bundle) -> None:
     for path in paths:
         files.link(path, combined.name)
     files.replace(combined, f"{bundle.key}\n{bundle.chain}", mode=0o600)
-    commands.systemctl("try-reload-or-restart", edge.unit).checked()
+    commands.systemctl("try-reload-or-restart", edge.unit).stdout_or_raise()
 
 
-def _combined_pem(edge: Edge) -> Path:
+def _combined_pem(edge: EdgeSettings) -> Path:
     return edge.certificate.with_suffix(".pem")
 
 
-def _state_file(settings: Settings) -> Path:
+def _state_file(settings: AcmeSettings) -> Path:
     return settings.state / "installed.json"
 
 
-def _read_installed(settings: Settings) -> Bundle | None:
+def _read_installed(settings: AcmeSettings) -> Bundle | None:
     return records.read_or(Bundle, _state_file(settings), None)

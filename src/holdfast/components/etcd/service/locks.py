@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from holdfast.host import peers, records
-from holdfast.host.dcs import Data, DcsError, Gateway, decoded, encoded
+from holdfast.host.dcs import DcsError, DcsGateway, JsonObject, decode_base64, encode_base64
 from holdfast.host.notify import notify
 
 TIMEOUT_S = 2.0
@@ -59,56 +59,56 @@ class Request(NamedTuple):
     text: str = ""
 
 
-class Refused(Exception):
+class RefusedError(Exception):
     """The request is not allowed. The message has the reason."""
 
 
 class Lock(NamedTuple):
     """One lock and its notes. All methods raise DcsError."""
 
-    etcd: Gateway
+    etcd: DcsGateway
     prefix: str
 
     def take(self, host: str, lease_s: int) -> str:
         """Take the lock for a host. Returns the lease ID, or "" if the lock is already held."""
         lease, key = str(self.etcd.post("/lease/grant", {"TTL": lease_s})["ID"]), self._key(HOLDER_KEY)
         is_free = {"key": key, "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
-        put_request = {"request_put": {"key": key, "value": encoded(host), "lease": lease}}
+        put_request = {"request_put": {"key": key, "value": encode_base64(host), "lease": lease}}
         # A lease that lost the race has no key and simply expires.
         response = self.etcd.post("/kv/txn", {"compare": [is_free], "success": [put_request]})
         return lease if response.get("succeeded") else ""
 
     def renew(self, lease: str) -> bool:
         """Renew the lock's lease. Returns False if the lease has expired or does not belong to this lock."""
-        if not self._has(lease):
+        if not self._owns_lease(lease):
             return False
         return int(self.etcd.post("/lease/keepalive", {"ID": lease})["result"].get("TTL", 0)) > 0
 
     def release(self, lease: str) -> None:
         """Revoke a lease, if it belongs to this lock."""
-        if self._has(lease):
+        if self._owns_lease(lease):
             self.etcd.post("/lease/revoke", {"ID": lease})
 
     def read(self, name: str) -> str:
         """Return the value of a note or of the holder key, or "" if it does not exist."""
         entries = self.etcd.post("/kv/range", {"key": self._key(name)}).get("kvs", [])
-        return decoded(entries[0].get("value", "")) if entries else ""
+        return decode_base64(entries[0].get("value", "")) if entries else ""
 
     def write(self, name: str, text: str) -> None:
         """Write a note. Raises Refused when there are too many."""
         # "0" is the character after "/", so this range covers the whole prefix.
-        key_range = {"key": self._key(""), "range_end": encoded(f"{self.prefix}0")}
+        key_range = {"key": self._key(""), "range_end": encode_base64(f"{self.prefix}0")}
         response = self.etcd.post("/kv/range", key_range | {"count_only": True, "serializable": True})
         if int(response.get("count", 0)) >= NOTES_MAX:
-            raise Refused(f"{self.prefix}/ has {NOTES_MAX} keys: remove some with etcdctl del")
-        self.etcd.post("/kv/put", {"key": self._key(name), "value": encoded(text)})
+            raise RefusedError(f"{self.prefix}/ has {NOTES_MAX} keys: remove some with etcdctl del")
+        self.etcd.post("/kv/put", {"key": self._key(name), "value": encode_base64(text)})
 
-    def _has(self, lease: str) -> bool:
+    def _owns_lease(self, lease: str) -> bool:
         """Return whether a lease is this lock's. IDs are sequential, so a client could guess a database leader's."""
         return self.etcd.post("/lease/timetolive", {"ID": lease, "keys": True}).get("keys") == [self._key(HOLDER_KEY)]
 
     def _key(self, name: str) -> str:
-        return encoded(f"{self.prefix}/{name}")
+        return encode_base64(f"{self.prefix}/{name}")
 
 
 class RateLimit:
@@ -127,7 +127,7 @@ class RateLimit:
         with self._mutex:
             full_at = max(self._full_at.get(host, now_s), now_s) + 1 / WRITES_PER_S
             if full_at - now_s > BURST / WRITES_PER_S:
-                raise Refused(f"{host} writes more than {WRITES_PER_S} times a second")
+                raise RefusedError(f"{host} writes more than {WRITES_PER_S} times a second")
             self._full_at[host] = full_at
             # A full /run must not stop all jobs.
             with suppress(OSError):
@@ -142,9 +142,9 @@ class Broker:
         self._takes, self._notes = RateLimit(run_folder / "takes"), RateLimit(run_folder / "notes")
         self._settings = settings_file
 
-    def answer(self, addresses: list[str], path: str, request: Request) -> Data:
+    def answer(self, addresses: list[str], path: str, request: Request) -> JsonObject:
         """Answer the client whose certificate has these addresses. Raises Refused and DcsError."""
-        host, lock = self._granted(addresses, request.lock)
+        host, lock = self._authorize(addresses, request.lock)
         match path:
             case "/take" if 0 < request.lease_s <= LEASE_MAX_S:
                 self._takes.spend(host, time.monotonic())
@@ -160,18 +160,18 @@ class Broker:
                 self._notes.spend(host, time.monotonic())
                 lock.write(request.name, request.text)
                 return {}
-        raise Refused("the lock broker does not allow this request")
+        raise RefusedError("the lock broker does not allow this request")
 
-    def _granted(self, addresses: list[str], name: str) -> tuple[str, Lock]:
+    def _authorize(self, addresses: list[str], name: str) -> tuple[str, Lock]:
         # Read on every request: a release may add an application's first job, and restarts only the application.
         settings = records.read(BrokerSettings, self._settings)
         grant = settings.locks.get(name, Grant("", {}))
         host = next((grant.hosts[address] for address in addresses if address in grant.hosts), "")
         if not host:
-            raise Refused("this host may not use that lock; check whether holdfast plan shows changes")
+            raise RefusedError("this host may not use that lock; check whether holdfast plan shows changes")
         # One connection, and so one handshake, serves all etcd calls of a request.
-        context = partial(peers.credentials, settings.member_tls)
-        etcd = Gateway([settings.member], "/v3", context, timeout_s=TIMEOUT_S, stays=True)
+        context = partial(peers.client_tls_context, settings.member_tls)
+        etcd = DcsGateway([settings.member], "/v3", context, timeout_s=TIMEOUT_S, keep_alive=True)
         return host, Lock(etcd, grant.prefix)
 
 
@@ -191,15 +191,15 @@ class Handler(BaseHTTPRequestHandler):
         try:
             size = int(self.headers.get("Content-Length", 0))
             if not 0 < size <= REQUEST_MAX_BYTES:
-                raise Refused(f"a request has at most {REQUEST_MAX_BYTES} bytes")
+                raise RefusedError(f"a request has at most {REQUEST_MAX_BYTES} bytes")
             request = records.parse(Request, self.rfile.read(size).decode())
-            self._end(HTTPStatus.OK, self.broker.answer(self.addresses, self.path, request))
-        except (Refused, ValueError) as error:
-            self._end(HTTPStatus.FORBIDDEN, str(error))
+            self._respond(HTTPStatus.OK, self.broker.answer(self.addresses, self.path, request))
+        except (RefusedError, ValueError) as error:
+            self._respond(HTTPStatus.FORBIDDEN, str(error))
         except (DcsError, KeyError) as error:
-            self._end(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
+            self._respond(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
 
-    def _end(self, status: HTTPStatus, payload: Any) -> None:
+    def _respond(self, status: HTTPStatus, payload: Any) -> None:
         body = json.dumps(payload).encode()
         self.send_response_only(status)
         self.send_header("Content-Length", str(len(body)))
@@ -213,7 +213,7 @@ class Handler(BaseHTTPRequestHandler):
 def main(settings_file: Path) -> None:
     """Serve until the service is stopped."""
     settings, broker = records.read(BrokerSettings, settings_file), Broker(settings_file, RUN_FOLDER)
-    peers.Server(settings.tls, lambda link: Handler(broker, link), TIMEOUT_S).listen(settings.listen)
+    peers.TlsServer(settings.tls, lambda link: Handler(broker, link), TIMEOUT_S).listen(settings.listen)
     notify("READY=1")
     signal.pause()
 

@@ -13,13 +13,13 @@ from typing import Any
 
 from holdfast.host import peers
 from holdfast.host.dcs import ask_once
-from holdfast.host.waiting import retried
+from holdfast.host.waiting import retry_call
 
 TLS = "/etc/etcd/tls"
 REQUEST_TIMEOUT_S = 3.0
 # etcd refuses changes until all members have been connected for 5 s, and does not promote a learner that is behind.
 CHANGE_TIMEOUT_S, RETRY_S = 60.0, 0.5
-REQUEST_ERRORS = (*peers.TROUBLE, KeyError)
+REQUEST_ERRORS = (*peers.PEER_ERRORS, KeyError)
 SendRequest = Callable[[str, str, dict[str, Any]], Any]
 
 
@@ -40,11 +40,11 @@ def remove(ask: SendRequest, local_url: str, peer_url: str) -> None:
 
 def main(verb: str, local_url: str, *urls: str) -> None:
     """Retry the change with each URL in turn until it succeeds or times out."""
-    ask = partial(ask_once, context=peers.credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
+    ask = partial(ask_once, context=peers.client_tls_context(TLS), timeout_s=REQUEST_TIMEOUT_S)
     change, url_cycle = {"promote": promote, "remove": remove}[verb], cycle(urls)
     try:
         if urls:
-            retried(lambda: change(ask, local_url, next(url_cycle)), REQUEST_ERRORS, CHANGE_TIMEOUT_S, RETRY_S)
+            retry_call(lambda: change(ask, local_url, next(url_cycle)), REQUEST_ERRORS, CHANGE_TIMEOUT_S, RETRY_S)
     except REQUEST_ERRORS as error:
         sys.exit(f"cannot {verb} the member: {type(error).__name__}: {error}")
 

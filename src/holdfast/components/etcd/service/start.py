@@ -17,7 +17,7 @@ from typing import Any
 
 from holdfast.host import crashes, peers, quarantine
 from holdfast.host.dcs import ask_once
-from holdfast.host.waiting import retried
+from holdfast.host.waiting import retry_call
 
 TLS = "/etc/etcd/tls"
 ENVIRONMENT = Path("/run/etcd/environment")
@@ -25,7 +25,7 @@ REQUEST_TIMEOUT_S = 3.0
 # etcd adds no member until all members have been connected for 5 s, and another one may just have joined.
 ADD_TIMEOUT_S = 15.0
 # Raised by a request to a member that is unreachable or unhealthy.
-REQUEST_ERRORS = (*peers.TROUBLE, KeyError)
+REQUEST_ERRORS = (*peers.PEER_ERRORS, KeyError)
 # etcd's fatal messages about damaged data. It also panics on a full disk, but recovers once there is free space.
 DAMAGE_PATTERN = re.compile(
     r"panic|crc mismatch|cannot be repaired|corrupt|unexpected fault|invalid database|failed to find database"
@@ -39,18 +39,18 @@ class Cluster:
     """A client for the other members."""
 
     def __init__(self, urls: Sequence[str]) -> None:
-        self.urls, self.context = urls, peers.credentials(TLS)
+        self.urls, self.context = urls, peers.client_tls_context(TLS)
 
-    def ask(self, url: str, path: str, body: MemberEntry) -> MemberEntry:
+    def request(self, url: str, path: str, body: MemberEntry) -> MemberEntry:
         """Call the membership API of one member and return its response. Raises one of `REQUEST_ERRORS`."""
         response: MemberEntry = ask_once(url, f"/v3/cluster/member/{path}", body, self.context, REQUEST_TIMEOUT_S)
         return response
 
-    def members(self) -> tuple[str, list[MemberEntry]] | None:
+    def list_members(self) -> tuple[str, list[MemberEntry]] | None:
         """Return the first URL that answers and the quorum's member list, or None if there is no quorum."""
         for url in self.urls:
             try:
-                return url, self.ask(url, "list", {"linearizable": True})["members"]
+                return url, self.request(url, "list", {"linearizable": True})["members"]
             except REQUEST_ERRORS:
                 continue
         return None
@@ -91,23 +91,23 @@ def quarantine_if_damaged(cluster: Cluster, data: Path) -> None:
     journal = "\n".join(crashes.read_fatal_output("etcd.service", (data / "member").stat().st_ctime))
     if has_wal(data) and not is_damaged(journal):
         return
-    if cluster.members() is None:
+    if cluster.list_members() is None:
         print(f"{data} is damaged; kept in use, as the other members have no quorum")
         return
-    quarantine_path = quarantine.keep(data, quarantine.beside(data))
+    quarantine_path = quarantine.move_in(data, quarantine.default_path(data))
     print(f"{data} is damaged: put aside as {quarantine_path}")
 
 
 def add_member(cluster: Cluster, url: str, entry: MemberEntry) -> list[MemberEntry]:
     """Add a member and return the new list. An extra member is a learner, so a failed start cannot cost quorum."""
-    return retried(
-        lambda: list(cluster.ask(url, "add", entry)["members"]), REQUEST_ERRORS, ADD_TIMEOUT_S, interval_s=0.5
+    return retry_call(
+        lambda: list(cluster.request(url, "add", entry)["members"]), REQUEST_ERRORS, ADD_TIMEOUT_S, interval_s=0.5
     )
 
 
 def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
     """Register this member as a new one with the others, if they already form a cluster."""
-    listing = cluster.members()
+    listing = cluster.list_members()
     if listing is None:
         return
     url, members = listing
@@ -116,7 +116,7 @@ def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
         return
     print(f"this member has no data, but {url} is in a cluster: {action} {name}")
     if action == "replace":
-        cluster.ask(url, "remove", {"ID": local_entry["ID"]})
+        cluster.request(url, "remove", {"ID": local_entry["ID"]})
     if action in ("join", "replace"):
         members = add_member(cluster, url, {"peerURLs": [peer_url], "isLearner": action == "join"})
     cluster_list = format_initial_cluster(members, name, peer_url)

@@ -17,7 +17,7 @@ STATUS, TRANSFER = "/v3/maintenance/status", "/v3/maintenance/transfer-leadershi
 REQUEST_TIMEOUT_S = 1.0
 SendRequest = Callable[[str, str, dict[str, Any]], Any]
 # Raised by a request to a member that is unreachable or unhealthy.
-REQUEST_ERRORS = (*peers.TROUBLE, KeyError)
+REQUEST_ERRORS = (*peers.PEER_ERRORS, KeyError)
 
 
 def find_successor(leader_id: str, other_urls: Sequence[str], ask: SendRequest) -> tuple[str, str] | None:
@@ -48,7 +48,7 @@ def transfer_leadership(local_url: str, other_urls: Sequence[str], ask: SendRequ
 
 if __name__ == "__main__":
     try:
-        send_request = partial(ask_once, context=peers.credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
+        send_request = partial(ask_once, context=peers.client_tls_context(TLS), timeout_s=REQUEST_TIMEOUT_S)
         print(transfer_leadership(sys.argv[1], sys.argv[2:], send_request))
     except REQUEST_ERRORS as error:
         sys.exit(f"cannot transfer the leadership: {type(error).__name__}: {error}")

@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.host import commands, files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import polls
-from holdfast.model.mail_queue import HOST_ITSELF, KEPT_DAYS, MailState, QueuedMail
+from holdfast.model.mail_queue import HOST_ITSELF, QUEUE_RETENTION_DAYS, MailState, QueuedMail
 
 USER, EXIM, SPOOL = "Debian-exim", "/usr/sbin/exim4", Path("/var/spool/exim4")
 RELAY, TIMER = ("127.0.0.1", 25), "holdfast-mail-queue.timer"
@@ -31,7 +31,7 @@ _FAILURE = re.compile(r" R=\w+ .*?: (?!retry time not reached)(.*)")
 _SMTP_ERROR_PREFIX = re.compile("SMTP error from remote mail server after (pipelined )?")
 
 
-class Entry(NamedTuple):
+class SpoolEntry(NamedTuple):
     """A message in the spool; ``header`` is its file ``QUEUE/input/ID-H``."""
 
     header: Path
@@ -54,13 +54,13 @@ class Entry(NamedTuple):
         return self.queue.partition(".")[2]
 
 
-def list_entries() -> list[Entry]:
+def list_entries() -> list[SpoolEntry]:
     """Return all messages, the oldest first."""
     messages = []
     for header in SPOOL.glob("*.*/input/*-H"):
         # The message may be delivered, and removed, at any moment.
         with suppress(FileNotFoundError):
-            messages.append(Entry(header, _body_file(header).stat().st_mtime, _read_state(header)))
+            messages.append(SpoolEntry(header, _body_file(header).stat().st_mtime, _read_state(header)))
     return sorted(messages, key=lambda entry: entry.accepted_s)
 
 
@@ -75,7 +75,7 @@ def _read_state(header: Path) -> MailState:
     return MailState.REFUSED if b"\n-frozen " in header.read_bytes().partition(b"\n\n")[0] else MailState.WAITING
 
 
-def read_failure_reason(entry: Entry) -> str:
+def read_failure_reason(entry: SpoolEntry) -> str:
     """Return why the last delivery attempt failed, or "" if none has."""
     try:
         log = (SPOOL / entry.queue / "msglog" / entry.id).read_text(errors="replace")
@@ -85,7 +85,7 @@ def read_failure_reason(entry: Entry) -> str:
     return _SMTP_ERROR_PREFIX.sub("", failures[-1])[:300] if failures else ""
 
 
-def describe_entry(entry: Entry) -> QueuedMail:
+def describe_entry(entry: SpoolEntry) -> QueuedMail:
     """Return the summary of a message for the operator. Raises FileNotFoundError if it has left the queue."""
     envelope, _, headers = entry.header.read_text(errors="replace").partition("\n\n")
     # The envelope ends with the number of recipients, and a line for each.
@@ -106,7 +106,7 @@ def describe_entry(entry: Entry) -> QueuedMail:
     )
 
 
-def run_exim_on(options: tuple[str, ...], selected: Iterable[Entry]) -> None:
+def run_exim_on(options: tuple[str, ...], selected: Iterable[SpoolEntry]) -> None:
     """Run Exim with ``options`` on messages. Exim skips those that are being delivered or have left the queue."""
     by_queue: dict[str, list[str]] = {}
     for entry in selected:
@@ -115,7 +115,7 @@ def run_exim_on(options: tuple[str, ...], selected: Iterable[Entry]) -> None:
         commands.run((EXIM, f"-qG{queue}", *options, *ids), TEST_TIMEOUT_S)
 
 
-def retry(selected: list[Entry]) -> None:
+def retry(selected: list[SpoolEntry]) -> None:
     """Make the next queue run try the messages, regardless of earlier attempts."""
     run_exim_on(("-Mt",), (entry for entry in selected if entry.state is MailState.REFUSED))
     held = [entry for entry in selected if entry.state is MailState.HELD]
@@ -125,11 +125,11 @@ def retry(selected: list[Entry]) -> None:
         files.discard(hints)
 
 
-def drop(selected: list[Entry]) -> None:
+def drop(selected: list[SpoolEntry]) -> None:
     """Delete messages. Raises Failed if any remains."""
     run_exim_on(("-Mrm",), selected)
     if remaining_ids := [entry.id for entry in selected if entry.header.exists()]:
-        raise Failed(f"not deleted, because delivery is in progress: {', '.join(remaining_ids[:3])}")
+        raise HostError(f"not deleted, because delivery is in progress: {', '.join(remaining_ids[:3])}")
 
 
 def shorten_logs() -> None:
@@ -149,14 +149,16 @@ def run_queues() -> None:
     shorten_logs()
     messages = list_entries()
     for queue in sorted({entry.queue for entry in messages if entry.state is MailState.WAITING}):
-        commands.run((EXIM, f"-qG{queue}"), RUN_TIMEOUT_S).checked()
+        commands.run((EXIM, f"-qG{queue}"), RUN_TIMEOUT_S).stdout_or_raise()
     # Delete last: after weeks without power, or a clock jump, all mail looks expired.
-    run_exim_on(("-Mrm",), (entry for entry in messages if time.time() - entry.accepted_s > KEPT_DAYS * 86400))
+    run_exim_on(
+        ("-Mrm",), (entry for entry in messages if time.time() - entry.accepted_s > QUEUE_RETENTION_DAYS * 86400)
+    )
 
 
 def summarize_queues() -> Iterator[dict[str, object]]:
     """Yield the number of mails of each application in each state, except for caught mail."""
-    groups: dict[tuple[str, MailState], list[Entry]] = {}
+    groups: dict[tuple[str, MailState], list[SpoolEntry]] = {}
     for entry in list_entries():
         groups.setdefault((entry.application, entry.state), []).append(entry)
     for (application, state), group in sorted(groups.items()):
@@ -184,13 +186,13 @@ def submit_test(address: str) -> str:
         relay.ehlo()
         for code, reply in (relay.mail(""), relay.rcpt(address)):
             if code != 250:
-                raise Failed(f"the relay refuses it: {reply.decode()}")
+                raise HostError(f"the relay refuses it: {reply.decode()}")
         return relay.data(text)[1].decode().rpartition("id=")[2]
 
 
 def deliver_test(message_id: str) -> None:
     """Deliver a message now. If the mail service does not accept it, delete it and raise Failed with the reason."""
-    entry = Entry(SPOOL / f"send.{HOST_ITSELF}" / "input" / f"{message_id}-H", 0.0, MailState.WAITING)
+    entry = SpoolEntry(SPOOL / f"send.{HOST_ITSELF}" / "input" / f"{message_id}-H", 0.0, MailState.WAITING)
     run_exim_on(("-M",), [entry])
     # The queue runner may have started on the message first, and still be delivering it.
     for _ in polls(10.0, 0.2):
@@ -199,13 +201,13 @@ def deliver_test(message_id: str) -> None:
         if failure := read_failure_reason(entry):
             break
     run_exim_on(("-Mrm",), [entry])
-    raise Failed(failure or "the mail service does not answer")
+    raise HostError(failure or "the mail service does not answer")
 
 
-def show(selected: list[Entry]) -> None:
+def show(selected: list[SpoolEntry]) -> None:
     """Print messages as their application wrote them."""
     for entry in selected:
-        commands.run((EXIM, f"-qG{entry.queue}", "-Mvc", entry.id), TEST_TIMEOUT_S, stdout=None).checked()
+        commands.run((EXIM, f"-qG{entry.queue}", "-Mvc", entry.id), TEST_TIMEOUT_S, stdout=None).stdout_or_raise()
 
 
 def main(verb: str, *args: str) -> None:
@@ -213,7 +215,7 @@ def main(verb: str, *args: str) -> None:
     # Do the steps that need root first.
     message_id = submit_test(*args) if verb == "test" else ""
     is_runner_active = verb == "status" and commands.systemctl("is-active", TIMER).ok
-    commands.become(USER)
+    commands.become_user(USER)
     if verb == "test":
         deliver_test(message_id)
     elif verb == "status":
@@ -226,7 +228,7 @@ def main(verb: str, *args: str) -> None:
     elif verb == "list":
         for entry in list_entries():
             with suppress(FileNotFoundError):
-                sys.stdout.write(records.text(describe_entry(entry)) + "\n")
+                sys.stdout.write(records.to_json(describe_entry(entry)) + "\n")
     else:
         ids = set(sys.stdin.read().split())
         {"show": show, "retry": retry, "drop": drop}[verb]([entry for entry in list_entries() if entry.id in ids])
@@ -235,5 +237,5 @@ def main(verb: str, *args: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))

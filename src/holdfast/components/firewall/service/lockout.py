@@ -50,7 +50,7 @@ class LockoutSettings:
     grown_token: str = ""
 
 
-def swap_tokens(settings: LockoutSettings, link: socket.socket) -> list[str]:
+def exchange_tokens(settings: LockoutSettings, link: socket.socket) -> list[str]:
     """Send the published tokens to a peer, and return those that it sends. Raises one of `peers.TROUBLE`."""
     peers.send(link, [*settings.revoked, settings.grown_token] if settings.peers else settings.revoked)
     return next(peers.receive(list[str], link, ANSWER_TIMEOUT_S))
@@ -58,7 +58,7 @@ def swap_tokens(settings: LockoutSettings, link: socket.socket) -> list[str]:
 
 def check_revoked(settings: LockoutSettings, link: socket.socket) -> bool:
     """Swap revoked tokens with a peer; return whether this host's is among them. Raises one of `peers.TROUBLE`."""
-    tokens = swap_tokens(settings, link)
+    tokens = exchange_tokens(settings, link)
     # Compare digests, so that the timing reveals nothing about the secret.
     return sha256(settings.token.encode()).digest() in {sha256(token.encode()).digest() for token in tokens}
 
@@ -78,8 +78,8 @@ def has_successor(settings: LockoutSettings) -> bool:
         with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as link:
             is_other_host = link.getsockname()[0] != address
             # A lost host lacks some of the tokens, so it is not a successor. It locks itself out on receiving them.
-            return is_other_host and set(swap_tokens(settings, link)) >= {settings.grown_token, *settings.revoked}
-    except peers.TROUBLE:
+            return is_other_host and set(exchange_tokens(settings, link)) >= {settings.grown_token, *settings.revoked}
+    except peers.PEER_ERRORS:
         return False
 
 
@@ -102,7 +102,7 @@ def notify(settings: LockoutSettings) -> None:
         pending = {address: deadline for address, deadline in pending.items() if deadline > time.time()}
         if not pending:
             return
-        for address in peers.ask_all(pending, partial(contact_host, settings))[0]:
+        for address in peers.query_peers(pending, partial(contact_host, settings))[0]:
             print(f"{address} has been told that it was given up", flush=True)
             del pending[address]
 
@@ -114,9 +114,11 @@ def main(verb: str) -> None:
         notify(settings)
     elif verb == "check":
         # An unreachable peer proves nothing: two hosts must be able to start while the third is dead.
-        is_lost = MARKER.exists() or any(peers.ask_all(settings.peers, partial(contact_host, settings))[0].values())
+        is_lost = MARKER.exists() or any(
+            peers.query_peers(settings.peers, partial(contact_host, settings))[0].values()
+        )
     else:
-        with suppress(*peers.TROUBLE):
+        with suppress(*peers.PEER_ERRORS):
             is_lost = check_revoked(settings, socket.fromfd(sys.stdin.fileno(), socket.AF_INET, socket.SOCK_STREAM))
     if is_lost:
         lock_out(settings, "this host was given up")

@@ -7,22 +7,22 @@ from contextlib import closing
 from hashlib import sha1
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import polls
 
 from .decision import READY, RUNS
-from .facts import SOCKET, Facts, read_facts
+from .facts import SOCKET, GaleraFacts, read_facts
 from .peers import state_of, states
 from .roles import SYNCED
-from .session import TRANSIENT, Session, SqlError, quoted
-from .state import Seeding
+from .session import TRANSIENT_ERRORS, Session, SqlError, quoted
+from .state import SeedingProgress
 
 TIMEOUT_S = 60.0
 # A synced member briefly refuses statements when it becomes a donor, which it does once for each new member.
 # Also, all members of a new cluster create the same accounts at once.
 ATTEMPTS = 5
 # The account with which the other site reads the binlog and makes dumps.
-REPLICATOR = "holdfast_site"
+REPLICATION_ACCOUNT = "holdfast_site"
 REPLICATION_PRIVILEGES = "REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, TRIGGER, EVENT"
 # These tables are not replicated, so every member loads them itself.
 TIME_ZONES_COMMAND = ("mariadb-tzinfo-to-sql", "--skip-write-binlog", "/usr/share/zoneinfo")
@@ -49,7 +49,7 @@ def account_statements(name: str, *passwords: str) -> tuple[str, ...]:
         f"CREATE DATABASE IF NOT EXISTS `{name}`",
         f"CREATE USER IF NOT EXISTS {user} {authentication}",
         f"ALTER USER {user} {authentication}",
-        *((f"GRANT {REPLICATION_PRIVILEGES} ON *.* TO {user}",) if name == REPLICATOR else for_imports),
+        *((f"GRANT {REPLICATION_PRIVILEGES} ON *.* TO {user}",) if name == REPLICATION_ACCOUNT else for_imports),
         *(f"GRANT ALL PRIVILEGES ON `{pattern}`.* TO {user}" for pattern in grant_patterns(name)),
     )
 
@@ -76,14 +76,14 @@ def find_missing_accounts(session: Session, passwords: dict[str, list[str]]) -> 
         if actual_hashes.get(name) != set(map(hash_password, user_passwords))
         or name not in databases
         or not {f"{name} {pattern}" for pattern in grant_patterns(name)} <= {*grants}
-        or (name != REPLICATOR and f"{name}-import {grant_patterns(name)[1]}" not in grants)
+        or (name != REPLICATION_ACCOUNT and f"{name}-import {grant_patterns(name)[1]}" not in grants)
     ]
 
 
 def has_stale_replicator(session: Session, passwords: dict[str, list[str]]) -> bool:
     """Return whether a restore has brought back the account of a second site that is gone. Raises Failed."""
-    query = f"SELECT 1 FROM mysql.global_priv WHERE User = '{REPLICATOR}' AND Host = '%'"  # noqa: S608
-    return REPLICATOR not in passwords and bool(session.query(query, TIMEOUT_S))
+    query = f"SELECT 1 FROM mysql.global_priv WHERE User = '{REPLICATION_ACCOUNT}' AND Host = '%'"  # noqa: S608
+    return REPLICATION_ACCOUNT not in passwords and bool(session.query(query, TIMEOUT_S))
 
 
 def has_time_zones(session: Session) -> bool:
@@ -91,9 +91,9 @@ def has_time_zones(session: Session) -> bool:
     return bool(session.query("SELECT 1 FROM mysql.time_zone_name WHERE Name = 'UTC'", TIMEOUT_S))
 
 
-def wait_for_server(facts: Facts) -> None:
+def wait_for_server(facts: GaleraFacts) -> None:
     """Wait until the server is synced. Raises SystemExit, with EX_TEMPFAIL during a state transfer or restore."""
-    seed = Seeding()
+    seed = SeedingProgress()
     for _ in polls(TIMEOUT_S, 0.5):
         state = state_of(facts, facts.own)
         if state.phase == RUNS and state.state == SYNCED:
@@ -104,7 +104,7 @@ def wait_for_server(facts: Facts) -> None:
     sys.exit(os.EX_TEMPFAIL if state.phase != READY or seed.restores else 1)
 
 
-def main(facts: Facts, session: Session, action: str) -> None:
+def main(facts: GaleraFacts, session: Session, action: str) -> None:
     """Create the accounts, or check them and exit with 1 if any is missing."""
     passwords = records.read(dict[str, list[str]], facts.accounts)
     if action == "check":
@@ -120,7 +120,7 @@ def main(facts: Facts, session: Session, action: str) -> None:
             create_missing(session, passwords)
             break
         except SqlError as error:
-            if error.code not in TRANSIENT or not retries_left:
+            if error.code not in TRANSIENT_ERRORS or not retries_left:
                 raise
 
 
@@ -129,9 +129,9 @@ def create_missing(session: Session, passwords: dict[str, list[str]]) -> None:
     if not has_time_zones(session):
         commands.pipe(
             TIME_ZONES_COMMAND, ("mariadb", "--no-defaults", f"--socket={SOCKET}", "mysql"), TIMEOUT_S
-        ).checked()
+        ).stdout_or_raise()
     if has_stale_replicator(session, passwords):
-        session.query(f"DROP USER IF EXISTS {REPLICATOR}", timeout_s=20.0)
+        session.query(f"DROP USER IF EXISTS {REPLICATION_ACCOUNT}", timeout_s=20.0)
     for name in find_missing_accounts(session, passwords):
         for statement in account_statements(name, *passwords[name]):
             session.query(statement, timeout_s=20.0)
@@ -141,7 +141,7 @@ if __name__ == "__main__":
     try:
         with closing(Session()) as connection:
             main(read_facts(sys.argv[1]), connection, sys.argv[2])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         print(error, file=sys.stderr)
         # A timeout must not be mistaken for a failed check.
-        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) else 1)
+        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOutError) else 1)

@@ -12,7 +12,7 @@ from holdfast.host import commands, records
 from holdfast.host.waiting import FOREVER, holds_within, wait_until
 
 from .decision import RUNS
-from .facts import Facts, read_facts
+from .facts import GaleraFacts, read_facts
 from .peers import states
 from .state import MemberState
 
@@ -43,7 +43,7 @@ def explain_missing_vote(host: str, member_states: States) -> str:
     )
 
 
-def main(facts: Facts, state_file: Path) -> None:
+def main(facts: GaleraFacts, state_file: Path) -> None:
     """Vote in one cluster until that cluster ends. systemd restarts this program for the next one."""
 
     def poll_members() -> States:
@@ -52,7 +52,7 @@ def main(facts: Facts, state_file: Path) -> None:
         return member_states
 
     joined = wait_until("a cluster", lambda: running_clusters(poll_members()), FOREVER, POLL_S)
-    with commands.started(GARBD, FOREVER, stdout=None, stderr=None) as garbd:
+    with commands.spawn(GARBD, FOREVER, stdout=None, stderr=None) as garbd:
         holds_within(lambda: garbd.poll() is not None or has_ended(joined, poll_members()), FOREVER, POLL_S)
         if garbd.poll() is None:
             print("no server runs the cluster any more", flush=True)

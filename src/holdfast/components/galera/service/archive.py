@@ -17,14 +17,14 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from holdfast.host import commands, locks, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest, repository_fault
 from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, SKEW_S, is_backup_due, retry_at
 
-from .archive_progress import FOLDER, BackupRun, Progress, RepositoryState, read_progress, update_progress
-from .catalog import Entry, find_archive_position, gaps, has_gap_after, restorable_until
-from .facts import DATA, HINTS, SOCKET, USER, Facts, read_facts_as_root
+from .archive_progress import FOLDER, ArchiveProgress, BackupRun, RepositoryState, read_progress, update_progress
+from .catalog import CatalogEntry, find_archive_position, find_gaps, has_gap_after, restorable_until
+from .facts import DATA, HINTS, SOCKET, USER, GaleraFacts, read_facts_as_root
 from .peers import state_of, states
 from .roles import WRITER, choose_archivist, has_current_binlog
 from .state import MemberState
@@ -52,7 +52,7 @@ exit 1
 
 
 @dataclass(frozen=True, slots=True)
-class Binlog:
+class LocalBinlog:
     """A binlog file on this host. ``after``, ``upto`` and ``made`` are as in `catalog.CatalogEntry`."""
 
     path: str
@@ -62,22 +62,22 @@ class Binlog:
     made: int
 
 
-def local_binlogs() -> list[Binlog]:
+def local_binlogs() -> list[LocalBinlog]:
     """Return this host's binlog files, oldest first. Raises Failed."""
-    return records.load(list[Binlog], query_tool("binlog_files", "files"))
+    return records.load(list[LocalBinlog], query_tool("binlog_files", "files"))
 
 
-def last_transaction() -> int:
+def read_last_transaction() -> int:
     """Return the number of the last transaction in this host's binlog. Raises Failed."""
     if not (binlogs := local_binlogs()):
-        raise Failed("the database has written no binlog on this host")
+        raise HostError("the database has written no binlog on this host")
     return binlogs[-1].upto
 
 
 # Binlog
 
 
-def is_archivist(facts: Facts, state: MemberState) -> bool:
+def is_archivist(facts: GaleraFacts, state: MemberState) -> bool:
     """Return whether this member archives the binlog. At a standby site no member does."""
     if not has_current_binlog(state) or state.read_only:
         return False
@@ -89,7 +89,7 @@ def is_archivist(facts: Facts, state: MemberState) -> bool:
     return choose_archivist(candidates, state.writer, corrupt) == facts.own
 
 
-def is_backup_source(facts: Facts, state: MemberState) -> bool:
+def is_backup_source(facts: GaleraFacts, state: MemberState) -> bool:
     """Return whether full backups are this member's duty, given that it archives the binlog."""
     if choose_archivist(state.members, state.writer) == facts.own:
         return True
@@ -97,7 +97,7 @@ def is_backup_source(facts: Facts, state: MemberState) -> bool:
     return choose_archivist(state.members, state.writer, corrupt) == facts.own
 
 
-def run_upkeep(facts: Facts) -> None:
+def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     """Archive new binlog and start a backup that is due, if these are this member's duties."""
     state = state_of(facts, facts.own)
     # There are no repositories if an apply has removed the backups from the facts, but not yet this timer.
@@ -111,10 +111,10 @@ def run_upkeep(facts: Facts) -> None:
     if (failures := unresolved_failures(last_run, places, is_relieved=is_relieved)) != last_run.wrong:
         update_progress(backup=replace(last_run, wrong=failures))
     if is_source and due_repositories(time.time(), facts.schedule, read_progress()):
-        commands.systemctl("start", "--no-block", BACKUP_UNIT).checked()
+        commands.systemctl("start", "--no-block", BACKUP_UNIT).stdout_or_raise()
 
 
-def archive_binlogs(facts: Facts, history: str, *, relist: bool = False) -> dict[str, RepositoryState]:
+def archive_binlogs(facts: GaleraFacts, history: str, *, relist: bool = False) -> dict[str, RepositoryState]:
     """Upload missing binlog to every repository, and return their states. ``relist`` ignores the recorded states."""
     binlogs, recorded = local_binlogs(), read_progress().places
     oldest, newest = (binlogs[0].after, binlogs[-1].upto) if binlogs else (0, 0)
@@ -137,7 +137,7 @@ def is_stale(archived: RepositoryState | None, history: str, newest: int) -> boo
     return newest != archived.reach and time.time() - archived.at > STALE_AFTER_S
 
 
-def query_repositories(facts: Facts, history: str, oldest: int) -> dict[str, RepositoryState]:
+def query_repositories(facts: GaleraFacts, history: str, oldest: int) -> dict[str, RepositoryState]:
     """List every repository, and return its state for a history. For ``oldest``, see `find_archive_position`."""
     catalog, errors = read_catalog(facts)
     by_repository, now = {}, time.time()
@@ -154,7 +154,7 @@ def query_repositories(facts: Facts, history: str, oldest: int) -> dict[str, Rep
 
 
 def upload_binlogs(
-    facts: Facts, repository: str, binlogs: Sequence[Binlog], archived: RepositoryState
+    facts: GaleraFacts, repository: str, binlogs: Sequence[LocalBinlog], archived: RepositoryState
 ) -> RepositoryState:
     """Upload the binlog files that a repository lacks, and return its new state."""
     reach, gap = archived.reach, archived.gap
@@ -167,7 +167,7 @@ def upload_binlogs(
         tags = (f"history={archived.history}", f"after={binlog.after}", f"upto={binlog.upto}", f"made={binlog.made}")
         try:
             upload(facts, repository, "log", binlog.name, tags, "cat", binlog.path)
-        except Failed as error:
+        except HostError as error:
             return replace(archived, reach=reach, gap=gap, why=str(error))
         reach, gap = binlog.upto, gap or binlog.after > reach
     return replace(archived, reach=reach, gap=gap, at=time.time())
@@ -177,19 +177,19 @@ def upload_binlogs(
 
 
 def unresolved_failures(
-    last_run: BackupRun, places: dict[str, RepositoryState], *, is_relieved: bool
+    last_run: BackupRun, repositories: dict[str, RepositoryState], *, is_relieved: bool
 ) -> dict[str, str]:
     """Return the failures of a backup run that no later backup has superseded, by repository.
 
     ``is_relieved``: another member or site now makes and reports the backups, so this member would never retry.
     """
-    superseded = {name for name, archived in places.items() if archived.backup > last_run.at + last_run.took}
+    superseded = {name for name, archived in repositories.items() if archived.backup > last_run.at + last_run.took}
     # A repository that has left the cluster file is never retried.
-    resolved = superseded | {name for name in last_run.wrong if places and name not in places}
+    resolved = superseded | {name for name in last_run.wrong if repositories and name not in repositories}
     return {} if is_relieved else {name: reason for name, reason in last_run.wrong.items() if name not in resolved}
 
 
-def due_repositories(now: float, schedule: str, recorded: Progress) -> list[str]:
+def due_repositories(now: float, schedule: str, recorded: ArchiveProgress) -> list[str]:
     """Return the reachable repositories that lack today's backup, or have a binlog gap since their last one."""
     last_run = recorded.backup
     if last_run.wrong and now < retry_at(last_run.at, last_run.at + last_run.took, was_retry=last_run.was_retry):
@@ -198,20 +198,20 @@ def due_repositories(now: float, schedule: str, recorded: Progress) -> list[str]
     return [name for name, archived in reachable if archived.gap or is_backup_due(now, schedule, archived.backup)]
 
 
-def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
+def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
     """Make a backup in every repository, or where one is due; return the failures, by repository. Raises Failed."""
-    with locks.locked(FOLDER / "backup.lock", DATA_TIMEOUT_S):
+    with locks.hold_lock(FOLDER / "backup.lock", DATA_TIMEOUT_S):
         begun, failures = time.time(), dict[str, str]()
         # Decided under the lock: a backup that has just ended may have been the one that was due.
         repositories = due_repositories(begun, facts.schedule, read_progress()) if only_due else facts.places
         if not repositories:
             return failures
         if not (history := state_of(facts, facts.own).cluster):
-            raise Failed("the database does not run on this host")
+            raise HostError("the database does not run on this host")
         for repository in repositories:
             try:
                 upload_backup(facts, repository, history)
-            except Failed as error:
+            except HostError as error:
                 failures[repository] = str(error)
         recorded = read_progress()
         run = BackupRun(begun, time.time() - begun, failures, was_retry=bool(recorded.backup.wrong))
@@ -220,28 +220,28 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
         return failures
 
 
-def upload_backup(facts: Facts, repository: str, history: str) -> None:
+def upload_backup(facts: GaleraFacts, repository: str, history: str) -> None:
     """Make a full backup in one repository. Raises Failed."""
     # mariadb-backup silently copies a zeroed page, and such backups would displace the clean ones.
     if damage := state_of(facts, facts.own).corrupt:
-        raise Failed(f"the data is corrupt: {damage}")
-    tags = (f"history={history}", f"after={last_transaction()}")
+        raise HostError(f"the data is corrupt: {damage}")
+    tags = (f"history={history}", f"after={read_last_transaction()}")
     upload(facts, repository, "full", "all.mbstream", tags, "bash", "-c", BACKUP_SCRIPT)
 
 
-def back_up_now(facts: Facts) -> None:
+def back_up_now(facts: GaleraFacts) -> None:
     """Make a backup in every repository, once the server serves: after a restore it needs an SST. Raises Failed."""
     if not holds_within(lambda: state_of(facts, facts.own).role, SST_TIMEOUT_S, 1.0):
         reason = state_of(facts, facts.own).why or "it does not answer"
-        raise Failed(f"the database on this host does not serve: {reason}")
+        raise HostError(f"the database on this host does not serve: {reason}")
     if failures := back_up(facts):
-        raise Failed("; ".join(f"{repository}: {reason}" for repository, reason in failures.items()))
+        raise HostError("; ".join(f"{repository}: {reason}" for repository, reason in failures.items()))
 
 
 # Listing
 
 
-def list_repositories(facts: Facts, *, thorough: bool) -> list[dict[str, object]]:
+def list_repositories(facts: GaleraFacts, *, thorough: bool) -> list[dict[str, object]]:
     """Describe every repository. If ``thorough``, archive new binlog first and report its failures."""
     state, problems = state_of(facts, facts.own), {}
     # The writer too: after an SST the archivist lacks the binlog before it.
@@ -255,7 +255,7 @@ def list_repositories(facts: Facts, *, thorough: bool) -> list[dict[str, object]
     return [describe_repository(name, catalog, (problems | errors).get(name, "")) for name in facts.places]
 
 
-def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[Entry]) -> dict[str, str]:
+def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[CatalogEntry]) -> dict[str, str]:
     """Return the failures of a run on damaged data, for the repositories that have got no full backup since."""
     superseded = {entry.repository for entry in catalog if entry.full and entry.begun > last_run.at}
     return {
@@ -265,7 +265,7 @@ def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[Entr
     }
 
 
-def list_folder(facts: Facts, folder: str) -> list[dict[str, object]]:
+def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
     """Describe another site's folder in every storage. Only the names of storages contain a colon."""
     catalog, errors = read_catalog(facts, folder)
     return [
@@ -275,7 +275,7 @@ def list_folder(facts: Facts, folder: str) -> list[dict[str, object]]:
     ]
 
 
-def describe_repository(repository: str, catalog: Sequence[Entry], problem: str) -> dict[str, object]:
+def describe_repository(repository: str, catalog: Sequence[CatalogEntry], problem: str) -> dict[str, object]:
     """Describe a repository: its backups, the latest time that it can restore, and the gaps before that."""
     entries = [entry for entry in catalog if entry.repository == repository]
     full_backups = sorted((entry for entry in entries if entry.full), key=lambda entry: entry.ended)
@@ -286,21 +286,21 @@ def describe_repository(repository: str, catalog: Sequence[Entry], problem: str)
         "problem": problem or ("" if full_backups else "no backup yet"),
         "backups": full_backups,
         "newest": restorable_until(entries, full_backups[-1]) if full_backups else 0,
-        "gaps": gaps(entries, full_backups),
+        "gaps": find_gaps(entries, full_backups),
         "is_cut": bool(full_backups) and has_gap_after(entries, full_backups[-1]),
         "proven": read_progress().proofs.get(repository, RestoreTest()).proven,
     }
 
 
-def main(facts: Facts, verb: str, *args: str) -> None:
+def main(facts: GaleraFacts, verb: str, *args: str) -> None:
     """Run a verb of the command line. Raises Failed."""
     if verb == "upkeep":
-        with locks.locked(FOLDER / "log.lock", DATA_TIMEOUT_S):
-            run_upkeep(facts)
+        with locks.hold_lock(FOLDER / "log.lock", DATA_TIMEOUT_S):
+            archive_and_start_due_backup(facts)
     elif verb == "list" and "--from" in args:
-        print(records.text(list_folder(facts, args[-1])))
+        print(records.to_json(list_folder(facts, args[-1])))
     elif verb == "list":
-        print(records.text(list_repositories(facts, thorough="--try" in args)))
+        print(records.to_json(list_repositories(facts, thorough="--try" in args)))
     elif verb == "due":
         back_up(facts, only_due=True)
     else:
@@ -310,5 +310,5 @@ def main(facts: Facts, verb: str, *args: str) -> None:
 if __name__ == "__main__":
     try:
         main(read_facts_as_root(sys.argv[1]), *sys.argv[2:])
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

@@ -31,7 +31,7 @@ class RepositoryState:
     listed: float = 0
 
     @property
-    def lack(self) -> str:
+    def incomplete_reason(self) -> str:
         """Why the repository cannot restore the last transaction, or "" if it can."""
         if self.why:
             return self.why
@@ -51,7 +51,7 @@ class BackupRun:
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class ArchiveProgress:
     """The contents of the state file.
 
     ``at``: when the timer last ran. ``proofs``: the last restore test of each repository.
@@ -70,12 +70,12 @@ class Progress:
     opened: float = 0
 
 
-def read_progress() -> Progress:
+def read_progress() -> ArchiveProgress:
     """Read the state file. A missing or damaged file counts as empty."""
-    return records.read_or(Progress, FOLDER / "archive.json", Progress())
+    return records.read_or(ArchiveProgress, FOLDER / "archive.json", ArchiveProgress())
 
 
 def update_progress(**changes: Any) -> None:
     """Change fields of the state file. Raises Busy."""
-    with locks.locked(FOLDER / "note.lock", LOCK_TIMEOUT_S):
+    with locks.hold_lock(FOLDER / "note.lock", LOCK_TIMEOUT_S):
         records.write(FOLDER / "archive.json", replace(read_progress(), **changes))

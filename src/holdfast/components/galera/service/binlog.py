@@ -10,7 +10,7 @@ from base64 import b64encode
 from collections.abc import Container, Iterator
 from dataclasses import dataclass
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 MAGIC = b"\xfebin"
 _HEADER = struct.Struct("<IBIIIH")
@@ -40,9 +40,9 @@ class Transaction:
     """
 
     number: int
-    at: int
-    begin: int
-    end: int
+    started_at: int
+    start_offset: int
+    end_offset: int
     drops: str = ""
 
 
@@ -50,7 +50,7 @@ class Transaction:
 class BinlogHeader:
     """A file's header: its creation time (Unix time), and the transaction that it comes ``after``."""
 
-    made: int
+    created_at: int
     after: int
 
 
@@ -70,7 +70,7 @@ def read_domain(binlog: bytes) -> int:
     """Return the domain of the site that wrote a file, which is also the id of its servers. Raises Failed."""
     for _, _, begin, _, _ in _read_events(binlog, (_FORMAT,)):
         return int(_HEADER.unpack_from(binlog, begin)[2])
-    raise Failed("the file is not a binlog")
+    raise HostError("the file is not a binlog")
 
 
 def read_transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
@@ -148,7 +148,7 @@ def describe_drop(database: str, statement: bytes) -> str:
 def _read_events(binlog: bytes, kinds: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
     """Yield kind, time, start offset, end offset and body of every complete event of ``kinds``. Raises Failed."""
     if binlog[: len(MAGIC)] != MAGIC:
-        raise Failed("the file is not a binlog")
+        raise HostError("the file is not a binlog")
     begin, total_bytes = len(MAGIC), len(binlog)
     while begin + _HEADER.size <= total_bytes:
         timestamp, kind, _, size, _, _ = _HEADER.unpack_from(binlog, begin)

@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
-from .accounts import REPLICATOR
+from .accounts import REPLICATION_ACCOUNT
 from .binlog import Transaction, read_binlog_header, read_domain, read_transactions, replay_statements
-from .facts import DATA, OPENED, Facts, read_facts
+from .facts import DATA, TAKEOVER_FILE, GaleraFacts, read_facts
 from .session import Session
 from .state import RecoveryTarget
 
@@ -27,9 +27,9 @@ INDEX = DATA / "binlog.index"
 # Enough for the first events of a file, which hold its header.
 HEAD_BYTES = 1 << 16
 # The temporary name of a table while it is loaded from a backup.
-LOADING = "holdfast_loading"
+LOADING_TABLE = "holdfast_loading"
 # Holdfast's own objects. Dropping them loses no user data.
-INTERNAL_OBJECTS = ("holdfast.", LOADING, REPLICATOR)
+INTERNAL_OBJECTS = ("holdfast.", LOADING_TABLE, REPLICATION_ACCOUNT)
 # Drops in the databases of an import. No application's name contains a "-".
 _IMPORT_DROP = re.compile(r"(DROP DATABASE|.* in) \w+-(import|replaced)")
 # One transaction may rewrite the largest table.
@@ -57,11 +57,11 @@ def describe_files(domain: int) -> Iterator[dict[str, Any]]:
                 (transaction.number for transaction in read_transactions(path.read_bytes(), domain)),
                 default=head.after,
             )
-        name = f"{path.name}-{head.made}"
-        yield {"path": str(path), "name": name, "after": head.after, "upto": upto, "made": head.made}
+        name = f"{path.name}-{head.created_at}"
+        yield {"path": str(path), "name": name, "after": head.after, "upto": upto, "made": head.created_at}
 
 
-def since(opened: int, binlogs: Iterator[dict[str, Any]]) -> list[dict[str, Any]]:
+def clip_to_takeover(opened: int, binlogs: Iterator[dict[str, Any]]) -> list[dict[str, Any]]:
     """Clip files to begin at transaction ``opened``, when this site took over. The other site numbers differently."""
     return [
         binlog | {"after": opened, "name": f"{binlog['name']}-{opened}"} if binlog["after"] < opened else binlog
@@ -83,14 +83,16 @@ def find_last_drop(domain: int) -> dict[str, Any]:
     """Describe the last transaction that dropped or truncated user data; return {} if there is none."""
     for path in reversed(list_binlog_paths()):
         drops = [
-            transaction for transaction in read_transactions(path.read_bytes(), domain) if is_loss(transaction.drops)
+            transaction
+            for transaction in read_transactions(path.read_bytes(), domain)
+            if is_user_data_drop(transaction.drops)
         ]
         if drops:
-            return {"before": drops[-1].number, "at": drops[-1].at, "what": drops[-1].drops}
+            return {"before": drops[-1].number, "at": drops[-1].started_at, "what": drops[-1].drops}
     return {}
 
 
-def is_loss(drops: str) -> bool:
+def is_user_data_drop(drops: str) -> bool:
     """Return whether a transaction's ``drops`` is user data, which an operator may want back."""
     return bool(drops) and not any(name in drops for name in INTERNAL_OBJECTS) and not _IMPORT_DROP.fullmatch(drops)
 
@@ -108,29 +110,29 @@ def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dic
     selected = list(take_until_target(pending, target))
     if selected:
         with closing(Session(str(folder / "socket"))) as copy:
-            for offset, statement in replay_statements(binlog, selected[0].begin, selected[-1].end):
+            for offset, statement in replay_statements(binlog, selected[0].start_offset, selected[-1].end_offset):
                 try:
                     copy.apply(statement, REPLAY_TIMEOUT_S)
-                except Failed as error:
-                    failed = next(transaction for transaction in selected if offset < transaction.end)
-                    return {"failed": failed.number, "at": failed.at, "why": str(error)}
+                except HostError as error:
+                    failed = next(transaction for transaction in selected if offset < transaction.end_offset)
+                    return {"failed": failed.number, "at": failed.started_at, "why": str(error)}
     return {"number": selected[-1].number if selected else number, "reached": len(selected) < len(pending)}
 
 
 def take_until_target(candidates: list[Transaction], target: RecoveryTarget) -> Iterator[Transaction]:
     """Yield transactions up to, but not including, the first one beyond the target."""
     for transaction in candidates:
-        if not target.wants(transaction.number, transaction.at):
+        if not target.includes(transaction.number, transaction.started_at):
             return
         yield transaction
 
 
-def main(facts: Facts, action: str, *args: str) -> None:
+def main(facts: GaleraFacts, action: str, *args: str) -> None:
     """Run an action of the command line, and print its result as JSON."""
     if action == "files":
         opened = json.loads(Path(facts.report).read_text())["details"]["opened"] if facts.report else 0
         binlogs = list(describe_files(facts.domain))
-        print(json.dumps(since(opened or read_takeover(OPENED, binlogs), iter(binlogs))))
+        print(json.dumps(clip_to_takeover(opened or read_takeover(TAKEOVER_FILE, binlogs), iter(binlogs))))
     elif action == "drop":
         print(json.dumps(find_last_drop(facts.domain)))
     else:
@@ -142,5 +144,5 @@ def main(facts: Facts, action: str, *args: str) -> None:
 if __name__ == "__main__":
     try:
         main(read_facts(sys.argv[1]), *sys.argv[2:])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))

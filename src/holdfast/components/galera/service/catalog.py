@@ -11,17 +11,17 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .state import RecoveryTarget
 
 
-class NoBackupError(Failed):
+class NoBackupError(HostError):
     """No backup leads to the recovery target; the message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class CatalogEntry:
     """A ``full`` backup, or else a binlog file, in a repository. Times are Unix times.
 
     ``after``: the last transaction before the file, or before the backup began. ``upto``: the last one in the file.
@@ -46,10 +46,10 @@ class Entry:
     tested: float = 0
 
 
-def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> Entry:
+def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> CatalogEntry:
     """Return the entry for a stream, as the store lists it."""
     tags = stream["words"]
-    return Entry(
+    return CatalogEntry(
         repository,
         **{name: stream[name] for name in ("id", "name", "host", "begun", "ended", "data_bytes", "stored_bytes")},
         full=stream["what"] == "full",
@@ -62,7 +62,7 @@ def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> Entry:
     )
 
 
-def history_at(catalog: Iterable[Entry], errors: Mapping[str, str], at: float) -> str:
+def history_at(catalog: Iterable[CatalogEntry], errors: Mapping[str, str], at: float) -> str:
     """Return the history that was current at a time. Raises NoBackupError, which quotes the ``errors``."""
     starts = [(entry.made or entry.begun, entry.history) for entry in catalog]
     past = [start for start in starts if start[0] <= at]
@@ -71,7 +71,7 @@ def history_at(catalog: Iterable[Entry], errors: Mapping[str, str], at: float) -
     return max(past)[1]
 
 
-def last_backup(catalog: Sequence[Entry], errors: Mapping[str, str]) -> Entry | None:
+def choose_seed_backup(catalog: Sequence[CatalogEntry], errors: Mapping[str, str]) -> CatalogEntry | None:
     """Return the backup that a cluster without data starts from; None when the cluster is certainly new.
 
     ``errors``: why repositories did not answer. Raises NoBackupError if there may be backups, but none is usable.
@@ -85,7 +85,7 @@ def last_backup(catalog: Sequence[Entry], errors: Mapping[str, str]) -> Entry | 
     return None
 
 
-def choose_base_backup(catalog: Sequence[Entry], target: RecoveryTarget) -> Entry:
+def choose_base_backup(catalog: Sequence[CatalogEntry], target: RecoveryTarget) -> CatalogEntry:
     """Return the backup from which a recovery target is reached soonest. Raises NoBackupError.
 
     An older clean backup is preferred to a flagged one, unless binlog is missing between them: that loses commits.
@@ -97,21 +97,21 @@ def choose_base_backup(catalog: Sequence[Entry], target: RecoveryTarget) -> Entr
     # By transaction first: a clock may have been wrong.
     candidates.sort(key=lambda backup: (backup.after, backup.ended), reverse=True)
     clean = next((backup for backup in candidates if not backup.fault), candidates[0])
-    return clean if last_reachable(catalog, clean) >= candidates[0].after else candidates[0]
+    return clean if last_reachable_transaction(catalog, clean) >= candidates[0].after else candidates[0]
 
 
-def last_reachable(catalog: Iterable[Entry], base: Entry) -> int:
+def last_reachable_transaction(catalog: Iterable[CatalogEntry], base: CatalogEntry) -> int:
     """Return the last transaction that a recovery from a backup can reach."""
     return max((base.after, *(binlog.upto for binlog in binlogs_after(catalog, base, base.after))))
 
 
-def binlogs_after(catalog: Iterable[Entry], base: Entry, number: int) -> tuple[Entry, ...]:
+def binlogs_after(catalog: Iterable[CatalogEntry], base: CatalogEntry, number: int) -> tuple[CatalogEntry, ...]:
     """Return the binlog files that follow transaction ``number``, in order, up to the first gap.
 
     Files of the same member are preferred for as long as possible.
     """
     binlogs = [binlog for binlog in catalog if not binlog.full and binlog.history == base.history]
-    chosen: list[Entry] = []
+    chosen: list[CatalogEntry] = []
     host = base.host
     while candidates := [binlog for binlog in binlogs if binlog.after <= number < binlog.upto]:
         chosen.append(max(candidates, key=lambda binlog: (binlog.host == host, binlog.upto)))
@@ -119,18 +119,18 @@ def binlogs_after(catalog: Iterable[Entry], base: Entry, number: int) -> tuple[E
     return tuple(chosen)
 
 
-def restorable_until(catalog: Iterable[Entry], base: Entry) -> float:
+def restorable_until(catalog: Iterable[CatalogEntry], base: CatalogEntry) -> float:
     """Return the latest time that a recovery from a backup can reach."""
     return max([base.ended, *(binlog.begun for binlog in binlogs_after(catalog, base, base.after)[-1:])])
 
 
-def has_gap_after(catalog: Sequence[Entry], base: Entry) -> bool:
+def has_gap_after(catalog: Sequence[CatalogEntry], base: CatalogEntry) -> bool:
     """Return whether the binlog after a backup has a gap, and continues beyond it."""
-    reach = last_reachable(catalog, base)
+    reach = last_reachable_transaction(catalog, base)
     return any(entry.history == base.history and entry.after > reach for entry in catalog)
 
 
-def gaps(catalog: Sequence[Entry], full_backups: Iterable[Entry]) -> list[tuple[float, float]]:
+def find_gaps(catalog: Sequence[CatalogEntry], full_backups: Iterable[CatalogEntry]) -> list[tuple[float, float]]:
     """Return the periods between backups whose binlog is missing, oldest first. A period without writes is no gap."""
     periods = []
     for earlier, later in pairwise(full_backups):
@@ -142,7 +142,7 @@ def gaps(catalog: Sequence[Entry], full_backups: Iterable[Entry]) -> list[tuple[
     return periods
 
 
-def without_newest_backup(catalog: Sequence[Entry], history: str) -> Sequence[Entry]:
+def without_newest_backup(catalog: Sequence[CatalogEntry], history: str) -> Sequence[CatalogEntry]:
     """Return the catalog without a history's newest backup, unless the binlog after the previous one has a gap."""
     full_backups = sorted(
         (entry for entry in catalog if entry.full and entry.history == history), key=lambda entry: entry.ended
@@ -152,7 +152,7 @@ def without_newest_backup(catalog: Sequence[Entry], history: str) -> Sequence[En
     return [entry for entry in catalog if entry != full_backups[-1]]
 
 
-def lacks_binlog(catalog: Sequence[Entry], base: Entry, target: RecoveryTarget, number: int) -> bool:
+def lacks_binlog(catalog: Sequence[CatalogEntry], base: CatalogEntry, target: RecoveryTarget, number: int) -> bool:
     """Return whether a target may include transactions after ``number``, where the binlog after ``base`` ends."""
     if target.before:
         return number + 1 < target.before
@@ -161,7 +161,7 @@ def lacks_binlog(catalog: Sequence[Entry], base: Entry, target: RecoveryTarget, 
     return has_later_entries and restorable_until(catalog, base) < (target.at or math.inf)
 
 
-def find_archive_position(catalog: Sequence[Entry], history: str, oldest: int) -> int | None:
+def find_archive_position(catalog: Sequence[CatalogEntry], history: str, oldest: int) -> int | None:
     """Return the transaction after which archiving must continue, or None if the history has no backup.
 
     The server still has the binlog after transaction ``oldest``. The result links as many backups as possible.

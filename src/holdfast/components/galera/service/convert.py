@@ -14,28 +14,30 @@ from contextlib import closing, contextmanager
 from hashlib import sha256
 
 from holdfast.host import disks
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .accounts import grant_patterns
-from .facts import DATA, USER, Facts, read_facts
+from .facts import DATA, USER, GaleraFacts, read_facts
 from .peers import state_of, states
 from .roles import WRITER
 from .session import Session, identifier, quoted
-from .survey import unsafe_tables
+from .survey import find_unsafe_tables
 
-OLD, NEW = "holdfast_old_", "holdfast_new_"
-CONFINED = "holdfast_confined_"
+OLD_PREFIX, NEW_PREFIX = "holdfast_old_", "holdfast_new_"
+CONFINED_USER_PREFIX = "holdfast_confined_"
 UNFINISHED = "its conversion is unfinished; run this without --drop-old"
 UNREPLICATED = "other members may have rows in it that this one never had; check each member, then add --force"
-LONGEST_NAME = 64
+MAX_NAME_LENGTH = 64
 # The old table in its new form, the new table, and the binlog: on all members at once.
-COPIES = 3
+NEEDED_COPIES = 3
 KEY = "`holdfast_row` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
 # Streaming replication lets a table be larger than a write-set. The sql_mode preserves an id of 0.
-SETTINGS = "SET wsrep_trx_fragment_size = 16777216, wsrep_trx_fragment_unit = bytes, sql_mode = NO_AUTO_VALUE_ON_ZERO"
+SESSION_SETTINGS = (
+    "SET wsrep_trx_fragment_size = 16777216, wsrep_trx_fragment_unit = bytes, sql_mode = NO_AUTO_VALUE_ON_ZERO"
+)
 # The tables whose conversion has begun but not ended, each with the member whose rows are authoritative.
-JOURNAL = """CREATE TABLE IF NOT EXISTS holdfast.converting
+CREATE_JOURNAL = """CREATE TABLE IF NOT EXISTS holdfast.converting
     (db VARCHAR(64), name VARCHAR(64), member VARCHAR(255), PRIMARY KEY (db, name)) COLLATE utf8mb4_bin"""
 # The old tables. ``replicated``: all members had the same rows. ``copied``: the new table has all of them.
 OLD_TABLES = """CREATE TABLE IF NOT EXISTS holdfast.old_tables (db VARCHAR(64), name VARCHAR(64),
@@ -45,7 +47,9 @@ OLD_TABLES = """CREATE TABLE IF NOT EXISTS holdfast.old_tables (db VARCHAR(64), 
 def prefixed_name(prefix: str, table: str) -> str:
     """Return the name of a table's old or new version. A name that is too long is shortened with a hash."""
     name = prefix + table
-    return name if len(name) <= LONGEST_NAME else name[: LONGEST_NAME - 8] + sha256(name.encode()).hexdigest()[:8]
+    return (
+        name if len(name) <= MAX_NAME_LENGTH else name[: MAX_NAME_LENGTH - 8] + sha256(name.encode()).hexdigest()[:8]
+    )
 
 
 def query_schema(
@@ -64,7 +68,7 @@ def table_exists(session: Session, database: str, table: str) -> bool:
 def record_old_table(session: Session, database: str, table: str, **flags: bool) -> None:
     """Set columns of `OLD_TABLES` for a table's old version. Raises Failed."""
     values = ", ".join(f"{name} = {int(value)}" for name, value in flags.items())
-    row = f"db = {quoted(database)}, name = {quoted(prefixed_name(OLD, table))}, {values}"
+    row = f"db = {quoted(database)}, name = {quoted(prefixed_name(OLD_PREFIX, table))}, {values}"
     session.query(f"INSERT INTO holdfast.old_tables SET {row} ON DUPLICATE KEY UPDATE {values}", DATA_TIMEOUT_S)
 
 
@@ -92,12 +96,12 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
         UNION SELECT 1 FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE {keys}""",  # noqa: S608
         DATA_TIMEOUT_S,
     ):
-        raise Failed("its triggers or foreign keys would stay with the old table: drop them first")
+        raise HostError("its triggers or foreign keys would stay with the old table: drop them first")
     (size_bytes,) = query_schema(session, "coalesce(sum(DATA_LENGTH + INDEX_LENGTH), 0)", "TABLES", database, table)
-    if refusal := disks.refuses_copy(DATA, COPIES * int(size_bytes)):
-        raise Failed(refusal)
-    if table_exists(session, database, prefixed_name(OLD, table)):
-        raise Failed(f"{prefixed_name(OLD, table)} is left from an earlier conversion: see --drop-old")
+    if refusal := disks.find_copy_obstacle(DATA, NEEDED_COPIES * int(size_bytes)):
+        raise HostError(refusal)
+    if table_exists(session, database, prefixed_name(OLD_PREFIX, table)):
+        raise HostError(f"{prefixed_name(OLD_PREFIX, table)} is left from an earlier conversion: see --drop-old")
     record_old_table(
         session,
         database,
@@ -109,7 +113,7 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
     session.query(f"REPLACE INTO holdfast.converting VALUES ({row})", DATA_TIMEOUT_S)  # noqa: S608
     # One statement: members refuse to rename a table of another engine, and no write may reach the altered one.
     change = safe_form_clauses(session, database, table)
-    live, old = identifier(database, table), identifier(database, prefixed_name(OLD, table))
+    live, old = identifier(database, table), identifier(database, prefixed_name(OLD_PREFIX, table))
     # IF EXISTS: a table of another engine that CREATE TABLE … SELECT made exists on this member only.
     session.query(f"ALTER TABLE IF EXISTS {live} {change}, RENAME TO {old}", DATA_TIMEOUT_S)
 
@@ -117,7 +121,7 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
 @contextmanager
 def confined_user(session: Session, database: str) -> Iterator[str]:
     """Yield a user confined to one database, whose application could swap a table for code. Raises Failed."""
-    name = f"{CONFINED}{sha256(database.encode()).hexdigest()[:8]}"
+    name = f"{CONFINED_USER_PREFIX}{sha256(database.encode()).hexdigest()[:8]}"
     user = f"{name}@localhost"
     session.query(f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS {quoted(USER)}", DATA_TIMEOUT_S)
     try:
@@ -130,20 +134,23 @@ def confined_user(session: Session, database: str) -> Iterator[str]:
 def finish_conversion(session: Session, database: str, table: str) -> str:
     """Copy this member's rows into a new table, and put that in place. Returns a message. Raises Failed."""
     live, old, new = (
-        identifier(database, name) for name in (table, prefixed_name(OLD, table), prefixed_name(NEW, table))
+        identifier(database, name)
+        for name in (table, prefixed_name(OLD_PREFIX, table), prefixed_name(NEW_PREFIX, table))
     )
     if table_exists(session, database, table):
-        raise Failed(f"its rows are in {old}, and another table has taken its name: rename that, and run this again")
+        raise HostError(
+            f"its rows are in {old}, and another table has taken its name: rename that, and run this again"
+        )
     record_old_table(session, database, table, copied=False)
     column_names = query_schema(
-        session, "COLUMN_NAME", "COLUMNS", database, prefixed_name(OLD, table), "AND IS_GENERATED = 'NEVER'"
+        session, "COLUMN_NAME", "COLUMNS", database, prefixed_name(OLD_PREFIX, table), "AND IS_GENERATED = 'NEVER'"
     )
     columns = ", ".join(map(identifier, column_names))
     with confined_user(session, database) as user, closing(Session(user=user)) as confined_session:
-        confined_session.query(SETTINGS)
+        confined_session.query(SESSION_SETTINGS)
         # Not LIKE: other members may lack the old table.
         definition = confined_session.run(f"SHOW CREATE TABLE {old}", DATA_TIMEOUT_S)[0][1] or b""
-        head = f"CREATE TABLE {identifier(prefixed_name(OLD, table))}".encode()
+        head = f"CREATE TABLE {identifier(prefixed_name(OLD_PREFIX, table))}".encode()
         confined_session.run(
             f"CREATE OR REPLACE TABLE {new}".encode() + definition.removeprefix(head), DATA_TIMEOUT_S
         )
@@ -161,7 +168,7 @@ def is_unfinished(live: bool, old: bool, new: bool, *, copied: bool) -> bool:
 
 def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
     """Return the tables whose conversion is unfinished, each with the member on which it began. Raises Failed."""
-    session.query(JOURNAL, DATA_TIMEOUT_S)
+    session.query(CREATE_JOURNAL, DATA_TIMEOUT_S)
     session.query(OLD_TABLES, DATA_TIMEOUT_S)
     copied = session.rows("SELECT db, name FROM holdfast.old_tables WHERE copied")
     journal = session.rows("SELECT db, name, member FROM holdfast.converting")
@@ -169,42 +176,45 @@ def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
         (database, name): member
         for database, name, member in journal
         if is_unfinished(
-            *(table_exists(session, database, prefixed_name(prefix, name)) for prefix in ("", OLD, NEW)),
-            copied=(database, prefixed_name(OLD, name)) in copied,
+            *(
+                table_exists(session, database, prefixed_name(prefix, name))
+                for prefix in ("", OLD_PREFIX, NEW_PREFIX)
+            ),
+            copied=(database, prefixed_name(OLD_PREFIX, name)) in copied,
         )
     }
 
 
-def convert(facts: Facts, session: Session) -> bool:
+def convert(facts: GaleraFacts, session: Session) -> bool:
     """Convert every unsafe table, print the outcome, and return whether all are safe now. Raises Failed."""
-    session.query(SETTINGS)
+    session.query(SESSION_SETTINGS)
     begun, failures = find_unfinished(session), 0
     for name, state in states(facts, facts.others).items():
         for table_name in state.tables.unreplicated:
-            print(f"on {name}: {table_name}; these stay there, in {OLD}*")
-    for database, table in (*begun, *((schema, name) for schema, name, *_ in unsafe_tables(session))):
+            print(f"on {name}: {table_name}; these stay there, in {OLD_PREFIX}*")
+    for database, table in (*begun, *((schema, name) for schema, name, *_ in find_unsafe_tables(session))):
         try:
             if (member := begun.get((database, table), facts.own)) != facts.own:
-                raise Failed(f"its conversion began on {member}, which has its rows: make that the writer again")
+                raise HostError(f"its conversion began on {member}, which has its rows: make that the writer again")
             if (database, table) not in begun:
                 begin_conversion(session, database, table)
             print(f"{database}.{table}: {finish_conversion(session, database, table)}", flush=True)
             row = f"{quoted(database)}, {quoted(table)}"
             session.query(f"DELETE FROM holdfast.converting WHERE (db, name) = ({row})", DATA_TIMEOUT_S)  # noqa: S608
-        except Failed as error:
+        except HostError as error:
             print(f"{database}.{table}: not converted: {error}", flush=True)
             failures += 1
-    print(f"When you no longer need the tables {OLD}*, run this command with --drop-old.")
+    print(f"When you no longer need the tables {OLD_PREFIX}*, run this command with --drop-old.")
     return not failures
 
 
 def drop_old(session: Session, *, force: bool) -> bool:
     """Drop the old tables on all members, unless rows may be lost. Return whether all are gone. Raises Failed."""
-    needed = {(database, prefixed_name(OLD, name)) for database, name in find_unfinished(session)}
+    needed = {(database, prefixed_name(OLD_PREFIX, name)) for database, name in find_unfinished(session)}
     replicated = session.rows("SELECT db, name FROM holdfast.old_tables WHERE replicated")
     tables = session.rows("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES", 60.0)
     kept_count = 0
-    for table in (row for row in tables if row[1].startswith(OLD)):
+    for table in (row for row in tables if row[1].startswith(OLD_PREFIX)):
         if table in needed or not (force or table in replicated):
             print(f"{'.'.join(table)}: kept: {UNFINISHED if table in needed else UNREPLICATED}", flush=True)
             kept_count += 1
@@ -214,12 +224,12 @@ def drop_old(session: Session, *, force: bool) -> bool:
     return not kept_count
 
 
-def main(facts: Facts, *args: str) -> None:
+def main(facts: GaleraFacts, *args: str) -> None:
     """Convert the tables, or drop the old ones. Raises Failed, SystemExit."""
     if args not in ((), ("--drop-old",), ("--drop-old", "--force")):
         sys.exit(__doc__)
     if (state := state_of(facts, facts.own)).role != WRITER:
-        raise Failed(f"run this on the writer ({state.writer or 'there is none'}): applications see its rows")
+        raise HostError(f"run this on the writer ({state.writer or 'there is none'}): applications see its rows")
     with closing(Session()) as session:
         succeeded = drop_old(session, force="--force" in args) if args else convert(facts, session)
         if not succeeded:
@@ -229,5 +239,5 @@ def main(facts: Facts, *args: str) -> None:
 if __name__ == "__main__":
     try:
         main(read_facts(sys.argv[1]), *sys.argv[2:])
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

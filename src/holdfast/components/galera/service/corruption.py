@@ -11,12 +11,12 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .facts import CORRUPT, DATA, HINTS
-from .session import TRANSIENT, Session, SqlError, identifier
+from .session import TRANSIENT_ERRORS, Session, SqlError, identifier
 
 POLL_S, REREAD_S = 2.0, 0.5
 # After a scan that found nothing, the next waits this many times its duration: forged hints must not load the server.
@@ -84,12 +84,12 @@ def scan_indexes(session: Session, hints: str) -> str:
         except SqlError as error:
             if error.code in _DAMAGE_ERRORS or str(error).startswith(_UNREADABLE_FILE):
                 return f"table {database}.{table} cannot be read (error {error.code})"
-            if error.code in TRANSIENT:
+            if error.code in TRANSIENT_ERRORS:
                 raise
     return ""
 
 
-class Detector:
+class CorruptionDetector:
     """Checks each hint once, and marks the member as corrupt if it finds damage."""
 
     def __init__(self) -> None:
@@ -99,7 +99,7 @@ class Detector:
     def watch(self) -> None:
         """Look for damage until the program ends. A check that fails is repeated."""
         for _ in polls(FOREVER, POLL_S):
-            with suppress(Failed, OSError):
+            with suppress(HostError, OSError):
                 hints = {path.read_text(errors="replace") for path in HINTS.glob("*")}
                 if hints and not CORRUPT.exists() and (damage := self._find_damage(hints)):
                     files.replace(CORRUPT, f"{damage}\n")

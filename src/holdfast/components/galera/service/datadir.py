@@ -12,9 +12,9 @@ import sys
 from pathlib import Path
 
 from holdfast.host import disks, files, quarantine
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
-from .facts import COPIES, DATA, OBSOLETE, SST_REFUSED, UNFINISHED, read_facts
+from .facts import COPIES, DATA, INCOMPLETE_MARKER_FOLDER, OBSOLETE, SST_REFUSED, read_facts
 
 # These three are relative to the data directory. It is a mount point, so nothing can be renamed out of it.
 QUARANTINE = f"{COPIES.name}/quarantine"
@@ -48,12 +48,12 @@ def check_space(data_dir: Path) -> str:
     transferred = [path for path in list_contents(data_dir) if path.name not in _IN_USE and path.stem != "binlog"]
     needed_bytes = sum(map(quarantine.disk_usage_bytes, transferred))
     reclaimable_bytes = sum(map(quarantine.disk_usage_bytes, quarantine.list_entries(data_dir / QUARANTINE)))
-    return disks.refuses_copy(data_dir, needed_bytes - reclaimable_bytes)
+    return disks.find_copy_obstacle(data_dir, needed_bytes - reclaimable_bytes)
 
 
 def clear(data_dir: Path, *, keep: bool = True) -> None:
     """Mark a data directory as incomplete; quarantine its contents if ``keep``, else delete them. Raises OSError."""
-    files.make_folder(data_dir / UNFINISHED, 0o700)
+    files.make_folder(data_dir / INCOMPLETE_MARKER_FOLDER, 0o700)
     outgoing = data_dir / OUTGOING
     # Neither an empty database nor half a transfer may push real data out of the quarantine.
     if keep and has_databases(data_dir) and not (data_dir / CLEARED).exists():
@@ -109,5 +109,5 @@ if __name__ == "__main__":
     read_facts(sys.argv[1])
     try:
         main(sys.argv[2])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))

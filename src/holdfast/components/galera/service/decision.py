@@ -39,7 +39,7 @@ class LastView:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class BootstrapState:
     """The part of a member's state on which the decision rests.
 
     - ``phase``: it `RUNS` in the cluster; it is stopped and `READY` to start; it `RESTORES` a backup for the whole
@@ -72,11 +72,11 @@ class Answer:
 class Decision:
     """A member's next action and its reason: ``join``, ``start`` a cluster, ``wait``, or ``forget`` its last view."""
 
-    act: str
+    action: str
     why: str
 
 
-def decide(host: str, order: Iterable[str], answers: Mapping[str, Answer]) -> Decision:
+def decide(host: str, order: Iterable[str], answers: Mapping[str, BootstrapState]) -> Decision:
     """Return the next action of the ready member on ``host``. ``answers`` has all that answered, including it."""
     names, reported, answers = tuple(order), answers, discount_ended_histories(answers)
     if restoring := [name for name in names if name in answers and answers[name].phase == RESTORES]:
@@ -108,24 +108,24 @@ def decide(host: str, order: Iterable[str], answers: Mapping[str, Answer]) -> De
     )
 
 
-def discount_ended_histories(answers: Mapping[str, Answer]) -> Mapping[str, Answer]:
+def discount_ended_histories(answers: Mapping[str, BootstrapState]) -> Mapping[str, BootstrapState]:
     """Return the answers, with data of a history that a restore has ended treated as no data."""
     ended = ended_histories(answers.values())
     return {name: _without_data(answer) if answer.cluster in ended else answer for name, answer in answers.items()}
 
 
-def ended_histories(answers: Iterable[Answer]) -> frozenset[str]:
+def ended_histories(answers: Iterable[BootstrapState]) -> frozenset[str]:
     """Return the histories that were ended by a restore."""
     return frozenset(name for answer in answers for name in answer.ended)
 
 
-def _without_data(answer: Answer) -> Answer:
+def _without_data(answer: BootstrapState) -> BootstrapState:
     if answer.phase == RUNS:
         return replace(answer, phase=BUSY, why="still runs with data from before a restore")
     return replace(answer, cluster=NO_CLUSTER, position=-1, last_view=None)
 
 
-def find_last_primary(ready: Mapping[str, Answer]) -> frozenset[str]:
+def find_last_primary(ready: Mapping[str, BootstrapState]) -> frozenset[str]:
     """Return the members of the last primary component if all are ready and one was synced, else an empty set."""
     for answer in (candidate for candidate in ready.values() if candidate.was_synced and not candidate.is_empty):
         same_view = {
@@ -142,7 +142,7 @@ def _is_same_view(view: LastView, other: LastView | None) -> bool:
     return other is not None and (view.view, view.members) == (other.view, other.members)
 
 
-def describe_missing(order: Iterable[str], answers: Mapping[str, Answer]) -> list[str]:
+def describe_missing(order: Iterable[str], answers: Mapping[str, BootstrapState]) -> list[str]:
     """Describe each member that a start must wait for. Only a member that does not answer can count as lost."""
     lost = frozenset(name for answer in answers.values() for name in answer.without)
     silent = [f"{name}, which does not answer" for name in order if name not in answers and name not in lost]
@@ -154,7 +154,7 @@ def describe_missing(order: Iterable[str], answers: Mapping[str, Answer]) -> lis
     return silent + busy
 
 
-def find_newest(order: Iterable[str], answers: Mapping[str, Answer]) -> str:
+def find_newest(order: Iterable[str], answers: Mapping[str, BootstrapState]) -> str:
     """Return the member with the newest data, the first in order among equals. Members without data come last."""
     present = [name for name in order if name in answers]
     # A corrupt member with later commits still goes first: the others get them by IST, which reads no page.
@@ -163,7 +163,7 @@ def find_newest(order: Iterable[str], answers: Mapping[str, Answer]) -> str:
     )
 
 
-def _explain_choice(name: str, ready: Mapping[str, Answer]) -> str:
+def _explain_choice(name: str, ready: Mapping[str, BootstrapState]) -> str:
     if ready[name].is_empty:
         return "no member has data yet"
     others = ", ".join(f"{other} {answer.position}" for other, answer in ready.items() if other != name)

@@ -12,11 +12,11 @@ from dataclasses import replace
 from typing import Any
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 
-from .accounts import REPLICATION_PRIVILEGES, REPLICATOR, grant_patterns, hash_password
+from .accounts import REPLICATION_ACCOUNT, REPLICATION_PRIVILEGES, grant_patterns, hash_password
 from .decision import RUNS
-from .facts import USER, Facts, read_facts, read_options
+from .facts import USER, GaleraFacts, read_facts, read_options
 from .peers import state_of
 from .session import Disconnected, Session, quoted
 from .state import Drift
@@ -55,7 +55,7 @@ _GRANTS = """SELECT REPLACE(GRANTEE, '''', ''), PRIVILEGE_TYPE FROM information_
     UNION SELECT CONCAT(User, '@', Host), CONCAT('role ', Role) FROM mysql.roles_mapping"""
 
 
-def compare_settings(facts: Facts, session: Session) -> dict[str, tuple[str, str]]:
+def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[str, str]]:
     """Return the variables that have drifted, each with its actual and its designed value. Raises Failed, OSError."""
     options = _DEFAULTS | read_options(facts.parameters)
     expected = {name: options[name].strip("'") for name in (*_CONFIGURED, *_DEFAULTS)} | _QUORUM_OPTIONS
@@ -81,7 +81,7 @@ def allowed_access(account: str, passwords: Mapping[str, list[str]]) -> tuple[se
         return set(), {"table mysql.global_priv"}
     if host == "%" and user in passwords:
         grants = {f"access to {pattern}" for pattern in grant_patterns(user)} | {f"routines of {user}"}
-        if user == REPLICATOR:
+        if user == REPLICATION_ACCOUNT:
             grants.update(REPLICATION_PRIVILEGES.split(", "))
         return set(map(hash_password, passwords[user])), grants
     # An import and `convert.py` use these, each confined to one database.
@@ -129,7 +129,7 @@ def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> It
             yield f"{account} was granted {', '.join(extra[:3])}{' and more' if extra[3:] else ''}"
 
 
-def find_drift(facts: Facts) -> Drift:
+def find_drift(facts: GaleraFacts) -> Drift:
     """Compare this member's server with the design. Raises Failed, OSError, ValueError, LookupError."""
     with closing(Session()) as session:
         session.query("SET wsrep_sync_wait = 0")
@@ -142,21 +142,21 @@ def find_drift(facts: Facts) -> Drift:
 class DriftCheck:
     """Checks for drift, and keeps the last result because the check sometimes fails on a busy server."""
 
-    def __init__(self, facts: Facts) -> None:
+    def __init__(self, facts: GaleraFacts) -> None:
         self._facts, self._last, self._failures = facts, Drift(), 0
 
     def run(self) -> Drift:
         """Return the newest result, with an ``error`` after `MAX_FAILURES` failures in a row."""
         try:
             self._last, self._failures = find_drift(self._facts), 0
-        except (Failed, OSError, ValueError, LookupError) as error:
+        except (HostError, OSError, ValueError, LookupError) as error:
             self._failures += 1
             if self._failures >= MAX_FAILURES:
                 return replace(self._last, error=str(error))
         return self._last
 
 
-def main(facts: Facts, session: Session, action: str) -> None:
+def main(facts: GaleraFacts, session: Session, action: str) -> None:
     """Reset the settings that have drifted; for "check", exit with 1 if there are any. Raises Failed, OSError."""
     if state_of(facts, facts.own).phase != RUNS:
         # The server reads its option files when it starts.
@@ -176,6 +176,6 @@ if __name__ == "__main__":
     try:
         with closing(Session()) as connection, suppress(Disconnected):
             main(read_facts(sys.argv[1]), connection, sys.argv[2])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         print(error, file=sys.stderr)
-        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) else 1)
+        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOutError) else 1)

@@ -7,18 +7,18 @@ import sys
 from contextlib import redirect_stdout
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import begin_dump
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .catalog import choose_base_backup
-from .facts import COPIES, LARGE_PACKETS, Facts, read_facts_as_root
+from .facts import COPIES, LARGE_PACKETS, GaleraFacts, read_facts_as_root
 from .restored_copy import run_sql, temporary_copy
 from .state import RecoveryTarget
 from .store import AS_SERVER, read_catalog
 
 
-def dump(facts: Facts, target: RecoveryTarget, database: str) -> None:
+def dump(facts: GaleraFacts, target: RecoveryTarget, database: str) -> None:
     """Recover a copy, and print a dump of one of its databases, without events. Raises Failed."""
     catalog, output = read_catalog(facts, target.folder)[0], sys.stdout
     begin_dump(COPIES, choose_base_backup(catalog, target).data_bytes)
@@ -42,5 +42,5 @@ def dump(facts: Facts, target: RecoveryTarget, database: str) -> None:
 if __name__ == "__main__":
     try:
         dump(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), sys.argv[3])
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

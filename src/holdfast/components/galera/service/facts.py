@@ -17,12 +17,12 @@ SITE_CONNECTION = "other_site"
 # Galera's record of the last primary component.
 LAST_VIEW = DATA / "gvwstate.dat"
 # The transaction after which this site last took over. The file outlasts the other site, as the old binlog does.
-OPENED = DATA / "site-opened"
+TAKEOVER_FILE = DATA / "site-opened"
 # Copies that are restored beside the database, on the same disk. The server does not take it for a database.
 COPIES = DATA / ".copies"
 # The script of a state transfer (SST) creates this folder before it deletes the data, and removes it at the end.
 # These programs use it to mark incomplete data too.
-UNFINISHED = ".sst"
+INCOMPLETE_MARKER_FOLDER = ".sst"
 # Our `mariadb-backup` creates this file when all data of an SST has arrived.
 RECEIVED = Path("/run/mysqld/sst-received")
 # `datadir.py` reads the first: a restore has ended this data's history. It writes the second: no space to keep it.
@@ -44,13 +44,13 @@ GCACHE_PAGES = "gcache.page.*"
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class GaleraFacts:
     """The configuration of a member's programs.
 
     ``own``: this host's name. ``members``: name → address of all members with data, in the order of the design.
     ``port``: for clients. ``status_port``: for `status.py`. ``tls``: the folder of the certificates.
     ``starting``: the file with the `MemberState` while the server does not answer yet. ``leaving``, ``seen``,
-    ``ended``: the files of `Leaving`, of `Seen`, and of the histories that restores
+    ``ended``: the files of `DrainMarker`, of `MembershipRecord`, and of the histories that restores
     on other hosts have ended.
     ``accounts``: the file of user → passwords. ``parameters``: the file with the variables that a reload sets.
     ``domain``: the cluster's GTID domain. ``store``: the program that stores backups, "" for none.
@@ -87,14 +87,14 @@ class Facts:
 
 
 @dataclass(frozen=True, slots=True)
-class Leaving:
+class DrainMarker:
     """A switchover is draining this member, at the latest until the monotonic time ``until_s``."""
 
     until_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class MembershipRecord:
     """The cluster's current ``members``, and the Unix time at which each member was ``last`` seen in it.
 
     ``synced_in``: the `LastView.view` of the last primary component in which this member had applied all changes.
@@ -106,7 +106,7 @@ class Seen:
 
 
 @dataclass(frozen=True, slots=True)
-class Forced:
+class ForcedBootstrap:
     """The members that an operator has declared lost. Valid only for the start that is waiting now."""
 
     without: frozenset[str] = frozenset()
@@ -134,14 +134,14 @@ def read_options(parameters: Path) -> dict[str, str]:
     return {name.replace("-", "_"): value for name, value in re.findall(r"(?m)^([\w-]+) = (.*)$", text)}
 
 
-def read_facts_as_root(path: str) -> Facts:
+def read_facts_as_root(path: str) -> GaleraFacts:
     """Read the facts and remain root, for programs that open the backup repositories. Raises OSError, Malformed."""
-    return records.read(Facts, Path(path))
+    return records.read(GaleraFacts, Path(path))
 
 
-def read_facts(path: str) -> Facts:
+def read_facts(path: str) -> GaleraFacts:
     """Read the facts, and drop privileges to the server's user. Raises OSError, Malformed."""
     facts = read_facts_as_root(path)
     # Root must not work in folders that the server can write to.
-    commands.become(USER)
+    commands.become_user(USER)
     return facts

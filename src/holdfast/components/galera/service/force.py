@@ -11,7 +11,7 @@ from holdfast.host import records
 from holdfast.host.waiting import holds_within
 
 from .decision import READY, RUNS, discount_ended_histories
-from .facts import FORCED, Facts, Forced, Seen, read_facts
+from .facts import FORCED, ForcedBootstrap, GaleraFacts, MembershipRecord, read_facts
 from .guard import kill_server, server_pid
 from .peers import state_of, states
 from .state import NO_QUORUM, MemberState
@@ -19,7 +19,7 @@ from .state import NO_QUORUM, MemberState
 RESTART_TIMEOUT_S = 600.0
 
 
-def main(facts: Facts, lost_hosts: list[str]) -> None:
+def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
     """Print what would be lost, and proceed if ``lost_hosts`` names exactly the missing members."""
     member_states = states(facts, facts.members)
     missing = [name for name in facts.members if name not in member_states]
@@ -32,7 +32,7 @@ def main(facts: Facts, lost_hosts: list[str]) -> None:
         sys.exit("every member answers: there is nothing to force")
     if running := [name for name, state in member_states.items() if state.phase == RUNS]:
         sys.exit(f"{', '.join(running)} runs the cluster: there is nothing to force")
-    last_seen = records.read_or(Seen, facts.seen, Seen()).last
+    last_seen = records.read_or(MembershipRecord, facts.seen, MembershipRecord()).last
     answers = discount_ended_histories({name: state.answer for name, state in member_states.items()})
     for name in missing:
         print(
@@ -45,7 +45,7 @@ def main(facts: Facts, lost_hosts: list[str]) -> None:
         kill_server(server_pid(), NO_QUORUM)
         if not holds_within(lambda: state_of(facts, facts.own).phase == READY, RESTART_TIMEOUT_S, 0.5):
             sys.exit("the server is still recovering its data: run this again when it waits for the others")
-    records.write(FORCED, Forced(frozenset(missing)))
+    records.write(FORCED, ForcedBootstrap(frozenset(missing)))
     time.sleep(2)
     print("the remaining member with the newest data bootstraps the cluster.")
     print(

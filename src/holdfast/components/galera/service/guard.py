@@ -9,17 +9,17 @@ import time
 from contextlib import closing, suppress
 from pathlib import Path
 
-from holdfast.host.disks import DOUBT_S, SLICE_S, DiskMonitor, used_percent
-from holdfast.host.errors import Failed
-from holdfast.host.peers import background
+from holdfast.host.disks import MAX_TICK_S, SUSPECT_AFTER_S, DiskMonitor, used_percent
+from holdfast.host.errors import HostError
+from holdfast.host.peers import run_in_background
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 
-from .facts import DATA, GCACHE_PAGES, Facts
+from .facts import DATA, GCACHE_PAGES, GaleraFacts
 from .peers import states
 from .roles import ServerStatus
 from .session import Session
-from .stuck import PAUSING_REPORTED_S, Act, Signs, choose_remedy, is_spare, update_pausing
+from .stuck import PAUSING_REPORTED_S, Act, StuckSigns, choose_remedy, is_spare, update_pausing
 
 PID_FILE = Path("/run/mysqld/mysqld.pid")
 POLL_S, RETRY_S = 0.2, 1.0
@@ -30,7 +30,7 @@ FC_LIMIT, NO_FC_LIMIT = 16, 99999999
 class Guard:
     """Watches the server. ``_server`` is its last status in the primary component, or None while it is outside."""
 
-    def __init__(self, facts: Facts) -> None:
+    def __init__(self, facts: GaleraFacts) -> None:
         self._facts, self._disk = facts, DiskMonitor(DATA)
         self._server: ServerStatus | None = None
         self._silent_s = self._pausing_s = self._caught_up_s = 0.0
@@ -39,9 +39,9 @@ class Guard:
     def start(self) -> None:
         """Start watching in the background."""
         self._disk.start()
-        background(self._watch)
+        run_in_background(self._watch)
 
-    def heard(self, server: ServerStatus | None) -> None:
+    def record_status(self, server: ServerStatus | None) -> None:
         """Record the server's latest status. None means that the server has exited."""
         self._server, self._silent_s = server if server and server.primary else None, 0.0
 
@@ -50,41 +50,41 @@ class Guard:
         """Whether the server was in the primary component when it last answered."""
         return self._server is not None
 
-    def trouble(self) -> str:
+    def describe_trouble(self) -> str:
         """Return why the other members must not rely on this one, or ""."""
         flow_control = "holds up all writes (flow control)" if self._pausing_s >= PAUSING_REPORTED_S else ""
-        return ", and ".join(filter(None, (self._disk.fault(DOUBT_S), flow_control)))
+        return ", and ".join(filter(None, (self._disk.describe_fault(SUSPECT_AFTER_S), flow_control)))
 
     def _watch(self) -> None:
         last_s, next_s = time.monotonic(), 0.0
         for _ in polls(FOREVER, POLL_S):
             now_s = time.monotonic()
             self._disk.tick(now_s)
-            server, elapsed_s, last_s = self._server, min(now_s - last_s, SLICE_S), now_s
+            server, elapsed_s, last_s = self._server, min(now_s - last_s, MAX_TICK_S), now_s
             if server is None:
                 self._pausing_s, self._caught_up_s, self._aside_s = 0.0, 0.0, None
                 continue
-            action, reason = choose_remedy(self._signs(server, elapsed_s))
+            action, reason = choose_remedy(self._update_signs(server, elapsed_s))
             if action is not Act.NOTHING and now_s >= next_s:
                 next_s = now_s + RETRY_S
                 # The server does not answer, certificates are being replaced, or there are too many threads.
-                with suppress(Failed, OSError, RuntimeError):
-                    self._do(action, reason, server)
+                with suppress(HostError, OSError, RuntimeError):
+                    self._apply_remedy(action, reason, server)
 
-    def _signs(self, server: ServerStatus, elapsed_s: float) -> Signs:
+    def _update_signs(self, server: ServerStatus, elapsed_s: float) -> StuckSigns:
         self._silent_s += elapsed_s
         # Measured: a slow member requests a pause only a third of the time, although the cluster is nearly always
         # paused. Its queue stays at the limit.
-        pauses = server.pauses or (server.queue >= FC_LIMIT and not server.stands_aside)
+        pauses = server.requests_flow_control or (server.receive_queue_length >= FC_LIMIT and not server.stands_aside)
         self._pausing_s = update_pausing(self._pausing_s, pauses, elapsed_s)
-        self._caught_up_s = self._caught_up_s + elapsed_s if server.queue < FC_LIMIT else 0.0
+        self._caught_up_s = self._caught_up_s + elapsed_s if server.receive_queue_length < FC_LIMIT else 0.0
         # Counted only while it pauses the others, because it may lag for hours.
-        held_s = (self._aside_s or 0.0) + elapsed_s if server.pauses else 0.0
+        held_s = (self._aside_s or 0.0) + elapsed_s if server.requests_flow_control else 0.0
         self._aside_s = held_s if server.stands_aside else None
-        disk_fault = self._disk.fault() or (backlog_fault() if server.stands_aside else "")
-        return Signs(disk_fault, self._silent_s, self._pausing_s, self._aside_s, self._caught_up_s)
+        disk_fault = self._disk.describe_fault() or (backlog_fault() if server.stands_aside else "")
+        return StuckSigns(disk_fault, self._silent_s, self._pausing_s, self._aside_s, self._caught_up_s)
 
-    def _do(self, action: Act, reason: str, server: ServerStatus) -> None:
+    def _apply_remedy(self, action: Act, reason: str, server: ServerStatus) -> None:
         if action is not Act.RETURN and not self._is_spare(server):
             return
         if action is Act.KILL:

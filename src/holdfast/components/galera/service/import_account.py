@@ -12,7 +12,7 @@ dump's functions: otherwise they could not create a view that calls such a funct
 import sys
 from contextlib import closing
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .accounts import grant_patterns, hash_password
 from .session import Session, identifier, quoted
@@ -28,7 +28,7 @@ def create(session: Session, name: str, password: str) -> None:
     login = f"{user} IDENTIFIED BY PASSWORD {quoted(hash_password(password))}"
     if name.endswith(TRIAL):
         if session.query("SELECT @@event_scheduler", TIMEOUT_S) == ["ON"]:
-            raise Failed("event_scheduler is on, and would run the dump's events outside of the trial")
+            raise HostError("event_scheduler is on, and would run the dump's events outside of the trial")
         statements = [
             f"CREATE USER {login}",
             f"GRANT ALL ON {identifier(grant_patterns(name)[0])}.* TO {user}",
@@ -65,5 +65,5 @@ def main(_facts: str, verb: str, name: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

@@ -29,7 +29,7 @@ _STATUS_VARIABLES = (
 )
 _NAMES = ", ".join(f"'{name}'" for name in _STATUS_VARIABLES)
 # Each row of the result is one line of the metrics page.
-QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VARIABLE_VALUE)
+METRICS_QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VARIABLE_VALUE)
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_NAMES})
     UNION ALL SELECT CONCAT('mysql_global_variables_max_connections ', @@max_connections)
     UNION ALL SELECT CONCAT('galera_longest_transaction_seconds ',
@@ -38,6 +38,6 @@ QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VAR
 
 
 def render_metrics(lines: Iterable[str], *, serves: bool, writes: bool) -> str:
-    """Return the metrics page. ``lines`` are the rows of `QUERY`, or empty if the server does not answer."""
+    """Return the metrics page. ``lines`` are the rows of `METRICS_QUERY`, or empty if the server does not answer."""
     role_lines = (f"galera_serves {serves:d}", f"galera_writer {writes:d}")
     return "\n".join((*role_lines, *lines))

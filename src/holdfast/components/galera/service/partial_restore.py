@@ -9,35 +9,35 @@ from contextlib import closing
 from pathlib import Path
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .archive_progress import update_progress
-from .binlog_files import LOADING
+from .binlog_files import LOADING_TABLE
 from .convert import confined_user, safe_form_clauses
-from .facts import LARGE_PACKETS, SOCKET, Facts, read_facts_as_root
+from .facts import LARGE_PACKETS, SOCKET, GaleraFacts, read_facts_as_root
 from .restored_copy import run_sql, temporary_copy
 from .session import Session, identifier, quoted
 from .state import RecoveryTarget
 from .store import AS_SERVER, read_catalog
 from .stored_objects import create_all, dump_options, stored_objects
-from .survey import unsafe_tables
+from .survey import find_unsafe_tables
 
 LIVE_SOCKET = Path(SOCKET)
 SYSTEM_SCHEMAS = ("information_schema", "performance_schema", "sys", "mysql")
 # An empty table that marks a database until it is completely restored.
-INCOMPLETE_MARKER = f"{LOADING}_database"
+INCOMPLETE_MARKER = f"{LOADING_TABLE}_database"
 
 
-def partial_restore(facts: Facts, target: RecoveryTarget, database: str, table: str) -> None:
+def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, table: str) -> None:
     """Recover a copy, and load a table or a whole database from it. Raises Failed."""
     with temporary_copy(facts, "part", target, read_catalog(facts, target.folder)[0]) as (copy_socket, _):
-        names = databases_with(copy_socket, database, table)
+        names = find_matching_databases(copy_socket, database, table)
         if len(names) != 1:
             location = (
                 f"in {', '.join(names)}: choose one with --database" if names else "in no database at that time"
             )
-            raise Failed(f"{table or database} was {location}")
+            raise HostError(f"{table or database} was {location}")
         print(restore_table(copy_socket, names[0], table) if table else restore_database(copy_socket, names[0]))
     update_progress(given=time.time())
 
@@ -47,9 +47,9 @@ def restore_database(copy_socket: Path, database: str) -> str:
     if has_tables(database, INCOMPLETE_MARKER):
         # Not dropped here: the application may have written to it since.
         remedy = "save what was written to it since, drop it, and give the recovery target with --to"
-        raise Failed(f"{database} is incomplete, because a restore was interrupted: {remedy}")
+        raise HostError(f"{database} is incomplete, because a restore was interrupted: {remedy}")
     if has_tables(database):
-        raise Failed(f"there is a database {database} with tables: nothing was changed")
+        raise HostError(f"there is a database {database} with tables: nothing was changed")
     run_sql(LIVE_SOCKET, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
     run_sql(LIVE_SOCKET, f"CREATE TABLE {identifier(database, INCOMPLETE_MARKER)} (id INT PRIMARY KEY)")
     load(copy_socket, database)
@@ -61,16 +61,16 @@ def restore_table(copy_socket: Path, database: str, table: str) -> str:
     """Load a table from the copy, under another name if its own is taken. Raises Failed."""
     name = f"restored_{table}" if has_tables(database, table) else table
     if name != table and has_tables(database, name):
-        raise Failed(f"there is a table {database}.{name} already: rename or drop it")
-    old, loading, new = (identifier(database, table_name) for table_name in (table, LOADING, name))
+        raise HostError(f"there is a table {database}.{name} already: rename or drop it")
+    old, loading, new = (identifier(database, table_name) for table_name in (table, LOADING_TABLE, name))
     run_sql(LIVE_SOCKET, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
     # The table gets its name only when complete, so that a power cut leaves no partial table under that name.
     run_sql(copy_socket, f"SET foreign_key_checks = 0; RENAME TABLE {old} TO {loading}")
     if name != table:
-        drop_foreign_keys(copy_socket, database, LOADING)
-    if has_tables(database, LOADING):
+        drop_foreign_keys(copy_socket, database, LOADING_TABLE)
+    if has_tables(database, LOADING_TABLE):
         run_sql(LIVE_SOCKET, f"DROP TABLE {loading}")
-    load(copy_socket, database, LOADING)
+    load(copy_socket, database, LOADING_TABLE)
     run_sql(LIVE_SOCKET, f"SET foreign_key_checks = 0; RENAME TABLE {loading} TO {new}")
     # Counted in the copy: in the live database the application could have replaced the table with a view by now.
     rows = run_sql(copy_socket, f"SELECT count(*) FROM {loading}")  # noqa: S608
@@ -107,13 +107,13 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
         client = (*AS_SERVER, "mariadb", "--no-defaults", *login, "--binary-mode", "--", database)
         result = commands.pipe(dump, client, DATA_TIMEOUT_S, cwd="/")
     if not result.ok:
-        raise Failed(f"{table or database} cannot be loaded: {result.stderr.strip() or result.failure}")
+        raise HostError(f"{table or database} cannot be loaded: {result.stderr.strip() or result.failure}")
     create_all(objects)
 
 
 def make_safe(copy: Session, database: str, table: str) -> None:
     """Give the tables of a copy the engine and the primary key that the running server requires."""
-    for schema, name, *_ in unsafe_tables(copy):
+    for schema, name, *_ in find_unsafe_tables(copy):
         if schema == database and table in ("", name):
             copy.query(
                 f"ALTER TABLE {identifier(schema, name)} {safe_form_clauses(copy, schema, name)}", DATA_TIMEOUT_S
@@ -127,7 +127,7 @@ def has_tables(database: str, table: str = "") -> bool:
     return bool(run_sql(LIVE_SOCKET, f"SELECT 1 FROM information_schema.TABLES WHERE {where} LIMIT 1"))  # noqa: S608
 
 
-def databases_with(copy_socket: Path, database: str, table: str) -> list[str]:
+def find_matching_databases(copy_socket: Path, database: str, table: str) -> list[str]:
     """Return the copy's databases that match ``database`` and contain ``table``. An empty name matches all."""
     # Views are excluded: they are the application's code, and this runs as the superuser.
     tables = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW'"
@@ -140,5 +140,5 @@ def databases_with(copy_socket: Path, database: str, table: str) -> list[str]:
 if __name__ == "__main__":
     try:
         partial_restore(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), *sys.argv[3:])
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

@@ -4,24 +4,24 @@ from collections.abc import Collection
 
 from holdfast.host import peers
 
-from .facts import Facts
+from .facts import GaleraFacts
 from .state import MemberState
 
 TIMEOUT_S = 1.5
 
 
-def states(facts: Facts, names: Collection[str]) -> dict[str, MemberState]:
+def states(facts: GaleraFacts, names: Collection[str]) -> dict[str, MemberState]:
     """Fetch the states of members in parallel. Members that do not answer are left out."""
     if not names:
         return {}
-    context = peers.anonymous(facts.tls)
+    context = peers.anonymous_tls_context(facts.tls)
 
     def ask(name: str) -> MemberState:
         return peers.get(MemberState, f"{facts.members[name]}:{facts.status_port}", "/state", context, TIMEOUT_S)
 
-    return peers.ask_all(names, ask)[0]
+    return peers.query_peers(names, ask)[0]
 
 
-def state_of(facts: Facts, name: str) -> MemberState:
+def state_of(facts: GaleraFacts, name: str) -> MemberState:
     """Fetch a member's state. Its phase is "" if the member does not answer."""
     return states(facts, (name,)).get(name, MemberState())

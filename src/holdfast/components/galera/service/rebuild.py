@@ -2,21 +2,21 @@
 
 import sys
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
-from .facts import Facts, read_facts_as_root
+from .facts import GaleraFacts, read_facts_as_root
 from .peers import states
 from .restore import start_server, stop_server
 from .store import FACTS, TOOL, as_server
 
 
-def require_donor(facts: Facts) -> None:
+def require_donor(facts: GaleraFacts) -> None:
     """Raise Failed unless another member serves and has no known damage."""
     if not any(state.role and not state.corrupt for state in states(facts, facts.others).values()):
-        raise Failed("no other member serves an intact copy, so this member keeps its data")
+        raise HostError("no other member serves an intact copy, so this member keeps its data")
 
 
-def main(facts: Facts) -> None:
+def main(facts: GaleraFacts) -> None:
     """Restart the server without data, which makes it ask for an SST. Raises Failed."""
     require_donor(facts)
     stop_server()
@@ -31,5 +31,5 @@ def main(facts: Facts) -> None:
 if __name__ == "__main__":
     try:
         main(read_facts_as_root(sys.argv[1]))
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

@@ -11,22 +11,22 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .catalog import history_at
 from .decision import NO_CLUSTER, ended_histories
-from .facts import Facts, read_facts_as_root
+from .facts import GaleraFacts, read_facts_as_root
 from .peers import states
 from .state import DAMAGED, DONE, PREPARED, SEED, MemberState, RecoveryTarget, Restore, dump_without_none
 from .store import query_tool, read_catalog
 
 
-def list_choices(facts: Facts, wanted: str) -> list[Restore]:
+def list_choices(facts: GaleraFacts, wanted: str) -> list[Restore]:
     """Return the restores that can run now for the target ``wanted``, given those already begun. Raises Failed."""
     member_states = states(facts, facts.members)
     begun = {name: state.restore for name, state in member_states.items() if state.restore}
     if damaged := [f"on {name}, {restore.what}" for name, restore in begun.items() if restore.phase == DAMAGED]:
-        raise Failed("; ".join(damaged))
+        raise HostError("; ".join(damaged))
     last_restore = max(begun.values(), key=lambda restore: float(restore.since), default=Restore())
     if last_restore.phase not in ("", DONE):
         if wanted == "undo":
@@ -34,7 +34,7 @@ def list_choices(facts: Facts, wanted: str) -> list[Restore]:
         if last_restore.wanted == wanted:
             return [last_restore]
         if last_restore.phase != PREPARED:
-            raise Failed(
+            raise HostError(
                 f"a restore is unfinished ({last_restore.wanted}): run it again, or roll it back with --undo"
             )
         # No member has stopped for it yet. The new restore replaces its copy, on the same host.
@@ -44,12 +44,12 @@ def list_choices(facts: Facts, wanted: str) -> list[Restore]:
         return [plan_restore(facts, wanted, last_restore, member_states)]
     try:
         return [last_restore, plan_restore(facts, wanted, last_restore, member_states)]
-    except Failed:
+    except HostError:
         # The earlier restore can continue even if no new one is possible.
         return [last_restore]
 
 
-def current_history(facts: Facts, member_states: Collection[MemberState]) -> str:
+def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) -> str:
     """Return the history that a restore must end, or else a member with its data would bootstrap the cluster.
 
     Falls back on the backups if the members' states do not determine it. Raises Failed.
@@ -62,7 +62,7 @@ def current_history(facts: Facts, member_states: Collection[MemberState]) -> str
 
 
 def plan_restore(
-    facts: Facts, wanted: str, last_restore: Restore, member_states: Mapping[str, MemberState]
+    facts: GaleraFacts, wanted: str, last_restore: Restore, member_states: Mapping[str, MemberState]
 ) -> Restore:
     """Return a new restore to the target ``wanted``. Raises Failed."""
     history = current_history(facts, member_states.values())
@@ -76,12 +76,12 @@ def plan_restore(
         return replace(restore, goal=RecoveryTarget(history))
     if wanted == "undo":
         if not last_restore.until or last_restore.wanted == SEED:
-            raise Failed("nothing was restored here yet, so there is nothing to undo")
+            raise HostError("nothing was restored here yet, so there is nothing to undo")
         return replace(restore, at=float(last_restore.until), goal=RecoveryTarget(last_restore.left))
     if wanted == "before-drop":
         drop = query_tool("binlog_files", "drop")
         if not drop:
-            raise Failed("no dropped table or database was found in the binlog: give the time with --to")
+            raise HostError("no dropped table or database was found in the binlog: give the time with --to")
         return replace(
             restore, at=drop["at"], what=drop["what"], goal=RecoveryTarget(history, drop["at"], drop["before"])
         )
@@ -95,5 +95,5 @@ if __name__ == "__main__":
         sys.exit("this database has no backups: add backup: {} under layers, and apply")
     try:
         print(json.dumps([dump_without_none(restore) for restore in list_choices(facts, sys.argv[2])]))
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

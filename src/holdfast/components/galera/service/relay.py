@@ -5,7 +5,7 @@ import asyncio
 import sys
 
 from holdfast.host import relay
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 # CLIENT_SSL is this bit in the second byte of a client's capabilities.
 CLIENT_SSL = 0x08
@@ -16,7 +16,7 @@ LOGIN_MAX_BYTES = 2**17
 OK, ERROR = b"\x00", b"\xff"
 
 
-async def handshake(client: relay.Stream, server: relay.Server) -> relay.Stream:
+async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> relay.Stream:
     """Request TLS on the client's behalf, and forward its login. Raises Failed.
 
     The client does not count that request, so the server's sequence numbers are one ahead until the login ends.
@@ -24,14 +24,14 @@ async def handshake(client: relay.Stream, server: relay.Server) -> relay.Stream:
     client.writer.write(encode_packet(*await read_packet(server)))
     number, login = await read_packet(client.reader)
     if len(login) < SSL_REQUEST_BYTES:
-        raise Failed("the client speaks another protocol")
+        raise HostError("the client speaks another protocol")
     if login[1] & CLIENT_SSL:
         # The greeting still offers TLS, because newer clients require it by default.
         await server.send(encode_packet(number, login))
-        return await server.unchanged()
+        return await server.pass_through()
     login = bytes((login[0], login[1] | CLIENT_SSL)) + login[2:]
     await server.send(encode_packet(number, login[:SSL_REQUEST_BYTES]))
-    secure = await server.encrypted()
+    secure = await server.start_tls()
     while True:
         secure.writer.write(encode_packet(number + 1, login))
         number, answer = await read_packet(secure.reader)
@@ -41,11 +41,11 @@ async def handshake(client: relay.Stream, server: relay.Server) -> relay.Stream:
         number, login = await read_packet(client.reader)
 
 
-async def read_packet(source: asyncio.StreamReader | relay.Server) -> tuple[int, bytes]:
+async def read_packet(source: asyncio.StreamReader | relay.PlaintextUpstream) -> tuple[int, bytes]:
     """Return the sequence number and the payload of the next packet. Raises EOFError, Failed."""
     header = await source.readexactly(4)
     if (size_bytes := int.from_bytes(header[:3], "little")) > LOGIN_MAX_BYTES:
-        raise Failed("the login is too long")
+        raise HostError("the login is too long")
     return header[3], await source.readexactly(size_bytes)
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import closing
 from pathlib import Path
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .facts import read_facts, read_options
 from .session import Disconnected, Session, quoted
@@ -46,7 +46,7 @@ def main(session: Session, path: Path, computed: Mapping[str, str]) -> None:
             session.query(statement, TIMEOUT_S)
     except Disconnected as error:
         print(f"{error}; it reads its files when it starts")
-    except Failed as error:
+    except HostError as error:
         sys.exit(f"the reload failed: {error}")
 
 

@@ -9,14 +9,14 @@ from pathlib import Path
 
 from holdfast.host import commands, files
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .accounts import REPLICATOR
-from .facts import LARGE_PACKETS, SITE_CONNECTION, SOCKET, Facts
-from .session import TRANSIENT, RemoteSession, Session, quoted
+from .accounts import REPLICATION_ACCOUNT
+from .facts import LARGE_PACKETS, SITE_CONNECTION, SOCKET, GaleraFacts
+from .session import TRANSIENT_ERRORS, RemoteSession, Session, quoted
 from .stored_objects import StoredObject, create_all, dump_options, stored_objects
-from .survey import unsafe_tables
+from .survey import find_unsafe_tables
 
 CONNECTION = quoted(SITE_CONNECTION)
 # Each site has its own accounts and its own writer.
@@ -35,7 +35,7 @@ _STATUS = f"""SELECT JSON_OBJECT('address', Master_Host,
     'runs', Slave_IO_Running <> 'No' AND Slave_SQL_Running = 'Yes' AND Last_IO_Errno = 0,
     'busy', Slave_SQL_Running = 'Yes' AND Slave_SQL_State NOT LIKE '%read all relay log%',
     'broken', CASE WHEN Last_IO_Errno = {BINLOG_PURGED} THEN Last_IO_Errno
-        WHEN Last_SQL_Errno NOT IN {TRANSIENT} THEN Last_SQL_Errno ELSE 0 END)
+        WHEN Last_SQL_Errno NOT IN {TRANSIENT_ERRORS} THEN Last_SQL_Errno ELSE 0 END)
     FROM information_schema.SLAVE_STATUS WHERE Connection_name = {CONNECTION}"""  # noqa: S608
 
 
@@ -53,10 +53,10 @@ class ReplicationLink:
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class ReplicationSource:
     """A member of the other site. ``domain`` is the GTID domain of its transactions."""
 
-    facts: Facts
+    facts: GaleraFacts
     address: str
     password: str
     domain: int
@@ -65,12 +65,14 @@ class Source:
     def login(self) -> tuple[str, ...]:
         """The client options for connecting to this source."""
         tls = (f"--ssl-ca={self.facts.tls}/ca.crt", "--ssl-verify-server-cert")
-        return (f"--host={self.address}", f"--port={self.facts.port}", f"--user={REPLICATOR}", *tls)
+        return (f"--host={self.address}", f"--port={self.facts.port}", f"--user={REPLICATION_ACCOUNT}", *tls)
 
     def session(self) -> "closing[RemoteSession]":
         """Return a session on this source."""
         facts = self.facts
-        return closing(RemoteSession(self.address, facts.port, REPLICATOR, self.password, f"{facts.tls}/ca.crt"))
+        return closing(
+            RemoteSession(self.address, facts.port, REPLICATION_ACCOUNT, self.password, f"{facts.tls}/ca.crt")
+        )
 
     def query(self, statement: str) -> str:
         """Run a statement on this source, and return its result as one string. Raises Failed."""
@@ -80,8 +82,8 @@ class Source:
     def stored_objects(self) -> tuple[StoredObject, ...]:
         """Return the stored objects of all copied databases. Raises Failed, also if the source has unsafe tables."""
         with self.session() as session:
-            if unsafe := [f"{schema}.{name}" for schema, name, *_ in unsafe_tables(session)]:
-                raise Failed(
+            if unsafe := [f"{schema}.{name}" for schema, name, *_ in find_unsafe_tables(session)]:
+                raise HostError(
                     f"{unsafe[0]} at the other site cannot be copied until it is converted: see status there"
                 )
             databases = [name for name in session.query(_DATABASES, TIMEOUT_S) if name not in LOCAL_DATABASES]
@@ -125,7 +127,7 @@ def disconnect(session: Session) -> None:
         session.query(f"RESET SLAVE {CONNECTION} ALL", TIMEOUT_S)
 
 
-def connect(session: Session, source: Source, after: int) -> None:
+def connect(session: Session, source: ReplicationSource, after: int) -> None:
     """Start replicating from a source, beginning ``after`` one of its transactions."""
     # For a domain that is missing from the position, the source would look for the very first transaction.
     other_domains = [
@@ -137,7 +139,7 @@ def connect(session: Session, source: Source, after: int) -> None:
     for statement in (
         f"SET GLOBAL gtid_slave_pos = {quoted(position)}",
         f"""CHANGE MASTER {CONNECTION} TO MASTER_HOST = {quoted(source.address)}, MASTER_PORT = {source.facts.port},
-            MASTER_USER = '{REPLICATOR}', MASTER_PASSWORD = {quoted(source.password)}, MASTER_SSL = 1,
+            MASTER_USER = '{REPLICATION_ACCOUNT}', MASTER_PASSWORD = {quoted(source.password)}, MASTER_SSL = 1,
             MASTER_SSL_CA = '{source.facts.tls}/ca.crt', MASTER_SSL_VERIFY_SERVER_CERT = 1,
             MASTER_USE_GTID = slave_pos, DO_DOMAIN_IDS = ({source.domain})""",
         f"SET default_master_connection = {CONNECTION}",
@@ -157,18 +159,18 @@ def dump(file: Path, options: tuple[str, ...] = LOCAL_LOGIN, password: str = "")
             dump_command = ("mariadb-dump", "--no-defaults", *DUMP_OPTIONS, *options)
             commands.pipe(
                 dump_command, ("gzip", "-1"), DATA_STALL, stdout=output, env=_environment(password)
-            ).checked()
+            ).stdout_or_raise()
         files.move(temporary_file, file)
     finally:
         files.discard(temporary_file)
 
 
-def fetch(source: Source, file: Path) -> FetchedDump:
+def fetch(source: ReplicationSource, file: Path) -> FetchedDump:
     """Dump a source into a file. Raises Failed, OSError."""
     objects = source.stored_objects()
     dump(file, (*source.login, *dump_options(objects)), source.password)
     if source.stored_objects() != objects:
-        raise Failed("a view, routine, trigger or event was changed during the dump")
+        raise HostError("a view, routine, trigger or event was changed during the dump")
     with gzip.open(file, "rt", errors="replace") as text:
         name, offset = re.findall(r"MASTER_LOG_FILE='([\w.]+)', MASTER_LOG_POS=(\d+)", text.read(8192))[0]
     position = source.query(f"SELECT BINLOG_GTID_POS('{name}', {offset})")
@@ -180,5 +182,5 @@ def load(fetched: FetchedDump) -> None:
     # A failed statement contains user data, which must stay out of the journal.
     client = ("mariadb", "--no-defaults", "--binary-mode", "--sandbox", "--skip-print-query-on-error")
     options = (*LOCAL_LOGIN, LARGE_PACKETS)
-    commands.pipe(("zcat", fetched.file), (*client, *options), DATA_TIMEOUT_S, env=_environment()).checked()
+    commands.pipe(("zcat", fetched.file), (*client, *options), DATA_TIMEOUT_S, env=_environment()).stdout_or_raise()
     create_all(fetched.objects)

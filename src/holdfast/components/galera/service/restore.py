@@ -15,15 +15,23 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from holdfast.host import commands, files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import holds_within
 
 from .archive import archive_binlogs, upload_backup
-from .catalog import Entry, choose_base_backup
+from .catalog import CatalogEntry, choose_base_backup
 from .decision import RESTORES, RUNS
-from .facts import COPIES, DATA, LAST_VIEW, Facts, read_facts_as_root
+from .facts import COPIES, DATA, LAST_VIEW, GaleraFacts, read_facts_as_root
 from .peers import state_of, states
-from .restore_journal import ARCHIVED, ENDED, RESTORE, UNSAVED, read_ended_histories, read_last_restore, write_ended
+from .restore_journal import (
+    ARCHIVED,
+    ENDED,
+    RESTORE,
+    UNSAVED,
+    read_ended_histories,
+    read_last_restore,
+    write_ended_histories,
+)
 from .restored_copy import copy_in, recover, stop
 from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, dump_without_none
 from .store import FACTS, TOOL, as_server, read_catalog
@@ -52,15 +60,15 @@ def read_phase(job: Restore) -> str:
 
 def stop_server() -> None:
     """Stop this member's server, and wait until it has stopped. Raises Failed."""
-    commands.systemctl("stop", UNIT, timeout_s=STOP_TIMEOUT_S).checked()
+    commands.systemctl("stop", UNIT, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
 
 
 def start_server() -> None:
     """Start this member's server without waiting; `run.py` then waits for its turn. Raises Failed."""
-    commands.systemctl("start", "--no-block", UNIT).checked()
+    commands.systemctl("start", "--no-block", UNIT).stdout_or_raise()
 
 
-def prepare(facts: Facts, job: Restore) -> None:
+def prepare(facts: GaleraFacts, job: Restore) -> None:
     """Restore the backup beside the database. Raises Failed, in which case nothing has changed."""
     if serves := state_of(facts, facts.own).role:
         # The recovery target may lie in the last half minute, whose binlog is not archived yet.
@@ -77,12 +85,12 @@ def prepare(facts: Facts, job: Restore) -> None:
     print(f"restored up to transaction {number}; the database keeps running until all members stop")
 
 
-def back_up_current_data(facts: Facts, job: Restore, repositories: Iterable[str]) -> None:
+def back_up_current_data(facts: GaleraFacts, job: Restore, repositories: Iterable[str]) -> None:
     """Back up the data for --undo in the first repository that accepts it. If none does, `finish` keeps the data."""
     for repository in repositories:
         try:
             upload_backup(facts, repository, job.left)
-        except Failed as error:
+        except HostError as error:
             print(f"{repository} did not accept a backup of the current data: {error}")
         else:
             files.remove(UNSAVED)
@@ -91,7 +99,7 @@ def back_up_current_data(facts: Facts, job: Restore, repositories: Iterable[str]
 
 
 def recover_beside_database(
-    facts: Facts, target: RecoveryTarget, catalog: tuple[Entry, ...], *, check_sites: bool = False
+    facts: GaleraFacts, target: RecoveryTarget, catalog: tuple[CatalogEntry, ...], *, check_sites: bool = False
 ) -> int:
     """Recover a copy beside the database, and return its last transaction. Raises as `prepare`."""
     if read_last_restore().phase not in (RESTORES, RESTORED):
@@ -106,15 +114,15 @@ def recover_beside_database(
     return number
 
 
-def put_in_place(facts: Facts, job: Restore) -> None:
+def put_in_place(facts: GaleraFacts, job: Restore) -> None:
     """Stop this member, and replace its data with the restored data. Raises Failed."""
     stop_server()
     run_in_copies_folder(PUT_IN_PLACE_SCRIPT)
     # Only data of an ended history gets a new UUID (`run.py`), and no restore here has ended the other site's.
-    write_ended(ENDED, read_ended_histories(facts) | {job.left, job.goal.history})
+    write_ended_histories(ENDED, read_ended_histories(facts) | {job.left, job.goal.history})
 
 
-def hold(facts: Facts, job: Restore) -> None:
+def hold(facts: GaleraFacts, job: Restore) -> None:
     """Stop this member, and restart it to wait for the restore. The last one archives its binlog. Raises Failed."""
     if job.host == facts.own:
         record_phase(job, RESTORES)
@@ -124,7 +132,9 @@ def hold(facts: Facts, job: Restore) -> None:
     if job.former == facts.own:
         repositories = archive_binlogs(facts, job.left, relist=True)
         lacking = [
-            f"{repository} ({reason})" for repository, archived in repositories.items() if (reason := archived.lack)
+            f"{repository} ({reason})"
+            for repository, archived in repositories.items()
+            if (reason := archived.incomplete_reason)
         ]
         print(f"the binlog is archived, except to {' and '.join(lacking)}" if lacking else "the binlog is archived")
         incomplete = {"what": "incomplete"} if lacking and len(lacking) == len(repositories) else {}
@@ -132,21 +142,21 @@ def hold(facts: Facts, job: Restore) -> None:
     start_server()
 
 
-def others_running(facts: Facts) -> str:
+def describe_running_members(facts: GaleraFacts) -> str:
     """Return the names of the other members that run in a cluster, "" for none."""
     return ", ".join(name for name, state in states(facts, facts.others).items() if state.phase == RUNS)
 
 
-def finish(facts: Facts, job: Restore) -> None:
+def finish(facts: GaleraFacts, job: Restore) -> None:
     """Put the data in place, and bootstrap the cluster with it; roll back if it does not start. Raises Failed."""
     if read_phase(job) == RESTORES:
-        if serving := others_running(facts):
-            raise Failed(f"{serving} still serves: run the same command again")
+        if serving := describe_running_members(facts):
+            raise HostError(f"{serving} still serves: run the same command again")
         put_in_place(facts, job)
         record_phase(job, RESTORED)
         start_server()
     if not holds_within(lambda: state_of(facts, facts.own).role, START_TIMEOUT_S, 0.5):
-        raise Failed(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
+        raise HostError(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
     # Passwords may have changed since the recovery target.
     as_server(TOOL, "accounts", FACTS, "apply")
     unarchived = any(state.unarchived == job.since for state in states(facts, facts.members).values())
@@ -193,24 +203,24 @@ def run_in_copies_folder(script: str) -> None:
     as_server("sh", "-c", f'mkdir -p "$0" && cd "$0"\n{script}', str(COPIES))
 
 
-def undo(facts: Facts, job: Restore) -> None:
+def undo(facts: GaleraFacts, job: Restore) -> None:
     """Roll a restore back, unless it has finished. Raises Failed."""
-    if read_phase(job) == RESTORED and (serving := others_running(facts)):
+    if read_phase(job) == RESTORED and (serving := describe_running_members(facts)):
         # This member would join them again, and lose the former data in the state transfer.
         remedy = "finish the restore by running its command again, and then give --undo"
-        raise Failed(f"the restored data is on {serving} already: {remedy}")
+        raise HostError(f"the restored data is on {serving} already: {remedy}")
     if read_phase(job) != DONE:
         print(roll_back(facts, job))
 
 
-def roll_back(facts: Facts, job: Restore) -> str:
+def roll_back(facts: GaleraFacts, job: Restore) -> str:
     """Start the cluster with the data that it had, and return a message for the operator. Raises Failed."""
     journal = read_last_restore()
     stopped = journal.phase in (RESTORES, RESTORED)
     if stopped:
         stop_server()
         run_in_copies_folder(ROLL_BACK_SCRIPT)
-        write_ended(ENDED, read_ended_histories(facts) - {job.left})
+        write_ended_histories(ENDED, read_ended_histories(facts) - {job.left})
     if journal.past and journal.past.phase:
         records.write(RESTORE, dump_without_none(journal.past))
     else:
@@ -225,5 +235,5 @@ if __name__ == "__main__":
     try:
         action = {"prepare": prepare, "hold": hold, "finish": finish, "undo": undo}[sys.argv[2]]
         action(read_facts_as_root(sys.argv[1]), records.parse(Restore, sys.argv[3]))
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))

@@ -5,10 +5,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .decision import RESTORES
-from .facts import Facts
+from .facts import GaleraFacts
 from .state import DONE, PREPARED, RESTORED, Restore
 
 T = TypeVar("T")
@@ -27,7 +27,7 @@ def read_last_restore() -> Restore:
     return _read(Restore, RESTORE, lambda restore: restore.since and restore.phase in phases) or Restore()
 
 
-def read_ended_histories(facts: Facts) -> frozenset[str]:
+def read_ended_histories(facts: GaleraFacts) -> frozenset[str]:
     """Return the histories that this host has recorded as ended by a restore. Raises Failed."""
     by_local_restores = _read(dict[str, frozenset[str]], ENDED, lambda record: "ended" in record) or {}
     # This file may be lost or damaged: the other members report its contents again.
@@ -35,7 +35,7 @@ def read_ended_histories(facts: Facts) -> frozenset[str]:
     return frozenset().union(*by_local_restores.values(), *by_other_hosts.values())
 
 
-def write_ended(path: Path, histories: frozenset[str]) -> None:
+def write_ended_histories(path: Path, histories: frozenset[str]) -> None:
     """Write one of the two files of `read_ended_histories`."""
     records.write(path, {"ended": histories})
 
@@ -51,6 +51,8 @@ def _read(kind: type[T], path: Path, is_complete: Callable[[T], object]) -> T | 
         reason = "it is incomplete"
     except FileNotFoundError:
         return None
-    except (OSError, records.Malformed) as error:
+    except (OSError, records.MalformedError) as error:
         reason = str(error)
-    raise Failed(f"{path} is damaged ({reason}), so a restore may be unfinished: repair it, or remove it if none is")
+    raise HostError(
+        f"{path} is damaged ({reason}), so a restore may be unfinished: repair it, or remove it if none is"
+    )

@@ -11,15 +11,15 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.host import restore_tests
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest
 from holdfast.host.waiting import polls
 
 from .accounts import grant_patterns
-from .archive import archive_binlogs, last_transaction
+from .archive import archive_binlogs, read_last_transaction
 from .archive_progress import read_progress, update_progress
-from .catalog import Entry, choose_base_backup, has_gap_after, without_newest_backup
-from .facts import COPIES, USER, Facts, read_facts_as_root
+from .catalog import CatalogEntry, choose_base_backup, has_gap_after, without_newest_backup
+from .facts import COPIES, USER, GaleraFacts, read_facts_as_root
 from .peers import state_of
 from .restored_copy import copy_in, recover, run_sql
 from .roles import WRITER
@@ -37,13 +37,13 @@ def list_results() -> list[tuple[str, RestoreTest]]:
     return [(f"the backup on {repository}", result) for repository, result in read_progress().proofs.items()]
 
 
-def run_restore_test(facts: Facts) -> None:
+def run_restore_test(facts: GaleraFacts) -> None:
     """Test the repository that is next in turn, and record the result."""
     begun, state = time.time(), state_of(facts, facts.own)
     if state.read_only:
         print("the site in charge makes the backups, and tests them")
     elif state.role == WRITER and len(facts.members) > 1:
-        print(restore_tests.ON_LEADER)
+        print(restore_tests.ON_LEADER_MESSAGE)
     else:
         # The failure of a repository that has left the cluster file would be reported forever.
         earlier = {name: result for name, result in read_progress().proofs.items() if name in facts.places}
@@ -52,14 +52,14 @@ def run_restore_test(facts: Facts) -> None:
         testable = sorted({*errors, *(entry.repository for entry in catalog if entry.full)})
         test = partial(restore_and_read, facts, state.cluster)
         update_progress(proofs=restore_tests.run_next(testable, earlier, test))
-    restore_tests.report(list_results(), begun)
+    restore_tests.print_results(list_results(), begun)
 
 
-def restore_and_read(facts: Facts, history: str, repository: str) -> str:
+def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
     """Restore a repository's newest state, read all of it, and return a summary. Raises Failed."""
     if not history:
-        raise Failed("the database does not run on this host")
-    committed = last_transaction()
+        raise HostError("the database does not run on this host")
+    committed = read_last_transaction()
     archive_binlogs(facts, history, relist=True)
     catalog = wait_for_catalog(facts, history, repository)
     # Tests run soon after the daily backup, so every second test starts from the previous one and replays a day.
@@ -73,24 +73,24 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
     with copy_in(COPIES / "proof").temporary(base.data_bytes) as folder, restore_tests.publishing_result(publish):
         socket, number = folder / "socket", recover(facts, folder, target, catalog)
         if number < committed:
-            raise Failed(f"the restored data ends at transaction {number}, but {committed} were committed")
+            raise HostError(f"the restored data ends at transaction {number}, but {committed} were committed")
         tables = check_tables(socket)
         for database, query in facts.questions.items():
             answer = query_as_reader(socket, database, query)
             if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
-                raise Failed(f"in {database}, {query} returns {answer or 'nothing'}")
+                raise HostError(f"in {database}, {query} returns {answer or 'nothing'}")
     update_progress(replay_next=replay_next ^ {repository})
     return f"{tables} tables read, up to transaction {number}"
 
 
-def record_test_result(facts: Facts, backup: Entry, passed: bool) -> None:
+def record_test_result(facts: GaleraFacts, backup: CatalogEntry, passed: bool) -> None:
     """Store the result of a test beside the backup. Raises Failed."""
     # Version 1.0.0 takes every stream for binlog, and needs the first two tags.
     tags = (f"history={backup.history}", "after=0", f"passed={'yes' if passed else 'no'}")
     upload(facts, backup.repository, "test", backup.id, tags, "echo")
 
 
-def wait_for_catalog(facts: Facts, history: str, repository: str) -> list[Entry]:
+def wait_for_catalog(facts: GaleraFacts, history: str, repository: str) -> list[CatalogEntry]:
     """Return a repository's catalog, once a gap after its newest backup has had time to close. Raises Failed.
 
     After an SST this member lacks the earlier binlog. The archivist has it, and uploads it in its next run.
@@ -98,7 +98,7 @@ def wait_for_catalog(facts: Facts, history: str, repository: str) -> list[Entry]
     for _ in polls(GAP_TIMEOUT_S, 10.0):
         listed, errors = read_catalog(facts)
         if repository in errors:
-            raise Failed(errors[repository])
+            raise HostError(errors[repository])
         # Unlike a restore, a test must not avoid flagged backups.
         catalog = [replace(entry, fault="") for entry in listed if entry.repository == repository]
         if not has_gap_after(catalog, choose_base_backup(catalog, RecoveryTarget(history))):
@@ -119,7 +119,7 @@ def check_tables(socket: Path) -> int:
     stdout = as_server("mariadb-check", "--no-defaults", f"--socket={socket}", "--all-databases", "--extended")
     lines = [line for line in stdout.splitlines() if "." in line.partition(" ")[0]]
     if failures := [line for line in lines if not line.endswith(("OK", "support check"))]:
-        raise Failed("; ".join(failures[:3]))
+        raise HostError("; ".join(failures[:3]))
     return len(lines)
 
 
@@ -129,5 +129,5 @@ if __name__ == "__main__":
             sys.exit(not restore_tests.run_now(UNIT, list_results))
         # The probe reports a bad backup, with the reason. The unit fails only if there is no result at all.
         run_restore_test(read_facts_as_root(sys.argv[1]))
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

@@ -11,14 +11,14 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import RestoredCopy
 from holdfast.host.waiting import polls, wait_until
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, utc
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S, format_utc_second
 
 from .archive_progress import FOLDER, update_progress
-from .catalog import Entry, binlogs_after, choose_base_backup, lacks_binlog, restorable_until
-from .facts import COPIES, LARGE_PACKETS, USER, Facts, read_facts_as_root
+from .catalog import CatalogEntry, binlogs_after, choose_base_backup, lacks_binlog, restorable_until
+from .facts import COPIES, LARGE_PACKETS, USER, GaleraFacts, read_facts_as_root
 from .state import RecoveryTarget
 from .store import as_server, download, query_tool, read_catalog
 
@@ -58,11 +58,13 @@ RECOVER_COMMAND = (
 START_TIMEOUT_S, STOP_TIMEOUT_S = 120.0, 600.0
 
 
-class ReplayError(Failed):
+class ReplayError(HostError):
     """The copy failed to replay the transaction ``number``."""
 
     def __init__(self, number: int, at: float, reason: str) -> None:
-        super().__init__(f"transaction {number} of {utc(at)} cannot be replayed ({reason}); those before it can")
+        super().__init__(
+            f"transaction {number} of {format_utc_second(at)} cannot be replayed ({reason}); those before it can"
+        )
         self.number = number
 
 
@@ -71,7 +73,7 @@ def copy_in(folder: Path) -> RestoredCopy:
     return RestoredCopy(folder, as_server, stop)
 
 
-def recover(facts: Facts, folder: Path, target: RecoveryTarget, catalog: Sequence[Entry]) -> int:
+def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: Sequence[CatalogEntry]) -> int:
     """Recover into an empty folder, and leave a server running there; return its last transaction. Raises Failed."""
     base = choose_base_backup(catalog, target)
     if base.fault:
@@ -79,12 +81,12 @@ def recover(facts: Facts, folder: Path, target: RecoveryTarget, catalog: Sequenc
     download(facts, base, "mbstream", "--extract", "--directory", str(folder), folder=target.folder)
     as_server("mariadb-backup", "--prepare", "--use-memory=256M", f"--target-dir={folder}")
     number = read_position(facts, folder)
-    print(f"restored the backup of {utc(base.begun)} from {base.repository}", flush=True)
+    print(f"restored the backup of {format_utc_second(base.begun)} from {base.repository}", flush=True)
     start(facts, folder)
     for binlog in binlogs_after(catalog, base, number):
         file = folder / binlog.name
         download(facts, binlog, "dd", f"of={file}", "status=none", folder=target.folder)
-        result = query_tool("binlog_files", "replay", str(file), str(folder), str(number), records.text(target))
+        result = query_tool("binlog_files", "replay", str(file), str(folder), str(number), records.to_json(target))
         as_server("rm", "--", str(file))
         if "failed" in result:
             raise ReplayError(result["failed"], result["at"], result["why"])
@@ -92,17 +94,19 @@ def recover(facts: Facts, folder: Path, target: RecoveryTarget, catalog: Sequenc
         if result["reached"]:
             return number
     if lacks_binlog(catalog, base, target, number):
-        remedy = f"choose {utc(restorable_until(catalog, base))} or earlier, or a time after the next backup"
-        raise Failed(f"binlog is missing before the recovery target: {remedy}")
+        remedy = (
+            f"choose {format_utc_second(restorable_until(catalog, base))} or earlier, or a time after the next backup"
+        )
+        raise HostError(f"binlog is missing before the recovery target: {remedy}")
     return number
 
 
-def read_position(facts: Facts, folder: Path) -> int:
+def read_position(facts: GaleraFacts, folder: Path) -> int:
     """Return the last transaction in the files of a copy. Raises Failed."""
     output = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER_COMMAND, *facts.copy_options, *path_options(folder))
     match = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", output)
     if not match:
-        raise Failed("cannot determine the last transaction of the backup")
+        raise HostError("cannot determine the last transaction of the backup")
     return int(match[1])
 
 
@@ -111,7 +115,7 @@ def path_options(folder: Path) -> tuple[str, ...]:
     return (f"--datadir={folder}", f"--socket={folder / 'socket'}", f"--pid-file={folder / 'pid'}")
 
 
-def start(facts: Facts, folder: Path) -> None:
+def start(facts: GaleraFacts, folder: Path) -> None:
     """Start a server on a copy, reachable only through its socket. Raises Failed."""
     log = f"--log-error={folder / 'server.log'}"
     # Detached, so that it leaves no zombie and `stop` sees it exit.
@@ -119,10 +123,10 @@ def start(facts: Facts, folder: Path) -> None:
         "sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER_COMMAND, *facts.copy_options, *path_options(folder), log
     )
     for _ in polls(START_TIMEOUT_S, 0.2):
-        with suppress(Failed):
+        with suppress(HostError):
             run_sql(folder / "socket", "SELECT 1", START_TIMEOUT_S)
             return
-    raise Failed(f"the copy does not start: {as_server('tail', '-n', '3', str(folder / 'server.log'))}")
+    raise HostError(f"the copy does not start: {as_server('tail', '-n', '3', str(folder / 'server.log'))}")
 
 
 def stop(folder: Path) -> None:
@@ -151,18 +155,20 @@ def run_sql(socket: Path, statement: str, timeout_s: float = DATA_TIMEOUT_S, use
 
 @contextmanager
 def temporary_copy(
-    facts: Facts, name: str, target: RecoveryTarget, catalog: Sequence[Entry]
+    facts: GaleraFacts, name: str, target: RecoveryTarget, catalog: Sequence[CatalogEntry]
 ) -> Iterator[tuple[Path, int]]:
     """Run a copy for the duration of the block; yield its socket and its last transaction. Raises Failed."""
     with copy_in(COPIES / name).temporary(choose_base_backup(catalog, target).data_bytes) as folder:
         yield folder / "socket", recover(facts, folder, target, catalog)
 
 
-def open_copy(facts: Facts, target: RecoveryTarget) -> None:
+def open_copy(facts: GaleraFacts, target: RecoveryTarget) -> None:
     """Recover a copy, and leave it running. Raises Failed."""
     copy, catalog = copy_in(COPIES / "open"), read_catalog(facts, target.folder)[0]
     server = (*SERVER_COMMAND, *facts.copy_options, *path_options(copy.folder))
-    with copy.opening(choose_base_backup(catalog, target).data_bytes, UNIT, server, f"User={USER}") as folder:
+    with copy.restoring_and_serving(
+        choose_base_backup(catalog, target).data_bytes, UNIT, server, f"User={USER}"
+    ) as folder:
         recover(facts, folder, target, catalog)
         stop(folder)
     update_progress(opened=time.time())
@@ -171,5 +177,5 @@ def open_copy(facts: Facts, target: RecoveryTarget) -> None:
 if __name__ == "__main__":
     try:
         open_copy(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]))
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

@@ -18,7 +18,7 @@ DONOR, SYNCED = 2, 4
 class ServerStatus:
     """A server's status: whether it may serve, the ``members`` of its cluster, and their ``writer`` ("" for none).
 
-    ``queue``: how many write-sets it has yet to apply.
+    ``receive_queue_length``: how many write-sets it has yet to apply.
     ``stands_aside``: it lags, and has stopped requesting flow control (`stuck.py`).
     """
 
@@ -30,8 +30,8 @@ class ServerStatus:
     position: int
     writer: str = ""
     read_only: bool = False
-    pauses: bool = False
-    queue: int = 0
+    requests_flow_control: bool = False
+    receive_queue_length: int = 0
     stands_aside: bool = False
 
     @property
@@ -51,8 +51,8 @@ def parse_server_status(status: Mapping[str, str], members: Sequence[str], write
         position=int(status.get("wsrep_last_committed", -1)),
         writer=writer,
         read_only=status.get("read_only") == "ON",
-        pauses=status.get("wsrep_flow_control_requested") in ("true", "ON"),
-        queue=int(status.get("wsrep_local_recv_queue", 0)),
+        requests_flow_control=status.get("wsrep_flow_control_requested") in ("true", "ON"),
+        receive_queue_length=int(status.get("wsrep_local_recv_queue", 0)),
         stands_aside=status.get("stands_aside") == "ON",
     )
 
@@ -76,7 +76,7 @@ def choose_archivist(members: Sequence[str], writer: str, corrupt: Collection[st
     return max(members, key=lambda name: (name not in corrupt, name != writer, members.index(name)), default="")
 
 
-def sound_replicas(others: Mapping[str, MemberState]) -> list[str]:
+def healthy_replicas(others: Mapping[str, MemberState]) -> list[str]:
     """Return the replicas that can relieve a corrupt member."""
     return [name for name, state in others.items() if state.role == REPLICA and not (state.corrupt or state.trouble)]
 

@@ -15,17 +15,18 @@ from typing import NoReturn
 
 from holdfast.host import commands, disks, files, records
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, polls
 
 from .datadir import CLEARED, check_space, clear, has_databases, list_contents
-from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_histories
+from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, BootstrapState, Decision, decide, ended_histories
 from .facts import (
     ABANDONED,
     DATA,
     EMPTY,
     FORCED,
     GCACHE_PAGES,
+    INCOMPLETE_MARKER_FOLDER,
     LAST_VIEW,
     OBSOLETE,
     RECEIVED,
@@ -33,20 +34,19 @@ from .facts import (
     SEED_WANTED,
     SITE_CONNECTION,
     SST_REFUSED,
-    UNFINISHED,
-    Facts,
-    Forced,
-    Seen,
+    ForcedBootstrap,
+    GaleraFacts,
+    MembershipRecord,
     load_last_view,
     read_damage,
     read_facts,
     read_options,
 )
 from .peers import states
-from .restore_journal import read_ended_histories, read_last_restore, write_ended
+from .restore_journal import read_ended_histories, read_last_restore, write_ended_histories
 from .roles import REPLICA
 from .sizing import measure_variables, server_options
-from .state import DONE, RESTORED, SEED, MemberState, Restore, Seeding, dump_without_none, state_from_answer
+from .state import DONE, RESTORED, SEED, MemberState, Restore, SeedingProgress, dump_without_none, state_from_answer
 
 SERVER = "/usr/sbin/mariadbd"
 LOG_FILTER = "/usr/local/lib/holdfast/galera-log-filter"
@@ -71,7 +71,7 @@ EARLY_EXIT_S, MAX_FAILED_STARTS = 60.0, 3
 REMIND_S = 60.0
 
 
-def main(facts: Facts) -> None:
+def main(facts: GaleraFacts) -> None:
     """Wait for this member's turn, and exec the server to join or bootstrap. Raises Failed, OSError."""
     failed = count_failed_starts(records.read_or(MemberState, facts.starting, MemberState()), time.monotonic())
     starting = MemberState(BUSY, why=describe_start(failed))
@@ -92,8 +92,10 @@ def main(facts: Facts) -> None:
         cluster, start_position = f"restored {restore.since}", f"{NO_CLUSTER}:-1"
     print(f"has position {position} of cluster {cluster}", flush=True)
     view = load_last_view()
-    was_synced = view is not None and view.view == records.read_or(Seen, facts.seen, Seen()).synced_in
-    answer = Answer(READY, cluster, position, view, ended=ended, was_synced=was_synced, corrupt=read_damage())
+    was_synced = (
+        view is not None and view.view == records.read_or(MembershipRecord, facts.seen, MembershipRecord()).synced_in
+    )
+    answer = BootstrapState(READY, cluster, position, view, ended=ended, was_synced=was_synced, corrupt=read_damage())
     options = wait_for_turn(facts, answer)
     # Galera would bootstrap by itself from this file, but only `decision.py` may decide that.
     LAST_VIEW.unlink(missing_ok=True)
@@ -106,7 +108,7 @@ def main(facts: Facts) -> None:
     os.execv(command[0], [*command, f"--wsrep-start-position={start_position}", *sizes, *options])  # noqa: S606
 
 
-def publish_state(facts: Facts, state: MemberState) -> None:
+def publish_state(facts: GaleraFacts, state: MemberState) -> None:
     """Write the state that `status.py` serves until the server answers."""
     records.write(facts.starting, dump_without_none(state))
 
@@ -119,7 +121,7 @@ def is_restored(cluster: str, restore: Restore) -> bool:
     return restore.phase in (RESTORED, DONE) and cluster == restore.goal.history
 
 
-def wait_for_restore(facts: Facts) -> None:
+def wait_for_restore(facts: GaleraFacts) -> None:
     """Wait while this member restores a backup. There is no timeout: only the operator can judge the duration."""
     for _ in polls(FOREVER, POLL_S):
         if (restore := read_last_restore()).phase != RESTORES:
@@ -130,7 +132,7 @@ def wait_for_restore(facts: Facts) -> None:
         publish_state(facts, MemberState(RESTORES, why="is restoring a backup"))
 
 
-def wait_for_free_space(facts: Facts) -> None:
+def wait_for_free_space(facts: GaleraFacts) -> None:
     """Wait until an operator frees a full disk. Otherwise the server would join, and block the other members."""
     # The temporary tables of a killed server, and the changes that it had yet to apply.
     for path in (DATA / "ibtmp1", *DATA.glob(GCACHE_PAGES)):
@@ -138,7 +140,7 @@ def wait_for_free_space(facts: Facts) -> None:
     # Only the server may remove the copy that an interrupted ALTER TABLE has left.
     freed_mib = sum(path.stat().st_size for path in DATA.glob("*/#sql-*.ibd")) // disks.MIB
     for _ in polls(FOREVER, 2 * POLL_S):
-        if not (reason := disks.lacks_room(DATA, disks.ROOM_MIB - freed_mib)):
+        if not (reason := disks.describe_full_disk(DATA, disks.ROOM_MIB - freed_mib)):
             return
         publish_state(facts, MemberState(BUSY, why=f"waits for free disk space: {reason}"))
 
@@ -157,7 +159,7 @@ def describe_start(failed: int) -> str:
 
 def initialize_if_incomplete(data_dir: Path, install: tuple[str, ...] = INSTALL) -> None:
     """Install an empty database until the SST, if the data is incomplete or missing. Raises OSError, TimedOut."""
-    marker = data_dir / UNFINISHED
+    marker = data_dir / INCOMPLETE_MARKER_FOLDER
     # After a boot another process may have that pid, and no transfer would begin until it has exited.
     (data_dir / "wsrep_sst.pid").unlink(missing_ok=True)
     if marker.exists() or is_half_installed(data_dir):
@@ -170,7 +172,7 @@ def initialize_if_incomplete(data_dir: Path, install: tuple[str, ...] = INSTALL)
         installed = commands.run(install, INSTALL_TIMEOUT_S, stdout=None, stderr=None)
         # `recover_position` reports any other failure, with the server's own message.
         if installed.timed_out:
-            raise TimedOut(installed.failure)
+            raise TimedOutError(installed.failure)
         files.flush(data_dir)
         files.remove(marker)
     files.remove(data_dir / CLEARED)
@@ -199,7 +201,7 @@ def recover_position(*options: str) -> tuple[str, int]:
     result = commands.run((SERVER, "--wsrep-recover", "--disable-log-error", *options), DATA_STALL)
     match = re.search(r"Recovered position:\s*([0-9a-f-]{36}):(-?\d+)", result.stderr)
     if not result.ok or not match:
-        raise Failed(f"the data cannot be read: {extract_error(result.stderr)}")
+        raise HostError(f"the data cannot be read: {extract_error(result.stderr)}")
     return match[1], int(match[2])
 
 
@@ -210,37 +212,37 @@ def extract_error(stderr: str) -> str:
     return messages[0]
 
 
-def wait_for_turn(facts: Facts, own_answer: Answer) -> list[str]:
+def wait_for_turn(facts: GaleraFacts, own_answer: BootstrapState) -> list[str]:
     """Wait until the cluster runs or this member is to bootstrap it; return the server's options for that."""
     logged_reason, logged_s = "", 0.0
     # A missing member may have the newest data, so only an operator may end this wait.
     for _ in polls(FOREVER, POLL_S):
-        own_answer = replace(own_answer, without=records.read_or(Forced, FORCED, Forced()).without)
+        own_answer = replace(own_answer, without=records.read_or(ForcedBootstrap, FORCED, ForcedBootstrap()).without)
         member_states = states(facts, facts.others)
         answers = {name: state.answer for name, state in member_states.items()} | {facts.own: own_answer}
         decision, seed = decide(facts.own, facts.members, answers), None
-        if decision.act == "forget":
+        if decision.action == "forget":
             files.remove(LAST_VIEW)
             own_answer, decision = replace(own_answer, last_view=None), Decision("wait", decision.why)
-        if decision.act == "join" and SST_REFUSED.exists() and (refusal := check_space(DATA)):
+        if decision.action == "join" and SST_REFUSED.exists() and (refusal := check_space(DATA)):
             decision = Decision("wait", f"needs a full state transfer, and cannot keep its old data: {refusal}")
-        if decision.act == "start" and own_answer.is_empty and facts.store and not EMPTY.exists():
+        if decision.action == "start" and own_answer.is_empty and facts.store and not EMPTY.exists():
             SEED_WANTED.touch()
-            seed = records.read_or(Seeding, SEED_NOTE, Seeding())
+            seed = records.read_or(SeedingProgress, SEED_NOTE, SeedingProgress())
             decision = Decision("wait", describe_seeding(seed, facts.own))
         else:
             SEED_WANTED.unlink(missing_ok=True)
         if decision.why != logged_reason or time.monotonic() - logged_s > REMIND_S:
-            print(f"{decision.act}: {decision.why}", flush=True)
+            print(f"{decision.action}: {decision.why}", flush=True)
             logged_reason, logged_s = decision.why, time.monotonic()
-        if decision.act != "wait":
+        if decision.action != "wait":
             break
         publish_state(facts, state_from_answer(replace(own_answer, why=decision.why), seed))
     SST_REFUSED.unlink(missing_ok=True)
-    if decision.act == "join":
+    if decision.action == "join":
         # Only now is it certain that the cluster continues with the restored data.
         running = [answer for answer in answers.values() if answer.phase == RUNS]
-        write_ended(facts.ended, own_answer.ended | ended_histories(running))
+        write_ended_histories(facts.ended, own_answer.ended | ended_histories(running))
         if own_answer.cluster in ended_histories(running):
             OBSOLETE.touch()
         return donor_options(member_states)
@@ -251,7 +253,7 @@ def wait_for_turn(facts: Facts, own_answer: Answer) -> list[str]:
     return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
 
 
-def describe_seeding(seed: Seeding, host: str) -> str:
+def describe_seeding(seed: SeedingProgress, host: str) -> str:
     """Describe the wait of a member that is to bootstrap a cluster without data."""
     if seed.failed is not None:
         remedy = f"to ignore its backups and start empty, run this on {host}: touch {EMPTY}"
@@ -281,7 +283,7 @@ def allow_bootstrap(*, new_uuid: bool) -> None:
         files.replace(path, re.sub(r"uuid:.*", f"uuid: {NO_CLUSTER}", text) if new_uuid else text, 0o660)
 
 
-def give_up(facts: Facts, reason: str) -> NoReturn:
+def give_up(facts: GaleraFacts, reason: str) -> NoReturn:
     """Publish why this member cannot start, and exit after a pause, so that the reason can be read before a retry."""
     publish_state(facts, MemberState(BUSY, why=f"cannot start: {reason}"))
     print(reason, flush=True)
@@ -293,5 +295,5 @@ if __name__ == "__main__":
     member_facts = read_facts(sys.argv[1])
     try:
         main(member_facts)
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         give_up(member_facts, str(error))

@@ -13,18 +13,18 @@ import time
 from pathlib import Path
 
 from holdfast.host import files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import refuse_outdated
-from holdfast.model.backup_schedule import utc
+from holdfast.model.backup_schedule import format_utc_second
 
-from .catalog import binlogs_after, lacks_binlog, last_backup, restorable_until
+from .catalog import binlogs_after, choose_seed_backup, lacks_binlog, restorable_until
 from .decision import READY, RESTORES
-from .facts import EMPTY, SEED_BEFORE, SEED_NOTE, SEED_WANTED, SEEDED, Facts, read_facts_as_root
+from .facts import EMPTY, SEED_BEFORE, SEED_NOTE, SEED_WANTED, SEEDED, GaleraFacts, read_facts_as_root
 from .peers import state_of
 from .restore import FORMER, put_in_place, record_phase, recover_beside_database, start_server
 from .restore_journal import read_last_restore
 from .restored_copy import ReplayError
-from .state import DONE, SEED, RecoveryTarget, Restore, Seeding, dump_without_none
+from .state import DONE, SEED, RecoveryTarget, Restore, SeedingProgress, dump_without_none
 from .store import FACTS, TOOL, as_server, read_catalog
 
 PAUSE_S = 1.0
@@ -32,7 +32,7 @@ PAUSE_S = 1.0
 SKIP_UNREACHABLE = SEED_BEFORE.with_name("skip-unreachable")
 
 
-def main(facts: Facts, standby: str = "", other_folder: str = "") -> None:
+def main(facts: GaleraFacts, standby: str = "", other_folder: str = "") -> None:
     """Take the next step of seeding this member. Raises Failed."""
     restore = read_last_restore()
     if (restore.wanted, restore.phase) == (SEED, RESTORES):
@@ -46,7 +46,7 @@ def main(facts: Facts, standby: str = "", other_folder: str = "") -> None:
         seed(facts, other_folder)
 
 
-def is_seed_wanted(facts: Facts) -> bool:
+def is_seed_wanted(facts: GaleraFacts) -> bool:
     """Return whether this member is waiting to be seeded."""
     state = state_of(facts, facts.own)
     return state.phase == READY and state.seed is not None
@@ -57,13 +57,15 @@ def allow_empty() -> None:
     as_server("mv", "--", str(SEED_WANTED), str(EMPTY))
 
 
-def seed(facts: Facts, other_folder: str) -> None:
+def seed(facts: GaleraFacts, other_folder: str) -> None:
     """Start the member with the data of the backups, or empty if there are none. Raises Failed."""
     catalog, errors = read_catalog(facts)
     if errors and any(entry.full for entry in catalog) and not SKIP_UNREACHABLE.exists():
         remedy = f"to use the others, run this on {facts.own}: touch {SKIP_UNREACHABLE}"
-        raise Failed(f"a repository that may have newer data cannot be read: {'; '.join(errors.values())}; {remedy}")
-    base = last_backup(catalog, errors)
+        raise HostError(
+            f"a repository that may have newer data cannot be read: {'; '.join(errors.values())}; {remedy}"
+        )
+    base = choose_seed_backup(catalog, errors)
     if other_folder:
         other_catalog, other_errors = read_catalog(facts, other_folder)
         other_s = max((entry.ended for entry in other_catalog if entry.full), default=0)
@@ -74,7 +76,10 @@ def seed(facts: Facts, other_folder: str) -> None:
         allow_empty()
         return
     records.write(
-        SEED_NOTE, dump_without_none(Seeding(restores=f"the backup of {utc(base.begun)} from {base.repository}"))
+        SEED_NOTE,
+        dump_without_none(
+            SeedingProgress(restores=f"the backup of {format_utc_second(base.begun)} from {base.repository}")
+        ),
     )
     # Stop at a gap in the binlog: nothing better is left, and there may be no operator to choose.
     usable = (base, *binlogs_after(catalog, base, base.after))
@@ -87,10 +92,10 @@ def seed(facts: Facts, other_folder: str) -> None:
         remedy = (
             f"to start without it and all later ones, run this on {facts.own}: echo {error.number} > {SEED_BEFORE}"
         )
-        raise Failed(f"{error}; {remedy}") from None
+        raise HostError(f"{error}; {remedy}") from None
     if not is_seed_wanted(facts):
-        raise Failed("this member does not wait for data any more")
-    extent = f"it has all writes until {utc(restorable_until(catalog, base))}"
+        raise HostError("this member does not wait for data any more")
+    extent = f"it has all writes until {format_utc_second(restorable_until(catalog, base))}"
     extent += "; later changes are lost because of a gap in the binlog" if has_gap else ""
     if target.before:
         extent = f"as you asked, it ends before transaction {target.before}"
@@ -101,7 +106,7 @@ def seed(facts: Facts, other_folder: str) -> None:
     start_with_restored_data(facts, job)
 
 
-def start_with_restored_data(facts: Facts, job: Restore) -> None:
+def start_with_restored_data(facts: GaleraFacts, job: Restore) -> None:
     """Put the data in place, and start the member. Seeding is never rolled back, since there was no data before."""
     put_in_place(facts, job)
     as_server(TOOL, "datadir", FACTS, "seeded")
@@ -114,6 +119,6 @@ def start_with_restored_data(facts: Facts, job: Restore) -> None:
 if __name__ == "__main__":
     try:
         main(read_facts_as_root(sys.argv[1]), *sys.argv[2:])
-    except (Failed, OSError) as error:
-        records.write(SEED_NOTE, dump_without_none(Seeding(failed=str(error))))
+    except (HostError, OSError) as error:
+        records.write(SEED_NOTE, dump_without_none(SeedingProgress(failed=str(error))))
         sys.exit(str(error))

@@ -11,7 +11,7 @@ from typing import Any
 
 import pymysql  # type: ignore[import-untyped]
 
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 
 from .facts import SOCKET
 
@@ -22,9 +22,9 @@ _INIT_COMMAND = (
 # Errors that end a session: the client's own, and a server that shuts down or has killed it.
 _CONNECTION_LOST = (0, *range(2000, 2100), 1053, 1152, 1927)
 # Errors that are unrelated to the data: no quorum, a lock, a deadlock, a shutdown.
-TRANSIENT = (0, 1047, 1053, 1180, 1205, 1213, 1317, 1927)
+TRANSIENT_ERRORS = (0, 1047, 1053, 1180, 1205, 1213, 1317, 1927)
 # No such table, no such database.
-MISSING = (1146, 1049)
+MISSING_OBJECT_ERRORS = (1146, 1049)
 NO_SUCH_SESSION, _TLS_ERROR = 1094, 2026
 # The first byte of an error packet; the size of a packet that continues in the next one.
 _ERROR, _FULL_PACKET_BYTES = b"\xff", 2**24 - 1
@@ -33,7 +33,7 @@ _SESSIONS = """SELECT CONCAT(ID, ' ', COMMAND <> 'Sleep' OR trx_id IS NOT NULL) 
     WHERE HOST LIKE '%:%' AND COMMAND <> 'Binlog Dump'"""
 
 
-class Disconnected(Failed):
+class Disconnected(HostError):
     """The session has ended without an answer."""
 
 
@@ -41,7 +41,7 @@ class NotRunning(Disconnected):
     """Nothing listens on the server's socket."""
 
 
-class SqlError(Failed):
+class SqlError(HostError):
     """The server has refused a statement or the login; ``code`` is its error number."""
 
     def __init__(self, code: int, message: str) -> None:
@@ -113,7 +113,7 @@ class Session:
             unix_socket.close()
             if code in (errno.ENOENT, errno.ECONNREFUSED):
                 raise NotRunning("the server does not run")
-            raise Failed(f"cannot connect to the server: {os.strerror(code)}")
+            raise HostError(f"cannot connect to the server: {os.strerror(code)}")
         connection.connect(unix_socket)
         return connection
 
@@ -162,9 +162,9 @@ def _connection_options(timeout_s: float) -> dict[str, Any]:
     return {"init_command": _INIT_COMMAND, "autocommit": None, **as_bytes, **timeouts}
 
 
-def _translate_error(error: Exception, timeout_s: float) -> Failed:
+def _translate_error(error: Exception, timeout_s: float) -> HostError:
     if isinstance(error.__context__, TimeoutError):
-        return TimedOut(f"no answer within {timeout_s:g} s")
+        return TimedOutError(f"no answer within {timeout_s:g} s")
     code, message = error.args if len(error.args) == 2 else (0, str(error))
     return Disconnected(f"ERROR {code}: {message}") if code in _CONNECTION_LOST else SqlError(code, message)
 

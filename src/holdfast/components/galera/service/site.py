@@ -13,36 +13,36 @@ from typing import Any
 from uuid import uuid4
 
 from holdfast.host import files, records, sites
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.site_state import Report, SiteView
 
 from . import replication
-from .accounts import REPLICATOR
+from .accounts import REPLICATION_ACCOUNT
 from .datadir import move_to_quarantine
-from .facts import COPIES, OPENED, Facts, read_facts
-from .replication import TIMEOUT_S, Source, disconnect, last_logged, read_link
-from .session import MISSING, Session, SqlError, kill_session, list_client_sessions, quoted
+from .facts import COPIES, TAKEOVER_FILE, GaleraFacts, read_facts
+from .replication import TIMEOUT_S, ReplicationSource, disconnect, last_logged, read_link
+from .session import MISSING_OBJECT_ERRORS, Session, SqlError, kill_session, list_client_sessions, quoted
 from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
 
 POLL_S, BEAT_S, RETRY_S = 0.25, 1.0, 2.0
 # By then the routers of both sites have marked a member down: the other site's need two checks, a second apart.
 ALL_ROUTERS_S = 2.5
-HEARTBEAT, LINEAGE = f"{REPLICATOR}.heartbeat", "holdfast.lineage"
+HEARTBEAT, LINEAGE = f"{REPLICATION_ACCOUNT}.heartbeat", "holdfast.lineage"
 # The details in the other site's reports are untyped.
-RECONCILE_ERRORS = (Failed, OSError, ValueError, LookupError, TypeError)
+RECONCILE_ERRORS = (HostError, OSError, ValueError, LookupError, TypeError)
 _CLUSTER = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT cluster_uuid FROM mysql.wsrep_cluster),
     JSON_ARRAYAGG(node_name)) FROM mysql.wsrep_cluster_members"""
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class SiteMember:
     """A member of one site. ``near`` lists that site's hosts.
 
     ``far`` maps the other site's hosts to their addresses, and ``far_domain`` is that site's GTID domain.
     """
 
-    facts: Facts
+    facts: GaleraFacts
     session: Session
     layer: str
     site: str
@@ -51,73 +51,75 @@ class Member:
     far_domain: int
     password: str
 
-    def source(self, host: str) -> Source:
+    def source(self, host: str) -> ReplicationSource:
         """Return a member of the other site."""
-        return Source(self.facts, self.far[host], self.password, self.far_domain)
+        return ReplicationSource(self.facts, self.far[host], self.password, self.far_domain)
 
-    def rows(self) -> tuple[Heartbeat, Lineage]:
+    def read_heartbeat_and_lineage(self) -> tuple[Heartbeat, Lineage]:
         """Read the heartbeat and the lineage from the database."""
-        return records.parse(Heartbeat, self._row(HEARTBEAT)), records.parse(Lineage, self._row(LINEAGE))
+        return records.parse(Heartbeat, self._read_value(HEARTBEAT)), records.parse(
+            Lineage, self._read_value(LINEAGE)
+        )
 
-    def _row(self, table: str) -> str:
+    def _read_value(self, table: str) -> str:
         try:
             return "".join(self.session.query(f"SELECT value FROM {table}")) or "{}"  # noqa: S608
         except SqlError as error:
-            if error.code in MISSING:
+            if error.code in MISSING_OBJECT_ERRORS:
                 return "{}"
             raise
 
-    def put(self, table: str, value: Heartbeat | Lineage) -> None:
+    def write_value(self, table: str, value: Heartbeat | Lineage) -> None:
         """Store a value as the only row of a table, creating the table if needed."""
         for statement in (
             f"CREATE TABLE IF NOT EXISTS {table} (number BIGINT PRIMARY KEY, value TEXT NOT NULL) ENGINE=InnoDB",
-            f"REPLACE INTO {table} VALUES (0, {quoted(records.text(value))})",  # noqa: S608
+            f"REPLACE INTO {table} VALUES (0, {quoted(records.to_json(value))})",  # noqa: S608
         ):
             self.session.query(statement, TIMEOUT_S)
 
-    def beat(self, last: Heartbeat, term: int, *, final: bool = False) -> None:
+    def write_heartbeat(self, last: Heartbeat, term: int, *, final: bool = False) -> None:
         """Write the next heartbeat. It changes the row's key, so a replica that skips or repeats one stops."""
         new = Heartbeat(last.number + 1, self.site, term, final, last.origin or uuid4().hex, time.time())
-        change = f"SET number = {new.number}, value = {quoted(records.text(new))}"
+        change = f"SET number = {new.number}, value = {quoted(records.to_json(new))}"
         self.session.query(f"UPDATE {HEARTBEAT} {change} WHERE number = {last.number}", TIMEOUT_S)
 
 
-def lead(member: Member, view: SiteView) -> None:
+def lead(member: SiteMember, view: SiteView) -> None:
     """Take the next step of the site in charge."""
-    (heartbeat, lineage), remote_reports = member.rows(), view.reports(member.layer, member.far)
+    (heartbeat, lineage), remote_reports = member.read_heartbeat_and_lineage(), view.reports(member.layer, member.far)
     step = leading_step(member.site, view.term, heartbeat, lineage, remote_reports)
     if step is Step.FOLLOW:
         follow(member, view, lineage)
     elif step is Step.OPEN and not read_link(member.session).busy:
         disconnect(member.session)
         if not heartbeat.site:
-            member.put(HEARTBEAT, heartbeat)
-        heartbeat, _ = member.rows()
-        member.put(LINEAGE, Lineage(last_logged(member.session, member.facts.domain), heartbeat.token))
-        member.beat(heartbeat, view.term.number)
+            member.write_value(HEARTBEAT, heartbeat)
+        heartbeat, _ = member.read_heartbeat_and_lineage()
+        member.write_value(LINEAGE, Lineage(last_logged(member.session, member.facts.domain), heartbeat.token))
+        member.write_heartbeat(heartbeat, view.term.number)
         print("this site may write")
     elif step is Step.BEAT and abs(time.time() - heartbeat.at) > BEAT_S - POLL_S:
         if lineage.source:
             disconnect(member.session)
-            member.put(LINEAGE, replace(lineage, source=""))
-        member.beat(heartbeat, view.term.number)
+            member.write_value(LINEAGE, replace(lineage, source=""))
+        member.write_heartbeat(heartbeat, view.term.number)
 
 
 def _reports_of_current_term(view: SiteView, layer: str, hosts: Iterable[str]) -> dict[str, Report]:
     return {host: report for host, report in view.reports(layer, hosts).items() if report.term == view.term.number}
 
 
-def stand_by(member: Member, view: SiteView, present: set[str]) -> None:
+def stand_by(member: SiteMember, view: SiteView, present: set[str]) -> None:
     """Take the next step of the standby site. ``present`` are the members that are in its cluster now."""
     local_reports = _reports_of_current_term(view, member.layer, present)
     remote_reports = _reports_of_current_term(view, member.layer, member.far)
     if not all(host in local_reports and local_reports[host].fenced for host in present):
         return
-    heartbeat, lineage = member.rows()
+    heartbeat, lineage = member.read_heartbeat_and_lineage()
     host = max((host for host, report in remote_reports.items() if report.writes), default="")
     step = standby_step(member.site, view.term, heartbeat, lineage, remote_reports.get(host))
     if step is Step.CLOSE:
-        member.beat(heartbeat, view.term.number, final=True)
+        member.write_heartbeat(heartbeat, view.term.number, final=True)
         print("this site has stopped writing")
     elif step is Step.TURN:
         record_source(member, lineage, remote_reports[host], remote_reports[host].details["opened"])
@@ -130,13 +132,15 @@ def stand_by(member: Member, view: SiteView, present: set[str]) -> None:
         follow(member, view, lineage)
 
 
-def record_source(member: Member, lineage: Lineage, writer: Report, start: int) -> None:
+def record_source(member: SiteMember, lineage: Lineage, writer: Report, start: int) -> None:
     """Record that this site's data equals that of ``writer`` as of its transaction ``start``."""
     stale = last_logged(member.session, member.far_domain)
-    member.put(LINEAGE, replace(lineage, source=writer.details["history"], start=start, stale=stale, copying=False))
+    member.write_value(
+        LINEAGE, replace(lineage, source=writer.details["history"], start=start, stale=stale, copying=False)
+    )
 
 
-def follow(member: Member, view: SiteView, lineage: Lineage) -> None:
+def follow(member: SiteMember, view: SiteView, lineage: Lineage) -> None:
     """Replicate from a member of the other site that has the history which this site follows."""
     remote_reports, link = view.reports(member.layer, member.far), read_link(member.session)
     sources = {
@@ -154,11 +158,13 @@ def follow(member: Member, view: SiteView, lineage: Lineage) -> None:
     print(f"this site follows {host}")
 
 
-def copy_other_site(member: Member, host: str, writer: Report) -> None:
+def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
     """Replace this site's data with that of ``writer``. The old data stays until then, and is kept as a dump."""
-    heartbeat, lineage = member.rows()
+    heartbeat, lineage = member.read_heartbeat_and_lineage()
     if heartbeat.origin not in ("", writer.details["origin"]):
-        raise Failed("the other site has another database, perhaps an empty one: this site's data is left unchanged")
+        raise HostError(
+            "the other site has another database, perhaps an empty one: this site's data is left unchanged"
+        )
     fetched = replication.fetch(member.source(host), COPIES / "other-site.sql.gz")
     disconnect(member.session)
     if not lineage.copying:
@@ -168,7 +174,7 @@ def copy_other_site(member: Member, host: str, writer: Report) -> None:
         move_to_quarantine(dumped, folder)
     # Dumps take long: this site may have been put in charge meanwhile.
     if sites.view().term.site != member.site:
-        member.put(LINEAGE, Lineage(copying=True))
+        member.write_value(LINEAGE, Lineage(copying=True))
         replication.load(fetched)
         record_source(member, Lineage(), writer, fetched.start)
     fetched.file.unlink()
@@ -207,7 +213,7 @@ def read_membership(session: Session) -> tuple[str | None, str, list[str]]:
     return records.parse(tuple[str | None, str, list[str]], answer)
 
 
-def reconcile(member: Member) -> Report:
+def reconcile(member: SiteMember) -> Report:
     """Take one step, and return this member's report. Raises one of `RECONCILE_ERRORS`."""
     session, view = member.session, sites.view()
     if view.term.site != member.site and is_writable(session):
@@ -219,7 +225,7 @@ def reconcile(member: Member) -> Report:
         lead(member, view)
     elif view.term.site != member.site:
         stand_by(member, view, set(member.near).intersection(present))
-    heartbeat, lineage = member.rows()
+    heartbeat, lineage = member.read_heartbeat_and_lineage()
     writes = view.in_charge and may_write(member.site, view.term, heartbeat, lineage)
     set_writable(session, writes)
     is_own_heartbeat = heartbeat.site == member.site
@@ -232,15 +238,15 @@ def reconcile(member: Member) -> Report:
     return Report(view.term.number, writes, not writes, follows, [heartbeat.number], until, details)
 
 
-def main(member: Member) -> None:
+def main(member: SiteMember) -> None:
     """Reconcile this member until systemd stops this daemon; more slowly after a failure, which is logged once."""
     logged_error = ""
     for _ in polls(FOREVER, RETRY_S):
         try:
             for _ in polls(FOREVER, POLL_S):
                 sites.report(member.layer, report := reconcile(member))
-                if report.details["opened"] not in (0, records.read_or(int, OPENED, 0)):
-                    files.replace(OPENED, str(report.details["opened"]))
+                if report.details["opened"] not in (0, records.read_or(int, TAKEOVER_FILE, 0)):
+                    files.replace(TAKEOVER_FILE, str(report.details["opened"]))
                 logged_error = ""
         except RECONCILE_ERRORS as error:
             if logged_error != str(error):
@@ -248,4 +254,4 @@ def main(member: Member) -> None:
 
 
 if __name__ == "__main__":
-    main(Member(read_facts(sys.argv[1]), Session(), **records.read(dict[str, Any], Path(sys.argv[2]))))
+    main(SiteMember(read_facts(sys.argv[1]), Session(), **records.read(dict[str, Any], Path(sys.argv[2]))))

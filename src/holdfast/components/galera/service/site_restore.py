@@ -8,26 +8,26 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import records, sites
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .facts import read_facts
 from .session import Session
-from .site import Member
+from .site import SiteMember
 from .standby import check_restore
 
 SETTINGS = Path("/etc/mysql/site.json")
 
 
-def main(copy: Member) -> None:
+def main(copy: SiteMember) -> None:
     """Raise Failed unless this site would take writes with the copy's data, and the other one would follow."""
     view = sites.view()
     local_reports, remote_reports = view.reports(copy.layer, copy.near), view.reports(copy.layer, copy.far)
-    if refusal := check_restore(view.term, *copy.rows(), local_reports, remote_reports):
-        raise Failed(f"{refusal}, or restore with --database or --table. Nothing was changed")
+    if refusal := check_restore(view.term, *copy.read_heartbeat_and_lineage(), local_reports, remote_reports):
+        raise HostError(f"{refusal}, or restore with --database or --table. Nothing was changed")
 
 
 if __name__ == "__main__":
     try:
-        main(Member(read_facts(sys.argv[1]), Session(sys.argv[2]), **records.read(dict[str, Any], SETTINGS)))
-    except (Failed, OSError) as error:
+        main(SiteMember(read_facts(sys.argv[1]), Session(sys.argv[2]), **records.read(dict[str, Any], SETTINGS)))
+    except (HostError, OSError) as error:
         sys.exit(str(error))

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from holdfast.host import memory
 from holdfast.host.disks import MIB
 
-from .facts import DATA, Facts
+from .facts import DATA, GaleraFacts
 
 # The usual size, and the largest one on a disk with much free space.
 BINLOG_MB, MAX_BINLOG_MB = 4096, 65536
@@ -24,7 +24,7 @@ def compute_variables(share_mb: int, disk_mb: int, free_mb: int) -> dict[str, st
     }
 
 
-def measure_variables(facts: Facts) -> dict[str, str]:
+def measure_variables(facts: GaleraFacts) -> dict[str, str]:
     """Return `compute_variables` for this host as it is now. Raises OSError."""
     disk = shutil.disk_usage(DATA)
     return compute_variables(memory.share_mb(facts.layer), disk.total // MIB, disk.free // MIB)

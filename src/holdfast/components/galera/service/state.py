@@ -8,7 +8,7 @@ from typing import Any
 
 from holdfast.host import records
 
-from .decision import NO_CLUSTER, Answer, LastView
+from .decision import NO_CLUSTER, BootstrapState, LastView
 
 # The phases of a restore, in their order. `decision.RESTORES` comes after the first.
 PREPARED, RESTORED, DONE = "prepared", "restored", "done"
@@ -32,7 +32,7 @@ class RecoveryTarget:
     before: int = 0
     folder: str | None = None
 
-    def wants(self, number: int, began: float) -> bool:
+    def includes(self, number: int, began: float) -> bool:
         """Return whether to replay the transaction ``number``, which ``began`` at that Unix time."""
         if self.before:
             return number < self.before
@@ -68,7 +68,7 @@ class Restore:
 
 
 @dataclass(frozen=True, slots=True)
-class Seeding:
+class SeedingProgress:
     """The progress of `seed.py`: the backup that it ``restores``, or the error with which it has ``failed``."""
 
     restores: str | None = None
@@ -76,14 +76,14 @@ class Seeding:
 
 
 @dataclass(frozen=True, slots=True)
-class Tables:
+class UnsafeTables:
     """Examples (``database.table``) of tables that Galera does not replicate, and of tables without a primary key."""
 
     unreplicated: tuple[str, ...] = ()
     keyless: tuple[str, ...] = ()
 
 
-NO_TABLES = Tables()
+NO_TABLES = UnsafeTables()
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +116,7 @@ class MemberState:
     # Why the others must not rely on it; a change that it has long been applying; unsafe tables (`survey.py`).
     trouble: str = ""
     applying: str = ""
-    tables: Tables = NO_TABLES
+    tables: UnsafeTables = NO_TABLES
     drift: Drift | None = None
     # The folders in which repairs have kept old data.
     quarantines: tuple[str, ...] = ()
@@ -124,7 +124,7 @@ class MemberState:
     note: tuple[str, str, frozenset[str]] | None = None
     was_synced: bool = False
     without: frozenset[str] = frozenset()
-    seed: Seeding | None = None
+    seed: SeedingProgress | None = None
     # While its server starts: how many starts have failed in a row, and when this one began (monotonic).
     failed: int = 0
     begun_s: float | None = None
@@ -136,10 +136,10 @@ class MemberState:
     unarchived: str | None = None
 
     @property
-    def answer(self) -> Answer:
+    def answer(self) -> BootstrapState:
         """The part of this state that `decision.py` needs."""
         view, cluster = LastView(*self.note) if self.note else None, self.cluster or NO_CLUSTER
-        return Answer(
+        return BootstrapState(
             self.phase,
             cluster,
             self.position,
@@ -152,7 +152,7 @@ class MemberState:
         )
 
 
-def state_from_answer(answer: Answer, seed: Seeding | None) -> MemberState:
+def state_from_answer(answer: BootstrapState, seed: SeedingProgress | None) -> MemberState:
     """Return the state of a member that waits for the others."""
     view = answer.last_view
     return MemberState(

@@ -17,20 +17,30 @@ from functools import partial
 from http.server import BaseHTTPRequestHandler
 
 from holdfast.host import peers, records
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, polls
 
-from .corruption import Detector
+from .corruption import CorruptionDetector
 from .datadir import list_quarantines
 from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
 from .drift import DriftCheck
-from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, load_last_view, read_damage, read_facts
+from .facts import (
+    DATA,
+    INCOMPLETE_MARKER_FOLDER,
+    RECEIVED,
+    DrainMarker,
+    GaleraFacts,
+    MembershipRecord,
+    load_last_view,
+    read_damage,
+    read_facts,
+)
 from .guard import NO_FC_LIMIT, Guard, kill_server, server_pid
-from .metrics import QUERY, render_metrics
+from .metrics import METRICS_QUERY, render_metrics
 from .peers import states
 from .restore_journal import ARCHIVED, read_ended_histories, read_last_restore
-from .roles import WRITER, ServerStatus, is_left_out, parse_server_status, role_of, should_claim, sound_replicas
-from .session import MISSING, NotRunning, Session, SqlError, change_writer, quoted
+from .roles import WRITER, ServerStatus, healthy_replicas, is_left_out, parse_server_status, role_of, should_claim
+from .session import MISSING_OBJECT_ERRORS, NotRunning, Session, SqlError, change_writer, quoted
 from .state import DAMAGED, NO_QUORUM, MemberState, Restore, dump_without_none
 from .survey import Survey
 
@@ -71,51 +81,51 @@ _CREATE_WRITER_TABLE = (
 )
 
 
-class Member:
+class MemberMonitor:
     """This host's member. One thread polls its server, and other threads answer requests."""
 
-    def __init__(self, facts: Facts, session: Session) -> None:
+    def __init__(self, facts: GaleraFacts, session: Session) -> None:
         self.facts, self.guard, self.survey = facts, Guard(facts), Survey(facts.parameters)
         self._session, self.drift = session, DriftCheck(facts)
         self._server: ServerStatus | None = None
-        self._seen_s = self._remembered_s = self._counted_s = 0.0
+        self._status_at_s = self._recorded_at_s = self._metrics_at_s = 0.0
         self._metrics: list[str] = []
         self._served_s = self._donor_seen_s = self._donor_asked_s = time.monotonic()
-        self._why = "does not run"
-        self._left_out = 0
+        self._down_reason = "does not run"
+        self._left_out_checks = 0
         # While this member is corrupt: the replica that can take its clients, if there is one.
         self.substitute = ""
-        self._writing = threading.Thread()
+        self._record_thread = threading.Thread()
 
     def reconcile(self) -> None:
         """Poll the server's status, and act on it."""
         # Read before the query, so that the status is no older than this view.
         view = load_last_view()
         try:
-            self._server = server = self._ask()
-            self.guard.heard(server)
-            self._seen_s = time.monotonic()
+            self._server = server = self._query_status()
+            self.guard.record_status(server)
+            self._status_at_s = time.monotonic()
             if should_claim(server):
-                self._claim(server)
-            if time.monotonic() - self._counted_s > METRICS_S:
-                self._metrics = self._session.query(QUERY)
-                self._counted_s = time.monotonic()
+                self._claim_writer_role(server)
+            if time.monotonic() - self._metrics_at_s > METRICS_S:
+                self._metrics = self._session.query(METRICS_QUERY)
+                self._metrics_at_s = time.monotonic()
                 self._yield_if_corrupt(server)
-        except Failed as error:
-            self._why = "does not run" if isinstance(error, NotRunning) else f"hangs: {error}"
-            self._server, self._metrics, self._left_out = None, [], 0
-            if not isinstance(error, TimedOut):
-                self.guard.heard(None)
+        except HostError as error:
+            self._down_reason = "does not run" if isinstance(error, NotRunning) else f"hangs: {error}"
+            self._server, self._metrics, self._left_out_checks = None, [], 0
+            if not isinstance(error, TimedOutError):
+                self.guard.record_status(None)
             self._watch_joiner()
             return
         if server.serves:
-            self._served_s, self._left_out = time.monotonic(), 0
-            self._remember(server, view.view if view else "")
+            self._served_s, self._left_out_checks = time.monotonic(), 0
+            self._record_membership(server, view.view if view else "")
         elif not server.primary and time.monotonic() - self._served_s > ALONE_S:
             self._served_s = time.monotonic()
             self._rejoin()
 
-    def _ask(self) -> ServerStatus:
+    def _query_status(self) -> ServerStatus:
         status = json.loads(self._session.query(_STATUS)[0])
         writer, members = "", []
         if status.get("wsrep_cluster_status") == "Primary" and status.get("wsrep_ready") == "ON":
@@ -123,13 +133,13 @@ class Member:
                 writer = "".join(self._session.query("SELECT name FROM holdfast.writer"))
                 members = self._session.query(_MEMBERS)
             except SqlError as error:
-                if error.code not in MISSING:
+                if error.code not in MISSING_OBJECT_ERRORS:
                     raise
                 for statement in _CREATE_WRITER_TABLE:
                     self._session.query(statement, timeout_s=10.0)
         return parse_server_status(status, members, writer)
 
-    def _claim(self, server: ServerStatus) -> None:
+    def _claim_writer_role(self, server: ServerStatus) -> None:
         """Become the writer, unless another member claimed first: all members apply only the first claim."""
         if self._find_substitute(server):
             return
@@ -146,24 +156,24 @@ class Member:
         if not read_damage():
             return ""
         others = states(self.facts, [name for name in self.facts.others if name in server.members])
-        return min(sound_replicas(others), default="")
+        return min(healthy_replicas(others), default="")
 
     def _rejoin(self) -> None:
         """Kill a server without a quorum that would never get one by itself; systemd starts it again."""
         others = states(self.facts, self.facts.others).values()
         phases = [state.phase for state in others]
-        self._left_out = self._left_out + 1 if is_left_out(self.facts.own, others) else 0
+        self._left_out_checks = self._left_out_checks + 1 if is_left_out(self.facts.own, others) else 0
         if READY in phases and RUNS not in phases:
             kill_server(server_pid(), "has no quorum, and others wait to start")
-        elif self._left_out >= MAX_LEFT_OUT_CHECKS:
+        elif self._left_out_checks >= MAX_LEFT_OUT_CHECKS:
             kill_server(server_pid(), "has left the cluster, which continues without it")
 
     def _watch_joiner(self) -> None:
         """Kill a joiner whose donors are all gone. It answers no requests, so they would wait for it on return."""
-        starting, now_s = self._starting(), time.monotonic()
+        starting, now_s = self._read_starting_state(), time.monotonic()
         pid = starting.joiner_pid
         # An SST that has arrived needs no donor, and may be the last copy of the data.
-        if pid in (None, server_pid()) or (RECEIVED.exists() and (DATA / UNFINISHED).exists()):
+        if pid in (None, server_pid()) or (RECEIVED.exists() and (DATA / INCOMPLETE_MARKER_FOLDER).exists()):
             self._donor_seen_s = now_s
         elif now_s - self._donor_asked_s > ALONE_S:
             phases = [state.phase for state in states(self.facts, self.facts.others).values()]
@@ -173,29 +183,29 @@ class Member:
             elif is_stranded(phases, now_s - max(self._donor_seen_s, starting.begun_s or 0.0)):
                 kill_server(pid, "waits for a state transfer, and no donor is left")
 
-    def _starting(self) -> MemberState:
-        return records.read_or(MemberState, self.facts.starting, MemberState(BUSY, why=self._why))
+    def _read_starting_state(self) -> MemberState:
+        return records.read_or(MemberState, self.facts.starting, MemberState(BUSY, why=self._down_reason))
 
-    def _remember(self, server: ServerStatus, view: str) -> None:
+    def _record_membership(self, server: ServerStatus, view: str) -> None:
         """Record the cluster's members for `force.py`, and that this member is synced in ``view`` for `run.py`."""
-        if self._writing.is_alive():
+        if self._record_thread.is_alive():
             return
-        seen = records.read_or(Seen, self.facts.seen, Seen())
+        seen = records.read_or(MembershipRecord, self.facts.seen, MembershipRecord())
         unchanged = (server.members, view) == (seen.members, seen.synced_in)
-        if unchanged and time.monotonic() - self._remembered_s < RECORD_MEMBERS_S:
+        if unchanged and time.monotonic() - self._recorded_at_s < RECORD_MEMBERS_S:
             return
-        self._remembered_s = time.monotonic()
-        seen = Seen(server.members, seen.last | dict.fromkeys(server.members, time.time()), view)
+        self._recorded_at_s = time.monotonic()
+        seen = MembershipRecord(server.members, seen.last | dict.fromkeys(server.members, time.time()), view)
         # In another thread, because a busy disk may take longer than `FRESH_S` to flush the file.
-        self._writing = threading.Thread(target=self._write_when_applied, args=(seen,), daemon=True)
-        self._writing.start()
+        self._record_thread = threading.Thread(target=self._write_when_applied, args=(seen,), daemon=True)
+        self._record_thread.start()
 
-    def _write_when_applied(self, seen: Seen) -> None:
+    def _write_when_applied(self, seen: MembershipRecord) -> None:
         """Write ``seen`` once the server has applied all received changes. On failure a later poll tries again.
 
         Galera reports "synced" while commits still wait in memory. If their writer has left, only its disk has them.
         """
-        with suppress(Failed), closing(Session()) as session:
+        with suppress(HostError), closing(Session()) as session:
             session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
             session.query(_MEMBERS, RECORD_MEMBERS_S)
             records.write(self.facts.seen, seen)
@@ -203,16 +213,16 @@ class Member:
     def role(self) -> str:
         """Return this member's role, or "" if it has none or its status is stale."""
         server = self._server
-        return role_of(self.facts.own, server) if server and time.monotonic() - self._seen_s < FRESH_S else ""
+        return role_of(self.facts.own, server) if server and time.monotonic() - self._status_at_s < FRESH_S else ""
 
     def is_read_only(self) -> bool:
         """Return whether this member refuses writes, as all members of a standby site do."""
         server = self._server
         return not server or server.read_only
 
-    def is_leaving(self) -> bool:
+    def is_draining(self) -> bool:
         """Return whether a switchover is draining this member."""
-        return time.monotonic() < records.read_or(Leaving, self.facts.leaving, Leaving()).until_s
+        return time.monotonic() < records.read_or(DrainMarker, self.facts.leaving, DrainMarker()).until_s
 
     def metrics(self) -> str:
         """Return this member's metrics page."""
@@ -223,23 +233,23 @@ class Member:
         """Return the state that is served at ``/state``."""
         try:
             restore, ended = read_last_restore(), read_ended_histories(self.facts)
-        except Failed as error:
+        except HostError as error:
             # Answer anyway: an operator may give up a member that does not answer.
             restore, ended = Restore(phase=DAMAGED, what=str(error)), frozenset()
         archived = records.read_or(Restore, ARCHIVED, Restore())
-        state = replace(self._own_state(ended), restore=restore if restore.phase else None)
+        state = replace(self._build_server_state(ended), restore=restore if restore.phase else None)
         if state.phase != READY:
             # A waiting member must report the same answer on which it bases its decision.
             state = replace(state, corrupt=read_damage())
         return replace(state, handed_over=archived.since, unarchived=archived.since if archived.what else None)
 
-    def _own_state(self, ended: frozenset[str]) -> MemberState:
-        starting, server = self._starting(), self._server
+    def _build_server_state(self, ended: frozenset[str]) -> MemberState:
+        starting, server = self._read_starting_state(), self._server
         if starting.phase in (READY, RESTORES):
             return starting
-        if server is None or time.monotonic() - self._seen_s > FRESH_S:
+        if server is None or time.monotonic() - self._status_at_s > FRESH_S:
             # Once the server has been a member, the state that its start published is outdated.
-            hangs = ", and ".join(filter(None, ("hangs: it does not answer", self.guard.trouble())))
+            hangs = ", and ".join(filter(None, ("hangs: it does not answer", self.guard.describe_trouble())))
             return MemberState(BUSY, why=hangs) if self.guard.is_member else starting
         return MemberState(
             phase=RUNS if server.primary else BUSY,
@@ -253,7 +263,7 @@ class Member:
             arbitrators=tuple(name for name in server.members if name not in self.facts.members),
             writer=server.writer,
             read_only=server.read_only,
-            trouble=self.guard.trouble(),
+            trouble=self.guard.describe_trouble(),
             applying=self.survey.applying,
             tables=self.survey.tables,
         )
@@ -264,7 +274,7 @@ class StatusHandler(BaseHTTPRequestHandler):
 
     server_version, sys_version = "holdfast", ""
 
-    def __init__(self, member: Member, connection: ssl.SSLSocket) -> None:
+    def __init__(self, member: MemberMonitor, connection: ssl.SSLSocket) -> None:
         self.member = member
         # This answers the request. The handler needs neither the client's address nor a server.
         super().__init__(connection, ("", 0), None)  # type: ignore[arg-type]
@@ -275,22 +285,22 @@ class StatusHandler(BaseHTTPRequestHandler):
             state = self.member.state()
             if state.phase == RUNS and "Holdfast-Drift" in self.headers:
                 state = replace(state, drift=self.member.drift.run(), quarantines=list_quarantines(DATA))
-            self._end(200, json.dumps(dump_without_none(state)))
+            self._respond(200, json.dumps(dump_without_none(state)))
         elif self.path == "/metrics":
-            self._end(200, self.member.metrics())
+            self._respond(200, self.member.metrics())
         else:
             role = self.member.role()
-            self._end(self._health_check_status(role), role)
+            self._respond(self._health_check_status(role), role)
 
     def _health_check_status(self, role: str) -> int:
         """Return the HTTP status for a router's check of the role in the path, given this member's ``role``."""
         if not role or (role != WRITER and self.member.substitute):
             return 503
         if self.path == f"/{role}" or (self.path == "/serves" and not self.member.is_read_only()):
-            return 404 if self.member.is_leaving() else 200
+            return 404 if self.member.is_draining() else 200
         return 503
 
-    def _end(self, status: int, text: str) -> None:
+    def _respond(self, status: int, text: str) -> None:
         body = f"{text}\n".encode()
         self.send_response(status)
         # Prometheus rejects a response without a known content type.
@@ -303,14 +313,14 @@ class StatusHandler(BaseHTTPRequestHandler):
         """Log nothing, because routers ask several times a second."""
 
 
-def main(facts: Facts) -> None:
+def main(facts: GaleraFacts) -> None:
     """Poll the server and answer requests, until systemd stops this daemon."""
-    member = Member(facts, Session())
-    server = peers.Server(facts.tls, partial(StatusHandler, member), REQUEST_TIMEOUT_S, mutual=False)
+    member = MemberMonitor(facts, Session())
+    server = peers.TlsServer(facts.tls, partial(StatusHandler, member), REQUEST_TIMEOUT_S, mutual=False)
     server.listen((facts.members[facts.own], facts.status_port))
     member.guard.start()
     member.survey.start()
-    peers.background(Detector().watch)
+    peers.run_in_background(CorruptionDetector().watch)
     for _ in polls(FOREVER, POLL_S):
         member.reconcile()
 

@@ -9,8 +9,8 @@ from holdfast.host.activity import DATA_STALL
 from holdfast.host.restored_copies import run
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .catalog import Entry, entry_from_stream
-from .facts import USER, Facts
+from .catalog import CatalogEntry, entry_from_stream
+from .facts import USER, GaleraFacts
 
 # setpriv opens no login session, which the journal would report each time.
 AS_SERVER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", "--")
@@ -29,18 +29,18 @@ def query_tool(*argv: str) -> Any:
     return json.loads(as_server(TOOL, argv[0], FACTS, *argv[1:]))
 
 
-def upload(facts: Facts, repository: str, kind: str, name: str, tags: Iterable[str], *command: str) -> None:
+def upload(facts: GaleraFacts, repository: str, kind: str, name: str, tags: Iterable[str], *command: str) -> None:
     """Run a command as the server's user, and store its stdout in a repository. Raises Failed."""
     run(facts.store, "keep", repository, OWNER, kind, name, *tags, "--", *AS_SERVER, *command)
 
 
-def download(facts: Facts, entry: Entry, *command: str, folder: str | None = None) -> None:
+def download(facts: GaleraFacts, entry: CatalogEntry, *command: str, folder: str | None = None) -> None:
     """Feed a backup or binlog file to a command that runs as the server's user. Raises Failed."""
     source = (facts.store, "bring", entry.repository, entry.id, entry.name, *_folder_options(folder))
-    commands.pipe(source, (*AS_SERVER, *command), DATA_STALL, cwd="/").checked()
+    commands.pipe(source, (*AS_SERVER, *command), DATA_STALL, cwd="/").stdout_or_raise()
 
 
-def read_catalog(facts: Facts, folder: str | None = None) -> tuple[tuple[Entry, ...], dict[str, str]]:
+def read_catalog(facts: GaleraFacts, folder: str | None = None) -> tuple[tuple[CatalogEntry, ...], dict[str, str]]:
     """Return the entries of all repositories, and the error of each repository that failed. Raises Failed."""
     answers = json.loads(run(facts.store, "kept", OWNER, *_folder_options(folder)))
     catalog = tuple(entry_from_stream(answer["place"], stored) for answer in answers for stored in answer["kept"])

@@ -8,14 +8,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .session import MISSING, Session, SqlError, identifier, quoted
+from .session import MISSING_OBJECT_ERRORS, Session, SqlError, identifier, quoted
 
 VIEW, TRIGGER, EVENT = "VIEW", "TRIGGER", "EVENT"
 # Error codes for a missing table, database, column or function, and for an invalid view.
-_MISSING_DEPENDENCY = (*MISSING, 1054, 1305, 1356)
+_MISSING_DEPENDENCY = (*MISSING_OBJECT_ERRORS, 1054, 1305, 1356)
 _LIST_QUERIES = (
     "SELECT ROUTINE_TYPE, ROUTINE_NAME FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {} ORDER BY 1, 2",
     "SELECT 'VIEW', TABLE_NAME FROM information_schema.VIEWS WHERE TABLE_SCHEMA = {} ORDER BY 2",
@@ -83,7 +83,7 @@ def create_all(objects: Sequence[StoredObject]) -> None:
             f"{stored_object.kind.lower()} {stored_object.database}.{stored_object.name} cannot be created: {error}"
         )
         if stored_object.kind != VIEW or error.code not in _MISSING_DEPENDENCY:
-            raise Failed(message)
+            raise HostError(message)
         print(message, flush=True)
 
 

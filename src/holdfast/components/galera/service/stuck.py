@@ -29,14 +29,14 @@ Act = Enum("Act", "NOTHING STAND_ASIDE RETURN KILL")
 
 
 @dataclass(frozen=True, slots=True)
-class Signs:
+class StuckSigns:
     """Observations of a member's server. Each time is the duration for which a condition has held.
 
-    ``disk`` is "" for a healthy disk. ``pausing_s``: see `update_pausing`. ``aside_s``: None unless the member
+    ``disk_fault`` is "" for a healthy disk. ``pausing_s``: see `update_pausing`. ``aside_s``: None unless the member
     stands aside. ``caught_up_s``: how long the receive queue has been short.
     """
 
-    disk: str = ""
+    disk_fault: str = ""
     silent_s: float = 0.0
     pausing_s: float = 0.0
     aside_s: float | None = None
@@ -48,10 +48,10 @@ def update_pausing(level_s: float, pauses: bool, elapsed_s: float) -> float:
     return min(max(0.0, level_s + (elapsed_s if pauses else -LEAK_FACTOR * elapsed_s)), 2 * PAUSING_S)
 
 
-def choose_remedy(signs: Signs) -> tuple[Act, str]:
+def choose_remedy(signs: StuckSigns) -> tuple[Act, str]:
     """Return the action that a member takes if the cluster can spare it, and the reason."""
-    if signs.disk:
-        return Act.KILL, signs.disk
+    if signs.disk_fault:
+        return Act.KILL, signs.disk_fault
     if signs.silent_s >= SILENT_S:
         return Act.KILL, f"has not answered for {signs.silent_s:.0f} s"
     is_pausing = signs.pausing_s >= PAUSING_S

@@ -11,13 +11,13 @@ import time
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
-from holdfast.host.errors import Failed
-from holdfast.host.peers import background
+from holdfast.host.errors import HostError
+from holdfast.host.peers import run_in_background
 from holdfast.host.waiting import FOREVER, polls
 
 from .facts import DATA, read_options
 from .session import Session
-from .state import NO_TABLES, Tables
+from .state import NO_TABLES, UnsafeTables
 
 POLL_S, TIMEOUT_S = 5.0, 60.0
 # A scan opens every table, so it runs only after a schema change, and at most this often.
@@ -47,7 +47,7 @@ _CHANGE = re.compile(
 )
 
 
-def unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
+def find_unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
     """Return database, name, engine and rows of all tables that are not InnoDB, or have no key. Raises Failed."""
     keyed = set(session.rows(_KEYED, TIMEOUT_S))
     return [
@@ -57,15 +57,15 @@ def unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
     ]
 
 
-def summarize_tables(tables: Sequence[tuple[str, str, str, str]]) -> Tables:
-    """Format the result of `unsafe_tables` for `status`."""
+def summarize_tables(tables: Sequence[tuple[str, str, str, str]]) -> UnsafeTables:
+    """Format the result of `find_unsafe_tables` for `status`."""
     unreplicated = [
         f"{database}.{name} ({engine}, {rows} rows here)"
         for database, name, engine, rows in tables
         if engine != "InnoDB"
     ]
     keyless = [f"{database}.{name}" for database, name, engine, _ in tables if engine == "InnoDB"]
-    return Tables(tuple(unreplicated[:MAX_LISTED_TABLES]), tuple(keyless[:MAX_LISTED_TABLES]))
+    return UnsafeTables(tuple(unreplicated[:MAX_LISTED_TABLES]), tuple(keyless[:MAX_LISTED_TABLES]))
 
 
 def describe_long_change(appliers: Collection[str]) -> str:
@@ -101,29 +101,29 @@ class Survey:
     def __init__(self, parameters: Path) -> None:
         self.applying, self.tables = "", NO_TABLES
         self._session, self._parameters = Session(), parameters
-        self._position = self._schema = ""
+        self._position = self._schema_change_count = ""
         self._appliers = set[str]()
-        self._tables_s = -math.inf
+        self._scanned_at_s = -math.inf
 
     def start(self) -> None:
         """Start the thread."""
-        background(self._watch)
+        run_in_background(self._watch)
 
     def _watch(self) -> None:
         for _ in polls(FOREVER, POLL_S):
             try:
-                self._look()
+                self._poll()
                 limit_temporary_files(self._session, read_options(self._parameters))
-            except (Failed, OSError):
+            except (HostError, OSError):
                 # The server may come back with different data.
-                self.applying = self._schema = ""
+                self.applying = self._schema_change_count = ""
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         ((position, schema),) = self._session.rows(_COUNTERS, TIMEOUT_S)
         is_stalled, self._position = position == self._position, position
         previous_appliers, self._appliers = self._appliers, set(self._session.query(_APPLIERS, TIMEOUT_S))
         self.applying = describe_long_change(previous_appliers & self._appliers) if is_stalled else ""
-        is_due = schema != self._schema or self.tables.unreplicated
-        if is_due and time.monotonic() - self._tables_s > TABLE_SCAN_INTERVAL_S:
-            self._tables_s = time.monotonic()
-            self.tables, self._schema = summarize_tables(unsafe_tables(self._session)), schema
+        is_due = schema != self._schema_change_count or self.tables.unreplicated
+        if is_due and time.monotonic() - self._scanned_at_s > TABLE_SCAN_INTERVAL_S:
+            self._scanned_at_s = time.monotonic()
+            self.tables, self._schema_change_count = summarize_tables(find_unsafe_tables(self._session)), schema

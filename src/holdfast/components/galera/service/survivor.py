@@ -5,12 +5,21 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 
 from holdfast.host import commands, files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .archive import local_binlogs
-from .catalog import Entry
+from .catalog import CatalogEntry
 from .decision import NO_CLUSTER
-from .facts import ABANDONED, DATA, LAST_VIEW, UNFINISHED, USER, Facts, Seen, read_facts_as_root
+from .facts import (
+    ABANDONED,
+    DATA,
+    INCOMPLETE_MARKER_FOLDER,
+    LAST_VIEW,
+    USER,
+    GaleraFacts,
+    MembershipRecord,
+    read_facts_as_root,
+)
 from .peers import state_of
 from .run import recover_position
 from .store import read_catalog
@@ -24,16 +33,16 @@ def format_time(unix_time: float) -> str:
     return f"{datetime.fromtimestamp(unix_time, UTC):%Y-%m-%d %H:%M:%S}"
 
 
-def assess(facts: Facts) -> None:
+def assess(facts: GaleraFacts) -> None:
     """Print how recent this copy and the archive are. Raises Failed for an incomplete copy."""
     state = state_of(facts, facts.own)
-    synced_at = records.read_or(Seen, facts.seen, Seen()).last.get(facts.own)
-    if (DATA / UNFINISHED).exists() or not (DATA / "grastate.dat").exists() or not synced_at:
-        raise Failed(f"{DATA} is incomplete: its state transfer did not finish")
+    synced_at = records.read_or(MembershipRecord, facts.seen, MembershipRecord()).last.get(facts.own)
+    if (DATA / INCOMPLETE_MARKER_FOLDER).exists() or not (DATA / "grastate.dat").exists() or not synced_at:
+        raise HostError(f"{DATA} is incomplete: its state transfer did not finish")
     if state.cluster in ("", NO_CLUSTER):
-        raise Failed(f"its position is unknown ({state.why or 'no answer'}): start MariaDB there, and try again")
+        raise HostError(f"its position is unknown ({state.why or 'no answer'}): start MariaDB there, and try again")
     if state.cluster in state.ended:
-        raise Failed("its data is from before a restore")
+        raise HostError("its data is from before a restore")
     print(f"{facts.own} has the commits up to {format_time(synced_at - UNNOTICED_S)} UTC; any later ones may be lost")
     if state.corrupt:
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
@@ -44,7 +53,9 @@ def assess(facts: Facts) -> None:
         print(f"not compared with the repository on {repository}: {reason}")
 
 
-def compare_with_archive(catalog: Sequence[Entry], history: str, last_transaction: int, synced_at: float) -> str:
+def compare_with_archive(
+    catalog: Sequence[CatalogEntry], history: str, last_transaction: int, synced_at: float
+) -> str:
     """Describe whether the archive has later transactions of this copy's history, or a later history."""
     if not catalog:
         return "there is no archived binlog to compare with"
@@ -62,11 +73,11 @@ def compare_with_archive(catalog: Sequence[Entry], history: str, last_transactio
     )
 
 
-def detach(_facts: Facts) -> None:
+def detach(_facts: GaleraFacts) -> None:
     """Make the next start begin a new history: lost members may have used the next sequence numbers already."""
     # The directory of the server's socket was removed when its unit stopped.
     commands.output(("systemd-tmpfiles", "--create", "mariadb.conf"), 60.0)
-    commands.become(USER)
+    commands.become_user(USER)
     files.replace(ABANDONED, recover_position()[0])
     files.remove(LAST_VIEW)
 
@@ -74,5 +85,5 @@ def detach(_facts: Facts) -> None:
 if __name__ == "__main__":
     try:
         {"assess": assess, "detach": detach}[sys.argv[2]](read_facts_as_root(sys.argv[1]))
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))

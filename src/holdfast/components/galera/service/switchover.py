@@ -10,10 +10,10 @@ from collections.abc import Mapping
 from contextlib import closing
 
 from holdfast.host import files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import polls, wait_until
 
-from .facts import Facts, Leaving, read_facts
+from .facts import DrainMarker, GaleraFacts, read_facts
 from .peers import state_of, states
 from .roles import REPLICA, SYNCED, WRITER
 from .session import Session, change_writer, kill_session, list_client_sessions
@@ -28,18 +28,18 @@ DRAIN_S = 2.5
 POLL_S = 0.12
 
 
-def switch_over(facts: Facts, session: Session, target: str) -> str:
+def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
     """Make ``target`` the writer ("" for the best replica), and return a message for the operator. Raises Failed."""
     if state_of(facts, facts.own).role != WRITER:
         return "this member is not the writer: no switchover is needed"
     new_writer = choose_successor(states(facts, facts.others), target)
     try:
-        persistent = persistent_sessions(session)
-        records.write(facts.leaving, Leaving(time.monotonic() + ROUTERS_S + 2 * DRAIN_S))
+        persistent = find_persistent_sessions(session)
+        records.write(facts.leaving, DrainMarker(time.monotonic() + ROUTERS_S + 2 * DRAIN_S))
         time.sleep(ROUTERS_S)
         busy = drain(session, persistent)
         change_writer(session, facts.own, new_writer)
-    except Failed:
+    except HostError:
         files.discard(facts.leaving)
         raise
     wait_until(
@@ -54,15 +54,15 @@ def choose_successor(others: Mapping[str, MemberState], target: str) -> str:
     """Return the next writer: ``target``, or else the most advanced replica. Raises Failed unless it is synced."""
     synced = [name for name, member in others.items() if member.role == REPLICA and member.state == SYNCED]
     if target and target not in synced:
-        raise Failed(f"{target} cannot take over: it is not synced with the cluster")
+        raise HostError(f"{target} cannot take over: it is not synced with the cluster")
     if target and others[target].corrupt:
-        raise Failed(f"{target} cannot take over: {others[target].corrupt}")
+        raise HostError(f"{target} cannot take over: {others[target].corrupt}")
     if not synced:
-        raise Failed("no other member is synced with the cluster, so none can take over")
+        raise HostError("no other member is synced with the cluster, so none can take over")
     return target or max(synced, key=lambda name: (not others[name].corrupt, others[name].position))
 
 
-def persistent_sessions(session: Session) -> set[str]:
+def find_persistent_sessions(session: Session) -> set[str]:
     """Return the sessions that outlast a request. The server does not report their age, so this polls them."""
     session_ids = set(list_client_sessions(session))
     for elapsed_s in polls(DRAIN_S, POLL_S):
@@ -89,5 +89,5 @@ if __name__ == "__main__":
     try:
         with closing(Session()) as connection:
             print(switch_over(read_facts(sys.argv[1]), connection, "".join(sys.argv[2:3])))
-    except Failed as error:
+    except HostError as error:
         sys.exit(f"the switchover failed: {error}")

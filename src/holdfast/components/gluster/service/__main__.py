@@ -22,11 +22,11 @@ import json
 import sys
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from . import handles, scrubbing, survivor
 from .admission import require_comparison
-from .glusterd import prepare, reload, revive, stop_cleanly
+from .glusterd import prepare, reload, restart_crashed_brick, stop_cleanly
 from .healing import REINDEX_DUE, reindex
 from .relay import relay
 from .status import has_free_space, status
@@ -43,18 +43,18 @@ from .volume import (
 )
 
 
-def upkeep(unit: str) -> None:
+def run_maintenance(unit: str) -> None:
     """Run the maintenance that is due for this server's brick. Raises Failed, OSError."""
-    revive(unit)
+    restart_crashed_brick(unit)
     require_comparison()
     if REINDEX_DUE.exists():
         reindex()
     if has_brick() and (cause := scrubbing.next_cause()):
         scrubbing.request(cause)
     # On a full disk every create fails, and the brick would be walked again and again.
-    if handles.DUE.exists() and has_brick() and has_free_space():
+    if handles.DUE_MARKER.exists() and has_brick() and has_free_space():
         scrubbing.restore_handles()
-        handles.DUE.unlink()
+        handles.DUE_MARKER.unlink()
 
 
 def main(*arguments: str) -> None:
@@ -87,7 +87,7 @@ def main(*arguments: str) -> None:
             case ("reindex", "--due"):
                 files.replace(REINDEX_DUE, "")
             case ("upkeep", unit):
-                upkeep(unit)
+                run_maintenance(unit)
             case ("scrub",):
                 scrubbing.exit_on_stall()
                 scrubbing.scrub()
@@ -105,7 +105,7 @@ def main(*arguments: str) -> None:
                 print(json.dumps(status()))
             case _:
                 sys.exit(__doc__)
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))
 
 

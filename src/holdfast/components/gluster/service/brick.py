@@ -12,7 +12,7 @@ gluster-brick rebuild UNIT   replace this server's brick with a new copy from th
 import sys
 from pathlib import Path
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .admission import admit
 from .currency import require_current
@@ -39,7 +39,7 @@ def main(*arguments: str) -> None:
                 rebuild(unit)
             case _:
                 sys.exit(__doc__)
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))
 
 

@@ -21,17 +21,17 @@ from holdfast.host import files
 from holdfast.host.waiting import FOREVER, polls
 
 from . import handles
-from .facts import INTERNAL
-from .healing import Pending, is_marked, mark_of
+from .facts import INTERNAL_PREFIX
+from .healing import PendingCounters, is_marked, mark_of
 from .preserving import preserve
 
 # Reading this attribute makes the engine heal a file at once, even in split-brain.
 HEAL_SPLIT_BRAIN = "glusterfs.heal-sbrain"
-LACKS_CONTENTS = Pending(data=1).pack()
+LACKS_CONTENTS = PendingCounters(data=1).pack()
 # Longer than the kernel caches the attributes of a file.
 PAUSE_S = 1.5
 # Small files cost round trips, not work, so several threads read them, in batches.
-READERS, BATCH = 8, 256
+READERS, BATCH_SIZE = 8, 256
 # A full scrub has fewer readers, and each rests for this multiple of the time that a file took. So it slows down
 # when customers keep the servers busy.
 THROTTLED_READERS, REST_FACTOR = 2, 1.0
@@ -68,13 +68,13 @@ Versions = Mapping[str, Version]
 class Mounts:
     """The mounts of a scrub: each brick alone, by the engine's name for it, and the volume through a healing client.
 
-    ``own``: the name of this server's brick, which is mounted without the engine; ``folder``: its path on the disk.
+    ``local_brick``: the name of this server's brick, which is mounted without the engine; ``folder``: its path on the disk.
     None of these mounts may follow links, because applications create them.
     """
 
     bricks: Mapping[str, Path]
     volume: Path
-    own: str
+    local_brick: str
     folder: Path
 
 
@@ -82,7 +82,7 @@ def scrub(mounts: Mounts, paths: Iterable[Path] | None = None) -> tuple[list[str
     """Compare and heal these paths, or everything at a throttled pace. Returns and raises as `heal_differences`."""
     is_full = paths is None
     differing = _compare(
-        mounts, children(mounts, Path()) if paths is None else paths, descend=is_full, throttle=is_full
+        mounts, list_children(mounts, Path()) if paths is None else paths, descend=is_full, throttle=is_full
     )
     healed, failed = set[str](), set[str]()
     while batch := dict(islice(differing, MAX_DIFFERENCES)):
@@ -130,10 +130,10 @@ def repair(mounts: Mounts, due: Mapping[Path, Versions], preserved: dict[Path, V
     ``preserved``: the differences whose losing versions are already in the quarantine; updated in place.
     """
     losers = dict[Path, list[str]]()
-    own_brick = mounts.bricks[mounts.own]
+    own_brick = mounts.bricks[mounts.local_brick]
     for path, versions in due.items():
         holders = [brick for brick, version in versions.items() if version != MISSING]
-        if holders == [mounts.own] and handles.is_unfinished(own_brick / path):
+        if holders == [mounts.local_brick] and handles.is_unfinished(own_brick / path):
             handles.remove(own_brick, own_brick / path)
         elif is_marked_by_engine(mounts, path, versions):
             heal(mounts, path)
@@ -194,7 +194,7 @@ def overrule(mounts: Mounts, path: Path, versions: Versions, losing_bricks: Coll
     with suppress(OSError):
         for brick in losing_bricks:
             root = mounts.bricks[brick]
-            if winner == MISSING and brick == mounts.own:
+            if winner == MISSING and brick == mounts.local_brick:
                 handles.remove(root, root / path)
             elif winner == MISSING:
                 files.discard(root / path)
@@ -234,25 +234,25 @@ def _compare(mounts: Mounts, paths: Iterable[Path], descend: bool, throttle: boo
     stack = [iter(paths)]
     with ThreadPoolExecutor(THROTTLED_READERS if throttle else READERS) as pool:
         while stack:
-            batch = list(islice(stack[-1], BATCH))
+            batch = list(islice(stack[-1], BATCH_SIZE))
             if not batch:
                 stack.pop()
             for path, versions in zip(batch, pool.map(read_versions, batch), strict=True):
                 distinct = set(versions.values())
                 if descend and all(version.kind == "directory" for version in distinct):
-                    stack.append(children(mounts, path))
+                    stack.append(list_children(mounts, path))
                 if len(distinct) > 1 or distinct.pop().kind == "unreadable":
                     yield path, versions
 
 
-def children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> Iterator[Path]:
+def list_children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> Iterator[Path]:
     """Yield the paths that any brick has in a directory, except the engine's internal ones.
 
     With ``only_uneven``, yield only the paths that some brick lacks.
     """
     holders = Counter(name for root in mounts.bricks.values() for name in _list_names(root / folder))
     for name in sorted(holders):
-        is_internal = not folder.parts and name.startswith(INTERNAL)
+        is_internal = not folder.parts and name.startswith(INTERNAL_PREFIX)
         is_everywhere = holders[name] == len(mounts.bricks)
         if not is_internal and not (only_uneven and is_everywhere):
             yield folder / name
@@ -272,7 +272,7 @@ def _read_versions(mounts: Mounts, list_names: Callable[[Path], frozenset[str]],
     if not all(is_present.values()):
         return {brick: PRESENT if exists else MISSING for brick, exists in is_present.items()}
     # Through the volume first: a file whose creation was interrupted has no gfid yet, and needs the same everywhere.
-    volume_version = _read_version(mounts.volume / path, read=False)
+    volume_version = _read_version(mounts.volume / path, with_contents=False)
     if volume_version.kind in ("missing", "unreadable"):
         return dict.fromkeys(mounts.bricks, volume_version)
     read = not all(_is_sparse(root / path) for root in mounts.bricks.values())
@@ -286,7 +286,7 @@ def _is_sparse(path: Path) -> bool:
     return False
 
 
-def _read_version(path: Path, read: bool = True) -> Version:
+def _read_version(path: Path, with_contents: bool = True) -> Version:
     size_bytes = 0
     try:
         status = path.lstat()
@@ -297,7 +297,7 @@ def _read_version(path: Path, read: bool = True) -> Version:
             return Version("link", content=str(path.readlink()))
         if not stat.S_ISREG(status.st_mode):
             return PRESENT
-        if not read:
+        if not with_contents:
             return Version("file", size_bytes, permissions=permissions)
         with os.fdopen(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW), "rb") as file:
             return Version("file", size_bytes, hashlib.file_digest(file, "sha256").hexdigest(), permissions)

@@ -4,25 +4,25 @@ from collections.abc import Collection
 from pathlib import Path
 
 from holdfast.host import peers
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from . import scrubbing
 from .facts import facts
 from .healing import pending_heals
 from .volume import brick_hosts, is_serving
-from .witness import Request, Witness, ask_witness
+from .witness import Witness, WitnessRequest, ask_witness
 
 
 def require_current() -> None:
     """Return if this server's brick has every change that was acknowledged so far. Raises Failed, OSError."""
     own_host, hosts = facts().own, brick_hosts()
     if own_host not in hosts or not is_serving():
-        raise Failed("this server's brick is not in service")
+        raise HostError("this server's brick is not in service")
     if pending_heals(Path(facts().copy)) or scrubbing.due_cause() == scrubbing.UNCLEAN:
-        raise Failed("this server's brick waits for a heal or a scrub")
-    answers, _ = peers.ask_all(hosts - {own_host}, lambda host: ask_witness(host, Request(own_host)))
+        raise HostError("this server's brick waits for a heal or a scrub")
+    answers, _ = peers.query_peers(hosts - {own_host}, lambda host: ask_witness(host, WitnessRequest(own_host)))
     if hosts != {own_host} and not is_confirmed(answers.values()):
-        raise Failed("the other servers do not confirm that this server's brick is current")
+        raise HostError("the other servers do not confirm that this server's brick is current")
 
 
 def is_confirmed(witnesses: Collection[Witness]) -> bool:

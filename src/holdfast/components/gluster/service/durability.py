@@ -12,15 +12,15 @@ from pathlib import Path
 
 from holdfast.host import files
 
-from .facts import INTERNAL
+from .facts import INTERNAL_PREFIX
 
 # From linux/fs.h.
 GET_FLAGS, SET_FLAGS = 0x80086601, 0x40086602
 SYNC, NO_ATIME = 0x08, 0x80
 # The top directory gets NO_ATIME last, to record that everything below it has SYNC.
-COMPLETE = SYNC | NO_ATIME
-UNSUPPORTED = (errno.ENOTTY, errno.EOPNOTSUPP)
-_READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+COMPLETE_FLAGS = SYNC | NO_ATIME
+UNSUPPORTED_ERRNOS = (errno.ENOTTY, errno.EOPNOTSUPP)
+_OPEN_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
 def make_synchronous(root: Path) -> None:
@@ -30,22 +30,22 @@ def make_synchronous(root: Path) -> None:
     root = root.resolve()
     add_flags(str(root), SYNC)
     for _, folders, names, descriptor in os.fwalk(root):
-        if INTERNAL in folders and os.path.samestat(os.fstat(descriptor), root.stat()):
+        if INTERNAL_PREFIX in folders and os.path.samestat(os.fstat(descriptor), root.stat()):
             # The journal writes it with the next file; waiting for it separately would only cost time.
-            folders.remove(INTERNAL)
+            folders.remove(INTERNAL_PREFIX)
         for name in (*folders, *names):
             add_flags(name, SYNC, descriptor)
     files.flush(root)
-    add_flags(str(root), COMPLETE)
+    add_flags(str(root), COMPLETE_FLAGS)
 
 
 def needs_attribute(root: Path) -> bool:
     """Return whether `make_synchronous` has work to do; it has none on a file system without such attributes."""
     descriptor = os.open(root, os.O_RDONLY)
     try:
-        return _read_flags(descriptor) & COMPLETE != COMPLETE
+        return _read_flags(descriptor) & COMPLETE_FLAGS != COMPLETE_FLAGS
     except OSError as error:
-        if error.errno in UNSUPPORTED:
+        if error.errno in UNSUPPORTED_ERRNOS:
             return False
         raise
     finally:
@@ -67,12 +67,12 @@ def _read_flags(descriptor: int) -> int:
 def add_flags(name: str, flags: int, dir_fd: int | None = None) -> None:
     """Add flags to a file. Links, pipes and sockets have none, and a file may have been deleted meanwhile."""
     try:
-        descriptor = os.open(name, _READ, dir_fd=dir_fd)
+        descriptor = os.open(name, _OPEN_FLAGS, dir_fd=dir_fd)
         try:
             if (current_flags := _read_flags(descriptor)) & flags != flags:
                 fcntl.ioctl(descriptor, SET_FLAGS, struct.pack("i", current_flags | flags))
         finally:
             os.close(descriptor)
     except OSError as error:
-        if error.errno not in (errno.ENOENT, errno.ELOOP, errno.ENXIO, *UNSUPPORTED):
+        if error.errno not in (errno.ENOENT, errno.ELOOP, errno.ENXIO, *UNSUPPORTED_ERRNOS):
             raise

@@ -12,16 +12,16 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from .facts import INTERNAL
+from .facts import INTERNAL_PREFIX
 from .handles import gfid_of, handle_of
-from .healing import DIRTY, MARK_PREFIX, Pending
+from .healing import DIRTY, MARK_PREFIX, PendingCounters
 
 ROOT_GFID = str(uuid.UUID(int=1))
 # `posix_mdata_disk_t`. It begins with the time of the last change, which the client sends to all bricks.
-TIMES, CHANGE_TIME = "trusted.glusterfs.mdata", struct.Struct(">9xQQ")
-PENDING_NAMES = f"{INTERNAL}/indices/entry-changes"
+TIMES_XATTR, CHANGE_TIME = "trusted.glusterfs.mdata", struct.Struct(">9xQQ")
+PENDING_NAMES = f"{INTERNAL_PREFIX}/indices/entry-changes"
 # The brick process rewrites it twice a minute.
-HEALTH_CHECK = f"{INTERNAL}/health_check"
+HEALTH_CHECK = f"{INTERNAL_PREFIX}/health_check"
 # No path within PATH_MAX is deeper.
 MAX_DEPTH = 2048
 
@@ -41,12 +41,12 @@ class Entry:
     metadata: str
     size_bytes: int | None = None
     children: Mapping[str, str] | None = None
-    marks: Mapping[str, Pending] = field(default_factory=dict)
+    marks: Mapping[str, PendingCounters] = field(default_factory=dict)
     pending_names: frozenset[str] = frozenset()
 
 
 @contextmanager
-def unless_gone() -> Iterator[None]:
+def skip_if_gone() -> Iterator[None]:
     """Skip an entry that was deleted meanwhile, has no gfid yet, or lies deeper than the engine can reach."""
     try:
         yield
@@ -60,10 +60,10 @@ def read_entry(brick: Path, path: Path) -> Entry:
     gfid, status = gfid_of(path), path.lstat()
     names = sorted(os.listxattr(path, follow_symlinks=False))
     attributes = {name: os.getxattr(path, name, follow_symlinks=False) for name in names}
-    seconds, nanoseconds = CHANGE_TIME.unpack_from(attributes[TIMES]) if TIMES in attributes else (0, 0)
+    seconds, nanoseconds = CHANGE_TIME.unpack_from(attributes[TIMES_XATTR]) if TIMES_XATTR in attributes else (0, 0)
     user_attributes = ascii([(name, attributes[name]) for name in names if name.startswith("user.")])
     marks = {
-        name.removeprefix(MARK_PREFIX): Pending.unpack(counters)
+        name.removeprefix(MARK_PREFIX): PendingCounters.unpack(counters)
         for name, counters in attributes.items()
         if name.startswith(MARK_PREFIX) and name != DIRTY and any(counters)
     }
@@ -86,7 +86,7 @@ def walk(brick: Path) -> Iterator[tuple[str, float]]:
     folders = [brick]
     while folders:
         for child in _list_folder(brick, folders.pop()):
-            with unless_gone():
+            with skip_if_gone():
                 yield child.path, child.stat(follow_symlinks=False).st_ctime
                 if child.is_dir(follow_symlinks=False):
                     folders.append(Path(child))
@@ -102,7 +102,7 @@ def last_served_at(brick: Path) -> float:
 
 def locate(brick: Path, gfid: str) -> Path:
     """Return the path of a directory, or the handle of anything else. Raises FileNotFoundError, OSError."""
-    with unless_gone():
+    with skip_if_gone():
         if gfid_of(handle := handle_of(brick, gfid)) == gfid:
             return handle
     # A directory's handle is a link to "HANDLE OF ITS PARENT/NAME". The kernel would follow only 40 of them.
@@ -116,13 +116,13 @@ def locate(brick: Path, gfid: str) -> Path:
 
 
 def _list_folder(brick: Path, folder: Path) -> Iterator[os.DirEntry[str]]:
-    with unless_gone(), os.scandir(folder) as children:
-        yield from (child for child in children if not (child.name.startswith(INTERNAL) and folder == brick))
+    with skip_if_gone(), os.scandir(folder) as children:
+        yield from (child for child in children if not (child.name.startswith(INTERNAL_PREFIX) and folder == brick))
 
 
 def _read_children(brick: Path, folder: Path) -> dict[str, str]:
     gfids = {}
     for child in _list_folder(brick, folder):
-        with unless_gone():
+        with skip_if_gone():
             gfids[child.name] = gfid_of(child.path)
     return gfids

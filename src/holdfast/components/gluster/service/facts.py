@@ -4,24 +4,24 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import polls
 
 FACTS = Path("/etc/glusterfs/holdfast.json")
 STATE = Path("/var/lib/glusterd")
 # Contains the reason why the brick may not start yet.
-HELD_BACK = Path("/run/gluster/held-back")
+HELD_BACK_FILE = Path("/run/gluster/held-back")
 # At the top of a brick, names with this prefix belong to the engine.
-INTERNAL = ".glusterfs"
+INTERNAL_PREFIX = ".glusterfs"
 # A change needs all servers. It fails during another change, until a dead server is detected, and until the others
 # have connected to a new server.
-TRANSIENT = ("Another transaction", "Locking failed", "not connected")
+TRANSIENT_ERRORS = ("Another transaction", "Locking failed", "not connected")
 # How long other servers may take to answer or to send the volume, and the polling interval.
 PEERS_TIMEOUT_S, POLL_S = 90.0, 0.5
 
 
 @dataclass(frozen=True)
-class Facts:
+class VolumeSettings:
     """The volume and this server (``own``). ``servers``: the UUID of each host that has a brick.
 
     ``copy``: the brick's path on a server's own disk. ``mounted``: the mount point that applications use.
@@ -35,20 +35,20 @@ class Facts:
     options: dict[str, str]
 
 
-def facts() -> Facts:
+def facts() -> VolumeSettings:
     """Read the configuration that the Design has installed."""
-    return records.parse(Facts, FACTS.read_text())
+    return records.parse(VolumeSettings, FACTS.read_text())
 
 
 def gluster(*arguments: str, timeout_s: float = 60.0) -> str:
-    """Run gluster and return its stdout, retrying on `TRANSIENT` errors. Raises Failed with its message."""
+    """Run gluster and return its stdout, retrying on `TRANSIENT_ERRORS` errors. Raises Failed with its message."""
     for _ in polls(timeout_s, interval_s=2):
         result = commands.run(("gluster", "--mode=script", *arguments), timeout_s)
         if result.ok:
             return result.stdout
-        if not any(message in (result.stderr or result.stdout) for message in TRANSIENT):
+        if not any(message in (result.stderr or result.stdout) for message in TRANSIENT_ERRORS):
             break
-    raise Failed(f"gluster {' '.join(arguments[:3])}: {(result.stderr or result.stdout).strip()}")
+    raise HostError(f"gluster {' '.join(arguments[:3])}: {(result.stderr or result.stdout).strip()}")
 
 
 def volume_info() -> dict[str, str]:

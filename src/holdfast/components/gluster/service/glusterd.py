@@ -8,7 +8,7 @@ from itertools import product
 from pathlib import Path
 
 from holdfast.host import commands, files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import holds_within, wait_until
 
 from . import scrubbing
@@ -21,7 +21,7 @@ EXIT_TIMEOUT_S, COMMAND_TIMEOUT_S = 30.0, 300.0
 # glusterd starts the brick process within this time after its own start.
 BRICK_START_S = 10.0
 # Exists from a clean stop until the next start.
-STOPPED = STATE / "stopped"
+CLEAN_STOP_MARKER = STATE / "stopped"
 # The daemon exits if it cannot create the hook folders of these operations, and its unit may not write there.
 HOOK_OPERATIONS = ("add-brick", "create", "delete", "gsync-create", "remove-brick", "reset", "set", "start", "stop")
 
@@ -40,9 +40,9 @@ def prepare() -> None:
         (STATE / "hooks/1" / operation / phase).mkdir(parents=True, exist_ok=True)
     write_identity()
     cluster = facts()
-    if is_started() and not STOPPED.exists():
+    if is_started() and not CLEAN_STOP_MARKER.exists():
         scrubbing.request(scrubbing.UNCLEAN)
-    files.remove(STOPPED)
+    files.remove(CLEAN_STOP_MARKER)
     if len(cluster.servers) > 1 and not all(state_file.exists() for state_file in brick_files()):
         # The daemon could not find the port of a brick process that is older than the volume.
         stop()
@@ -63,10 +63,10 @@ def reload(pid: int) -> None:
     write_identity()
     # No pipes: the daemon that it forks would keep them open.
     if not commands.run(argv, COMMAND_TIMEOUT_S, stdout=None, stderr=None).ok:
-        raise Failed("glusterd does not start again")
+        raise HostError("glusterd does not start again")
 
 
-def revive(unit: str) -> None:
+def restart_crashed_brick(unit: str) -> None:
     """Restart the brick process after a crash. The daemon starts that process only during its own start.
 
     `volume start force` would act on all servers, and would mistake an unmounted disk for an empty brick.
@@ -84,14 +84,14 @@ def is_unserved(unit: str) -> bool:
 def stop_cleanly() -> None:
     """Stop serving files, and record the clean stop so that no scrub follows. Raises Failed."""
     stop()
-    files.replace(STOPPED, "")
+    files.replace(CLEAN_STOP_MARKER, "")
 
 
 def stop() -> None:
     """End all other processes of this unit, as systemd would with `KillMode=control-group`. Raises Failed."""
     try:
         signal_and_wait(signal.SIGTERM, signal.SIGCONT)
-    except Failed:
+    except HostError:
         signal_and_wait(signal.SIGKILL)
 
 

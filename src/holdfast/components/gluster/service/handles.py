@@ -14,11 +14,11 @@ from pathlib import Path
 
 from holdfast.host import files
 
-from .facts import INTERNAL
+from .facts import INTERNAL_PREFIX
 
 GFID = "trusted.gfid"
 # `gluster-is-due` creates it when a handle may be missing. Not on the disk, which may be full.
-DUE = Path("/run/holdfast-files-upkeep.handles-due")
+DUE_MARKER = Path("/run/holdfast-files-upkeep.handles-due")
 # An entry also lacks its handle while the engine creates, moves or deletes it, but never for this long.
 SETTLE_S = 1.5
 NAME_AND_HANDLE = 2
@@ -79,7 +79,7 @@ def gfid_of(entry: Path | str) -> str:
 
 def handle_of(brick: Path, gfid: str) -> Path:
     """Return the path of a handle. Raises ValueError for anything but a gfid."""
-    return brick / INTERNAL / _relative_handle_path(str(uuid.UUID(gfid)))
+    return brick / INTERNAL_PREFIX / _relative_handle_path(str(uuid.UUID(gfid)))
 
 
 def _has_gfid(entry: Path) -> bool:
@@ -89,7 +89,7 @@ def _has_gfid(entry: Path) -> bool:
 def _walk_entries(brick: Path) -> Iterator[Path]:
     for folder, folders, names in os.walk(brick):
         if folder == str(brick):
-            folders[:] = [name for name in folders if not name.startswith(INTERNAL)]
+            folders[:] = [name for name in folders if not name.startswith(INTERNAL_PREFIX)]
         yield from (Path(folder, name) for name in (*folders, *names))
 
 

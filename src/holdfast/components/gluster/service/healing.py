@@ -13,16 +13,16 @@ from holdfast.host import files
 
 from .facts import STATE, brick_files, facts, gluster, is_replicated, read_engine_file, volume_info
 
-OPTION = "cluster.self-heal-daemon"
+SELF_HEAL_OPTION = "cluster.self-heal-daemon"
 INDEX = ".glusterfs/indices/xattrop"
 # Matches the second name that every file of a brick has, its gfid.
-BY_ID = ".glusterfs/[0-9a-f][0-9a-f]/[0-9a-f][0-9a-f]/*"
+HANDLE_GLOB = ".glusterfs/[0-9a-f][0-9a-f]/[0-9a-f][0-9a-f]/*"
 # Exists from just before a brick is added until `reindex` has ended. Meanwhile the index may be incomplete.
 REINDEX_DUE = STATE / "reindex-due"
 MARK_PREFIX, DIRTY = "trusted.afr.", "trusted.afr.dirty"
 
 
-class Pending(NamedTuple):
+class PendingCounters(NamedTuple):
     """The counters of a mark: how many changes of contents, of owner or mode, and of a directory a brick lacks."""
 
     data: int = 0
@@ -30,7 +30,7 @@ class Pending(NamedTuple):
     entries: int = 0
 
     @classmethod
-    def unpack(cls, attribute: bytes) -> "Pending":
+    def unpack(cls, attribute: bytes) -> "PendingCounters":
         """Return the counters in the value of a mark."""
         return cls(*struct.unpack(">3I", attribute))
 
@@ -38,9 +38,9 @@ class Pending(NamedTuple):
         """Return the value of a mark with these counters."""
         return struct.pack(">3I", *self)
 
-    def merge(self, other: "Pending") -> "Pending":
+    def merge(self, other: "PendingCounters") -> "PendingCounters":
         """Return the maximum of each counter."""
-        return Pending(*map(max, self, other))
+        return PendingCounters(*map(max, self, other))
 
 
 def pause() -> None:
@@ -59,7 +59,7 @@ def resume() -> None:
 
 def is_paused() -> bool:
     """Return whether the self-heal daemons are stopped."""
-    return is_replicated() and volume_info().get(OPTION) == "disable"
+    return is_replicated() and volume_info().get(SELF_HEAL_OPTION) == "disable"
 
 
 def pending_heals(brick: Path) -> int:
@@ -71,12 +71,12 @@ def pending_heals(brick: Path) -> int:
 
 def reindex() -> None:
     """Bring the index of this server's brick up to date, after the volume has got a new brick."""
-    index_marked(Path(facts().copy), current_marks())
+    index_marked_files(Path(facts().copy), current_marks())
     files.flush(Path(facts().copy))
     files.remove(REINDEX_DUE)
 
 
-def index_marked(brick: Path, marks: Collection[str]) -> None:
+def index_marked_files(brick: Path, marks: Collection[str]) -> None:
     """List every file in the index that has one of these marks.
 
     When a brick is removed, the files that it lacked leave the index but stay marked. The next brick may get the same
@@ -84,7 +84,7 @@ def index_marked(brick: Path, marks: Collection[str]) -> None:
 
     No other file may be listed: the engine never drops the same index entry twice (`_index_action`).
     """
-    for file in brick.glob(BY_ID):
+    for file in brick.glob(HANDLE_GLOB):
         entry = brick / INDEX / file.name
         if not entry.exists() and is_marked(file, marks):
             entry.touch(mode=0)

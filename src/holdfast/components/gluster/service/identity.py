@@ -4,7 +4,7 @@ A machine that replaces a dead one gets the same UUID, and receives the volume f
 """
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .facts import STATE, facts
 
@@ -19,7 +19,7 @@ def write_identity() -> None:
     if not info_file.exists() or f"UUID={own_uuid}\n" not in info_file.read_text():
         # Installing the package starts the daemon once, and it picks a random UUID.
         if any((STATE / "vols").glob("*/info")):
-            raise Failed(f"{STATE} belongs to another cluster: it has volumes, and its UUID is not {own_uuid}")
+            raise HostError(f"{STATE} belongs to another cluster: it has volumes, and its UUID is not {own_uuid}")
         files.replace(info_file, f"UUID={own_uuid}\noperating-version={OPERATING_VERSION}\n")
     for host, peer_uuid in cluster.servers.items():
         peer_file = STATE / "peers" / peer_uuid

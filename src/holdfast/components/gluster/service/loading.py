@@ -15,11 +15,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from holdfast.host import files, peers, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .facts import facts
-from .receiving import CHUNK_BYTES, END, LANDING, STALL_TIMEOUT_S, TREE, Item, Load, Reply
-from .witness import CONNECT_TIMEOUT_S, PORT, TLS, Request
+from .receiving import CHUNK_BYTES, END, LANDING, STALL_TIMEOUT_S, TREE, LoadAnnouncement, LoadReply, TreeItem
+from .witness import CONNECT_TIMEOUT_S, PORT, TLS, WitnessRequest
 
 # An inode, the unused part of the last block, and at most one directory for the handle.
 OVERHEAD_BYTES = 8192
@@ -36,13 +36,13 @@ def load(source: Path, target: Path) -> None:
     """
     cluster = facts()
     if target.parent.parent != Path(cluster.mounted):
-        raise Failed(f"{target} is not at the top of a shared folder")
+        raise HostError(f"{target} is not at the top of a shared folder")
     uid, hosts = target.parent.stat().st_uid, tuple(cluster.servers)
-    announcement = Load(hosts, measure_tree(source), uid, _primary_group(uid), time.time_ns())
+    announcement = LoadAnnouncement(hosts, measure_tree(source), uid, _primary_group(uid), time.time_ns())
     landing = Path(cluster.mounted, LANDING)
     with _connect(hosts) as links:
         for link in links.values():
-            peers.send(link, Request(cluster.own, load=announcement))
+            peers.send(link, WitnessRequest(cluster.own, load=announcement))
         _await_replies(links)
         # The bricks' locks exclude other loads from here on.
         files.discard(landing)
@@ -67,7 +67,7 @@ def measure_tree(source: Path) -> int:
         has_large_holes = status.st_size > 2 * status.st_blocks * 512 + CHUNK_BYTES
         has_attributes = any(name.startswith("user.") for name in os.listxattr(path, follow_symlinks=False))
         if not is_ordinary or has_large_holes or has_attributes:
-            raise Failed(f"{path.name!a} is a special or sparse file, or has extended attributes")
+            raise HostError(f"{path.name!a} is a special or sparse file, or has extended attributes")
         disk_bytes += status.st_size + OVERHEAD_BYTES
     return disk_bytes
 
@@ -78,8 +78,8 @@ def pack(source: Path) -> Iterator[bytes]:
     for depth, path, status in _walk(source):
         size_bytes = 0 if stat.S_ISDIR(status.st_mode) else status.st_size
         name = path.name if depth else TREE
-        item = Item(depth, name, str(uuid.uuid4()), status.st_mode, status.st_mtime_ns, size_bytes)
-        buffer += records.text(item).encode() + b"\n"
+        item = TreeItem(depth, name, str(uuid.uuid4()), status.st_mode, status.st_mtime_ns, size_bytes)
+        buffer += records.to_json(item).encode() + b"\n"
         for chunk in _read(path, status):
             buffer += chunk
             done_bytes += len(chunk)
@@ -114,7 +114,7 @@ def _read(path: Path, status: os.stat_result) -> Iterator[bytes]:
         for offset in range(0, status.st_size or 1, CHUNK_BYTES):
             expected_bytes = min(CHUNK_BYTES, status.st_size - offset)
             if len(chunk := file.read(expected_bytes)) != expected_bytes:
-                raise Failed(f"{path.name!a} has changed during the load")
+                raise HostError(f"{path.name!a} has changed during the load")
             yield chunk
 
 
@@ -132,7 +132,7 @@ def _connect(hosts: tuple[str, ...]) -> Iterator[Links]:
         links = {}
         for host in hosts:
             with _errors_for_host(host):
-                connection = peers.dial((host, PORT), host, peers.credentials(TLS), CONNECT_TIMEOUT_S)
+                connection = peers.dial((host, PORT), host, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S)
                 links[host] = stack.enter_context(connection)
         yield links
 
@@ -146,9 +146,9 @@ def _send(links: Links, chunk: bytes) -> None:
 def _await_replies(links: Links) -> None:
     for host, link in links.items():
         with _errors_for_host(host):
-            reply = next(peers.receive(Reply, link, STALL_TIMEOUT_S))
+            reply = next(peers.receive(LoadReply, link, STALL_TIMEOUT_S))
         if reply.error:
-            raise Failed(f"host {host}: {reply.error}")
+            raise HostError(f"host {host}: {reply.error}")
 
 
 @contextmanager
@@ -156,5 +156,5 @@ def _errors_for_host(host: str) -> Iterator[None]:
     """Convert connection errors into Failed, with the host's name in the message."""
     try:
         yield
-    except peers.TROUBLE as error:
-        raise Failed(f"host {host}: {error}") from error
+    except peers.PEER_ERRORS as error:
+        raise HostError(f"host {host}: {error}") from error

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from holdfast.host import commands, disks, files, quarantine
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
-COPY = ("cp", "--recursive", "--no-dereference", "--preserve", "--parents", "--force")
+COPY_ARGV = ("cp", "--recursive", "--no-dereference", "--preserve", "--parents", "--force")
 
 
 def preserve(brick: Path, losers: Mapping[str, tuple[Path, Collection[Path]]]) -> bool:
@@ -16,22 +16,29 @@ def preserve(brick: Path, losers: Mapping[str, tuple[Path, Collection[Path]]]) -
 
     ``losers``: for each brick's name, its mount point and the relative paths to copy.
     """
-    folder = quarantine.beside(brick)
+    folder = quarantine.default_path(brick)
     originals = [root / path for root, paths in losers.values() for path in paths]
     if not originals:
         return True
     try:
         size_bytes = sum(map(quarantine.disk_usage_bytes, originals))
-        if size_bytes > quarantine.limit_bytes(brick) or disks.refuses_copy(brick, size_bytes):
+        if size_bytes > quarantine.limit_bytes(brick) or disks.find_copy_obstacle(brick, size_bytes):
             raise quarantine.NoSpaceError(f"it has no space for {size_bytes:,} bytes")
         with files.scratch(folder) as draft:
             for name, (root, paths) in losers.items():
                 (draft / name).mkdir()
-                argv = ("xargs", "--null", "--no-run-if-empty", *COPY, f"--target-directory={draft / name}", "--")
+                argv = (
+                    "xargs",
+                    "--null",
+                    "--no-run-if-empty",
+                    *COPY_ARGV,
+                    f"--target-directory={draft / name}",
+                    "--",
+                )
                 commands.output(argv, DATA_STALL, feed=b"\0".join(map(os.fsencode, paths)), cwd=root)
             files.move(draft, entry := quarantine.add_entry(folder))
         quarantine.trim(folder)
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         print(f"cannot keep {len(originals)} entries in {folder}: {str(error)!a}")
         return False
     print(f"the former versions of {len(originals)} entries are in {entry}")

@@ -5,15 +5,15 @@ from itertools import pairwise
 from pathlib import Path
 
 from holdfast.host import commands, files, peers, quarantine
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 
-from .entries import locate, read_entry, unless_gone
+from .entries import locate, read_entry, skip_if_gone
 from .facts import facts
 from .glusterd import COMMAND_TIMEOUT_S
 from .healing import INDEX
 from .volume import VOLUME_ID, has_volume_id, make_brick
-from .witness import Request, Witness, ask_witness
+from .witness import Witness, WitnessRequest, ask_witness
 
 HEAL_POLL_S = 5.0
 
@@ -26,9 +26,9 @@ def rebuild(unit: str) -> None:
     brick = Path(facts().copy)
     donors = {donor.brick for donor in _ask_donors()}
     if not donors or _is_only_source(brick, donors):
-        raise Failed(f"{brick} has files that no other server has: it is not rebuilt")
+        raise HostError(f"{brick} has files that no other server has: it is not rebuilt")
     try:
-        commands.systemctl("stop", unit, timeout_s=COMMAND_TIMEOUT_S).checked()
+        commands.systemctl("stop", unit, timeout_s=COMMAND_TIMEOUT_S).stdout_or_raise()
         if brick.exists():
             _discard(brick)
     finally:
@@ -45,15 +45,15 @@ def rebuild(unit: str) -> None:
 
 def _ask_donors() -> list[Witness]:
     hosts = facts().servers.keys() - {facts().own}
-    answers, _ = peers.ask_all(hosts, lambda host: ask_witness(host, Request(host)))
+    answers, _ = peers.query_peers(hosts, lambda host: ask_witness(host, WitnessRequest(host)))
     if absent := [host for host in sorted(hosts) if host not in answers or not answers[host].is_serving]:
-        raise Failed(f"a rebuild needs all other bricks, but the one on {absent[0]} is not in service")
+        raise HostError(f"a rebuild needs all other bricks, but the one on {absent[0]} is not in service")
     return list(answers.values())
 
 
 def _is_only_source(brick: Path, donors: set[str]) -> bool:
     for link in (brick / INDEX).glob("[0-9a-f]*"):
-        with unless_gone():
+        with skip_if_gone():
             if donors <= read_entry(brick, locate(brick, link.name)).marks.keys():
                 return True
     return False
@@ -61,7 +61,7 @@ def _is_only_source(brick: Path, donors: set[str]) -> bool:
 
 def _discard(brick: Path) -> None:
     try:
-        print(f"the former brick is in {quarantine.keep(brick, quarantine.beside(brick))}")
+        print(f"the former brick is in {quarantine.move_in(brick, quarantine.default_path(brick))}")
     except quarantine.NoSpaceError as error:
         print(f"{error}. It is deleted")
         # A brick that is half deleted must never be served.

@@ -17,17 +17,17 @@ from pathlib import Path
 from typing import IO
 
 from holdfast.host import files, locks, peers, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from . import durability, handles
-from .entries import TIMES
-from .facts import INTERNAL, facts
+from .entries import TIMES_XATTR
+from .facts import INTERNAL_PREFIX, facts
 from .volume import brick_hosts, has_brick, is_serving
 
 # The sender creates LANDING at the top of the volume, for root only. The tree appears there under the name TREE.
 LANDING, TREE = ".load", "tree"
-WORKSPACE, LOCK = f"{INTERNAL}/holdfast-load", f"{INTERNAL}/holdfast-load.lock"
-LAYOUT = "trusted.glusterfs.dht"
+WORKSPACE, LOCK = f"{INTERNAL_PREFIX}/holdfast-load", f"{INTERNAL_PREFIX}/holdfast-load.lock"
+LAYOUT_XATTR = "trusted.glusterfs.dht"
 # `posix_mdata_disk_t`: version, flags, then seconds and nanoseconds of ctime, mtime and atime.
 TIMES_FORMAT, TIMES_VERSION = struct.Struct(">BQqQqQqQ"), 1
 CHUNK_BYTES = 2**20
@@ -38,7 +38,7 @@ END = b"\n"
 
 
 @dataclass(frozen=True, slots=True)
-class Load:
+class LoadAnnouncement:
     """The announcement of a tree: all ``hosts`` that receive it, the space it needs, its owner and its ctime."""
 
     hosts: tuple[str, ...]
@@ -49,7 +49,7 @@ class Load:
 
 
 @dataclass(frozen=True, slots=True)
-class Item:
+class TreeItem:
     """A directory, file or link. Directories precede their contents, and the top one has ``depth`` 0.
 
     ``size_bytes``: the length of a file's contents or a link's target, which follow the item's line.
@@ -64,30 +64,30 @@ class Item:
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class LoadReply:
     """Ends each of the three phases: ready, stored and committed. ``error`` is empty on success."""
 
     error: str
 
 
-def receive(link: socket.socket, load: Load) -> None:
+def receive(link: socket.socket, load: LoadAnnouncement) -> None:
     """Store the tree that a peer sends. A failure is sent to the peer. Raises OSError if the peer is gone."""
     brick = Path(facts().copy).resolve()
     link.settimeout(STALL_TIMEOUT_S)
     try:
         if not (has_brick() and is_serving() and brick_hosts() == set(load.hosts)):
-            raise Failed("its brick is not in service, or the hosts are changing")
-        with locks.locked(brick / LOCK, 0), link.makefile("rb") as stream:
+            raise HostError("its brick is not in service, or the hosts are changing")
+        with locks.hold_lock(brick / LOCK, 0), link.makefile("rb") as stream:
             for _ in store(brick, load, stream, int(facts().options["storage.reserve"])):
-                peers.send(link, Reply(""))
+                peers.send(link, LoadReply(""))
             # The lock lasts until the sender has moved the tree to its place.
             stream.read(1)
-    except (Failed, OSError, ValueError) as error:
+    except (HostError, OSError, ValueError) as error:
         print(f"a bulk load failed: {error}")
-        peers.send(link, Reply(str(error)))
+        peers.send(link, LoadReply(str(error)))
 
 
-def store(brick: Path, load: Load, stream: IO[bytes], reserve_percent: int) -> Iterator[None]:
+def store(brick: Path, load: LoadAnnouncement, stream: IO[bytes], reserve_percent: int) -> Iterator[None]:
     """Run the phases of a load, and yield after each. Unless all succeed, nothing of the tree stays.
 
     Raises Failed, OSError, and ValueError for a malformed item.
@@ -97,7 +97,7 @@ def store(brick: Path, load: Load, stream: IO[bytes], reserve_percent: int) -> I
     _discard(brick, workspace)
     disk = shutil.disk_usage(brick)
     if disk.used + load.disk_bytes > disk.total * (100 - reserve_percent) / 100:
-        raise Failed(f"its disk has no space for {load.disk_bytes / 1e6:,.0f} MB more")
+        raise HostError(f"its disk has no space for {load.disk_bytes / 1e6:,.0f} MB more")
     workspace.mkdir(0o700)
     try:
         yield
@@ -105,7 +105,7 @@ def store(brick: Path, load: Load, stream: IO[bytes], reserve_percent: int) -> I
         files.flush(brick)
         yield
         if stream.readline(1) != END:
-            raise Failed("the sender aborted the load")
+            raise HostError("the sender aborted the load")
         files.move(workspace / TREE, brick / LANDING / TREE)
     finally:
         _discard(brick, workspace)
@@ -116,7 +116,7 @@ def discard_unfinished() -> None:
     """Free the space of a load that a power cut has interrupted. Raises OSError."""
     brick = Path(facts().copy).resolve()
     if (brick / WORKSPACE).exists():
-        with suppress(locks.Busy), locks.locked(brick / LOCK, 0):
+        with suppress(locks.LockBusyError), locks.hold_lock(brick / LOCK, 0):
             _discard(brick, brick / WORKSPACE)
 
 
@@ -125,14 +125,14 @@ def _discard(brick: Path, workspace: Path) -> None:
         handles.remove(brick, workspace)
 
 
-def _unpack(brick: Path, load: Load, stream: IO[bytes]) -> None:
+def _unpack(brick: Path, load: LoadAnnouncement, stream: IO[bytes]) -> None:
     """Create the items in the workspace. Only directories made here are entered, so no link is followed."""
-    open_folders: list[tuple[Path, Item]] = []
+    open_folders: list[tuple[Path, TreeItem]] = []
     while (line := stream.readline(peers.MAX_LINE_BYTES)) != END:
-        item = records.parse(Item, line)
+        item = records.parse(TreeItem, line)
         _require_valid(brick, item, len(open_folders))
         while len(open_folders) > item.depth:
-            _finish(*open_folders.pop(), load)
+            _set_metadata(*open_folders.pop(), load)
         if open_folders:
             parent, parent_gfid = open_folders[-1][0], open_folders[-1][1].gfid
         else:
@@ -145,12 +145,12 @@ def _unpack(brick: Path, load: Load, stream: IO[bytes]) -> None:
             _copy_layout(brick, path)
             open_folders.append((path, item))
         else:
-            _finish(path, item, load)
+            _set_metadata(path, item, load)
     while open_folders:
-        _finish(*open_folders.pop(), load)
+        _set_metadata(*open_folders.pop(), load)
 
 
-def _require_valid(brick: Path, item: Item, open_folders: int) -> None:
+def _require_valid(brick: Path, item: TreeItem, open_folders: int) -> None:
     if not 0 <= item.depth <= open_folders or "/" in item.name or item.name in ("", ".", ".."):
         raise ValueError(f"{item.name!a} is outside the tree")
     # Discarding the tree would remove the other entry's handle.
@@ -158,7 +158,7 @@ def _require_valid(brick: Path, item: Item, open_folders: int) -> None:
         raise ValueError(f"the gfid of {item.name!a} is in use")
 
 
-def _create(path: Path, item: Item, stream: IO[bytes]) -> None:
+def _create(path: Path, item: TreeItem, stream: IO[bytes]) -> None:
     if stat.S_ISDIR(item.mode):
         path.mkdir(0o700)
     elif stat.S_ISLNK(item.mode):
@@ -171,24 +171,24 @@ def _create(path: Path, item: Item, stream: IO[bytes]) -> None:
 
 def _read_exactly(stream: IO[bytes], size_bytes: int) -> bytes:
     if len(chunk := stream.read(size_bytes)) != size_bytes:
-        raise Failed("the sender aborted the load")
+        raise HostError("the sender aborted the load")
     return chunk
 
 
 def _copy_layout(brick: Path, folder: Path) -> None:
     """Give a directory its hash range. The volume is not distributed, so all directories have the same, if any."""
     with suppress(OSError):
-        os.setxattr(folder, LAYOUT, os.getxattr(brick, LAYOUT))
+        os.setxattr(folder, LAYOUT_XATTR, os.getxattr(brick, LAYOUT_XATTR))
 
 
-def _finish(path: Path, item: Item, load: Load) -> None:
+def _set_metadata(path: Path, item: TreeItem, load: LoadAnnouncement) -> None:
     """Set owner, mode and times. Synchronous writes come last: every change after that would wait for the disk."""
     os.lchown(path, load.uid, load.gid)
     changed, modified = divmod(load.changed_ns, 10**9), divmod(item.modified_ns, 10**9)
     # The atime must not repeat the mtime. The two would cancel out in ext4's hash of the attribute, and each new file
     # would be compared with all earlier ones (`ext4_xattr_block_cache_find`).
     times = TIMES_FORMAT.pack(TIMES_VERSION, 0, *changed, *modified, *changed)
-    os.setxattr(path, TIMES, times, follow_symlinks=False)
+    os.setxattr(path, TIMES_XATTR, times, follow_symlinks=False)
     os.utime(path, ns=(load.changed_ns, item.modified_ns), follow_symlinks=False)
     if not stat.S_ISLNK(item.mode):
         path.chmod(stat.S_IMODE(item.mode))

@@ -7,7 +7,7 @@ Given a list of servers, the client moves to the next whenever a connection ends
 import os
 import socket
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .facts import facts
 
@@ -24,7 +24,7 @@ def relay(port: int) -> None:
         if accepts_connections(host, port):
             server = f"OPENSSL:{host}:{port},connect-timeout={CONNECT_TIMEOUT_S},{TLS},{KEEPALIVE}"
             os.execv("/usr/bin/socat", ["socat", "-d0", "STDIO", server])  # noqa: S606
-    raise Failed(f"no server of the shared files answers: {', '.join(cluster.servers)}")
+    raise HostError(f"no server of the shared files answers: {', '.join(cluster.servers)}")
 
 
 def accepts_connections(host: str, port: int) -> bool:

@@ -14,12 +14,12 @@ from pathlib import Path
 
 from holdfast.host import commands, files, records
 from holdfast.host.activity import DATA_STALL, StallWatch
-from holdfast.host.errors import Failed
-from holdfast.host.peers import background
+from holdfast.host.errors import HostError
+from holdfast.host.peers import run_in_background
 from holdfast.host.waiting import FOREVER, holds_within, polls
 
 from . import comparison, handles
-from .entries import last_served_at, unless_gone, walk
+from .entries import last_served_at, skip_if_gone, walk
 from .facts import PEERS_TIMEOUT_S, POLL_S, STATE, facts
 from .healing import is_paused
 from .volume import brick_hosts, brick_reachability
@@ -37,12 +37,12 @@ MAX_LOGGED_PATHS = 20
 TRANSLATOR = re.compile(r"^volume (\S+)\n\s+type (\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
 # The client heals only on request. Background heals would go unreported.
 HEALER_OPTIONS = ("data-self-heal=on", "background-self-heal-count=0", "heal-wait-queue-length=0")
-CLIENT = ("glusterfs", "--fopen-keep-cache=off", "--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
+CLIENT_ARGV = ("glusterfs", "--fopen-keep-cache=off", "--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
 COMMAND_TIMEOUT_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class ScrubReport:
     """The last scrub: when it ended (Unix time), why it ran, how many files were healed and how many still differ.
 
     ``full_at``: when the last full scrub ended. Earlier versions ran only full scrubs, and wrote None.
@@ -60,9 +60,9 @@ class Report:
         return self.ended_at if self.full_at is None else self.full_at
 
 
-def last_report() -> Report | None:
+def last_report() -> ScrubReport | None:
     """Return the report of this server's last scrub; None before its first."""
-    return records.read(Report, REPORT) if REPORT.exists() else None
+    return records.read(ScrubReport, REPORT) if REPORT.exists() else None
 
 
 def request(cause: str) -> None:
@@ -113,18 +113,18 @@ def suspect_paths(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | Non
 
 def _changed_since(mounts: comparison.Mounts, since: float) -> Iterator[Path]:
     """Yield the entries with a later ctime on this brick, and the names in such directories that some brick lacks."""
-    own_brick = mounts.bricks[mounts.own]
+    own_brick = mounts.bricks[mounts.local_brick]
     for name, changed_at in walk(own_brick):
         if changed_at >= since:
             path = Path(name).relative_to(own_brick)
             if path.parts:
                 yield path
-            with unless_gone():
+            with skip_if_gone():
                 if stat.S_ISDIR((own_brick / path).lstat().st_mode):
-                    yield from comparison.children(mounts, path, only_uneven=True)
+                    yield from comparison.list_children(mounts, path, only_uneven=True)
 
 
-def progress() -> dict[str, object]:
+def summarize_scrubs() -> dict[str, object]:
     """Return the cause and age of a due scrub, and the last report with its age, for `status`."""
     summary: dict[str, object] = {}
     with suppress(FileNotFoundError):
@@ -152,7 +152,7 @@ def exit_on_stall() -> None:
                 # An orderly exit would wait for the readers that hang. systemd ends the clients.
                 os._exit(1)
 
-    background(enforce)
+    run_in_background(enforce)
 
 
 def scrub() -> None:
@@ -182,10 +182,10 @@ def scrub() -> None:
             print(f"{label}: {path!a}")
     subject = "the bricks" if paths is None else "the suspect files"
     print(f"{subject} were compared: {len(healed)} files were healed, {len(differing)} still differ")
-    finish(cause, len(healed), differing, is_full=paths is None)
+    record_result(cause, len(healed), differing, is_full=paths is None)
 
 
-def finish(cause: str, healed: int, differing: list[str], is_full: bool) -> None:
+def record_result(cause: str, healed: int, differing: list[str], is_full: bool) -> None:
     """Write the report of a scrub. A scrub that was requested meanwhile for an unclean stop stays due."""
     now, previous = time.time(), last_report()
     previous_full_at = previous.last_full_at() if previous else 0.0
@@ -193,7 +193,7 @@ def finish(cause: str, healed: int, differing: list[str], is_full: bool) -> None
     example = ascii(differing[0]) if differing else ""
     records.write(DIFFERING, differing)
     # The first scrub meets new bricks that are still being filled, so its heals do not indicate bad disks.
-    records.write(REPORT, Report(now, cause if previous else FIRST, healed, len(differing), example, full_at))
+    records.write(REPORT, ScrubReport(now, cause if previous else FIRST, healed, len(differing), example, full_at))
     if cause == UNCLEAN or due_cause() != UNCLEAN:
         files.remove(DUE)
         files.remove(TORN_SINCE)
@@ -220,7 +220,7 @@ def _mount_all() -> Iterator[comparison.Mounts]:
         def mount_client(configuration: str, *options: str) -> Path:
             with tempfile.NamedTemporaryFile("w", buffering=1) as file:
                 file.write(configuration)
-                return stack.enter_context(_mount(*CLIENT, f"--volfile={file.name}", *options))
+                return stack.enter_context(_mount(*CLIENT_ARGV, f"--volfile={file.name}", *options))
 
         own_name = next(name for name, text in clients.items() if f"remote-host {cluster.own}\n" in text)
         bricks = {name: mount_client(text) for name, text in clients.items() if name != own_name}
@@ -249,4 +249,4 @@ def _mount(*command: str) -> Iterator[Path]:
 def _run(*argv: str | Path) -> None:
     # No pipes: a client that goes to the background would keep them open.
     if not (result := commands.run(argv, COMMAND_TIMEOUT_S, stdout=None, stderr=None)).ok:
-        raise Failed(f"cannot scrub the bricks: {result.failure}")
+        raise HostError(f"cannot scrub the bricks: {result.failure}")

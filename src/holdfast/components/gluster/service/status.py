@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from . import durability, scrubbing
-from .facts import HELD_BACK, facts
+from .facts import HELD_BACK_FILE, facts
 from .healing import is_paused, pending_heals
 from .volume import brick_reachability, has_brick
 
@@ -18,7 +18,7 @@ def status() -> dict[str, object]:
     """
     cluster = facts()
     with suppress(FileNotFoundError):
-        return {"mounted": False, "held_back": HELD_BACK.read_text()}
+        return {"mounted": False, "held_back": HELD_BACK_FILE.read_text()}
     # Do not stat the folder: even that fails while too few bricks are reachable.
     if cluster.mounted not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
         return {"mounted": False}
@@ -30,7 +30,7 @@ def status() -> dict[str, object]:
             "file_system": durability.file_system_type(brick),
             "synchronous": not durability.needs_attribute(brick),
         }
-        report |= {"scrub": scrubbing.progress(), "used_percent": used_percent(brick)}
+        report |= {"scrub": scrubbing.summarize_scrubs(), "used_percent": used_percent(brick)}
     return report
 
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .entries import walk
 from .facts import STATE, facts
@@ -29,7 +29,7 @@ def assess() -> None:
     """Print the time of this brick's last write. Raises Failed if there is no brick."""
     brick = Path(facts().copy).resolve()
     if not has_brick():
-        raise Failed(f"{brick} is not a copy of the shared files: is its disk mounted?")
+        raise HostError(f"{brick} is not a copy of the shared files: is its disk mounted?")
     if written_at := find_last_write(brick):
         until = f"{datetime.fromtimestamp(written_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
         print(f"{facts().own} has the files up to {until}; any later changes may be lost")

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from holdfast.host import commands, files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import holds_within, polls, wait_until
 
 from . import durability, healing
@@ -16,7 +16,7 @@ from .facts import PEERS_TIMEOUT_S, POLL_S, brick_files, facts, gluster, is_repl
 # The engine recognises a brick by this attribute, and starts none without it: an unmounted disk must not look as if
 # all files were deleted.
 VOLUME_ID = "trusted.glusterfs.volume-id"
-STARTED = "1"
+STATUS_STARTED = "1"
 BRICK_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
 CONNECTED = re.compile(r"^connected = 1$", re.MULTILINE)
 # How long a client may take to reach the servers, and the total time until the volume must be mounted.
@@ -34,7 +34,7 @@ def wait_for_peers(description: str, condition: Callable[[], bool]) -> None:
 
 def is_started() -> bool:
     """Return whether the volume exists and is started."""
-    return volume_info().get("status") == STARTED
+    return volume_info().get("status") == STATUS_STARTED
 
 
 def is_volume_ready() -> bool:
@@ -62,20 +62,20 @@ def make_volume() -> None:
         f"{', '.join(cluster.servers)} to answer", lambda: bool(brick_hosts()) or is_connected_to(cluster.servers)
     )
     if not volume_info():
-        create()
+        create_volume()
     set_options()
     if not is_started():
         gluster("volume", "start", cluster.volume)
 
 
-def create() -> None:
+def create_volume() -> None:
     """Create the volume, or wait for an existing one, which peers send a while after connecting. Raises Failed."""
     cluster = facts()
     bricks = [f"{host}:{cluster.copy}" for host in cluster.servers]
     replicas = ("replica", str(len(bricks))) if len(bricks) > 1 else ()
     try:
         gluster("volume", "create", cluster.volume, *replicas, *bricks, "force")
-    except Failed as error:
+    except HostError as error:
         if "already exists" not in str(error):
             raise
         wait_for_peers("the other servers to send the volume", lambda: bool(brick_hosts()))
@@ -90,7 +90,7 @@ def connected_hosts() -> set[str]:
     """Return this server and its connected peers; none while its daemon does not answer."""
     try:
         lines = gluster("pool", "list").splitlines()[1:]
-    except Failed:
+    except HostError:
         return set()
     return {facts().own} | {line.split()[1] for line in lines if line.split()[-1:] == ["Connected"]}
 
@@ -145,7 +145,7 @@ def add_brick() -> None:
     cluster = facts()
     brick = Path(cluster.copy)
     if brick_hosts() == {cluster.own}:
-        raise Failed(f"{brick} was the only copy of the shared files, and it is gone: mount its disk again")
+        raise HostError(f"{brick} was the only copy of the shared files, and it is gone: mount its disk again")
     wait_for_peers("all servers with a brick to answer", lambda: is_connected_to(brick_hosts()))
     wait_for_consistent_bricks()
     expel(cluster.own)
@@ -177,7 +177,7 @@ def wait_for_consistent_bricks() -> None:
         if not (stale := [host for host in hosts if query_brick_hosts(host) != brick_hosts()]):
             return
     remedy = f"run `systemctl restart glusterd` on {', '.join(stale)}, ten seconds apart, then apply again"
-    raise Failed(f"an earlier change of the hosts with shared files was interrupted: {remedy}")
+    raise HostError(f"an earlier change of the hosts with shared files was interrupted: {remedy}")
 
 
 def query_brick_hosts(host: str) -> set[str]:
@@ -187,7 +187,7 @@ def query_brick_hosts(host: str) -> set[str]:
     """
     try:
         stdout = gluster(f"--remote-host={host}", "volume", "info", facts().volume, timeout_s=INFO_TIMEOUT_S)
-    except Failed:
+    except HostError:
         return set()
     return set(BRICK_LINE.findall(stdout))
 
@@ -203,7 +203,7 @@ def expel(host: str) -> None:
         gluster(
             "volume", "remove-brick", cluster.volume, "replica", str(len(staying)), f"{host}:{cluster.copy}", "force"
         )
-    except Failed as error:
+    except HostError as error:
         # This server persists the change first. A peer whose daemon crashes on it receives it after its restart.
         if host in brick_hosts():
             raise
@@ -245,7 +245,7 @@ def mount(unit: str) -> None:
         commands.run(("systemctl", "restart", unit), MOUNT_TIMEOUT_S, stderr=None)
         holds_within(is_mounted, CLIENT_TIMEOUT_S, POLL_S)
     if not is_mounted():
-        raise Failed(f"{facts().mounted} is not mounted after {MOUNT_TIMEOUT_S:g} s: see journalctl -u {unit}")
+        raise HostError(f"{facts().mounted} is not mounted after {MOUNT_TIMEOUT_S:g} s: see journalctl -u {unit}")
 
 
 def has_folder(path: str) -> bool:
@@ -260,7 +260,7 @@ def make_folder(path: str, uid: int) -> None:
     bit: programs copy the parent's mode to new folders, and may not set that bit (RestrictSUIDSGID).
     """
     if not is_mounted():
-        raise Failed(f"{facts().mounted} is not mounted")
+        raise HostError(f"{facts().mounted} is not mounted")
     folder = Path(path)
     folder.mkdir(mode=0o700, exist_ok=True)
     os.chown(folder, uid, 0, follow_symlinks=False)

@@ -11,10 +11,10 @@ from pathlib import Path
 
 from holdfast.host import files, peers
 
-from .entries import Entry, locate, read_entry, unless_gone, walk
+from .entries import Entry, locate, read_entry, skip_if_gone, walk
 from .facts import brick_names, facts
-from .healing import Pending, mark_of, pending_heals
-from .receiving import Load, receive
+from .healing import PendingCounters, mark_of, pending_heals
+from .receiving import LoadAnnouncement, receive
 from .volume import has_brick, is_serving
 
 PORT, TLS = 24011, "/etc/glusterfs/tls"
@@ -25,7 +25,7 @@ ENTRIES_PER_HEARTBEAT = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class WitnessRequest:
     """A request to a witness. ``since``: list the entries changed from this Unix time on.
 
     ``lacks``: the marks to set for ``host``, by gfid. ``load``: begin a bulk load instead.
@@ -33,8 +33,8 @@ class Request:
 
     host: str
     since: float | None = None
-    lacks: Mapping[str, Pending] = field(default_factory=dict)
-    load: Load | None = None
+    lacks: Mapping[str, PendingCounters] = field(default_factory=dict)
+    load: LoadAnnouncement | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,18 +48,18 @@ class Witness:
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class AnswerLine:
     """One line of an answer. An empty line is a heartbeat while the witness is working."""
 
     entry: Entry | None = None
     witness: Witness | None = None
 
 
-def ask_witness(host: str, request: Request, on_entry: Callable[[Entry], None] = lambda _: None) -> Witness:
+def ask_witness(host: str, request: WitnessRequest, on_entry: Callable[[Entry], None] = lambda _: None) -> Witness:
     """Send a request to another server, and pass on each entry of its answer. Raises one of `peers.TROUBLE`."""
-    with peers.dial((host, PORT), host, peers.credentials(TLS), CONNECT_TIMEOUT_S) as link:
+    with peers.dial((host, PORT), host, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S) as link:
         peers.send(link, request)
-        lines = peers.receive(Line, link, SILENCE_TIMEOUT_S, MAX_LINE_BYTES)
+        lines = peers.receive(AnswerLine, link, SILENCE_TIMEOUT_S, MAX_LINE_BYTES)
         while not (line := next(lines)).witness:
             if line.entry:
                 on_entry(line.entry)
@@ -68,41 +68,41 @@ def ask_witness(host: str, request: Request, on_entry: Callable[[Entry], None] =
 
 def serve() -> None:
     """Answer the connection at standard input. Raises OSError without certificates."""
-    peers.Server(TLS, _answer, SILENCE_TIMEOUT_S).answer(socket.socket(fileno=0))
+    peers.TlsServer(TLS, _answer, SILENCE_TIMEOUT_S).serve_connection(socket.socket(fileno=0))
 
 
 def _answer(link: socket.socket) -> None:
-    request = next(peers.receive(Request, link, SILENCE_TIMEOUT_S, MAX_LINE_BYTES))
+    request = next(peers.receive(WitnessRequest, link, SILENCE_TIMEOUT_S, MAX_LINE_BYTES))
     if request.load:
         receive(link, request.load)
         return
     brick, names = Path(facts().copy).resolve(), brick_names()
     if not has_brick() or not {request.host, facts().own} <= names.keys():
-        peers.send(link, Line(witness=Witness("", "")))
+        peers.send(link, AnswerLine(witness=Witness("", "")))
         return
     witness = Witness(names[facts().own], names[request.host], is_serving(), pending_heals(brick))
     if request.since is not None:
         for count, (path, changed_at) in enumerate(walk(brick)):
             if changed_at >= request.since:
-                with unless_gone():
-                    peers.send(link, Line(read_entry(brick, Path(path))))
+                with skip_if_gone():
+                    peers.send(link, AnswerLine(read_entry(brick, Path(path))))
             elif count % ENTRIES_PER_HEARTBEAT == 0:
-                peers.send(link, Line())
+                peers.send(link, AnswerLine())
     # Twice: the brick process may just have read a mark, and write its old counters back.
     for _ in range(2 if request.lacks else 0):
         for gfid, lacking in request.lacks.items():
-            with unless_gone():
+            with skip_if_gone():
                 _add_mark(locate(brick, gfid), witness.asker, lacking)
-            peers.send(link, Line())
+            peers.send(link, AnswerLine())
         files.flush(brick)
-    peers.send(link, Line(witness=witness))
+    peers.send(link, AnswerLine(witness=witness))
 
 
-def _add_mark(path: Path, asker: str, lacking: Pending) -> None:
+def _add_mark(path: Path, asker: str, lacking: PendingCounters) -> None:
     # An application may replace a directory with a link at any time.
     with files.opened(path.parent) as folder:
-        target, counters = f"/proc/self/fd/{folder}/{path.name}", Pending()
-        with unless_gone():
-            counters = Pending.unpack(os.getxattr(target, mark_of(asker), follow_symlinks=False))
+        target, counters = f"/proc/self/fd/{folder}/{path.name}", PendingCounters()
+        with skip_if_gone():
+            counters = PendingCounters.unpack(os.getxattr(target, mark_of(asker), follow_symlinks=False))
         if (merged := counters.merge(lacking)) != counters:
             os.setxattr(target, mark_of(asker), merged.pack(), follow_symlinks=False)

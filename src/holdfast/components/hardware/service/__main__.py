@@ -8,26 +8,26 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from . import history, smart, sysfs
 from .device import Device
 
 # A healthy disk answers within a second; the kernel's timeout for a command is 30 s.
 TIMEOUT_S = 45
-QUERY_ERRORS = (OSError, ValueError, LookupError, Failed)
+QUERY_ERRORS = (OSError, ValueError, LookupError, HostError)
 
 
-def output(*argv: str) -> str:
+def read_stdout(*argv: str) -> str:
     """Return a command's stdout. Raises Failed only if it is empty: smartctl's exit code reflects disk health."""
     result = commands.run(argv, TIMEOUT_S)
-    return result.stdout or result.checked()
+    return result.stdout or result.stdout_or_raise()
 
 
-def disks() -> Iterator[Device]:
+def read_disks() -> Iterator[Device]:
     """Yield every disk that smartctl finds, also behind MegaRAID controllers."""
     try:
-        scanned_disks = json.loads(output("smartctl", "--json", "--scan-open")).get("devices", ())
+        scanned_disks = json.loads(read_stdout("smartctl", "--json", "--scan-open")).get("devices", ())
     except QUERY_ERRORS as error:
         yield Device("disk", unreadable=str(error))
         return
@@ -36,15 +36,17 @@ def disks() -> Iterator[Device]:
         # Disks behind a controller share its path, and differ in their type: "megaraid,3".
         name = path.removeprefix("/dev/") + (f" {kind}" if "," in kind else "")
         try:
-            yield smart.parse_disk(name, json.loads(output("smartctl", "--json", "--all", "--device", kind, path)))
+            yield smart.parse_disk(
+                name, json.loads(read_stdout("smartctl", "--json", "--all", "--device", kind, path))
+            )
         except QUERY_ERRORS as error:
             yield Device("disk", name, unreadable=str(error))
 
 
-def clock() -> Device:
+def read_clock() -> Device:
     """Return how far the clock is off, and how fast it would drift without chrony."""
     try:
-        fields = output("chronyc", "-n", "-c", "tracking").split(",")
+        fields = read_stdout("chronyc", "-n", "-c", "tracking").split(",")
         return Device("clock", gauges={"offset in seconds": float(fields[4]), "drift in ppm": float(fields[7])})
     except QUERY_ERRORS:
         return Device("clock", unreadable="chrony does not answer")
@@ -52,7 +54,7 @@ def clock() -> Device:
 
 def main(report: Path) -> None:
     """Examine the devices, and write the report. A history that a power cut has damaged starts again."""
-    devices, now_s = (*disks(), *sysfs.read_devices(Path("/sys")), clock()), time.time()
+    devices, now_s = (*read_disks(), *sysfs.read_devices(Path("/sys")), read_clock()), time.time()
     history_file = report.with_name("history.json")
     old_history: list[Any] = records.read_or(list[Any], history_file, [])
     new_history = history.add_snapshot(old_history, history.snapshot(devices, now_s))

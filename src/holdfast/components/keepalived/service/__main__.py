@@ -29,7 +29,7 @@ HOLDER, OTHER_STATES = "MASTER", ("BACKUP", "FAULT", "STOP", "DELETED")
 ROUTES = Path("/proc/net/fib_trie")
 
 
-class Settings(NamedTuple):
+class VipWatchSettings(NamedTuple):
     """Settings of vip-watch. ``port``, ``name`` (the Host header) and ``path`` define the edge's health check.
 
     ``hosts``: the addresses of all edge hosts, by name. ``apart``: visitors may arrive on a different interface than
@@ -50,24 +50,24 @@ class Settings(NamedTuple):
     moved_within_s: float = 0.0
 
 
-class Streak:
+class HealthStreak:
     """A health state that turns bad after ``fall`` failures in a row, and good after ``rise`` successes in a row."""
 
     def __init__(self, fall: int, rise: int) -> None:
-        self.well = True
+        self.is_healthy = True
         self._needed = {True: fall, False: rise}
-        self._against = 0
+        self._contrary_results = 0
 
-    def take(self, success: bool) -> bool:
+    def record(self, success: bool) -> bool:
         """Record the result of a check; return whether the health state has changed."""
-        self._against = 0 if success == self.well else self._against + 1
-        if self._against < self._needed[self.well]:
+        self._contrary_results = 0 if success == self.is_healthy else self._contrary_results + 1
+        if self._contrary_results < self._needed[self.is_healthy]:
             return False
-        self.well, self._against = success, 0
+        self.is_healthy, self._contrary_results = success, 0
         return True
 
 
-def edge_answers(port: int, name: str, path: str, address: str = "127.0.0.1") -> bool:
+def is_edge_answering(port: int, name: str, path: str, address: str = "127.0.0.1") -> bool:
     """Return whether this host's edge answers an HTTP request; an open port proves nothing if the edge hangs.
 
     Plain HTTP takes a third of the CPU time of TLS, and the same workers serve both ports. The request goes to this
@@ -105,14 +105,14 @@ def log_message(text: str) -> None:
 
 
 def check_forever(
-    check: Callable[[], bool], streak: Streak, interval_s: float, report: Callable[[bool], None]
+    check: Callable[[], bool], streak: HealthStreak, interval_s: float, report: Callable[[bool], None]
 ) -> None:
     """Run ``check`` forever; report the health state at the start and after every change."""
-    report(streak.well)
+    report(streak.is_healthy)
     while True:
         started_s = time.monotonic()
-        if streak.take(check()):
-            report(streak.well)
+        if streak.record(check()):
+            report(streak.is_healthy)
         time.sleep(max(0.0, started_s + interval_s - time.monotonic()))
 
 
@@ -127,7 +127,7 @@ class HolderState:
         self._address = address
         self._since_s = time.monotonic() if is_local_address(address) and not was_standby else None
 
-    def take(self, held: bool) -> None:
+    def record(self, held: bool) -> None:
         """Record a state change that keepalived reported."""
         self._since_s = time.monotonic() if held else None
 
@@ -145,7 +145,7 @@ def track_holder(pipe: Path, holder_file: Path, holding: HolderState) -> None:
         write_flag(holder_file, holding.held_s() is not None)
         for line in lines:
             if (held := parse_holder_event(line)) is not None:
-                holding.take(held)
+                holding.record(held)
                 write_flag(holder_file, held)
 
 
@@ -183,7 +183,7 @@ def start_vital_thread(work: Callable[[], None]) -> None:
     threading.Thread(target=run, daemon=True).start()
 
 
-def make_witness(settings: Settings) -> Gateway:
+def make_witness(settings: VipWatchSettings) -> Gateway:
     """Return the gateway witness that suits the network."""
     own_address = settings.hosts[settings.host]
     uplink = Uplink(time.monotonic()) if settings.apart else None
@@ -194,7 +194,7 @@ def make_witness(settings: Settings) -> Gateway:
     return Gateway(own_address, settings.vip, settings.memory_s, uplink)
 
 
-def main(settings: Settings) -> None:
+def main(settings: VipWatchSettings) -> None:
     """Check the edge, query the other edge hosts and track the holder, forever."""
     folder, port = Path(settings.folder), settings.port
     report = make_health_reporter(
@@ -202,8 +202,8 @@ def main(settings: Settings) -> None:
         "the edge of this host answers again",
         f"the edge of this host does not answer: {EDGE_FALL} requests in a row",
     )
-    check = partial(edge_answers, port, settings.name, settings.path)
-    start_vital_thread(lambda: check_forever(check, Streak(EDGE_FALL, EDGE_RISE), EDGE_EVERY_S, report))
+    check = partial(is_edge_answering, port, settings.name, settings.path)
+    start_vital_thread(lambda: check_forever(check, HealthStreak(EDGE_FALL, EDGE_RISE), EDGE_EVERY_S, report))
     holder_file = folder / "holder"
     holding = HolderState(
         settings.vip, bool(settings.moved_within_s) and holder_file.exists() and holder_file.read_text() == "0\n"
@@ -221,4 +221,4 @@ def main(settings: Settings) -> None:
 
 
 if __name__ == "__main__":
-    main(Settings(**json.loads(Path(sys.argv[1]).read_text())))
+    main(VipWatchSettings(**json.loads(Path(sys.argv[1]).read_text())))

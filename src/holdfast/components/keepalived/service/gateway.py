@@ -18,7 +18,7 @@ _ECHO_REQUEST, _ECHO_REPLY, _ICMP_HEADER = 8, 0, struct.Struct("!BBHHH")
 # This many replies to the floating address may be lost by chance, on top of the general packet loss.
 TOLERATED_LOSSES = 5
 # The reply timeout, and the ping interval in normal operation. Those pings show that the gateway answers at all.
-ANSWER_S, CALM_S = 0.5, 5.0
+REPLY_TIMEOUT_S, IDLE_PING_INTERVAL_S = 0.5, 5.0
 # A takeover happens promptly. What happens to an isolated host after this time is no takeover.
 TAKEOVER_S = 10.0
 # A separate uplink is pinged every UPLINK_EVERY_S. It is sound after UPLINK_S of replies, and lost after UPLINK_S of
@@ -42,13 +42,13 @@ class Uplink:
     def __init__(self, now_s: float) -> None:
         self.first_s = self.last_s = now_s
 
-    def take(self, now_s: float) -> None:
+    def record_reply(self, now_s: float) -> None:
         """Record a reply from the gateway."""
         if now_s - self.last_s >= GAP_S:
             self.first_s = now_s
         self.last_s = now_s
 
-    def is_sound(self, now_s: float) -> bool:
+    def is_healthy(self, now_s: float) -> bool:
         """Return whether the gateway has answered steadily for at least UPLINK_S."""
         return now_s - self.last_s < GAP_S and self.last_s - self.first_s >= UPLINK_S
 
@@ -61,52 +61,56 @@ class Gateway:
     """Counts pings and replies since the last contact with a peer, for the host's own and the floating address."""
 
     def __init__(self, own_address: str, vip: str, rest_s: float, uplink: Uplink | None = None) -> None:
-        self.own, self.vip, self.rest_s, self.uplink = own_address, vip, rest_s, uplink
-        self.asked = {own_address: 0, vip: 0}
-        self.answers = dict(self.asked)
-        self.last_s = {own_address: 0.0, vip: 0.0}
-        self.alone_s = self.elsewhere_s = 0.0
+        self.own_address, self.vip, self.rest_s, self.uplink = own_address, vip, rest_s, uplink
+        self.pings_sent = {own_address: 0, vip: 0}
+        self.replies = dict(self.pings_sent)
+        self.last_reply_s = {own_address: 0.0, vip: 0.0}
+        self.last_peer_contact_s = self.elsewhere_s = 0.0
 
-    def begin(self, now_s: float) -> None:
+    def reset(self, now_s: float) -> None:
         """Reset the counters, because another edge host has responded."""
-        self.asked, self.answers = dict.fromkeys(self.asked, 0), dict.fromkeys(self.asked, 0)
-        self.alone_s, self.elsewhere_s = now_s, 0.0
+        self.pings_sent, self.replies = dict.fromkeys(self.pings_sent, 0), dict.fromkeys(self.pings_sent, 0)
+        self.last_peer_contact_s, self.elsewhere_s = now_s, 0.0
 
-    def take(self, address: str, now_s: float) -> None:
+    def record_reply(self, address: str, now_s: float) -> None:
         """Record a reply for the host's own address or the floating address."""
-        self.answers[address] += 1
-        self.last_s[address] = now_s
-        if self.uplink and address == self.own:
-            self.uplink.take(now_s)
+        self.replies[address] += 1
+        self.last_reply_s[address] = now_s
+        if self.uplink and address == self.own_address:
+            self.uplink.record_reply(now_s)
 
-    def questions(self, gateway: str, holds: bool, silent: bool) -> dict[str, tuple[str, str]]:
+    def pings_to_send(self, gateway: str, holds: bool, silent: bool) -> dict[str, tuple[str, str]]:
         """Return the pings to send as (source, target), keyed by the address for which their replies count.
 
         ``silent``: no adverts arrive. On a separate uplink the kernel chooses the source, because that gateway has no
         route to the address that the hosts use among themselves.
         """
-        gateway_ping = {self.own: ("" if self.uplink else self.own, gateway)}
+        gateway_ping = {self.own_address: ("" if self.uplink else self.own_address, gateway)}
         return gateway_ping | ({self.vip: (self.vip, gateway)} if holds else {})
 
-    def reaches(self, now_s: float, since_s: float) -> Witness:
+    def reachability(self, now_s: float, since_s: float) -> Witness:
         """Return whether the gateway answers this host. Only replies after ``since_s`` count."""
-        own_s = self.last_s[self.own]
-        if not own_s or own_s < self.alone_s - 2 * CALM_S:
+        own_s = self.last_reply_s[self.own_address]
+        if not own_s or own_s < self.last_peer_contact_s - 2 * IDLE_PING_INTERVAL_S:
             return Witness.UNKNOWN
-        if own_s < max(since_s, now_s - ANSWER_S):
+        if own_s < max(since_s, now_s - REPLY_TIMEOUT_S):
             # If the gateway fell silent long after the peers did, that is a second, unrelated failure.
-            return Witness.SILENT if own_s < self.alone_s + ANSWER_S + 1 else Witness.UNKNOWN
+            return Witness.SILENT if own_s < self.last_peer_contact_s + REPLY_TIMEOUT_S + 1 else Witness.UNKNOWN
         return Witness.WELL
 
-    def says(self, now_s: float, since_s: float, held_s: float | None) -> Witness:
+    def verdict(self, now_s: float, since_s: float, held_s: float | None) -> Witness:
         """Return the current verdict of the witness. Only replies after ``since_s`` count."""
-        if (verdict := self.reaches(now_s, since_s)) is not Witness.WELL:
+        if (verdict := self.reachability(now_s, since_s)) is not Witness.WELL:
             return verdict
-        vip_s = self.last_s[self.vip]
+        vip_s = self.last_reply_s[self.vip]
         # One reply while this host was the holder proves that the gateway answers the floating address at all.
-        if held_s is not None and now_s - held_s < vip_s and now_s - max(self.alone_s, now_s - held_s) < TAKEOVER_S:
-            missed = {address: asked - self.answers[address] for address, asked in self.asked.items()}
-            if missed[self.vip] > 2 * missed[self.own] + TOLERATED_LOSSES:
+        if (
+            held_s is not None
+            and now_s - held_s < vip_s
+            and now_s - max(self.last_peer_contact_s, now_s - held_s) < TAKEOVER_S
+        ):
+            missed = {address: asked - self.replies[address] for address, asked in self.pings_sent.items()}
+            if missed[self.vip] > 2 * missed[self.own_address] + TOLERATED_LOSSES:
                 self.elsewhere_s = now_s
         return Witness.ELSEWHERE if self.elsewhere_s and now_s - self.elsewhere_s < self.rest_s else Witness.WELL
 
@@ -124,22 +128,22 @@ class RoutedGateway(Gateway):
         super().__init__(own_address, vip, rest_s, uplink)
         self.is_here = is_here
 
-    def questions(self, gateway: str, holds: bool, silent: bool) -> dict[str, tuple[str, str]]:
+    def pings_to_send(self, gateway: str, holds: bool, silent: bool) -> dict[str, tuple[str, str]]:
         """Return the ping to the gateway, plus one to the floating address while no adverts arrive."""
         # If the address is configured on this host, as some providers advise, the host would answer its own ping.
         elsewhere = silent and not self.is_here()
-        return super().questions(gateway, False, silent) | ({self.vip: ("", self.vip)} if elsewhere else {})
+        return super().pings_to_send(gateway, False, silent) | ({self.vip: ("", self.vip)} if elsewhere else {})
 
-    def says(self, now_s: float, since_s: float, held_s: float | None) -> Witness:
+    def verdict(self, now_s: float, since_s: float, held_s: float | None) -> Witness:
         """Return the current verdict, from the replies of the gateway and of the floating address."""
-        served_s = self.last_s[self.vip]
-        if held_s is None and served_s > self.alone_s and now_s - served_s < self.rest_s:
+        served_s = self.last_reply_s[self.vip]
+        if held_s is None and served_s > self.last_peer_contact_s and now_s - served_s < self.rest_s:
             return Witness.ELSEWHERE
-        if held_s is not None and now_s - held_s < self.alone_s:
-            self.elsewhere_s = self.alone_s
+        if held_s is not None and now_s - held_s < self.last_peer_contact_s:
+            self.elsewhere_s = self.last_peer_contact_s
         # An isolated holder cannot see whether a peer takes over. Until a move could be complete, majority decides.
         in_doubt = self.elsewhere_s and now_s - self.elsewhere_s < self.rest_s
-        verdict = self.reaches(now_s, since_s)
+        verdict = self.reachability(now_s, since_s)
         return Witness.UNKNOWN if in_doubt and verdict is Witness.WELL else verdict
 
 
@@ -148,25 +152,25 @@ class Pings:
 
     def __init__(self, gateway: Gateway) -> None:
         self.gateway = gateway
-        self.every_s = UPLINK_EVERY_S if gateway.uplink else CALM_S
-        self.mark, self.address = os.getpid() & 0xFFFF, ""
-        self.returned_s = 0.0
+        self.interval_s = UPLINK_EVERY_S if gateway.uplink else IDLE_PING_INTERVAL_S
+        self.identifier, self.address = os.getpid() & 0xFFFF, ""
+        self.looped_back_s = 0.0
         self.sockets: dict[str, socket.socket] = {}
         self.targets: dict[str, str] = {}
 
-    def ask(self, holds: bool, silent: bool) -> None:
+    def send(self, holds: bool, silent: bool) -> None:
         """Send the pings that `Gateway.questions` returns."""
         if (address := parse_default_gateway(ROUTES.read_text())) != self.address:
             self.address, self.sockets = address, {}
-        questions = self.gateway.questions(address, holds, silent) if address else {}
+        questions = self.gateway.pings_to_send(address, holds, silent) if address else {}
         # Late replies to pings that are no longer sent must not count.
         self.sockets = {name: sock for name, sock in self.sockets.items() if name in questions}
         for name, (source, target) in questions.items():
-            self.gateway.asked[name] += 1
+            self.gateway.pings_sent[name] += 1
             with suppress(OSError):
                 if name not in self.sockets:
                     self.sockets[name], self.targets[name] = self._open(source, target), target
-                self.sockets[name].sendto(make_echo_request(self.mark), (target, 0))
+                self.sockets[name].sendto(make_echo_request(self.identifier), (target, 0))
 
     def _open(self, source: str, target: str) -> socket.socket:
         sock = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
@@ -177,7 +181,7 @@ class Pings:
             sock.connect((target, 0))
         return sock
 
-    def look(self, now_s: float) -> None:
+    def receive_replies(self, now_s: float) -> None:
         """Read and record the pending replies."""
         for name, sock in self.sockets.items():
             with suppress(OSError):
@@ -187,14 +191,18 @@ class Pings:
                         data + bytes(_ICMP_HEADER.size), 4 * (data[0] & 15)
                     )
                     sender = socket.inet_ntoa(data[12:16])
-                    if (kind, identifier) == (_ECHO_REQUEST, self.mark) and name == self.gateway.vip:
+                    if (kind, identifier) == (_ECHO_REQUEST, self.identifier) and name == self.gateway.vip:
                         # A provider's NAT led the ping back to this host, so the reply will be its own.
-                        self.returned_s = now_s
-                    elif (kind, identifier) == (_ECHO_REPLY, self.mark) and self._counts(name, sender, now_s):
-                        self.gateway.take(name, now_s)
+                        self.looped_back_s = now_s
+                    elif (kind, identifier) == (_ECHO_REPLY, self.identifier) and self._is_valid_reply(
+                        name, sender, now_s
+                    ):
+                        self.gateway.record_reply(name, now_s)
 
-    def _counts(self, name: str, sender: str, now_s: float) -> bool:
-        return sender == self.targets[name] and (sender == self.address or now_s - self.returned_s > ANSWER_S)
+    def _is_valid_reply(self, name: str, sender: str, now_s: float) -> bool:
+        return sender == self.targets[name] and (
+            sender == self.address or now_s - self.looped_back_s > REPLY_TIMEOUT_S
+        )
 
 
 def make_echo_request(identifier: int) -> bytes:

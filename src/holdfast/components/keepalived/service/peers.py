@@ -22,18 +22,18 @@ UPLINK_SOUND_SUFFIX = " +uplink"
 # Adverts come every 0.02 s, and the first standby takes over after 0.25 s of silence. The peers must have answered by
 # then. Adverts are read in batches, to avoid a wake-up for each: a host queries its peers when no advert came between
 # two reads (0.08 to 0.12 s), and decides 0.05 s later.
-LOOK_S, SILENT_S = 0.04, 0.07
+ADVERT_POLL_S, SILENT_S = 0.04, 0.07
 # An older advert is no proof of a holder, so no peer still reports a dead holder when a standby decides.
 FRESH_S = 0.08
 # The grace periods of a new situation, and how long an answer stays valid. A holder gives up a little later than
 # others take over: both peers may have been busy, and a slow link has a round trip of 0.4 s.
-HOLDER_S, STANDBY_S, ANSWER_S = 0.9, 0.05, 0.25
+HOLDER_GRACE_S, STANDBY_GRACE_S, ANSWER_VALID_S = 0.9, 0.05, 0.25
 # Query intervals: while adverts arrive (only to count the peers), as the holder, and in doubt: fast during the
 # period below, then slow. With 30 % packet loss, every second query goes unanswered.
-CALM_S, HOLDING_S, DOUBT_S, LASTING_S = 1.0, 0.2, 0.02, 0.1
-HASTE_S = 10.0
+IDLE_QUERY_S, HOLDER_QUERY_S, FAST_QUERY_S, SLOW_QUERY_S = 1.0, 0.2, 0.02, 0.1
+FAST_QUERY_PERIOD_S = 10.0
 # If the loop is late by more than this, the host was stalled and its data on the peers is stale.
-LATE_S = 0.1
+STALL_S = 0.1
 
 
 class Situation(Enum):
@@ -57,16 +57,22 @@ class Peers:
         memory_s: float,
         gateway: Gateway,
     ) -> None:
-        self.own, self.others, self.held_s, self.memory_s, self.gateway = own_name, others, held_s, memory_s, gateway
+        self.own_name, self.others, self.held_s, self.memory_s, self.gateway = (
+            own_name,
+            others,
+            held_s,
+            memory_s,
+            gateway,
+        )
         self.situation, self.since_s = Situation.HEARS, time.monotonic()
         # The times of the first and the latest advert, by holder.
         self.adverts: dict[str, tuple[float, float]] = {}
         self.answers: dict[str, tuple[float, dict[str, float]]] = {}
-        self.known: dict[str, float] = {}
+        self.last_answer_s: dict[str, float] = {}
         # When each peer last reported a sound uplink.
-        self.sound: dict[str, float] = {}
+        self.healthy_uplink_s: dict[str, float] = {}
 
-    def hear(self, holder: str, priority: int, now_s: float) -> None:
+    def record_advert(self, holder: str, priority: int, now_s: float) -> None:
         """Record an advert. Priority 0 means that the holder resigns."""
         if priority == RESIGN_PRIORITY:
             self.adverts.pop(holder, None)
@@ -74,20 +80,22 @@ class Peers:
             first_s, last_s = self.adverts.get(holder, (now_s, now_s))
             self.adverts[holder] = (first_s if now_s - last_s < SILENT_S else now_s, now_s)
 
-    def take(self, peer: str, text: str, now_s: float) -> None:
+    def record_answer(self, peer: str, text: str, now_s: float) -> None:
         """Record a peer's answer."""
-        self.known[peer] = now_s
+        self.last_answer_s[peer] = now_s
         self.answers[peer] = (now_s, parse_answer(text.removesuffix(UPLINK_SOUND_SUFFIX)))
         if text.endswith(UPLINK_SOUND_SUFFIX):
-            self.sound[peer] = now_s
+            self.healthy_uplink_s[peer] = now_s
         else:
-            self.sound.pop(peer, None)
-        self.gateway.begin(now_s)
+            self.healthy_uplink_s.pop(peer, None)
+        self.gateway.reset(now_s)
 
     def answer(self, now_s: float) -> str:
         """Return this host's answer to a query."""
         uplink = self.gateway.uplink
-        return format_answer(self.holders(now_s)) + (UPLINK_SOUND_SUFFIX if uplink and uplink.is_sound(now_s) else "")
+        return format_answer(self.holders(now_s)) + (
+            UPLINK_SOUND_SUFFIX if uplink and uplink.is_healthy(now_s) else ""
+        )
 
     def holders(self, now_s: float) -> dict[str, float]:
         """Return the holders that this host observes directly, including itself, with their seconds as holder."""
@@ -95,9 +103,9 @@ class Peers:
         advertised = {
             holder: now_s - first_s for holder, (first_s, last_s) in self.adverts.items() if now_s - last_s < FRESH_S
         }
-        return advertised if held_s is None else {self.own: held_s} | advertised
+        return advertised if held_s is None else {self.own_name: held_s} | advertised
 
-    def stood_still(self, now_s: float) -> None:
+    def reset_after_stall(self, now_s: float) -> None:
         """Start over after this host was stalled: earlier observations are stale."""
         self.since_s, self.answers = now_s, {}
         self.adverts = {holder: (first_s, now_s) for holder, (first_s, _) in self.adverts.items()}
@@ -112,36 +120,49 @@ class Peers:
             situation = Situation.SILENT if silent else Situation.HEARS
         if situation is not self.situation:
             self.situation, self.since_s, self.answers = situation, now_s, {}
-        grace_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_S, Situation.HOLDS: HOLDER_S}[situation]
+        grace_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_GRACE_S, Situation.HOLDS: HOLDER_GRACE_S}[
+            situation
+        ]
         if now_s - self.since_s < grace_s:
             return None
         answers = self._recent_answers(now_s)
-        witness = Witness.UNKNOWN if answers else self.gateway.says(now_s, self.since_s, held_s)
-        view = EdgeView(held_s, not silent, answers, self._count(now_s), witness, self._better(now_s))
-        return reason_to_yield(self.own, view)
+        witness = Witness.UNKNOWN if answers else self.gateway.verdict(now_s, self.since_s, held_s)
+        view = EdgeView(
+            held_s,
+            not silent,
+            answers,
+            self._count_known_hosts(now_s),
+            witness,
+            self._peers_with_better_uplink(now_s),
+        )
+        return reason_to_yield(self.own_name, view)
 
-    def _better(self, now_s: float) -> tuple[str, ...]:
+    def _peers_with_better_uplink(self, now_s: float) -> tuple[str, ...]:
         lost = self.gateway.uplink and self.gateway.uplink.is_lost(now_s)
-        return tuple(peer for peer, at_s in sorted(self.sound.items()) if lost and now_s - at_s < GAP_S)
+        return tuple(peer for peer, at_s in sorted(self.healthy_uplink_s.items()) if lost and now_s - at_s < GAP_S)
 
     def _recent_answers(self, now_s: float) -> Mapping[str, Mapping[str, float]]:
-        max_age_s = HOLDER_S if self.situation is Situation.HOLDS else ANSWER_S
+        max_age_s = HOLDER_GRACE_S if self.situation is Situation.HOLDS else ANSWER_VALID_S
         return {peer: holders for peer, (at_s, holders) in self.answers.items() if now_s - at_s < max_age_s}
 
-    def _count(self, now_s: float) -> int:
-        return 1 + sum(now_s - at_s < self.memory_s for at_s in self.known.values())
+    def _count_known_hosts(self, now_s: float) -> int:
+        return 1 + sum(now_s - at_s < self.memory_s for at_s in self.last_answer_s.values())
 
-    def pause_s(self, now_s: float) -> float:
+    def query_interval_s(self, now_s: float) -> float:
         """Return how long to wait before the next query."""
         if self.situation is Situation.HEARS:
-            return CALM_S
-        if self.is_answered(now_s) and self.situation is Situation.HOLDS:
-            return HOLDING_S
-        return DOUBT_S if now_s - max(self.since_s, self.gateway.alone_s) < HASTE_S else LASTING_S
+            return IDLE_QUERY_S
+        if self.has_recent_answer(now_s) and self.situation is Situation.HOLDS:
+            return HOLDER_QUERY_S
+        return (
+            FAST_QUERY_S
+            if now_s - max(self.since_s, self.gateway.last_peer_contact_s) < FAST_QUERY_PERIOD_S
+            else SLOW_QUERY_S
+        )
 
-    def is_answered(self, now_s: float) -> bool:
+    def has_recent_answer(self, now_s: float) -> bool:
         """Return whether any peer has answered recently."""
-        return any(now_s - at_s < 2 * HOLDING_S for at_s, _ in self.answers.values())
+        return any(now_s - at_s < 2 * HOLDER_QUERY_S for at_s, _ in self.answers.values())
 
 
 def format_answer(holders: Mapping[str, float]) -> str:
@@ -173,68 +194,68 @@ class PeerSockets:
         self.peers, self.router, self.adverts, self.pings = peers, router, adverts, pings
         self.pinged_s = 0.0
         self.names = {hosts[peer]: peer for peer in peers.others}
-        self.door = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        self.door.bind((hosts[peers.own], port))
-        self.calls: dict[socket.socket, str] = {}
+        self.listener = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self.listener.bind((hosts[peers.own_name], port))
+        self.peer_by_socket: dict[socket.socket, str] = {}
         for peer in peers.others:
             peer_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-            peer_socket.bind((hosts[peers.own], 0))
+            peer_socket.bind((hosts[peers.own_name], 0))
             peer_socket.connect((hosts[peer], port))
-            self.calls[peer_socket] = peer
-        for sock in (self.door, *self.calls):
+            self.peer_by_socket[peer_socket] = peer
+        for sock in (self.listener, *self.peer_by_socket):
             sock.setblocking(False)
 
-    def ask(self) -> None:
+    def query_peers(self) -> None:
         """Query all peers. An immediate error, such as a missing route, counts as no answer."""
-        for peer_socket in self.calls:
+        for peer_socket in self.peer_by_socket:
             try:
                 peer_socket.send(QUERY)
             except ConnectionRefusedError:
-                self._refused(peer_socket)
+                self._record_refusal(peer_socket)
             except OSError:
                 continue
         now_s = time.monotonic()
-        if self.pings and (not self.peers.is_answered(now_s) or now_s - self.pinged_s > self.pings.every_s):
-            self.pings.ask(self.peers.situation is Situation.HOLDS, self.peers.situation is Situation.SILENT)
+        if self.pings and (not self.peers.has_recent_answer(now_s) or now_s - self.pinged_s > self.pings.interval_s):
+            self.pings.send(self.peers.situation is Situation.HOLDS, self.peers.situation is Situation.SILENT)
             self.pinged_s = now_s
 
-    def look(self) -> None:
+    def read_pending(self) -> None:
         """Read the adverts and ping replies that have arrived since the last call."""
         if self.pings:
-            self.pings.look(time.monotonic())
+            self.pings.receive_replies(time.monotonic())
         with suppress(BlockingIOError):
             while self.adverts:
                 data, (sender, _) = self.adverts.recvfrom(2048)
                 # After the IP header: version and type, router ID, priority. Padded in case it is truncated.
                 _, router, priority = (data[4 * (data[0] & 15) :] + bytes(3))[:3]
                 if router == self.router and sender in self.names:
-                    self.peers.hear(self.names[sender], priority, time.monotonic())
+                    self.peers.record_advert(self.names[sender], priority, time.monotonic())
 
-    def hear(self, duration_s: float) -> None:
+    def serve(self, duration_s: float) -> None:
         """Answer queries and receive answers for ``duration_s``."""
         deadline_s = time.monotonic() + duration_s
         while (remaining_s := deadline_s - time.monotonic()) > 0:
-            for ready in select.select([self.door, *self.calls], [], [], remaining_s)[0]:
+            for ready in select.select([self.listener, *self.peer_by_socket], [], [], remaining_s)[0]:
                 try:
                     data, sender = ready.recvfrom(2048)
                 except ConnectionRefusedError:
-                    self._refused(ready)
+                    self._record_refusal(ready)
                 except OSError:
                     continue
                 else:
-                    self._take(ready, data, sender)
+                    self._handle_datagram(ready, data, sender)
 
-    def _refused(self, peer_socket: socket.socket) -> None:
+    def _record_refusal(self, peer_socket: socket.socket) -> None:
         """Record an empty answer: the peer is alive, but its service is not listening, as during a restart."""
-        self.peers.take(self.calls[peer_socket], "", time.monotonic())
+        self.peers.record_answer(self.peer_by_socket[peer_socket], "", time.monotonic())
 
-    def _take(self, ready: socket.socket, data: bytes, sender: tuple[str, int]) -> None:
+    def _handle_datagram(self, ready: socket.socket, data: bytes, sender: tuple[str, int]) -> None:
         now_s = time.monotonic()
-        if ready is not self.door:
-            self.peers.take(self.calls[ready], data.decode("ascii", "replace"), now_s)
+        if ready is not self.listener:
+            self.peers.record_answer(self.peer_by_socket[ready], data.decode("ascii", "replace"), now_s)
         elif data == QUERY and sender[0] in self.names:
             with suppress(OSError):
-                self.door.sendto(self.peers.answer(now_s).encode(), sender)
+                self.listener.sendto(self.peers.answer(now_s).encode(), sender)
 
 
 def open_advert_socket() -> socket.socket:
@@ -254,17 +275,21 @@ def poll_peers_forever(
     peers, asked_s, reported_reason, last_loop_s, alone = sockets.peers, 0.0, "", time.monotonic(), False
     while True:
         now_s = time.monotonic()
-        sockets.look()
-        if now_s - last_loop_s > HOLDING_S + LATE_S:
-            peers.stood_still(now_s)
+        sockets.read_pending()
+        if now_s - last_loop_s > HOLDER_QUERY_S + STALL_S:
+            peers.reset_after_stall(now_s)
         reason = peers.judge(now_s)
         if reason is not None and bool(reason) != bool(reported_reason):
             report(reason)
             reported_reason = reason
-        if alone != (now_s - peers.gateway.alone_s > GAP_S):
+        if alone != (now_s - peers.gateway.last_peer_contact_s > GAP_S):
             report_alone(alone := not alone)
-        if now_s - asked_s >= peers.pause_s(now_s):
-            sockets.ask()
+        if now_s - asked_s >= peers.query_interval_s(now_s):
+            sockets.query_peers()
             asked_s = now_s
         last_loop_s = now_s
-        sockets.hear(min(LOOK_S if peers.situation is Situation.HEARS else HOLDING_S, peers.pause_s(now_s)))
+        sockets.serve(
+            min(
+                ADVERT_POLL_S if peers.situation is Situation.HEARS else HOLDER_QUERY_S, peers.query_interval_s(now_s)
+            )
+        )

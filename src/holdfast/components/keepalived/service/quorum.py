@@ -21,11 +21,11 @@ class EdgeView:
     """
 
     held_s: float | None
-    hears: bool
-    told: Mapping[str, Mapping[str, float]]
-    known: int
+    receives_adverts: bool
+    peer_reports: Mapping[str, Mapping[str, float]]
+    host_count: int
     witness: Witness = Witness.UNKNOWN
-    better: tuple[str, ...] = ()
+    peers_with_uplink: tuple[str, ...] = ()
 
 
 def reason_to_yield(own_name: str, view: EdgeView) -> str:
@@ -33,13 +33,13 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
 
     While adverts arrive, keepalived decides correctly by itself, unless the uplink is dead but still has a carrier.
     """
-    if view.better:
-        return f"the gateway does not answer this host, but it answers {view.better[0]}: visitors cannot get here"
-    if view.held_s is None and view.hears:
+    if view.peers_with_uplink:
+        return f"the gateway does not answer this host, but it answers {view.peers_with_uplink[0]}: visitors cannot get here"
+    if view.held_s is None and view.receives_adverts:
         return ""
     if reason := _isolation_reason(view):
         return reason
-    for reporter, holders in sorted(view.told.items()):
+    for reporter, holders in sorted(view.peer_reports.items()):
         for holder, held_s in sorted(holders.items()):
             # Neighbours follow the latest announcement, so the more recent of two holders stays.
             younger = view.held_s is None or (held_s >= SETTLED_S and (held_s, holder) < (view.held_s, own_name))
@@ -50,12 +50,12 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
 
 
 def _isolation_reason(view: EdgeView) -> str:
-    if not view.told and view.witness is not Witness.UNKNOWN:
+    if not view.peer_reports and view.witness is not Witness.UNKNOWN:
         return {
             Witness.SILENT: "this host reaches neither another edge host nor the gateway: it is cut off",
             Witness.ELSEWHERE: "this host reaches no other edge host, and the gateway routes the address elsewhere",
         }.get(view.witness, "")
     # Without a witness the majority serves. Half is enough: two holders are better than none.
-    reached, others = len(view.told), view.known - 1
-    in_minority = 2 * (1 + reached) < view.known
+    reached, others = len(view.peer_reports), view.host_count - 1
+    in_minority = 2 * (1 + reached) < view.host_count
     return f"this host reaches only {reached} of {others} other edge hosts: it is cut off" if in_minority else ""

@@ -12,21 +12,21 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.updates import Order, Pending
 
 from . import apt, queries
-from .patch_steps import work
-from .pending import pending
+from .patch_steps import run_order
+from .pending import find_pending
 from .release_check import check_releases
 from .state import (
     COMMAND_TIMEOUT_S,
     LOG,
     SETTINGS,
-    Facts,
-    GivenOrder,
     Outcome,
+    PatcherSettings,
+    SavedOrder,
     last_turn,
     load_state,
     remove_state,
@@ -51,13 +51,13 @@ def begin(order: Order) -> None:
     commands.output(("systemctl", "stop", UNIT), COMMAND_TIMEOUT_S)
     LOG.write_text("")
     remove_state("result")
-    save_state("order", GivenOrder(order, time.time()))
+    save_state("order", SavedOrder(order, time.time()))
     commands.output(("systemctl", "start", UNIT), COMMAND_TIMEOUT_S)
 
 
 def _refuse_if_patching() -> None:
-    if load_state(GivenOrder, "order"):
-        raise Failed("it is being patched already; run holdfast host patch to follow the progress")
+    if load_state(SavedOrder, "order"):
+        raise HostError("it is being patched already; run holdfast host patch to follow the progress")
 
 
 def follow(offset: int) -> None:
@@ -66,7 +66,7 @@ def follow(offset: int) -> None:
     commands.systemctl("start", "--no-block", UNIT)
     # The order has timeouts of its own.
     for _ in polls(FOREVER, interval_s=1.0):
-        is_finished = not load_state(GivenOrder, "order")
+        is_finished = not load_state(SavedOrder, "order")
         for line in LOG.read_text(errors="replace").split("\n")[offset:-1]:
             offset += 1
             _print_json({"text": line})
@@ -85,34 +85,34 @@ def _find_pending(selection: Selection) -> Pending:
     if selection.back:
         return Pending(last=last_turn())
     os.nice(10)
-    return pending(selection.names, selection.all)
+    return find_pending(selection.names, selection.all)
 
 
 def _begin_scheduled() -> None:
     if last_turn().unfinished:
-        raise Failed("the last patch of this host is unfinished and needs an operator")
+        raise HostError("the last patch of this host is unfinished and needs an operator")
     begin(Order(time.strftime("%Y-%m-%d", time.gmtime()), scheduled=True))
 
 
 def _run_saved_order() -> None:
-    if given_order := load_state(GivenOrder, "order"):
-        work(_facts(), given_order)
+    if given_order := load_state(SavedOrder, "order"):
+        run_order(_facts(), given_order)
 
 
-def _facts() -> Facts:
-    return records.read(Facts, SETTINGS / "facts.json")
+def _facts() -> PatcherSettings:
+    return records.read(PatcherSettings, SETTINGS / "facts.json")
 
 
 def _print_json(record: object) -> None:
-    print(records.text(record), flush=True)
+    print(records.to_json(record), flush=True)
 
 
 def main(verb: str = "", offset: str = "0") -> None:
     """Run a verb. ``offset`` is the argument of ``follow``. Raises Failed."""
     os.environ.update(apt.ENVIRONMENT)
     verbs: dict[str, Callable[[], object]] = {
-        "order": lambda: _print_json(load_state(GivenOrder, "order") or {}),
-        "installed": lambda: _print_json({"packages": apt.installed(), "kernel": os.uname().release}),
+        "order": lambda: _print_json(load_state(SavedOrder, "order") or {}),
+        "installed": lambda: _print_json({"packages": apt.list_installed(), "kernel": os.uname().release}),
         "holes": lambda: save_state("holes", json.load(sys.stdin)),
         "pending": lambda: _print_json(_find_pending(records.parse(Selection, sys.stdin.read()))),
         "begin": lambda: begin(records.parse(Order, sys.stdin.read())),
@@ -125,12 +125,12 @@ def main(verb: str = "", offset: str = "0") -> None:
         "look-up": lambda: queries.answer_forwarded(_facts(), socket.socket(fileno=0)),
     }
     if verb not in verbs:
-        raise Failed(__doc__)
+        raise HostError(__doc__)
     verbs[verb]()
 
 
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.host import commands, files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.updates import Update, read_updates
 
@@ -34,7 +34,7 @@ _FAILED_SOURCE = re.compile(r"^Err:\d+ (\S+) (\S+)", re.MULTILINE)
 _QUERY = "${db:Status-Status}\t${source:Package}\t${source:Version}\t${Package}\t${Version}\n"
 
 
-class Installed(NamedTuple):
+class InstalledPackage(NamedTuple):
     """An installed package, and the source package that it was built from."""
 
     source: str
@@ -43,11 +43,11 @@ class Installed(NamedTuple):
     version: str
 
 
-def installed() -> list[Installed]:
+def list_installed() -> list[InstalledPackage]:
     """Return every installed package. Raises Failed."""
     lines = commands.output(("dpkg-query", "-W", "-f", _QUERY), COMMAND_TIMEOUT_S).splitlines()
     rows = (line.split("\t") for line in lines)
-    return [Installed(*fields) for status, *fields in rows if status not in ("config-files", "not-installed")]
+    return [InstalledPackage(*fields) for status, *fields in rows if status not in ("config-files", "not-installed")]
 
 
 def fetch_lists() -> tuple[str, ...]:
@@ -68,7 +68,7 @@ def fetch_lists() -> tuple[str, ...]:
         list_debian_argv = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian")
         debian = () if result.ok else commands.output(list_debian_argv, COMMAND_TIMEOUT_S).split()
         if not (skipped := failed_third_party_sources(result.stdout, debian)):
-            result.checked()
+            result.stdout_or_raise()
         return skipped
 
 
@@ -100,7 +100,7 @@ def resolve(pinned: Sequence[str]) -> tuple[Update, ...]:
 
 def filter_feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
     """Drop the updates that would remove a package, or add a kernel that does not fit. Raises Failed."""
-    with suppress(Failed):
+    with suppress(HostError):
         _require_feasible(updates)
         return updates
     pinned = []
@@ -108,14 +108,14 @@ def filter_feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
         try:
             _require_feasible(resolve([update.pinned]))
             pinned.append(update.pinned)
-        except Failed as error:
+        except HostError as error:
             log_progress(f"leaving out {update.name}: {error}")
     return resolve(pinned)
 
 
 def _require_feasible(updates: Sequence[Update]) -> None:
     if removed := [update.name for update in updates if not update.new]:
-        raise Failed(f"the updates would remove {', '.join(removed)}; apt-mark hold PACKAGE leaves an update out")
+        raise HostError(f"the updates would remove {', '.join(removed)}; apt-mark hold PACKAGE leaves an update out")
     if any(_KERNEL.fullmatch(update.name) and not update.old for update in updates):
         recover_dpkg()
         free_space_for_kernel()
@@ -138,7 +138,7 @@ def prepare(updates: Sequence[Update]) -> None:
 def free_space_for_kernel() -> None:
     """Remove old kernels, as unattended-upgrades would. Raises Failed if a new kernel still does not fit."""
     automatic = commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
-    names = [package.name for package in installed()]
+    names = [package.name for package in list_installed()]
     if removable := [name for name in old_kernels(names, os.uname().release) if name in automatic]:
         log_progress(f"removing old kernels: {', '.join(removable)}")
         purge = (
@@ -158,7 +158,7 @@ def free_space_for_kernel() -> None:
     # The new initrd briefly exists twice.
     needed_bytes = 2 * sum(path.stat().st_size for path in BOOT.glob(f"*-{os.uname().release}"))
     if (free_bytes := shutil.disk_usage(BOOT).free) < needed_bytes:
-        raise Failed(
+        raise HostError(
             f"a new kernel needs {needed_bytes >> 20} MB in {BOOT}, and {free_bytes >> 20} MB are free: "
             "free some space there"
         )
@@ -202,22 +202,22 @@ def recover_dpkg() -> None:
     commands.run(("dpkg", "--set-selections"), COMMAND_TIMEOUT_S)
 
 
-def install(updates: Sequence[Update], back: bool, silence_s: float) -> None:
-    """Install the new versions, or with ``back`` the former ones; safe to repeat. Raises Failed."""
+def install(updates: Sequence[Update], is_rollback: bool, silence_timeout_s: float) -> None:
+    """Install the new versions, or with ``is_rollback`` the former ones; safe to repeat. Raises Failed."""
     recover_dpkg()
     # apt marks every package named on its command line as manually installed, so save the "automatic" marks.
     saved = load_state(dict[str, list[str]], "automatic") or {}
     automatic = saved.get("names") or commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
     save_state("automatic", {"names": automatic})
-    if back:
-        installed_names = {package.name for package in installed()}
+    if is_rollback:
+        installed_names = {package.name for package in list_installed()}
         former = [str(_rollback_package_path(update)) for update in updates if update.old]
         added = [f"{update.name}-" for update in updates if not update.old and update.name in installed_names]
         arguments = ("--allow-downgrades", "--allow-change-held-packages", "--", *former, *added)
     else:
         arguments = ("--no-remove", "--", *(update.pinned for update in updates))
-    _run_install(arguments, silence_s)
-    if names := [update.name for update in updates if (update.name in automatic if update.old else not back)]:
+    _run_install(arguments, silence_timeout_s)
+    if names := [update.name for update in updates if (update.name in automatic if update.old else not is_rollback)]:
         commands.output(("apt-mark", "auto", *names), COMMAND_TIMEOUT_S)
     remove_state("automatic")
 
@@ -228,7 +228,7 @@ def _run_install(arguments: Sequence[str], silence_s: float) -> None:
         if was_interrupted:
             log_progress("the installation was interrupted: repeating it")
             # --reinstall skips packages that are only unpacked. This first pass fails for half-installed ones.
-            with suppress(Failed):
+            with suppress(HostError):
                 _watch((*INSTALL, *arguments), silence_s)
         _watch((*INSTALL, *(("--reinstall",) if was_interrupted else ()), *arguments), silence_s)
 
@@ -236,7 +236,7 @@ def _run_install(arguments: Sequence[str], silence_s: float) -> None:
 def _watch(argv: Sequence[str], silence_s: float) -> None:
     """Run apt, and kill it if it prints nothing for ``silence_s``. Raises Failed."""
     output, reason = b"", "the installation failed"
-    with commands.started(("nice", *argv), FOREVER, stderr=commands.STDOUT, process_group=0) as process:
+    with commands.spawn(("nice", *argv), FOREVER, stderr=commands.STDOUT, process_group=0) as process:
         assert process.stdout
         while select.select([process.stdout], [], [], silence_s)[0]:
             if not (chunk := os.read(process.stdout.fileno(), 65536)):
@@ -251,4 +251,4 @@ def _watch(argv: Sequence[str], silence_s: float) -> None:
     print(*lines, sep="\n", flush=True)
     if process.returncode:
         recover_dpkg()
-        raise Failed("\n  ".join([reason, *lines[-8:]]))
+        raise HostError("\n  ".join([reason, *lines[-8:]]))

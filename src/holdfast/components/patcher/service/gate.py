@@ -37,13 +37,13 @@ class MemberHealth:
         return f"{self.component}@{self.host}"
 
     @property
-    def complaint(self) -> str:
+    def problem(self) -> str:
         """The member's name and its problem, as a message."""
         hint = f" (to continue anyway, add --despite {self.application} to holdfast host patch)"
         return f"{self.name}: {self.reason or self.state}{hint if self.application else ''}"
 
     @property
-    def works(self) -> bool:
+    def is_serving(self) -> bool:
         """Whether the member is known to be serving."""
         return self.state in (State.OK, State.DEGRADED)
 
@@ -55,7 +55,7 @@ class MemberHealth:
     def is_excused(self, turn: Turn) -> bool:
         """Return whether the member is no less healthy than ``turn`` allows."""
         is_listed = self.name in turn.excused or all(fault in turn.excused for fault in self.faults)
-        return is_listed or (self.works and self.application in turn.ailing)
+        return is_listed or (self.is_serving and self.application in turn.ailing)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,14 +75,14 @@ class ClusterHealth:
     rejected: frozenset[str] = frozenset()
 
     @property
-    def sick(self) -> list[MemberHealth]:
+    def unhealthy_members(self) -> list[MemberHealth]:
         """The members that are not healthy."""
         return [member for member in self.members if member.state != State.OK]
 
     @property
-    def ailing(self) -> tuple[str, ...]:
+    def unhealthy_applications(self) -> tuple[str, ...]:
         """The applications that are unhealthy on some host."""
-        return tuple(sorted({member.application for member in self.sick if member.application}))
+        return tuple(sorted({member.application for member in self.unhealthy_members if member.application}))
 
     @property
     def standbys(self) -> Counter[str]:
@@ -101,10 +101,10 @@ def objections_to_begin(
         *_absent_hosts(view),
         *(f"patching has stopped at {host}" for host in view.failed),
         *(["an operator is changing the cluster"] if scheduled and view.locked else []),
-        *(member.complaint for member in view.sick if member.vital and not member.application),
+        *(member.problem for member in view.unhealthy_members if member.vital and not member.application),
         *_last_server_objections(view, despite),
         *(
-            f"since the same update, {member.complaint}"
+            f"since the same update, {member.problem}"
             for member in _remote_app_members(view, despite)
             if any(version in versions for version in member.suspects)
         ),
@@ -115,13 +115,17 @@ def objections_to_leave(view: ClusterHealth, despite: Collection[str] = ()) -> l
     """Return objections to draining this host. It may be broken itself, but must not cover for a failed member."""
     # A local member in an unknown state may be the last one that works.
     local_members = [member for member in view.members if member.host == view.host and member.vital]
-    local_components = {member.component for member in local_members if member.works or member.state == State.UNKNOWN}
+    local_components = {
+        member.component for member in local_members if member.is_serving or member.state == State.UNKNOWN
+    }
     not_serving = (
-        member for member in view.sick if member.host != view.host and not member.works and not member.application
+        member
+        for member in view.unhealthy_members
+        if member.host != view.host and not member.is_serving and not member.application
     )
     return [
         *_absent_hosts(view),
-        *(member.complaint for member in not_serving if member.component in local_components),
+        *(member.problem for member in not_serving if member.component in local_components),
         *_last_server_objections(view, despite),
     ]
 
@@ -129,7 +133,7 @@ def objections_to_leave(view: ClusterHealth, despite: Collection[str] = ()) -> l
 def _remote_app_members(view: ClusterHealth, despite: Collection[str]) -> list[MemberHealth]:
     """Return the other hosts' members of the applications that work on this host."""
     local_applications = {
-        member.application for member in view.members if member.host == view.host and member.works
+        member.application for member in view.members if member.host == view.host and member.is_serving
     } - {"", *despite}
     return [
         member for member in view.members if member.host != view.host and member.application in local_applications
@@ -138,17 +142,19 @@ def _remote_app_members(view: ClusterHealth, despite: Collection[str]) -> list[M
 
 def _last_server_objections(view: ClusterHealth, despite: Collection[str]) -> list[str]:
     others = _remote_app_members(view, despite)
-    served = {member.application for member in others if member.works}
+    served = {member.application for member in others if member.is_serving}
     unserved = (member for member in others if member.application not in served)
-    return [f"only {view.host} still serves {member.application}; {member.complaint}" for member in unserved]
+    return [f"only {view.host} still serves {member.application}; {member.problem}" for member in unserved]
 
 
 def objections_to_finish(view: ClusterHealth, turn: Turn) -> list[str]:
     """Return objections to ending a turn: local and vital members, and the standbys, must be as healthy as before."""
     sick = (
-        member for member in view.sick if (member.vital or member.host == view.host) and not member.is_excused(turn)
+        member
+        for member in view.unhealthy_members
+        if (member.vital or member.host == view.host) and not member.is_excused(turn)
     )
-    return [*view.silent, *(member.complaint for member in sick), *missing_standbys(view, turn.standbys)]
+    return [*view.silent, *(member.problem for member in sick), *missing_standbys(view, turn.standbys)]
 
 
 def missing_standbys(view: ClusterHealth, required: Mapping[str, int]) -> list[str]:
@@ -171,7 +177,7 @@ def running_jobs(view: ClusterHealth, waited_s: float) -> list[str]:
 
 
 def find_excused(
-    view: ClusterHealth, last_turn: Turn, back: bool = False, despite: Collection[str] = ()
+    view: ClusterHealth, last_turn: Turn, is_rollback: bool = False, despite: Collection[str] = ()
 ) -> tuple[str, ...]:
     """Return the members and units whose bad health is not caused by this host's updates, or is to be ignored."""
 
@@ -181,12 +187,12 @@ def find_excused(
             return not is_local and member.state == State.DOWN
         # A rollback must bring back the local members that are down or hung.
         if member.application:
-            return not member.works and (not (back and is_local) or member.name in last_turn.excused)
+            return not member.is_serving and (not (is_rollback and is_local) or member.name in last_turn.excused)
         return not (is_local and member.vital and member.state in (State.DOWN, State.UNKNOWN))
 
     return (
         *(last_turn.excused if last_turn.unfinished else ()),
-        *(fault for member in view.sick if is_blameless(member) for fault in member.faults),
+        *(fault for member in view.unhealthy_members if is_blameless(member) for fault in member.faults),
         *(member.name for member in view.members if member.application in despite),
     )
 

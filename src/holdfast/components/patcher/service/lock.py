@@ -4,24 +4,24 @@ It has no lease, or the next host would begin while the holder hangs in its firm
 release it on behalf of the others, because write access to the dcs allows a takeover of the databases.
 """
 
-from holdfast.host.dcs import Data, Gateway, decoded, encoded
-from holdfast.host.peers import credentials
+from holdfast.host.dcs import DcsGateway, JsonObject, decode_base64, encode_base64
+from holdfast.host.peers import client_tls_context
 
-from .state import SETTINGS, Facts
+from .state import SETTINGS, PatcherSettings
 
 
-def take(facts: Facts, host: str) -> str:
+def take(facts: PatcherSettings, host: str) -> str:
     """Take the lock for ``host`` if it is free; return the current holder. Raises DcsError."""
-    key = {"key": encoded(facts.key)}
+    key = {"key": encode_base64(facts.key)}
     answer = _run_transaction(
         facts,
         compare=[key | {"target": "CREATE", "create_revision": "0"}],
-        success=[{"request_put": key | {"value": encoded(host)}}],
+        success=[{"request_put": key | {"value": encode_base64(host)}}],
         failure=[{"request_range": key}],
     )
     if answer.get("succeeded"):
         return host
-    holder = decoded(answer["responses"][0]["response_range"]["kvs"][0]["value"])
+    holder = decode_base64(answer["responses"][0]["response_range"]["kvs"][0]["value"])
     if holder in facts.addresses:
         return holder
     # The holder has left the cluster.
@@ -29,14 +29,18 @@ def take(facts: Facts, host: str) -> str:
     return take(facts, host)
 
 
-def release(facts: Facts, host: str) -> None:
+def release(facts: PatcherSettings, host: str) -> None:
     """Release the lock if ``host`` holds it. Raises DcsError."""
-    key = {"key": encoded(facts.key)}
+    key = {"key": encode_base64(facts.key)}
     _run_transaction(
-        facts, compare=[key | {"target": "VALUE", "value": encoded(host)}], success=[{"request_delete_range": key}]
+        facts,
+        compare=[key | {"target": "VALUE", "value": encode_base64(host)}],
+        success=[{"request_delete_range": key}],
     )
 
 
-def _run_transaction(facts: Facts, **body: list[Data]) -> Data:
-    gateway = Gateway([facts.dcs[facts.host]], facts.gateway, lambda: credentials(f"{SETTINGS}/dcs"), timeout_s=5.0)
+def _run_transaction(facts: PatcherSettings, **body: list[JsonObject]) -> JsonObject:
+    gateway = DcsGateway(
+        [facts.dcs[facts.host]], facts.gateway, lambda: client_tls_context(f"{SETTINGS}/dcs"), timeout_s=5.0
+    )
     return gateway.post("/kv/txn", body)

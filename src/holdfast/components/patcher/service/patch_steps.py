@@ -14,21 +14,21 @@ from functools import partial
 from itertools import zip_longest
 
 from holdfast.host import commands, files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model.progress import GateClock
 from holdfast.model.updates import Order, Phase, Turn, Update
 
 from . import apt, gate, queries, restarts
 from .gate import ClusterHealth
-from .pending import pending, record_open_updates
+from .pending import find_pending, record_open_updates
 from .state import (
     CLAIM,
     COMMAND_TIMEOUT_S,
     Drain,
-    Facts,
-    GivenOrder,
     Outcome,
+    PatcherSettings,
+    SavedOrder,
     last_turn,
     log_progress,
     remove_state,
@@ -41,18 +41,18 @@ STEADY_S = 5.0
 # An application that is briefly unhealthy, as while its workers move, must not be excused for a whole turn.
 RECOVERY_S = 20.0
 # The interval of progress reports while a member catches up.
-REPORT_S = 30.0
+REPORT_INTERVAL_S = 30.0
 # A scheduled turn must begin within this time of its order, or the maintenance window is over.
 WINDOW_S = 4 * 3600.0
 # systemd enforces each service's own stop timeout, which for workers may be hours.
-STOP_S = 86400.0
+STOP_TIMEOUT_S = 86400.0
 REMEDY_AFTER_CHANGES = (
     "holdfast host patch --rollback brings the former versions back; holdfast host patch tries again"
 )
 REMEDY_WITHOUT_CHANGES = "No update was installed on this host"
 
 
-def work(facts: Facts, given_order: GivenOrder) -> None:
+def run_order(facts: PatcherSettings, given_order: SavedOrder) -> None:
     """Carry out an order, and record its outcome."""
     order, failure = given_order.order, ""
     try:
@@ -60,7 +60,7 @@ def work(facts: Facts, given_order: GivenOrder) -> None:
     except Exception as error:
         # After any error the host must return to service.
         traceback.print_exc()
-        failure = str(error) if isinstance(error, Failed) else repr(error)
+        failure = str(error) if isinstance(error, HostError) else repr(error)
     turn = last_turn()
     if turn.unfinished:
         # The lock stays, so no other host gets the update. Members that still work rejoin their quorums.
@@ -69,14 +69,14 @@ def work(facts: Facts, given_order: GivenOrder) -> None:
     CLAIM.unlink(missing_ok=True)
     if facts.dcs and not turn.unfinished:
         _release_lock(facts, order)
-    with suppress(Failed):
+    with suppress(HostError):
         record_open_updates()
     remedy = REMEDY_AFTER_CHANGES if turn.unfinished else REMEDY_WITHOUT_CHANGES
     save_state("result", Outcome(failure, remedy, order.scheduled))
     remove_state("order")
 
 
-def _carry_out(facts: Facts, given_order: GivenOrder) -> None:
+def _carry_out(facts: PatcherSettings, given_order: SavedOrder) -> None:
     order, turn = given_order.order, last_turn()
     if turn.phase in (Phase.DONE, Phase.FAILED):
         turn = _begin_turn(facts, given_order, turn)
@@ -110,7 +110,7 @@ def _enter_phase(turn: Turn, phase: Phase) -> Turn:
     return entered
 
 
-def _begin_turn(facts: Facts, given_order: GivenOrder, previous_turn: Turn) -> Turn:
+def _begin_turn(facts: PatcherSettings, given_order: SavedOrder, previous_turn: Turn) -> Turn:
     """Do the steps that interrupt no service, and return the new turn; the previous one if there is nothing to do."""
     order = given_order.order
     earlier_updates = previous_turn.updates if order.back or previous_turn.unfinished else ()
@@ -138,19 +138,19 @@ def _begin_turn(facts: Facts, given_order: GivenOrder, previous_turn: Turn) -> T
         return gate.objections_to_begin(health, order.scheduled, order.despite, versions)
 
     view = _wait_for_gate(facts, order.timeout_s, objections)
-    if view.ailing and not (order.back or previous_turn.unfinished):
+    if view.unhealthy_applications and not (order.back or previous_turn.unfinished):
         time.sleep(RECOVERY_S)
         view = _wait_for_gate(facts, order.timeout_s, objections)
     if order.scheduled and (rolled_back := view.rejected & versions):
-        raise Failed(
+        raise HostError(
             f"{', '.join(sorted(rolled_back))} was rolled back, so only holdfast host patch installs it again"
         )
     base = previous_turn if order.back or previous_turn.unfinished else Turn(order.run, time.time())
     standbys = previous_turn.standbys if previous_turn.unfinished else dict(view.standbys)
-    ailing = previous_turn.ailing if previous_turn.unfinished else view.ailing
+    ailing = previous_turn.ailing if previous_turn.unfinished else view.unhealthy_applications
     excused = gate.find_excused(view, previous_turn, order.back, order.despite)
     turn = replace(base, updates=updates, back=order.back, excused=excused, standbys=standbys, ailing=ailing)
-    for member in view.sick:
+    for member in view.unhealthy_members:
         if member.application and member.is_excused(turn):
             log_progress(f"continuing although {member.name} is unhealthy: {member.reason or member.state}")
     return _enter_phase(turn, Phase.INSTALLING)
@@ -161,7 +161,7 @@ def _select_updates(order: Order) -> tuple[Update, ...]:
     if order.back:
         return ()
     if order.scheduled:
-        return apt.filter_feasible(pending().updates)
+        return apt.filter_feasible(find_pending().updates)
     return apt.resolve(order.pinned)
 
 
@@ -172,38 +172,38 @@ def merge_updates(earlier_updates: Iterable[Update], new_updates: Iterable[Updat
     return tuple((by_name | retried).values())
 
 
-def _acquire_lock(facts: Facts, given_s: float) -> None:
+def _acquire_lock(facts: PatcherSettings, ordered_at: float) -> None:
     """Wait for the dcs lock. Raises Failed if the holder's turn has failed, or the maintenance window is over."""
     logged_reason = ""
     # Wall-clock time, because the host may have been off since the order.
     for _ in polls(FOREVER, LOCK_PAUSE_S):
-        if time.time() >= given_s + WINDOW_S:
+        if time.time() >= ordered_at + WINDOW_S:
             break
         try:
-            holder = queries.ask_dcs(facts, "lock")["holder"]
+            holder = queries.query_dcs(facts, "lock")["holder"]
             if holder == facts.host:
                 return
             reason = f"{holder} has the lock"
-            holder_failed = queries.ask(queries.Progress, facts, holder, "progress").failed
-        except Failed as error:
+            holder_failed = queries.query_host(queries.PatchStatus, facts, holder, "progress").failed
+        except HostError as error:
             reason, holder_failed = str(error), False
         if holder_failed:
-            raise Failed(f"patching has stopped at {holder}")
+            raise HostError(f"patching has stopped at {holder}")
         if reason != logged_reason:
             log_progress(f"waiting: {reason}")
             logged_reason = reason
-    raise Failed(f"its turn did not come within {WINDOW_S / 3600:g} hours: {logged_reason or 'the host was off'}")
+    raise HostError(f"its turn did not come within {WINDOW_S / 3600:g} hours: {logged_reason or 'the host was off'}")
 
 
-def _release_lock(facts: Facts, order: Order) -> None:
+def _release_lock(facts: PatcherSettings, order: Order) -> None:
     """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next order releases it."""
     for _ in polls(order.timeout_s, LOCK_PAUSE_S):
-        with suppress(Failed):
-            queries.ask_dcs(facts, "unlock")
+        with suppress(HostError):
+            queries.query_dcs(facts, "unlock")
             return
 
 
-def _leave_service(facts: Facts, order: Order, settled: bool = False) -> None:
+def _leave_service(facts: PatcherSettings, order: Order, settled: bool = False) -> None:
     """Switch over this host's leaders and drain its traffic. ``settled``: skip the wait after each drain."""
     started_s = time.monotonic()
     view = _wait_for_gate(facts, FOREVER, lambda health: gate.running_jobs(health, time.monotonic() - started_s))
@@ -232,7 +232,7 @@ def _drain(drain: Drain, settled: bool) -> None:
         time.sleep(drain.settle_s)
 
 
-def _restart(facts: Facts, turn: Turn) -> Turn:
+def _restart(facts: PatcherSettings, turn: Turn) -> Turn:
     """Stop or restart everything that may run old code. Does not return if that takes a reboot.
 
     All members stop, not only those with a replaced library: changed scripts and unit files cannot be detected that
@@ -241,7 +241,7 @@ def _restart(facts: Facts, turn: Turn) -> Turn:
     log_progress("stopping the cluster's services on this host")
     commands.output(("systemctl", "daemon-reload"), COMMAND_TIMEOUT_S)
     for name in reversed(facts.services):
-        commands.systemctl("stop", "--", name, timeout_s=STOP_S)
+        commands.systemctl("stop", "--", name, timeout_s=STOP_TIMEOUT_S)
     reason = "the update needed a reboot too" if turn.back and turn.rebooted else ""
     reason = reason or restarts.reboot_reason() or restarts.restart_outdated()
     turn = _enter_phase(replace(turn, rebooted=turn.rebooted or bool(reason)), Phase.RETURNING)
@@ -252,7 +252,7 @@ def _restart(facts: Facts, turn: Turn) -> Turn:
     return turn
 
 
-def _start_members(facts: Facts) -> None:
+def _start_members(facts: PatcherSettings) -> None:
     """Start all members as at boot, and undo the drains. Errors are left for the health gate to report."""
     if facts.services:
         commands.systemctl("reset-failed", "--", *facts.services)
@@ -262,7 +262,7 @@ def _start_members(facts: Facts) -> None:
             commands.run(member.drain.back, COMMAND_TIMEOUT_S)
 
 
-def _return_to_service(facts: Facts, order: Order, turn: Turn) -> None:
+def _return_to_service(facts: PatcherSettings, order: Order, turn: Turn) -> None:
     """Return the host to service, and wait until it is healthy. Raises Failed with the last journal lines."""
 
     def objections(view: ClusterHealth) -> list[str]:
@@ -285,10 +285,10 @@ def _return_to_service(facts: Facts, order: Order, turn: Turn) -> None:
         _wait_for_gate(facts, order.timeout_s, objections)
         time.sleep(STEADY_S)
         _wait_for_gate(facts, order.timeout_s, objections)
-    except Failed as error:
+    except HostError as error:
         units = [f"--unit={name}" for name in _inactive_services(facts.services)]
         journal = commands.run(("journalctl", "--no-pager", "--lines=12", *units), COMMAND_TIMEOUT_S).stdout
-        raise Failed(f"{error}\n{journal if units else ''}".strip()) from error
+        raise HostError(f"{error}\n{journal if units else ''}".strip()) from error
 
 
 def _inactive_services(services: Sequence[str]) -> list[str]:
@@ -296,14 +296,16 @@ def _inactive_services(services: Sequence[str]) -> list[str]:
     return [name for name, state in zip_longest(services, states) if state != "active"]
 
 
-def _sshd(facts: Facts) -> list[str]:
+def _sshd(facts: PatcherSettings) -> list[str]:
     """Object if sshd is unreachable: an update that locks operators out must not reach a second host."""
     with suppress(OSError), socket.create_connection((facts.addresses[facts.host], facts.ssh_port), 10):
         return []
     return ["sshd does not answer"]
 
 
-def _wait_for_gate(facts: Facts, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]) -> ClusterHealth:
+def _wait_for_gate(
+    facts: PatcherSettings, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]
+) -> ClusterHealth:
     """Poll the cluster's health until no objection is left. Progress restarts the timeout. Raises Failed."""
     gate_clock, logged, logged_s = GateClock(timeout_s, time.monotonic()), "", 0.0
 
@@ -311,11 +313,14 @@ def _wait_for_gate(facts: Facts, timeout_s: float, objections: Callable[[Cluster
         nonlocal logged, logged_s
         if not (reasons := objections(view := queries.health(facts))):
             return view
-        progress, now_s = {member.name: member.work for member in view.sick if member.work}, time.monotonic()
+        progress, now_s = (
+            {member.name: member.work for member in view.unhealthy_members if member.work},
+            time.monotonic(),
+        )
         gate_clock.update(progress.items(), any(member.lasting for member in view.members), now_s)
-        if gate_clock.is_over:
-            raise Failed(f"{gate_clock.failure}: {'; '.join(reasons)}")
-        if reasons[0] != logged or (progress and now_s - logged_s >= REPORT_S):
+        if gate_clock.has_timed_out:
+            raise HostError(f"{gate_clock.timeout_message}: {'; '.join(reasons)}")
+        if reasons[0] != logged or (progress and now_s - logged_s >= REPORT_INTERVAL_S):
             logged, logged_s = reasons[0], now_s
             log_progress(f"waiting: {logged}" + (f"  {gate_clock.describe(progress)}" if timeout_s < FOREVER else ""))
         return None

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.updates import Pending, Update
 
 from . import apt, restarts
@@ -33,13 +33,13 @@ def _load_open_updates() -> OpenUpdates:
     return load_state(OpenUpdates, "open") or OpenUpdates(time.time(), {}, {})
 
 
-def pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
+def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
     """Return what patching would do for ``names``, for ``everything``, or by default for security. Raises Failed."""
     # If the lists were never fetched, their age counts from the first attempt.
     save_state("open", _load_open_updates())
     try:
         skipped = apt.fetch_lists()
-    except Failed:
+    except HostError:
         save_state("open", _load_open_updates()._replace(unknown="the package lists could not be fetched"))
         raise
     unknown = f"updates from {', '.join(skipped)} are left out, as its lists could not be fetched" if skipped else ""
@@ -52,13 +52,13 @@ def pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
         outdated=() if names else restarts.find_outdated_services(),
         reboot="" if names and not selected else restarts.reboot_reason(),
         last=last_turn(),
-        absent=tuple(sorted(set(names) - {package.name for package in apt.installed()})),
+        absent=tuple(sorted(set(names) - {package.name for package in apt.list_installed()})),
     )
 
 
 def record_open_updates() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]]:
     """Record the data for `holdfast status`; return all updates, and the names of held and of security updates."""
-    packages = apt.installed()
+    packages = apt.list_installed()
     vulnerable = filter_unfixed(load_state(dict[str, Any], "holes") or {}, packages, os.uname().release)
     newer, held = apt.find_upgrades()
     # A held package is still vulnerable.
@@ -78,12 +78,12 @@ def _find_superseded_security_updates() -> set[str]:
     """Return packages that lack a security update, also when a point release has a still newer version."""
     archive = f"{platform.freedesktop_os_release()['VERSION_CODENAME']}-security"
     # apt refuses the name of an archive that is not among its sources.
-    with suppress(Failed):
+    with suppress(HostError):
         return {update.name for update in apt.find_upgrades("--target-release", archive)[0] if update.security}
     return set()
 
 
-def filter_unfixed(known: Vulnerabilities, packages: Sequence[apt.Installed], kernel: str) -> Vulnerabilities:
+def filter_unfixed(known: Vulnerabilities, packages: Sequence[apt.InstalledPackage], kernel: str) -> Vulnerabilities:
     """Return the known vulnerabilities whose version is still installed or, for the kernel, still running."""
     present = {("linux", kernel), *((package.source, package.source_version) for package in packages)}
     return {source: details for source, details in known.items() if (source, details["version"]) in present}

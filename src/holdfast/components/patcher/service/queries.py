@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 from holdfast.host import peers, records
-from holdfast.host.activity import disk_bytes_of
+from holdfast.host.activity import measure_disk_bytes
 from holdfast.host.dcs import DcsError
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.probing import readings
 from holdfast.model.probes import Reading, State
 from holdfast.model.progress import Progress as DataProgress
@@ -21,7 +21,7 @@ from holdfast.model.updates import Phase
 from . import lock
 from .gate import ClusterHealth, MemberHealth, with_suspects
 from .releases import LiveRelease, read_live_releases
-from .state import CLAIM, SETTINGS, Facts, last_turn
+from .state import CLAIM, SETTINGS, PatcherSettings, last_turn
 
 T = TypeVar("T")
 TLS = SETTINGS / "patch"
@@ -30,7 +30,7 @@ OPERATORS_LOCK = Path("/run/holdfast-apply.lock")
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 
 
-class Progress(NamedTuple):
+class PatchStatus(NamedTuple):
     """A host's patching state; see `ClusterHealth`. ``members`` is filled only for the query ``health``."""
 
     patching: bool
@@ -40,9 +40,9 @@ class Progress(NamedTuple):
     members: Sequence[MemberHealth] = ()
 
 
-def health(facts: Facts) -> ClusterHealth:
+def health(facts: PatcherSettings) -> ClusterHealth:
     """Query the health of all hosts."""
-    answers, silent = peers.ask_all(facts.addresses, lambda host: ask(Progress, facts, host, "health"))
+    answers, silent = peers.query_peers(facts.addresses, lambda host: query_host(PatchStatus, facts, host, "health"))
     others = {host: answer for host, answer in answers.items() if host != facts.host}
     return ClusterHealth(
         host=facts.host,
@@ -55,18 +55,18 @@ def health(facts: Facts) -> ClusterHealth:
     )
 
 
-def ask_dcs(facts: Facts, question: str) -> dict[str, str]:
+def query_dcs(facts: PatcherSettings, question: str) -> dict[str, str]:
     """Query the hosts of the dcs, this one first, and return the first answer. Raises Failed."""
     reasons = []
     for host in sorted(facts.dcs, key=lambda name: name != facts.host):
         try:
-            return ask(dict[str, str], facts, host, question)
-        except Failed as error:
+            return query_host(dict[str, str], facts, host, question)
+        except HostError as error:
             reasons.append(str(error))
-    raise Failed("; ".join(reasons))
+    raise HostError("; ".join(reasons))
 
 
-def ask(record_type: type[T], facts: Facts, host: str, question: str) -> T:
+def query_host(record_type: type[T], facts: PatcherSettings, host: str, question: str) -> T:
     """Query a host, and return its answer as ``record_type``. Raises Failed."""
     try:
         response = (
@@ -74,26 +74,28 @@ def ask(record_type: type[T], facts: Facts, host: str, question: str) -> T:
             if host == facts.host
             else _ask_remote(facts, host, question)
         )
-    except peers.TROUBLE as error:
-        raise Failed(f"{host} does not answer: {error}") from error
+    except peers.PEER_ERRORS as error:
+        raise HostError(f"{host} does not answer: {error}") from error
     if isinstance(response.get("error"), str):
-        raise Failed(f"{host}: {response['error']}")
+        raise HostError(f"{host}: {response['error']}")
     return records.load(record_type, response)
 
 
-def _ask_remote(facts: Facts, host: str, question: str) -> dict[str, Any]:
+def _ask_remote(facts: PatcherSettings, host: str, question: str) -> dict[str, Any]:
     address = facts.addresses[host]
-    with peers.dial((address, facts.port), address, peers.credentials(TLS), CONNECT_TIMEOUT_S) as connection:
+    with peers.dial((address, facts.port), address, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S) as connection:
         connection.sendall(question.encode())
         return next(peers.receive(dict[str, Any], connection, ANSWER_TIMEOUT_S))
 
 
-def serve(facts: Facts) -> None:
+def serve(facts: PatcherSettings) -> None:
     """Serve the connection on standard input if it comes from a host of the cluster. Runs unprivileged."""
-    peers.Server(TLS, partial(_forward_question, facts), CONNECT_TIMEOUT_S).answer(socket.socket(fileno=0))
+    peers.TlsServer(TLS, partial(_forward_question, facts), CONNECT_TIMEOUT_S).serve_connection(
+        socket.socket(fileno=0)
+    )
 
 
-def _forward_question(facts: Facts, connection: ssl.SSLSocket) -> None:
+def _forward_question(facts: PatcherSettings, connection: ssl.SSLSocket) -> None:
     certificate: Any = connection.getpeercert()
     for host, address in facts.addresses.items():
         if ("IP Address", address) in certificate["subjectAltName"]:
@@ -104,7 +106,7 @@ def _forward_question(facts: Facts, connection: ssl.SSLSocket) -> None:
                 peers.send(connection, next(peers.receive(dict[str, Any], local_socket, ANSWER_TIMEOUT_S)))
 
 
-def answer_forwarded(facts: Facts, local_socket: socket.socket) -> None:
+def answer_forwarded(facts: PatcherSettings, local_socket: socket.socket) -> None:
     """Answer the query that `serve` forwards as ``HOST WORD``, and close the connection. Runs as root."""
     with local_socket:
         asker, _, question = local_socket.recv(256).decode(errors="replace").partition(" ")
@@ -112,13 +114,15 @@ def answer_forwarded(facts: Facts, local_socket: socket.socket) -> None:
             peers.send(local_socket, _compute_answer(facts, asker, question))
 
 
-def _compute_answer(facts: Facts, asker: str, question: str) -> Progress | dict[str, str] | dict[str, LiveRelease]:
+def _compute_answer(
+    facts: PatcherSettings, asker: str, question: str
+) -> PatchStatus | dict[str, str] | dict[str, LiveRelease]:
     try:
         match question:
             case "progress":
-                return _read_progress()
+                return _read_status()
             case "health":
-                return _read_progress(_probe_members(facts))
+                return _read_status(_probe_members(facts))
             case "releases":
                 return read_live_releases()
             case "lock" if facts.host in facts.dcs:
@@ -131,9 +135,9 @@ def _compute_answer(facts: Facts, asker: str, question: str) -> Progress | dict[
     return {"error": "unknown query; check whether holdfast plan shows changes"}
 
 
-def _read_progress(members: Sequence[MemberHealth] = ()) -> Progress:
+def _read_status(members: Sequence[MemberHealth] = ()) -> PatchStatus:
     turn = last_turn()
-    return Progress(
+    return PatchStatus(
         patching=CLAIM.exists() or turn.phase not in (Phase.DONE, Phase.FAILED),
         failed=turn.phase is Phase.FAILED,
         locked=OPERATORS_LOCK.exists() and bool(OPERATORS_LOCK.read_text()),
@@ -142,7 +146,7 @@ def _read_progress(members: Sequence[MemberHealth] = ()) -> Progress:
     )
 
 
-def _probe_members(facts: Facts) -> list[MemberHealth]:
+def _probe_members(facts: PatcherSettings) -> list[MemberHealth]:
     probes = json.loads(Path(facts.probes).read_text())
     by_member = readings(probes, stretch=True)
     members = [
@@ -170,4 +174,4 @@ def _with_disk_traffic(work: DataProgress | None, probes: Sequence[dict[str, Any
     """Fill in the disk traffic of a member whose engine does not count its work."""
     if work is None or work.done_bytes is not None:
         return work
-    return replace(work, done_bytes=disk_bytes_of(unit for probe in probes for unit in probe["units"]))
+    return replace(work, done_bytes=measure_disk_bytes(unit for probe in probes for unit in probe["units"]))

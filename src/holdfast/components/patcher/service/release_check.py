@@ -13,14 +13,14 @@ from holdfast.host.waiting import FOREVER, polls
 
 from . import queries
 from .releases import LiveRelease, is_outvoted, read_live_releases
-from .state import Facts, LocalMember
+from .state import LocalMember, PatcherSettings
 
 RETRY_S = 30.0
 # Lets workers finish their current jobs.
 STOP_TIMEOUT_S = 3600.0
 
 
-def check_releases(facts: Facts) -> None:
+def check_releases(facts: PatcherSettings) -> None:
     """Compare releases until each one is confirmed or disabled. Raises Failed."""
     # The other hosts may be down indefinitely.
     for _ in polls(FOREVER, RETRY_S):
@@ -30,11 +30,11 @@ def check_releases(facts: Facts) -> None:
             return
 
 
-def _compare_releases(facts: Facts) -> bool:
+def _compare_releases(facts: PatcherSettings) -> bool:
     """Disable outdated releases. Returns False if a later answer could reveal another outdated one."""
-    answers, silent = peers.ask_all(
+    answers, silent = peers.query_peers(
         facts.addresses.keys() - {facts.host},
-        lambda host: queries.ask(dict[str, LiveRelease], facts, host, "releases"),
+        lambda host: queries.query_host(dict[str, LiveRelease], facts, host, "releases"),
     )
     live, is_settled = read_live_releases(), True
     for member in (member for member in facts.members if member.name in live):
@@ -49,18 +49,18 @@ def _compare_releases(facts: Facts) -> bool:
     return is_settled
 
 
-def _find_serving(facts: Facts, member: LocalMember, hosts: list[str]) -> set[str]:
-    answers, _ = peers.ask_all(hosts, lambda host: queries.ask(queries.Progress, facts, host, "health"))
+def _find_serving(facts: PatcherSettings, member: LocalMember, hosts: list[str]) -> set[str]:
+    answers, _ = peers.query_peers(hosts, lambda host: queries.query_host(queries.PatchStatus, facts, host, "health"))
     return {
         host
         for host, answer in answers.items()
-        if any(health.component == member.name and health.works for health in answer.members)
+        if any(health.component == member.name and health.is_serving for health in answer.members)
     }
 
 
 def _disable_release(member: LocalMember, release: LiveRelease) -> None:
     """Stop the application and point its link to /dev/null. That survives a reboot; the next apply repairs it."""
-    with suppress(locks.Busy), locks.locked(APPLY_LOCK, 0):
+    with suppress(locks.LockBusyError), locks.hold_lock(APPLY_LOCK, 0):
         # An apply may have changed the release meanwhile.
         if read_live_releases().get(member.name) == release:
             commands.output(("systemctl", "stop", *member.services), STOP_TIMEOUT_S)

@@ -33,7 +33,9 @@ def find_outdated_services() -> tuple[str, ...]:
 
 def reboot_reason() -> str:
     """Return the reason why the host must reboot; "" if it need not."""
-    booted = commands.systemctl("show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp").checked()
+    booted = commands.systemctl(
+        "show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp"
+    ).stdout_or_raise()
     # By time, not by version: microcode comes in the initrd, and a host that is set to boot an older kernel would
     # otherwise reboot at every run.
     for path in (*Path("/boot").glob("vmlinu[xz]-*"), *Path("/boot").glob("initrd.img-*")):

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from holdfast.host import files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.updates import Order, Turn
 
 T = TypeVar("T")
@@ -50,7 +50,7 @@ class LocalMember(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class PatcherSettings:
     """The settings from the design. ``members``: in start order. ``probes``: the path of the file with their probes.
 
     ``dcs``: its endpoints by host; empty without a schedule. ``key``: the lock's key in the dcs.
@@ -72,7 +72,7 @@ class Facts:
         return [name for member in self.members for name in member.services]
 
 
-class GivenOrder(NamedTuple):
+class SavedOrder(NamedTuple):
     """The order that is being carried out, and when it was given (Unix time)."""
 
     order: Order
@@ -118,7 +118,7 @@ def flush_afterwards(name: str) -> Iterator[bool]:
         save_state(name, {"boot": boot_id})
     try:
         yield was_interrupted
-    except Failed:
+    except HostError:
         # After a power cut the marker stays, because the damage is not repaired yet.
         if not was_interrupted:
             _flush_and_unmark(name)

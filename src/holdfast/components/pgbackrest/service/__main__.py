@@ -26,10 +26,10 @@ import os
 import sys
 
 from holdfast.host import commands, records, restore_tests
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import OutdatedError
 
-from .backups import back_up_now, upkeep
+from .backups import back_up_now, run_due_backups
 from .engine import CONFIG_FOLDER
 from .listing import list_repositories
 from .restore_test import UNIT, last_test_results, run_restore_tests
@@ -87,7 +87,7 @@ def main() -> None:
     """Run the verb on the command line; on failure, print the error and exit with a non-zero code."""
     arguments = parse_arguments()
     if arguments.verb not in AS_ROOT:
-        commands.become((CONFIG_FOLDER / "tls").owner())
+        commands.become_user((CONFIG_FOLDER / "tls").owner())
         os.chdir("/")
     try:
         if arguments.verb == "restore":
@@ -104,7 +104,7 @@ def main() -> None:
             other_folder = databases()[stanza_of(arguments.data)].other_folder
             print("yes" if is_backed_up(arguments.data, other_folder, require_all=arguments.require_all) else "no")
         elif arguments.verb == "archive-end":
-            print(records.text(archive_end(arguments.data)))
+            print(records.to_json(archive_end(arguments.data)))
         elif arguments.verb == "timelines":
             print(*timelines_in(arguments.data, arguments.folder))
         elif arguments.verb == "prove":
@@ -129,10 +129,10 @@ def main() -> None:
         elif arguments.verb == "run":
             back_up_now()
         elif arguments.verb == "upkeep":
-            upkeep(arguments.schedule, arguments.term)
+            run_due_backups(arguments.schedule, arguments.term)
         else:
-            print(records.text(list_repositories(arguments.thorough, arguments.folder)))
-    except Failed as error:
+            print(records.to_json(list_repositories(arguments.thorough, arguments.folder)))
+    except HostError as error:
         print(error, file=sys.stderr)
         sys.exit(error.EXIT_CODE if isinstance(error, OutdatedError) else 1)
 

@@ -10,7 +10,7 @@ from tempfile import NamedTemporaryFile
 
 from holdfast.host import disks, locks, records
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import (
     DATA_TIMEOUT_S,
     DAY_S,
@@ -35,17 +35,17 @@ from .engine import (
     info,
     newest_backup_end,
     pgbackrest,
+    read_config,
     repositories,
-    settings,
     stanzas,
 )
 from .flags import faults_of, flag_backup, newest_fault, read_test_results
 from .restoring import history_of
 from .sources import is_known_uncorrupted, mark_corrupt_sources, reachable_sources, write_settings
-from .wal import gaps, limit_archive, segments
+from .wal import find_gaps, segments, set_archive_writable
 
-# The lock allows one backup at a time. The state file holds the `Upkeep` record that the probe reads.
-LOCK, UPKEEP = SPOOL / "upkeep.lock", SPOOL / "note.json"
+# The lock allows one backup at a time. The state file holds the `LastRun` record that the probe reads.
+LOCK, LAST_RUN_FILE = SPOOL / "upkeep.lock", SPOOL / "note.json"
 # WAL that is still missing after this time is lost: a returning repository catches up within a minute.
 WAL_LOST_AFTER_S = 600.0
 # After this long without a backup, one may fill the disk up to the higher limit that applies to WAL.
@@ -68,7 +68,7 @@ IGNORED_ERRORS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class BackupState:
     """The backup state of one database in one repository. Times are Unix times.
 
     ``newest``: the end of the newest clean backup. ``why``: the error of the last attempt; ``again``: the earliest
@@ -88,62 +88,63 @@ class Progress:
 
 
 @dataclass(frozen=True, slots=True)
-class Upkeep:
+class LastRun:
     """The time and the results of the last run. ``kept`` is keyed by "STANZA NUMBER"."""
 
     at: float = 0
-    kept: dict[str, Progress] = field(default_factory=dict)
+    kept: dict[str, BackupState] = field(default_factory=dict)
 
 
 def back_up_now() -> None:
     """Wait for a running backup, then make a full backup of every database in every repository. Raises Failed."""
-    with locks.locked(LOCK, DATA_TIMEOUT_S):
-        previous = records.read_or(Upkeep, UPKEEP, Upkeep()).kept
+    with locks.hold_lock(LOCK, DATA_TIMEOUT_S):
+        previous = records.read_or(LastRun, LAST_RUN_FILE, LastRun()).kept
         # A new backup does not repair older ones, so their damage stays on record.
         initial = {
-            name: Progress(damaged=progress.damaged, damaged_wal=progress.damaged_wal)
+            name: BackupState(damaged=progress.damaged, damaged_wal=progress.damaged_wal)
             for name, progress in previous.items()
         }
         results = {
-            name: try_backup(*target, "full", initial.get(name, Progress())) for name, target in served().items()
+            name: try_backup(*target, "full", initial.get(name, BackupState()))
+            for name, target in backup_targets().items()
         }
-        records.write(UPKEEP, Upkeep(time.time(), results))
+        records.write(LAST_RUN_FILE, LastRun(time.time(), results))
     if failures := [
         f"{name}: {reason}" for name, progress in results.items() if (reason := progress.why or progress.flagged)
     ]:
-        raise Failed("; ".join(failures))
+        raise HostError("; ".join(failures))
 
 
-def upkeep(schedule: str, term: str = "") -> None:
-    """Make the backups that are due, unless one is running. ``term``: a file that changes at a site switch."""
-    switched = Path(term).stat().st_mtime if Path(term).is_file() else 0.0
+def run_due_backups(schedule: str, term_file: str = "") -> None:
+    """Make the backups that are due, unless one is running. ``term_file``: a file that changes at a site switch."""
+    switched = Path(term_file).stat().st_mtime if Path(term_file).is_file() else 0.0
     limit_archives()
-    with suppress(locks.Busy), locks.locked(LOCK, 0):
+    with suppress(locks.LockBusyError), locks.hold_lock(LOCK, 0):
         upload_state()
-        previous = progress_in_term(records.read_or(Upkeep, UPKEEP, Upkeep()), switched)
+        previous = progress_in_term(records.read_or(LastRun, LAST_RUN_FILE, LastRun()), switched)
         results = {
-            name: back_up_if_due(*target, schedule, previous.get(name, Progress()), switched)
-            for name, target in served().items()
+            name: back_up_if_due(*target, schedule, previous.get(name, BackupState()), switched)
+            for name, target in backup_targets().items()
         }
-        records.write(UPKEEP, Upkeep(time.time(), results))
+        records.write(LAST_RUN_FILE, LastRun(time.time(), results))
 
 
-def progress_in_term(last_run: Upkeep, switched: float) -> dict[str, Progress]:
+def progress_in_term(last_run: LastRun, switched_at: float) -> dict[str, BackupState]:
     """Return the progress without failures from before the site switch, which may have interrupted a backup."""
     return {
-        name: replace(progress, why="", again=0) if last_run.at < switched else progress
+        name: replace(progress, why="", again=0) if last_run.at < switched_at else progress
         for name, progress in last_run.kept.items()
     }
 
 
-def served() -> dict[str, tuple[str, int]]:
-    """Return the (stanza, repository number) pairs that this host backs up, by their key in `Upkeep`."""
+def backup_targets() -> dict[str, tuple[str, int]]:
+    """Return the (stanza, repository number) pairs that this host backs up, by their key in `LastRun`."""
     return {f"{stanza} {number}": (stanza, number) for stanza in stanzas(OWN) for number in repositories(OWN)}
 
 
 def local_folders() -> dict[int, Path]:
     """Return the repositories on this host's own disk, by their number."""
-    options = settings(OWN)["global"]
+    options = read_config(OWN)["global"]
     return {
         number: Path(options[f"repo{number}-path"])
         for number in repositories(OWN)
@@ -154,10 +155,12 @@ def local_folders() -> dict[int, Path]:
 def limit_archives() -> None:
     """Make local repositories refuse WAL while the disk is nearly full; the same WAL would fill all their hosts."""
     for folder in local_folders().values():
-        limit_archive(folder, is_open=disks.used_percent(folder) < DISK_NEARLY_FULL_PERCENT)
+        set_archive_writable(folder, is_writable=disks.used_percent(folder) < DISK_NEARLY_FULL_PERCENT)
 
 
-def back_up_if_due(stanza: str, number: int, schedule: str, progress: Progress, switched: float = 0.0) -> Progress:
+def back_up_if_due(
+    stanza: str, number: int, schedule: str, progress: BackupState, switched_at: float = 0.0
+) -> BackupState:
     """Make a backup of a database if one is due, and return the updated progress."""
     now = time.time()
     if now < progress.again:
@@ -166,7 +169,7 @@ def back_up_if_due(stanza: str, number: int, schedule: str, progress: Progress, 
         answer = info(OWN, stanza, number)
         backups = current_backups(answer)
         # The WAL that the other site wrote is not in this archive.
-        kind = "full" if newest_backup_end(backups) < switched else due_kind(backups, now, schedule)
+        kind = "full" if newest_backup_end(backups) < switched_at else due_kind(backups, now, schedule)
         if kind == "incr" and needs_new_base(backups, read_test_results(OWN, stanza, number)):
             kind = "full"
         if progress.damaged not in [backup["label"] for backup in backups]:
@@ -177,10 +180,10 @@ def back_up_if_due(stanza: str, number: int, schedule: str, progress: Progress, 
             is_abandoned = history_of(stanza, number, answer[0], None, OWN).has_abandoned(backups[-1])
             if is_abandoned or has_lost_wal(stanza, number, backups[-1]["archive"]["start"], now):
                 kind = "full"
-    except Failed as error:
+    except HostError as error:
         return replace(progress, why=str(error))
     if not kind:
-        return with_newest(progress, backups)
+        return with_newest_backup(progress, backups)
     result = try_backup(stanza, number, kind, progress)
     if any(message in result.why for message in IGNORED_ERRORS):
         # No retry delay: the timer may have fired just before the promotion that `site switch` waits for.
@@ -188,7 +191,7 @@ def back_up_if_due(stanza: str, number: int, schedule: str, progress: Progress, 
     return result if result.why else verify_if_due(stanza, number, result)
 
 
-def with_newest(progress: Progress, backups: list[Info]) -> Progress:
+def with_newest_backup(progress: BackupState, backups: list[Info]) -> BackupState:
     """Return ``progress`` updated from a repository's ``backups``, after a run without errors."""
     faults = faults_of(backups, {})
     clean = [backup for backup in backups if backup["label"] not in faults]
@@ -217,10 +220,10 @@ def due_kind(backups: list[Info], now: float, schedule: str) -> str:
 def has_lost_wal(stanza: str, number: int, since: str, now: float) -> bool:
     """Return whether WAL after the segment ``since`` has been missing so long that it will not arrive."""
     archived = segments(OWN, stanza, number, since)
-    return any(now - archived[after] > WAL_LOST_AFTER_S for _, after in gaps(archived))
+    return any(now - archived[after] > WAL_LOST_AFTER_S for _, after in find_gaps(archived))
 
 
-def verify_if_due(stanza: str, number: int, progress: Progress) -> Progress:
+def verify_if_due(stanza: str, number: int, progress: BackupState) -> BackupState:
     """Verify every file of a local repository once a week. Reading a remote repository may cost money."""
     now = time.time()
     # Only verification shows that damaged WAL has expired, so repeat it after each backup.
@@ -232,9 +235,9 @@ def verify_if_due(stanza: str, number: int, progress: Progress) -> Progress:
         stdout = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_STALL)
         for label in INVALID_BACKUP.findall(stdout):
             # A backup without a readable manifest cannot be annotated, but cannot be restored either.
-            with suppress(Failed):
+            with suppress(HostError):
                 flag_backup(stanza, number, label, "has damaged files in the repository")
-    except Failed as error:
+    except HostError as error:
         print(f"{stanza}: the backups cannot be verified: {error}", flush=True)
         return progress
     progress = replace(
@@ -252,14 +255,14 @@ def count_invalid_wal(stdout: str) -> int:
     return sum(int(total) - int(valid) for total, valid in WAL_CHECKED.findall(stdout))
 
 
-def try_backup(stanza: str, number: int, kind: str, progress: Progress) -> Progress:
+def try_backup(stanza: str, number: int, kind: str, progress: BackupState) -> BackupState:
     """Make a backup and expire old ones. A failure is recorded in the returned progress, not raised."""
     started = time.time()
     try:
         back_up(stanza, number, kind)
         expire(stanza, number)
-        return with_newest(progress, current_backups(info(OWN, stanza, number)))
-    except Failed as error:
+        return with_newest_backup(progress, current_backups(info(OWN, stanza, number)))
+    except HostError as error:
         print(f"{stanza}: {error}", flush=True)
         return replace(progress, why=str(error), again=retry_at(started, time.time(), was_retry=bool(progress.why)))
 
@@ -273,7 +276,7 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     faults = faults_of(backups, tests)
     clean_ends = {backup["label"]: backup["timestamp"]["stop"] for backup in backups if backup["label"] not in faults}
     option = f"repo{number}-retention-full"
-    keep_s = settings(OWN).getint("global", option) * DAY_S
+    keep_s = read_config(OWN).getint("global", option) * DAY_S
     # On a full disk the time without backups must count towards retention: only expiry lets them resume.
     start = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
     fulls = [backup["label"] for backup in backups if backup["type"] == "full"]
@@ -288,8 +291,8 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
     """Run a backup, and return its warnings. One that would fill this host's disk is removed. Raises Failed."""
     folder = local_folders().get(number)
     argv, limit = (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments), BACKUPS_REFUSED_PERCENT
-    if folder and disks.refuses_backups(folder):
-        limit_archive(folder, is_open=True)
+    if folder and disks.find_backup_obstacle(folder):
+        set_archive_writable(folder, is_writable=True)
         try:
             expire(stanza, number, is_disk_full=True)
         finally:
@@ -301,11 +304,11 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
     def check_disk() -> str:
         # The timer, which normally does this, does not fire during a backup.
         limit_archives()
-        return disks.refuses_backups(folder, limit) if folder else ""
+        return disks.find_backup_obstacle(folder, limit) if folder else ""
 
     try:
         return checked_stdout(disks.run_backup(argv, DATA_STALL, check_disk))
-    except disks.NoRoom:
+    except disks.BackupSpaceError:
         # The manifest is written last, and our lock excludes other backups: a folder without one is a leftover.
         if folder:
             for backup_dir in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]"):
@@ -321,7 +324,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
     started = time.monotonic()
     sources = reachable_sources(stanza)
     if not sources:
-        raise Failed(NO_PRIMARY)
+        raise HostError(NO_PRIMARY)
     sound = [source for source in sources if is_known_uncorrupted(stanza, source)]
     suspect = [source for source in sources if source not in sound]
     # Pages resumed from an aborted backup are not checked again, and may come from a corrupt member.
@@ -331,7 +334,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
         write_settings(config_path, stanza, sound or suspect)
         try:
             output = run_backup(config_path, stanza, number, argv)
-        except Failed as error:
+        except HostError as error:
             if NO_PRIMARY not in str(error) or not (sound and suspect):
                 raise
             # The leader must take part even if it is corrupt. The tables are still read from a sound replica.
@@ -349,7 +352,7 @@ def run_backup(config_path: Path, stanza: str, number: int, argv: tuple[str, ...
     """Run a backup and return its warnings; retry once after errors that have a known remedy. Raises Failed."""
     try:
         return run_within_disk_limit(config_path, stanza, number, *argv)
-    except Failed as error:
+    except HostError as error:
         if "do not match stanza" in str(error):
             # The database was initialised again. The backups of the old one expire like any others.
             pgbackrest(OWN, stanza, "stanza-upgrade", timeout_s=STANZA_TIMEOUT_S)

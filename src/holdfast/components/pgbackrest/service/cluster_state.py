@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DAY_S
 
-from .engine import OWN, PGBACKREST, QUERY_TIMEOUT_S, SPOOL, checked_stdout, extract_error, repositories, settings
+from .engine import OWN, PGBACKREST, QUERY_TIMEOUT_S, SPOOL, checked_stdout, extract_error, read_config, repositories
 
 STATE = Path("/var/lib/holdfast/state")
-# An `Upload` for each repository, by number.
+# An `UploadResult` for each repository, by number.
 SENT = SPOOL / "state.json"
 # In a repository: the state's folder, beside `archive` and `backup`, and a file that only the owner's key decrypts.
 REMOTE_FOLDER, OWNER_FILE = "state", "state.owner"
@@ -27,7 +27,7 @@ CRYPTO_ERROR = 95
 
 
 @dataclass(frozen=True, slots=True)
-class Upload:
+class UploadResult:
     """The outcome of an upload: the stored ``version``, the error (``why``), or ``foreign`` for another vault's."""
 
     version: int = 0
@@ -35,7 +35,7 @@ class Upload:
     foreign: bool = False
 
 
-class WrongKeyError(Failed):
+class WrongKeyError(HostError):
     """The backup key does not decrypt a file."""
 
 
@@ -43,7 +43,10 @@ def upload_state() -> None:
     """Update the state in every repository that this host serves, and record the outcomes."""
     if not (STATE / "current").exists():
         return
-    uploaded, before = Upload((STATE / "current").stat().st_mtime_ns), records.read_or(dict[int, Upload], SENT, {})
+    uploaded, before = (
+        UploadResult((STATE / "current").stat().st_mtime_ns),
+        records.read_or(dict[int, UploadResult], SENT, {}),
+    )
     # A file vanishes if an operator is changing the state right now. The next upkeep copies the new state.
     with suppress(FileNotFoundError):
         after = {
@@ -54,14 +57,14 @@ def upload_state() -> None:
             records.write(SENT, after)
 
 
-def upload(number: int, uploaded: Upload) -> Upload:
+def upload(number: int, uploaded: UploadResult) -> UploadResult:
     """Copy the state unless the repository belongs to another vault; return ``uploaded`` on success."""
     try:
         if not claim_repository(number):
-            return Upload(foreign=True)
+            return UploadResult(foreign=True)
         sync_state_files(number)
-    except Failed as error:
-        return Upload(why=str(error))
+    except HostError as error:
+        return UploadResult(why=str(error))
     return uploaded
 
 
@@ -113,7 +116,7 @@ def run_repo_command(number: int, *arguments: str, content: bytes = b"", timeout
     """Run one of pgBackRest's `repo-*` commands and return its stdout. Raises Failed."""
     argv = (PGBACKREST, f"--config={OWN}", f"--repo={number}", "--log-level-stderr=error", *arguments)
     # pgBackRest looks up the key automatically only for its own files.
-    env = os.environ | {"PGBACKREST_CIPHER_PASS": settings(OWN)["global"][f"repo{number}-cipher-pass"]}
+    env = os.environ | {"PGBACKREST_CIPHER_PASS": read_config(OWN)["global"][f"repo{number}-cipher-pass"]}
     result = commands.run(argv, timeout_s, feed=content, env=env)
     if result.exit_code == CRYPTO_ERROR:
         raise WrongKeyError(extract_error(result.stderr) or result.failure)

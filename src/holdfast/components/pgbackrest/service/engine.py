@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import commands, files, records
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.restore_tests import RestoreTest
 
 PGBACKREST = "/usr/bin/pgbackrest"
@@ -23,12 +23,12 @@ RUNTIME = Path("/run/pgbackrest")
 QUERY_TIMEOUT_S, CONNECT_TIMEOUT_S = 15, 3
 # For commands that also contact the database hosts, any of which may be down.
 STANZA_TIMEOUT_S = 1800
-RETRIES = re.compile(r"raised from \S+ protocol: | \[\w+\] on \d+ retries .*")
+RETRY_DETAILS = re.compile(r"raised from \S+ protocol: | \[\w+\] on \d+ retries .*")
 # A part of the JSON of `pgbackrest info`.
 Info = dict[str, Any]
 
 
-def settings(path: Path) -> configparser.ConfigParser:
+def read_config(path: Path) -> configparser.ConfigParser:
     """Parse a configuration file. A missing file gives an empty configuration."""
     config = configparser.ConfigParser(strict=False, interpolation=None, delimiters=("=",))
     config.read(path)
@@ -37,12 +37,12 @@ def settings(path: Path) -> configparser.ConfigParser:
 
 def stanzas(path: Path) -> tuple[str, ...]:
     """Return the names of the databases."""
-    return tuple(name for name in settings(path).sections() if not name.startswith("global"))
+    return tuple(name for name in read_config(path).sections() if not name.startswith("global"))
 
 
 def repositories(path: Path) -> tuple[int, ...]:
     """Return the numbers of the repositories."""
-    options = settings(path)["global"] if path.exists() else {}
+    options = read_config(path)["global"] if path.exists() else {}
     return tuple(sorted({int(name[4 : name.index("-")]) for name in options if name.startswith("repo")}))
 
 
@@ -54,7 +54,7 @@ def config_for_site_folder(folder: str, path: Path = DATABASES) -> Path:
     """
     if not folder:
         return path
-    config, text, derived = settings(path), StringIO(), RUNTIME / f"from-{folder}.conf"
+    config, text, derived = read_config(path), StringIO(), RUNTIME / f"from-{folder}.conf"
     options = config["global"]
     for name in [key for key in options if key.startswith("repo")]:
         repository, _, option = name.partition("-")
@@ -69,7 +69,7 @@ def config_for_site_folder(folder: str, path: Path = DATABASES) -> Path:
 
 def repository_identity(path: Path, number: int) -> str:
     """Return a stable name for a repository. Its number can be reassigned when the cluster file changes."""
-    config, options = settings(path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
+    config, options = read_config(path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
     return " ".join(filter(None, (config.get("global", f"repo{number}-{option}", fallback="") for option in options)))
 
 
@@ -80,7 +80,7 @@ def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
 
 def leads(stanza: str) -> bool:
     """Return whether a database's server runs on this host and is not a standby."""
-    config = settings(DATABASES)
+    config = read_config(DATABASES)
     data = Path(config[stanza]["pg1-path"]) if stanza in config else Path("/nonexistent")
     return (data / "postmaster.pid").exists() and not (data / "standby.signal").exists()
 
@@ -93,15 +93,15 @@ def pgbackrest(path: Path, stanza: str, *arguments: str, timeout_s: commands.Lim
 def checked_stdout(result: commands.Result) -> str:
     """Return pgBackRest's stdout. Raises Failed with pgBackRest's error message, or TimedOut."""
     if result.timed_out:
-        raise TimedOut(result.stderr)
+        raise TimedOutError(result.stderr)
     if not result.ok:
-        raise Failed(extract_error(result.stdout + result.stderr) or result.failure)
+        raise HostError(extract_error(result.stdout + result.stderr) or result.failure)
     return result.stdout
 
 
 def extract_error(text: str) -> str:
     """Return the first error in pgBackRest's output as one line, without its code and the details of retries."""
-    lines = RETRIES.sub("", text.partition("ERROR: ")[2]).splitlines()
+    lines = RETRY_DETAILS.sub("", text.partition("ERROR: ")[2]).splitlines()
     hints = [line.strip() for line in lines[1:] if line.startswith(" ")]
     return " ".join([lines[0].partition("]: ")[2] or lines[0], *hints[:2]]) if lines else ""
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from threading import Lock
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest
 
 from .engine import (
@@ -22,14 +22,14 @@ from .engine import (
     leads,
     newest_backup_end,
     pgbackrest,
+    read_config,
     read_restore_tests,
     repositories,
     repository_identity,
-    settings,
     stanzas,
 )
 from .flags import newest_fault, read_test_results
-from .wal import gaps, segments
+from .wal import find_gaps, segments
 
 # The errors of a repository that is reachable but has no backup.
 NO_BACKUP_ERRORS = ("no backup yet", "missing stanza path", "missing stanza data", "no valid backups")
@@ -42,7 +42,7 @@ CHECK_LOCKS = defaultdict[str, Lock](Lock)
 class Listing:
     """One database's backups in one repository. ``proven``: when a restore test of them last passed on this host.
 
-    For ``newest`` see `archived_until`, for ``gaps`` see `unrestorable_periods`,
+    For ``newest`` see `archived_until`, for ``find_gaps`` see `unrestorable_periods`,
     for ``fault`` see `repository_fault`.
     """
 
@@ -85,7 +85,7 @@ def list_repository(path: Path, stanza: str, number: int, thorough: bool = False
                 pgbackrest(
                     CONFIG_FOLDER / f"push-{number}.conf", stanza, *check_arguments, timeout_s=STANZA_TIMEOUT_S
                 )
-    except Failed as error:
+    except HostError as error:
         return replace(listing, error=str(error))
     return listing
 
@@ -109,9 +109,9 @@ def archived_until(path: Path, stanza: str, backups: list[Info], arrival_times: 
     database, or at the other site, the segment's arrival time is used, which is a second later.
     """
     if not arrival_times:
-        raise Failed("its WAL is missing, so its backups cannot be restored")
+        raise HostError("its WAL is missing, so its backups cannot be restored")
     last_segment = max(arrival_times)
-    local_segment = Path(settings(path)[stanza]["pg1-path"], "pg_wal", last_segment)
+    local_segment = Path(read_config(path)[stanza]["pg1-path"], "pg_wal", last_segment)
     return max(
         newest_backup_end(backups),
         local_segment.stat().st_mtime
@@ -123,7 +123,7 @@ def archived_until(path: Path, stanza: str, backups: list[Info], arrival_times: 
 def unrestorable_periods(backups: list[Info], arrival_times: dict[str, float]) -> list[tuple[float, float]]:
     """Return the periods for which WAL is missing. An end of 0 means that no backup was made since the gap."""
     periods = []
-    for before, after in gaps(name for name in arrival_times if name >= backups[0]["archive"]["start"]):
+    for before, after in find_gaps(name for name in arrival_times if name >= backups[0]["archive"]["start"]):
         later_ends = [backup["timestamp"]["stop"] for backup in backups if backup["archive"]["start"] >= after]
         # A backup can be restored up to its end, which comes a moment after the last WAL that it needs.
         earlier_ends = [backup["timestamp"]["stop"] for backup in backups if backup["archive"]["stop"] <= before]

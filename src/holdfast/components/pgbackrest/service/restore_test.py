@@ -5,11 +5,11 @@ import time
 from functools import partial
 
 from holdfast.host import records, restore_tests
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest
 from holdfast.host.restored_copies import run
 from holdfast.host.waiting import polls
-from holdfast.model.backup_schedule import utc
+from holdfast.model.backup_schedule import format_utc_second
 
 from .engine import (
     DATABASES,
@@ -17,9 +17,9 @@ from .engine import (
     Info,
     leads,
     newest_backup_end,
+    read_config,
     read_restore_tests,
     repository_identity,
-    settings,
 )
 from .flags import record_test_result
 from .listing import NO_BACKUP_ERRORS, Listing, list_repositories, list_repository
@@ -41,12 +41,12 @@ def run_restore_tests() -> None:
     started_at, tests = time.time(), read_restore_tests()
     for stanza, database in databases().items():
         if database.hosts > 1 and leads(stanza):
-            print(f"{stanza}: {restore_tests.ON_LEADER}")
+            print(f"{stanza}: {restore_tests.ON_LEADER_MESSAGE}")
             continue
         listings = [listing for listing in list_repositories() if listing.stanza == stanza]
         tests[stanza] = test_next_repository(stanza, listings, tests.get(stanza, {}))
         records.write(RESTORE_TESTS, tests)
-    restore_tests.report(last_test_results(), started_at)
+    restore_tests.print_results(last_test_results(), started_at)
 
 
 def test_next_repository(
@@ -78,8 +78,10 @@ def restore_and_read(stanza: str, number: int) -> str:
         report = json.loads(run(database.program, "check", str(folder), *check_arguments))
     until = restored_until(report["until"], backups)
     if until < committed:
-        raise Failed(f"the restored data end at {utc(until)}, but there was a commit at {utc(committed)}")
-    return f"{report['tables']} tables read, up to {utc(until)}"
+        raise HostError(
+            f"the restored data end at {format_utc_second(until)}, but there was a commit at {format_utc_second(committed)}"
+        )
+    return f"{report['tables']} tables read, up to {format_utc_second(until)}"
 
 
 def restored_until(last_replayed: float, backups: list[Info]) -> float:
@@ -89,17 +91,20 @@ def restored_until(last_replayed: float, backups: list[Info]) -> float:
 
 def last_commit_time(stanza: str) -> float:
     """Return the time of the last commit that this replica has replayed; 0 if unknown. Raises Failed."""
-    options = settings(DATABASES)[stanza]
+    options = read_config(DATABASES)[stanza]
     connection_options = ("-h", options["pg1-socket-path"], "-p", options["pg1-port"], "-d", "template1")
     query = "SELECT coalesce(extract(epoch FROM pg_last_xact_replay_timestamp()), 0)"
     return float(run("psql", "-XqAt", *connection_options, "-c", query, timeout_s=SQL_TIMEOUT_S))
 
 
-def wait_for_wal(stanza: str, number: int, committed: float) -> Listing:
-    """Return a repository's listing once it has a backup and WAL up to the time ``committed``. Raises Failed."""
+def wait_for_wal(stanza: str, number: int, committed_at: float) -> Listing:
+    """Return a repository's listing once it has a backup and WAL up to the time ``committed_at``. Raises Failed."""
     for _ in polls(ARCHIVE_TIMEOUT_S, 5.0):
         listing = list_repository(DATABASES, stanza, number)
-        if listing.backups and listing.newest >= committed:
+        if listing.backups and listing.newest >= committed_at:
             return listing
-    reason = listing.error or f"it ends at {utc(listing.newest)}, but there was a commit at {utc(committed)}"
-    raise Failed(f"WAL does not reach the repository: {reason}")
+    reason = (
+        listing.error
+        or f"it ends at {format_utc_second(listing.newest)}, but there was a commit at {format_utc_second(committed_at)}"
+    )
+    raise HostError(f"WAL does not reach the repository: {reason}")

@@ -8,7 +8,7 @@ from holdfast.host import commands, records
 from holdfast.host.restored_copies import RestoredCopy, begin_dump, run
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .engine import CONFIG_FOLDER, DATABASES, SPOOL, settings
+from .engine import CONFIG_FOLDER, DATABASES, SPOOL, read_config
 from .listing import list_repositories
 
 TOOL = "/usr/local/lib/holdfast/pgbackrest-tool"
@@ -39,7 +39,7 @@ def copy_of(stanza: str, purpose: str) -> RestoredCopy:
         if (folder / "PG_VERSION").exists():
             run(databases()[stanza].program, "stop", str(folder))
 
-    return RestoredCopy(Path(f"{settings(DATABASES)[stanza]['pg1-path']}-{purpose}"), run_as_owner, stop)
+    return RestoredCopy(Path(f"{read_config(DATABASES)[stanza]['pg1-path']}-{purpose}"), run_as_owner, stop)
 
 
 def run_as_owner(*argv: str) -> str:
@@ -65,7 +65,9 @@ def open_copy(stanza: str, target: tuple[str, ...]) -> None:
     copy = copy_of(stanza, "copy")
     server_argv = (databases()[stanza].program, "start", str(copy.folder))
     properties = ("Type=forking", "TimeoutStartSec=infinity", "KillSignal=SIGINT")
-    with copy.opening(backup_bytes(stanza), f"pgbackrest-copy-{stanza}.service", server_argv, *properties) as folder:
+    with copy.restoring_and_serving(
+        backup_bytes(stanza), f"pgbackrest-copy-{stanza}.service", server_argv, *properties
+    ) as folder:
         restore_into(folder, stanza, *target)
 
 

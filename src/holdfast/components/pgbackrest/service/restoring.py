@@ -12,7 +12,7 @@ from pathlib import Path
 
 from holdfast.host import records
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import refuse_outdated
 
 from .engine import (
@@ -24,13 +24,13 @@ from .engine import (
     info,
     newest_backup_end,
     pgbackrest,
+    read_config,
     repositories,
-    settings,
     stanzas,
 )
 from .flags import faults_of, read_test_results
 from .listing import no_backup_reason
-from .wal import LAST_SEGMENT, STORED_SEGMENT, WAL_FOLDER, gaps, list_folders, segments
+from .wal import LAST_SEGMENT, STORED_SEGMENT, WAL_FOLDER, find_gaps, list_folders, segments
 
 # The status codes of a healthy repository without a backup of a database: no such stanza, or only WAL.
 NO_BACKUP_CODES = (1, 2)
@@ -41,7 +41,7 @@ HISTORY, FORK = re.compile(r"[0-9A-F]{8}\.history"), re.compile(r"^(\d+)\t([0-9A
 
 
 @dataclass(frozen=True, slots=True)
-class History:
+class TimelineHistory:
     """The ancestry of a ``timeline``, as the ``text`` of its history file.
 
     It applies only to backups started by the time ``until``. A backup made on another timeline after the newest one
@@ -62,7 +62,7 @@ class History:
 
 
 def restore(
-    data: str,
+    data_dir: str,
     what: str,
     target: str,
     repository: int | None,
@@ -81,11 +81,11 @@ def restore(
     database's own program.
     """
     if bool(target) != (what in ("time", "xid", "lsn")):
-        raise Failed(f"restore to {what} takes {'no' if target else 'a'} target")
-    stanza, path = database or stanza_of(data), config_for_site_folder(folder)
+        raise HostError(f"restore to {what} takes {'no' if target else 'a'} target")
+    stanza, path = database or stanza_of(data_dir), config_for_site_folder(folder)
     infos, reasons = query_repositories(stanza, [repository] if repository else repositories(path), path)
     if require_all and (unknown := reasons + unreadable_errors(infos)):
-        raise Failed("; ".join(unknown))
+        raise HostError("; ".join(unknown))
     reasons += [
         f"{location_of(number)}: {no_backup_reason([stanza_info])}"
         for number, stanza_info in infos.items()
@@ -96,7 +96,7 @@ def restore(
     }
     choose = partial(candidate_backups, what=what, target=target, timeline=timeline, histories=histories)
     if not (backups := choose(infos)):
-        raise Failed("; ".join(("no repository has a backup from before the recovery target", *reasons)))
+        raise HostError("; ".join(("no repository has a backup from before the recovery target", *reasons)))
     for reason in reasons:
         print(f"restoring without a repository that may have newer data: {reason}")
     # A repository that was unreachable while the database was recreated holds the WAL of the former database.
@@ -111,11 +111,11 @@ def restore(
     # Recovery to the end of the WAL is pgBackRest's default, and needs no target action.
     recovery = [] if what == "latest" else [f"--type={what}", "--target-action=promote"]
     recovery += [f"--target={target}"] if target else []
-    recovery.append(f"--recovery-option=restore_command={restore_command(data, stanza, usable, path)}")
+    recovery.append(f"--recovery-option=restore_command={restore_command(data_dir, stanza, usable, path)}")
     choices = list(backups.items()) if repository else order_clean_first(stanza, usable, choose, path)
-    backup = restore_first(data, stanza, choices, recovery, timeline, path)
+    backup = restore_first(data_dir, stanza, choices, recovery, timeline, path)
     end = {"segment": segment, "backup_s": restorable_from(backup), "lineage": lineage}
-    records.write(Path(data, ARCHIVE_END), end)
+    records.write(Path(data_dir, ARCHIVE_END), end)
 
 
 def order_clean_first(
@@ -136,14 +136,14 @@ def order_clean_first(
     if fault := faults[number].get(first["label"]):
         print(f"backup {first['label']} on {location_of(number)} {fault}: it is used only if no clean one will do")
         archived = {name for number in infos for name in segments(path, stanza, number)}
-        missing = gaps(name for name in archived if name <= first["archive"]["start"])
+        missing = find_gaps(name for name in archived if name <= first["archive"]["start"])
         unbroken_from = max((after for _, after in missing), default="")
         clean = [(number, backup) for number, backup in clean if backup["archive"]["start"] >= unbroken_from]
     return [*clean, *(choice for choice in newest if choice not in clean)]
 
 
 def restore_first(
-    data: str,
+    data_dir: str,
     stanza: str,
     backups: Iterable[tuple[int, Info]],
     recovery: Sequence[str],
@@ -154,7 +154,7 @@ def restore_first(
     reasons = []
     for number, backup in backups:
         arguments: tuple[str, ...] = (
-            f"--pg1-path={data}",
+            f"--pg1-path={data_dir}",
             "--delta",
             f"--repo={number}",
             f"--set={backup['label']}",
@@ -167,16 +167,16 @@ def restore_first(
         description = f"backup {backup['label']} on {location_of(number)}"
         try:
             pgbackrest(path, stanza, *arguments, "restore", timeout_s=DATA_STALL)
-        except Failed as error:
+        except HostError as error:
             reasons.append(f"{error} ({description})")
         else:
             print("\n".join((*reasons, f"restored {description}")))
             return backup
-    raise Failed("; ".join(reasons))
+    raise HostError("; ".join(reasons))
 
 
 def candidate_backups(
-    infos: Mapping[int, Info], what: str, target: str, timeline: int | None, histories: Mapping[int, History]
+    infos: Mapping[int, Info], what: str, target: str, timeline: int | None, histories: Mapping[int, TimelineHistory]
 ) -> dict[int, Info]:
     """Return each repository's last backup before a target, newest first, because the newest needs the least WAL.
 
@@ -186,11 +186,11 @@ def candidate_backups(
     def can_reach_target(backup: Info, stanza_info: Info) -> bool:
         # A repository may have missed a timeline that another one of the same database has.
         known_histories = (
-            histories.get(number, History())
+            histories.get(number, TimelineHistory())
             for number, other in infos.items()
             if system_id_of(other) == system_id_of(stanza_info)
         )
-        history = max(known_histories, key=lambda entry: (entry.timeline, -entry.until), default=History())
+        history = max(known_histories, key=lambda entry: (entry.timeline, -entry.until), default=TimelineHistory())
         return precedes_target(backup, what, target, timeline) and not history.has_abandoned(backup)
 
     last_backups = []
@@ -233,18 +233,18 @@ def archive_of(stanza_info: Info) -> Info | None:
     )
 
 
-def history_of(stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path) -> History:
+def history_of(stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path) -> TimelineHistory:
     """Return a repository's history of a timeline (None: its latest), or an empty history if none can be read."""
     if stanza_info["db"] and (archive := archive_of(stanza_info)):
         archive_folder = f"archive/{stanza}/{archive['id']}"
         # Without the history a wrong backup may be tried, which pgBackRest then refuses.
-        with suppress(Failed):
+        with suppress(HostError):
             write_times = list_folders(path, stanza, number, [archive_folder])
             name = f"{timeline:08X}.history" if timeline else max(filter(HISTORY.fullmatch, write_times), default="")
             if name in write_times:
                 text = pgbackrest(path, stanza, f"--repo={number}", "repo-get", f"{archive_folder}/{name}")
-                return History(int(name[:8], 16), text, inf if timeline else write_times[name])
-    return History()
+                return TimelineHistory(int(name[:8], 16), text, inf if timeline else write_times[name])
+    return TimelineHistory()
 
 
 def newest_segment(stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path = DATABASES) -> str:
@@ -266,14 +266,16 @@ def newest_segment(stanza: str, number: int, stanza_info: Info, timeline: int | 
     return ""
 
 
-def restore_command(data: str, stanza: str, numbers: Iterable[int], path: Path = DATABASES) -> str:
+def restore_command(data_dir: str, stanza: str, numbers: Iterable[int], path: Path = DATABASES) -> str:
     """Return a `restore_command` that fetches a WAL file from the first repository that has it.
 
     pgBackRest's own command queries all repositories, and waits half a minute per file for an unreachable one. This
     one exits with 1 if the file does not exist. Other errors are retried, and then abort the recovery with a status
     above 125, because the server would take a lower one for the end of the WAL.
     """
-    archive_get = f'{PGBACKREST} --config={path} --pg1-path={data} --stanza={stanza} --repo=$repo archive-get %f "%p"'
+    archive_get = (
+        f'{PGBACKREST} --config={path} --pg1-path={data_dir} --stanza={stanza} --repo=$repo archive-get %f "%p"'
+    )
     try_all = f"for repo in {' '.join(map(str, numbers))}; do {archive_get} && exit; [ $? = 1 ] || failed=yes; done"
     return f'for pause in 2 8 20 0; do failed=; {try_all}; [ "$failed" ] || exit 1; sleep $pause; done; exit 200'
 
@@ -286,7 +288,7 @@ def query_repositories(
     def query(number: int) -> Info | str:
         try:
             return info(path, stanza, number)[0]
-        except Failed as error:
+        except HostError as error:
             return f"{location_of(number)}: {error}"
 
     with ThreadPoolExecutor(len(numbers)) as pool:
@@ -295,21 +297,23 @@ def query_repositories(
     return infos, [answer for answer in answers.values() if isinstance(answer, str)]
 
 
-def is_backed_up(data: str, other_folder: str = "", *, require_all: bool = False) -> bool:
-    """Return whether any repository has a backup of the database whose data directory is ``data``.
+def is_backed_up(data_dir: str, other_folder: str = "", *, require_all: bool = False) -> bool:
+    """Return whether any repository has a backup of the database whose data directory is ``data_dir``.
 
     Raises Failed if some repositories did not answer, and either no other has a backup or ``require_all`` is set:
     they may have the newest. Raises OutdatedError if the other site may have a newer backup in ``other_folder``.
     """
-    infos, reasons = repositories_with_backups(stanza_of(data), DATABASES)
+    infos, reasons = repositories_with_backups(stanza_of(data_dir), DATABASES)
     is_unknown = reasons and (require_all or not infos)
     if other_folder:
-        other_infos, other_reasons = repositories_with_backups(stanza_of(data), config_for_site_folder(other_folder))
+        other_infos, other_reasons = repositories_with_backups(
+            stanza_of(data_dir), config_for_site_folder(other_folder)
+        )
         refuse_outdated(
             last_backup_s(infos), last_backup_s(other_infos), other_folder, () if is_unknown else other_reasons
         )
     if is_unknown:
-        raise Failed("; ".join(reasons))
+        raise HostError("; ".join(reasons))
     return bool(infos)
 
 
@@ -331,22 +335,22 @@ def unreadable_errors(infos: Mapping[int, Info]) -> list[str]:
     ]
 
 
-def archive_end(data: str) -> dict[str, object]:
+def archive_end(data_dir: str) -> dict[str, object]:
     """Return the newest segment in the reachable repositories, their restore_command, and the others' errors."""
-    stanza = stanza_of(data)
+    stanza = stanza_of(data_dir)
     infos, reasons = repositories_with_backups(stanza, DATABASES)
     segment = max(
         (newest_segment(stanza, number, stanza_info, None) for number, stanza_info in infos.items()), default=""
     )
-    return {"segment": segment, "restore_command": restore_command(data, stanza, infos), "silent": reasons}
+    return {"segment": segment, "restore_command": restore_command(data_dir, stanza, infos), "silent": reasons}
 
 
-def timelines_in(data: str, folder: str) -> list[int]:
+def timelines_in(data_dir: str, folder: str) -> list[int]:
     """Return the timelines that have WAL in another site's folder. Raises Failed if no storage can be read."""
-    stanza, path = stanza_of(data), config_for_site_folder(folder)
+    stanza, path = stanza_of(data_dir), config_for_site_folder(folder)
     infos, reasons = repositories_with_backups(stanza, path)
     if reasons and not infos:
-        raise Failed("; ".join(reasons))
+        raise HostError("; ".join(reasons))
     archive_folders = {
         number: f"archive/{stanza}/{archive['id']}"
         for number, stanza_info in infos.items()
@@ -367,16 +371,16 @@ def last_backup_s(infos: Mapping[int, Info]) -> float:
 
 def location_of(number: int) -> str:
     """Return a repository's host or bucket, for messages."""
-    options = settings(DATABASES)["global"]
+    options = read_config(DATABASES)["global"]
     locations = (options.get(f"repo{number}-{name}") for name in ("host", "s3-bucket", "sftp-host"))
     return next((location for location in locations if location), "this host")
 
 
-def stanza_of(data: str) -> str:
-    """Return the stanza whose data directory is ``data``, or else the only stanza. Raises Failed."""
-    config = settings(DATABASES)
+def stanza_of(data_dir: str) -> str:
+    """Return the stanza whose data directory is ``data_dir``, or else the only stanza. Raises Failed."""
+    config = read_config(DATABASES)
     names = stanzas(DATABASES)
-    matching = [name for name in names if config[name]["pg1-path"] == data.rstrip("/")]
+    matching = [name for name in names if config[name]["pg1-path"] == data_dir.rstrip("/")]
     if not matching and len(names) != 1:
-        raise Failed(f"{data} belongs to no database that is backed up")
+        raise HostError(f"{data_dir} belongs to no database that is backed up")
     return (*matching, *names)[0]

@@ -10,7 +10,7 @@ from io import BytesIO
 from typing import IO
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 # Types of packets, and status codes (draft-ietf-secsh-filexfer-02).
 INIT, CLOSE, OPENDIR, READDIR, STATUS = 1, 4, 11, 12, 101
@@ -39,27 +39,27 @@ def list_folders(options: Mapping[str, str], folders: Sequence[str], timeout_s: 
     known_hosts = f"UserKnownHostsFile={options['sftp-known-host']}"
     login = ("-p", options["sftp-host-port"], "-l", options["sftp-host-user"], "-i", options["sftp-private-key-file"])
     argv = ("ssh", "-F/dev/null", *(f"-o{option}" for option in (*SSH_OPTIONS, known_hosts)), *login)
-    with commands.started((*argv, "-s", "--", options["sftp-host"], "sftp"), timeout_s, stdin=commands.PIPE) as ssh:
+    with commands.spawn((*argv, "-s", "--", options["sftp-host"], "sftp"), timeout_s, stdin=commands.PIPE) as ssh:
         assert ssh.stdin
         assert ssh.stdout
         assert ssh.stderr
-        session = Session(ssh.stdin, ssh.stdout)
+        session = SftpSession(ssh.stdin, ssh.stdout)
         try:
-            session.ask(INIT, number=VERSION)
-            return dict(entry for folder in folders for entry in session.entries(f"{options['path']}/{folder}"))
+            session.request(INIT, number=VERSION)
+            return dict(entry for folder in folders for entry in session.list_entries(f"{options['path']}/{folder}"))
         except (OSError, struct.error) as error:
             ssh.terminate()
             error_line = ssh.stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
-            raise Failed(error_line or f"{options['sftp-host']} does not answer SFTP requests") from error
+            raise HostError(error_line or f"{options['sftp-host']} does not answer SFTP requests") from error
 
 
-class Session:
+class SftpSession:
     """An SFTP session with one request at a time. Raises OSError or struct.error when the connection is lost."""
 
     def __init__(self, requests: IO[bytes], answers: IO[bytes]) -> None:
         self._requests, self._answers = requests, answers
 
-    def ask(self, kind: int, argument: bytes | None = None, number: int = 0) -> BytesIO | None:
+    def request(self, kind: int, argument: bytes | None = None, number: int = 0) -> BytesIO | None:
         """Send a request; return the reply's body, or None for OK, EOF or no such file. Raises Failed if refused."""
         packet = struct.pack(">BI", kind, number) + (b"" if argument is None else _frame(argument))
         self._requests.write(_frame(packet))
@@ -68,18 +68,18 @@ class Session:
         if struct.unpack(">BI", answer.read(5))[0] != STATUS:
             return answer
         if _read_uint32(answer) not in (OK, END_OF_FILE, NO_SUCH_FILE):
-            raise Failed(
+            raise HostError(
                 f"the SFTP server refuses to list the archive: {_read_string(answer).decode(errors='replace')}"
             )
         return None
 
-    def entries(self, folder: str) -> Iterator[tuple[str, float]]:
+    def list_entries(self, folder: str) -> Iterator[tuple[str, float]]:
         """Yield the name and modification time of each entry in a folder."""
-        if opened := self.ask(OPENDIR, folder.encode()):
+        if opened := self.request(OPENDIR, folder.encode()):
             handle = _read_string(opened)
-            while answer := self.ask(READDIR, handle):
+            while answer := self.request(READDIR, handle):
                 yield from (_read_entry(answer) for _ in range(_read_uint32(answer)))
-            self.ask(CLOSE, handle)
+            self.request(CLOSE, handle)
 
 
 def _read_entry(answer: IO[bytes]) -> tuple[str, float]:

@@ -11,9 +11,9 @@ from io import StringIO
 from pathlib import Path
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
-from .engine import CONNECT_TIMEOUT_S, OWN, PGBACKREST, QUERY_TIMEOUT_S, checked_stdout, settings
+from .engine import CONNECT_TIMEOUT_S, OWN, PGBACKREST, QUERY_TIMEOUT_S, checked_stdout, read_config
 
 # A member's options without their prefix ``pgN-``. The member on this host has no "host".
 Source = Mapping[str, str]
@@ -25,7 +25,7 @@ PAGE_ERROR = re.compile(
 def reachable_sources(stanza: str) -> list[Source]:
     """Return the members of a database, except those whose host is off: pgBackRest would wait minutes for each."""
     sources = dict[str, dict[str, str]]()
-    for name, value in settings(OWN)[stanza].items():
+    for name, value in read_config(OWN)[stanza].items():
         prefix, _, option = name.partition("-")
         sources.setdefault(prefix, {})[option] = value
     return [source for source in sources.values() if _is_reachable(source)]
@@ -42,7 +42,7 @@ def _is_reachable(source: Source) -> bool:
 
 def write_settings(path: Path, stanza: str, sources: Sequence[Source]) -> None:
     """Write this host's settings with only these members. pgBackRest reads from the first replica among them."""
-    config, text = settings(OWN), StringIO()
+    config, text = read_config(OWN), StringIO()
     numbered = enumerate(sources, start=1)
     config[stanza] = {
         f"pg{number}-{option}": value for number, source in numbered for option, value in source.items()
@@ -55,7 +55,7 @@ def is_known_uncorrupted(stanza: str, source: Source) -> bool:
     """Return whether a member has no corruption marker; False if that cannot be checked."""
     try:
         return _marker_name(source) not in _run_beside_data(stanza, source, "repo-ls").splitlines()
-    except Failed:
+    except HostError:
         return False
 
 
@@ -70,7 +70,7 @@ def mark_corrupt_sources(stanza: str, sources: Sequence[Source], backup_output: 
             finding = f"damaged pages on host {source.get('host', socket.gethostname())} in {', '.join(paths[:3])}"
             try:
                 _run_beside_data(stanza, source, "repo-put", _marker_name(source), feed=f"a backup found {finding}\n")
-            except Failed as error:
+            except HostError as error:
                 finding += f" (that member could not be marked as corrupt: {error})"
             findings.append(finding)
     return " and ".join(findings)

@@ -11,11 +11,11 @@ from itertools import pairwise
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 
 from . import sftp
-from .engine import CONFIG_FOLDER, DATABASES, QUERY_TIMEOUT_S, SPOOL, leads, pgbackrest, settings
+from .engine import CONFIG_FOLDER, DATABASES, QUERY_TIMEOUT_S, SPOOL, leads, pgbackrest, read_config
 
 SEGMENT, LAST_SEGMENT = re.compile("[0-9A-F]{24}"), "F" * 24
 # An archive is laid out as ARCHIVE_ID/WAL_FOLDER/STORED. Beside the segments lie labels of backups, partial segments,
@@ -28,9 +28,9 @@ MISSED_FOLDER = SPOOL / "missed"
 REFILL_INTERVAL_S = 10
 
 
-def limit_archive(repository: Path, *, is_open: bool) -> None:
+def set_archive_writable(repository: Path, *, is_writable: bool) -> None:
     """Make the WAL archives of a local repository writable or read-only. pgBackRest has no option for that."""
-    mode = 0o750 if is_open else 0o550
+    mode = 0o750 if is_writable else 0o550
     # Backups may expire meanwhile. The outer folder is changed last, so its mode shows that all are done.
     with suppress(FileNotFoundError):
         for archive in repository.glob("archive/*/[0-9]*-*"):
@@ -46,7 +46,7 @@ def refill_repositories() -> None:
         for marker in sorted(MISSED_FOLDER.iterdir()):
             try:
                 archive_again(marker, marker.stem, int(marker.suffix[1:]))
-            except Failed as error:
+            except HostError as error:
                 print(f"{marker.name}: {error}", flush=True)
         if not any(MISSED_FOLDER.iterdir()):
             return
@@ -58,7 +58,7 @@ def archive_again(marker: Path, stanza: str, number: int) -> None:
         # Only the leader archives.
         marker.unlink()
         return
-    wal_folder = Path(settings(DATABASES)[stanza]["pg1-path"], "pg_wal").resolve()
+    wal_folder = Path(read_config(DATABASES)[stanza]["pg1-path"], "pg_wal").resolve()
     # Try one segment first: a repository that answers may still have a full disk.
     if pending := find_missing_wal(wal_folder, stanza, number) or sorted(wal_folder.glob("archive_status/*.ready")):
         path = CONFIG_FOLDER / f"push-{number}.conf"
@@ -131,7 +131,7 @@ def list_folders(path: Path, stanza: str, number: int, folders: Sequence[str]) -
         answer = json.loads(pgbackrest(path, stanza, f"--repo={number}", "--output=json", "repo-ls", folder))
         return {name: float(entry.get("time", 0)) for name, entry in answer.items()}
 
-    options, prefix = settings(path)["global"], f"repo{number}-"
+    options, prefix = read_config(path)["global"], f"repo{number}-"
     if folders and options.get(f"{prefix}type") == "sftp":
         repository_options = {
             name.removeprefix(prefix): value for name, value in options.items() if name.startswith(prefix)
@@ -146,7 +146,7 @@ def archive_sort_key(folder: str) -> tuple[int, ...]:
     return tuple(int(part) for part in folder.split("-") if part.isdigit())
 
 
-def gaps(names: Iterable[str]) -> list[tuple[str, str]]:
+def find_gaps(names: Iterable[str]) -> list[tuple[str, str]]:
     """Return the gaps in a set of segments, each as the last segment before it and the first after it."""
     return [(earlier, later) for earlier, later in pairwise(sorted(names)) if not are_contiguous(earlier, later)]
 

@@ -15,9 +15,9 @@ from typing import Any
 
 from holdfast.host import certificates, commands, files
 from holdfast.host.certificates import BACKDATE, LIFETIME, RENEW_BEFORE
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.ledger import APPLY_LOCK, Ledger, read_ledger, text_digest, write_ledger
-from holdfast.host.locks import Busy, locked
+from holdfast.host.locks import LockBusyError, hold_lock
 
 # Why the last renewal failed, for `status`.
 FAILURE = certificates.FOLDER / "failure"
@@ -48,7 +48,7 @@ Part = dict[str, Any]
 
 def openssl(*arguments: str | Path) -> None:
     """Run openssl. Raises Failed."""
-    commands.run(("openssl", *arguments), TIMEOUT_S)._replace(program=f"openssl {arguments[0]}").checked()
+    commands.run(("openssl", *arguments), TIMEOUT_S)._replace(program=f"openssl {arguments[0]}").stdout_or_raise()
 
 
 def write_file(path: Path, text: str, owner: str = "root", group: str = "root", mode: int = 0o600) -> None:
@@ -76,14 +76,16 @@ def renew(certificate: Path) -> None:
         signer = ("-config", settings, "-cert", issuer, "-keyfile", issuer, "-notext", "-batch")
         openssl("ca", *signer, *validity, "-in", request, "-out", renewed)
         openssl("verify", "-CAfile", AUTHORITIES, "-untrusted", issuer, renewed)
-        write_file(certificate, key.read_text() + renewed.read_text() + certificates.pem_blocks(issuer, keys=False))
+        write_file(
+            certificate, key.read_text() + renewed.read_text() + certificates.read_pem_blocks(issuer, keys=False)
+        )
 
 
 def render_content(part: Part) -> str:
     """Return a file's content with the current certificates filled in. Raises Failed."""
     text = str(part["content"])
     for name in part["certificates"]:
-        text = text.replace(f"@@{name}@@", certificates.value_of(name))
+        text = text.replace(f"@@{name}@@", certificates.read_mark_value(name))
     return text
 
 
@@ -105,7 +107,7 @@ def is_outdated(part: Part, recorded_digest: str) -> bool:
     return (actual_digest == recorded_digest) != (actual_digest == text_digest(render_content(part)))
 
 
-def owed(ledger: Ledger) -> list[str]:
+def pending_reloads(ledger: Ledger) -> list[str]:
     """Return the units that still have to reload a certificate."""
     units = sorted({part["unit"] for part in certificate_files(ledger)})
     return [unit for unit in units if ledger["owed"].get(unit) == "reload"]
@@ -124,10 +126,10 @@ def update_file(ledger: Ledger, part: Part) -> None:
 def reload(ledger: Ledger, unit: str) -> None:
     """Reload a unit if it is active; otherwise, as during boot, it reads its files at startup. Raises Failed."""
     state = commands.systemctl("show", "--property=ActiveState", "--value", "--", unit, timeout_s=TIMEOUT_S)
-    if state.checked().strip() in ("active", "reloading"):
+    if state.stdout_or_raise().strip() in ("active", "reloading"):
         result = commands.systemctl("reload-or-restart", "--", unit, timeout_s=TIMEOUT_S)
         if not result.ok:
-            raise Failed(f"cannot reload {unit}: {result.failure}")
+            raise HostError(f"cannot reload {unit}: {result.failure}")
     ledger["owed"].pop(unit)
     write_ledger(ledger)
 
@@ -139,15 +141,15 @@ def renew_all(due: list[Path]) -> list[str]:
     def attempt(action: Callable[..., None], *arguments: object) -> None:
         try:
             action(*arguments)
-        except (Failed, OSError, LookupError) as error:
-            problems.append(str(error) if isinstance(error, Failed) else f"{type(error).__name__}: {error}")
+        except (HostError, OSError, LookupError) as error:
+            problems.append(str(error) if isinstance(error, HostError) else f"{type(error).__name__}: {error}")
 
     for certificate in due:
         attempt(renew, certificate)
         ledger["files"][str(certificate)]["sha256"] = text_digest(certificate.read_text())
     for part in outdated_files(ledger):
         attempt(update_file, ledger, part)
-    for unit in owed(ledger):
+    for unit in pending_reloads(ledger):
         attempt(reload, ledger, unit)
     write_ledger(ledger)
     return problems
@@ -161,11 +163,11 @@ def main() -> int:
     due = [certificate for certificate in host_certificates if expires_soon(certificate)]
     ledger = read_ledger()
     problems: list[str] = []
-    if due or outdated_files(ledger) or owed(ledger):
+    if due or outdated_files(ledger) or pending_reloads(ledger):
         try:
-            with locked(APPLY_LOCK, timeout_s=0):
+            with hold_lock(APPLY_LOCK, timeout_s=0):
                 problems = renew_all(due)
-        except Busy:
+        except LockBusyError:
             print("an apply is running here; it renews the certificates that are due")
             return 0
     if problems:

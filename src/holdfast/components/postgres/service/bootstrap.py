@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from holdfast.host import commands, files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import OutdatedError
 from holdfast.host.waiting import FOREVER, polls
 
-from .facts import Facts, read_facts
+from .facts import MemberFacts, read_facts
 from .recovery import Recovery
 from .sessions import run
 
@@ -30,22 +30,22 @@ def main(path: str, *options: str) -> None:
         try:
             bootstrap(facts, options)
             return
-        except (Failed, OSError) as error:
+        except (HostError, OSError) as error:
             print(error, flush=True)
             write_progress(facts, waits_for_backups=str(error))
 
 
-def empty_marker(facts: Facts) -> Path:
+def empty_marker(facts: MemberFacts) -> Path:
     """Return the file by which an operator declares that there never was a backup, if a repository is lost."""
     return Path(f"{facts.data}.empty")
 
 
-def partial_marker(facts: Facts) -> Path:
+def partial_marker(facts: MemberFacts) -> Path:
     """Return the file by which an operator accepts the backups of the repositories that answer."""
     return Path(f"{facts.data}.skip-unreachable")
 
 
-def bootstrap(facts: Facts, options: Sequence[str]) -> None:
+def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
     """Restore the data directory, or create it. Raises Failed."""
     require_all = () if partial_marker(facts).exists() else ("--require-all",)
     has_backup = not empty_marker(facts).exists() and is_backed_up(facts, *require_all)
@@ -63,7 +63,9 @@ def bootstrap(facts: Facts, options: Sequence[str]) -> None:
         print(reached)
         write_progress(facts, restored_to=reached.rpartition("at log time ")[2])
     else:
-        run(f"{facts.programs}/initdb", "-D", data, "--username=postgres", *options, timeout_s=TIMEOUT_S).checked()
+        run(
+            f"{facts.programs}/initdb", "-D", data, "--username=postgres", *options, timeout_s=TIMEOUT_S
+        ).stdout_or_raise()
         Path(facts.bootstrap_note).unlink(missing_ok=True)
         files.remove(empty_marker(facts))
     # If the marker reappeared after a power cut, the data would be removed with everything committed since.
@@ -72,7 +74,7 @@ def bootstrap(facts: Facts, options: Sequence[str]) -> None:
     files.remove(partial_marker(facts))
 
 
-def is_backed_up(facts: Facts, *options: str) -> bool:
+def is_backed_up(facts: MemberFacts, *options: str) -> bool:
     """Return whether there is a backup. Raises Failed while that is unknown."""
     result = commands.run((facts.archive, "has-backup", facts.data, *options), TIMEOUT_S)
     if not result.ok:
@@ -83,13 +85,13 @@ def is_backed_up(facts: Facts, *options: str) -> bool:
             f"to use the other repositories, which may be older, run this on {facts.name}: "
             f"touch {partial_marker(facts)}; if it never had any backups: touch {empty_marker(facts)}"
         )
-        raise Failed(f"cannot determine whether there are backups: {reason}; {remedy}")
+        raise HostError(f"cannot determine whether there are backups: {reason}; {remedy}")
     return result.stdout.strip() == "yes"
 
 
-def write_progress(facts: Facts, **progress: str) -> None:
+def write_progress(facts: MemberFacts, **progress: str) -> None:
     """Record the bootstrap's progress for the probe. The file lasts until Patroni stops."""
-    files.replace(Path(facts.bootstrap_note), records.text(progress) + "\n")
+    files.replace(Path(facts.bootstrap_note), records.to_json(progress) + "\n")
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from .dynamic_config import read_config_files
-from .facts import Facts, read_facts
+from .facts import MemberFacts, read_facts
 from .postmaster import extract_fatal_errors
 from .sessions import run
 
@@ -37,7 +37,7 @@ def isolation_options(folder: Path) -> str:
     return f"{ISOLATED} {NO_HUGE_PAGES} -k {folder} {LITTLE_MEMORY if no_overcommit else ''}"
 
 
-def try_parameters(facts: Facts, folder: Path, settings: Mapping[str, str]) -> str:
+def try_parameters(facts: MemberFacts, folder: Path, settings: Mapping[str, str]) -> str:
     """Return why a server does not start or accept a session with these parameters; "" if it does both."""
     data, log, programs = folder / "data", folder / "log", facts.programs
     # As for real members: some parameters must fit the size of a WAL segment.

@@ -5,11 +5,11 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from holdfast.host import records
-from holdfast.host.dcs import Gateway, decoded, encoded
-from holdfast.host.peers import credentials
+from holdfast.host.dcs import DcsGateway, decode_base64, encode_base64
+from holdfast.host.peers import client_tls_context
 
-from .facts import Facts
-from .restore_note import RestoreNote
+from .facts import MemberFacts
+from .restore_note import RestoreRecord
 
 REQUEST_TIMEOUT_S = 2.0
 CONFIG, LEADER, INITIALIZE = "config", "leader", "initialize"
@@ -20,22 +20,23 @@ RESTORE, RESTORES = "restore", "restores"
 class Dcs:
     """A client for one database's keys. It tries the dcs members in the order of ``facts.dcs``, the nearest first."""
 
-    def __init__(self, facts: Facts) -> None:
-        self.facts, self.context = facts, credentials(f"{facts.tls}/dcs")
+    def __init__(self, facts: MemberFacts) -> None:
+        self.facts, self.context = facts, client_tls_context(f"{facts.tls}/dcs")
         # Shared by all requests, so that a member that did not answer is tried last from then on.
-        self._members = Gateway(facts.dcs, facts.gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S)
+        self._members = DcsGateway(facts.dcs, facts.gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S)
 
-    def texts(self, *names: str) -> dict[str, str]:
+    def read_keys(self, *names: str) -> dict[str, str]:
         """Return the values of the named keys that exist, all from one revision. Raises DcsError."""
         result = self._txn([{"request_range": {"key": self._key(name)}} for name in names])
         ranges = [response["response_range"].get("kvs", []) for response in result["responses"]]
-        return {name: decoded(kvs[0].get("value", "")) for name, kvs in zip(names, ranges, strict=True) if kvs}
+        return {name: decode_base64(kvs[0].get("value", "")) for name, kvs in zip(names, ranges, strict=True) if kvs}
 
     def change(self, put: Mapping[str, str], delete: Iterable[str] = ()) -> None:
         """Write and delete keys in one transaction. Raises DcsError."""
         deletes = [{"request_delete_range": {"key": self._key(name)}} for name in delete]
         puts = [
-            {"request_put": {"key": self._key(name), "value": encoded(text)}} for name, text in sorted(put.items())
+            {"request_put": {"key": self._key(name), "value": encode_base64(text)}}
+            for name, text in sorted(put.items())
         ]
         self._txn([*deletes, *puts])
 
@@ -43,25 +44,27 @@ class Dcs:
         """Compare and swap a key; return whether it held ``before`` ("" means absent). Raises DcsError."""
         key = self._key(name)
         comparison = (
-            {"target": "VALUE", "value": encoded(before)} if before else {"target": "CREATE", "create_revision": "0"}
+            {"target": "VALUE", "value": encode_base64(before)}
+            if before
+            else {"target": "CREATE", "create_revision": "0"}
         )
-        put = {"request_put": {"key": key, "value": encoded(after)}}
+        put = {"request_put": {"key": key, "value": encode_base64(after)}}
         return bool(self._txn([put], compare=[{"key": key, "result": "EQUAL", **comparison}]).get("succeeded"))
 
     def remove_if(self, name: str, value: str) -> None:
         """Delete a key if it still holds ``value``. Raises DcsError."""
         key = self._key(name)
-        comparison = {"key": key, "result": "EQUAL", "target": "VALUE", "value": encoded(value)}
+        comparison = {"key": key, "result": "EQUAL", "target": "VALUE", "value": encode_base64(value)}
         self._txn([{"request_delete_range": {"key": key}}], compare=[comparison])
 
-    def pending_restore(self) -> RestoreNote | None:
+    def pending_restore(self) -> RestoreRecord | None:
         """Return the restore in progress, if there is one. Raises DcsError, Malformed."""
-        text = self.texts(RESTORE).get(RESTORE)
-        return records.parse(RestoreNote, text) if text else None
+        text = self.read_keys(RESTORE).get(RESTORE)
+        return records.parse(RestoreRecord, text) if text else None
 
-    def past_restores(self) -> list[RestoreNote]:
+    def past_restores(self) -> list[RestoreRecord]:
         """Return the restores whose data the cluster has accepted, the oldest first. Raises DcsError, Malformed."""
-        return records.parse(list[RestoreNote], self.texts(RESTORES).get(RESTORES, "[]"))
+        return records.parse(list[RestoreRecord], self.read_keys(RESTORES).get(RESTORES, "[]"))
 
     def leader(self) -> str:
         """Return the leader; "" while there is none, or while it is still being promoted. Raises DcsError.
@@ -69,12 +72,12 @@ class Dcs:
         A replica that starts before the promotion has ended is not rewound. It may wait forever for WAL of an
         abandoned timeline.
         """
-        name = self.texts(LEADER).get(LEADER, "")
-        member_status = json.loads(self.texts(f"members/{name}").get(f"members/{name}", "{}")) if name else {}
+        name = self.read_keys(LEADER).get(LEADER, "")
+        member_status = json.loads(self.read_keys(f"members/{name}").get(f"members/{name}", "{}")) if name else {}
         return name if (member_status.get("role"), member_status.get("state")) == ("primary", "running") else ""
 
     def _key(self, name: str) -> str:
-        return encoded(self.facts.prefix + name)
+        return encode_base64(self.facts.prefix + name)
 
     def _txn(self, requests: list[dict[str, Any]], **extra_fields: object) -> dict[str, Any]:
         return self._members.post("/kv/txn", {"success": requests, **extra_fields})

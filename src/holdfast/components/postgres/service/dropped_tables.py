@@ -22,25 +22,25 @@ ROW = re.compile(r"desc: (DELETE|INSERT)\b.*? off: (\d+),.* rel (\d+)/(\d+)/(\d+
 DROPPED = re.compile(r"; dropped stats: ([\d/ ]+)")
 LOCKED = re.compile(r"xid \d+ db (\d+) rel (\d+)")
 # The OIDs of three catalogues. Their file numbers may differ; pg_filenode.map has the mapping.
-DATABASES, TABLES, TYPES = 1262, 1259, 1247
+PG_DATABASE_OID, PG_CLASS_OID, PG_TYPE_OID = 1262, 1259, 1247
 # Page layout: the page size, the offsets of pd_lower and of the line pointers, and LP_NORMAL. Row layout: the offsets
 # of t_hoff and pg_class.relkind.
-PAGE, LOWER, ITEMS, NORMAL, HEADER, KIND = 8192, 12, 24, 1, 22, 115
+PAGE_BYTES, PD_LOWER_OFFSET, LINE_POINTERS_OFFSET, LP_NORMAL, T_HOFF_OFFSET, RELKIND_OFFSET = 8192, 12, 24, 1, 22, 115
 # The relkinds that hold data. An unrecoverable row (b"") may have been one of them.
 TABLE_KINDS = (b"r", b"m", b"p", b"")
 # The name of a database while a partial restore loads it. Dropping it is not a loss.
-LOADING = "holdfast_loading"
+LOADING_DATABASE = "holdfast_loading"
 # The name suffix of a database in which a dump was tested. Dropping it is not a loss either.
-TRIAL = "-trial"
+TRIAL_SUFFIX = "-trial"
 
 
 @dataclass(frozen=True)
 class Drop:
-    """A drop or truncation: ``what`` describes it, ``at`` is its UTC time, ``before`` the previous record's LSN."""
+    """A drop or truncation: ``description`` describes it, ``at`` is its UTC time, ``previous_lsn`` the previous record's LSN."""
 
-    what: str
+    description: str
     at: str
-    before: str
+    previous_lsn: str
 
 
 # Looks up table names on the running server, given the database's OID and the tables' OIDs.
@@ -94,7 +94,7 @@ def stream_output_lines(argv: tuple[str, ...]) -> Iterator[str]:
     """Yield a command's stdout lines. The exit code is ignored: pg_waldump always fails at the end of the WAL."""
     env = os.environ | {"TZ": "UTC", "LC_ALL": "C"}
     # The duration depends on the amount of WAL; the operator's side has a timeout.
-    with commands.started(argv, FOREVER, stderr=commands.DEVNULL, env=env) as process:
+    with commands.spawn(argv, FOREVER, stderr=commands.DEVNULL, env=env) as process:
         yield from (line.decode(errors="replace") for line in process.stdout or ())
 
 
@@ -105,7 +105,7 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
     records = [line for xid in xids for line in dump(f"--xid={xid}")]
     rows = [match.groups() for line in records if (match := ROW.search(line))]
     deleted, inserted = (
-        [Row(*map(int, location)) for row_action, *location in rows if row_action == action]
+        [RowLocation(*map(int, location)) for row_action, *location in rows if row_action == action]
         for action in ("DELETE", "INSERT")
     )
     oids = {int(oid) for stats in DROPPED.findall(commit[5]) for oid in re.findall(r"\d+", stats)}
@@ -113,19 +113,21 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
     def deleted_from(catalogue: int) -> list[bytes]:
         return read_deleted_rows([row for row in deleted if row.catalogue(data) == catalogue], oids, data, dump)
 
-    if dropped := [parse_row_name(columns) for columns in deleted_from(DATABASES)]:
-        is_temporary = dropped[0] == LOADING or dropped[0].endswith(TRIAL)
+    if dropped := [parse_row_name(columns) for columns in deleted_from(PG_DATABASE_OID)]:
+        is_temporary = dropped[0] == LOADING_DATABASE or dropped[0].endswith(TRIAL_SUFFIX)
         return "" if is_temporary else f"database {dropped[0] or '(its name is lost)'} was dropped"
     if "; rels:" not in commit[5]:
         # Views, and temporary tables.
         return ""
     # Every table has a row in pg_type; an index has none.
-    if any(row.catalogue(data) == TYPES for row in deleted):
+    if any(row.catalogue(data) == PG_TYPE_OID for row in deleted):
         tables = [
-            parse_row_name(columns) for columns in deleted_from(TABLES) if columns[KIND : KIND + 1] in TABLE_KINDS
+            parse_row_name(columns)
+            for columns in deleted_from(PG_CLASS_OID)
+            if columns[RELKIND_OFFSET : RELKIND_OFFSET + 1] in TABLE_KINDS
         ]
         # A table rewrite creates a copy (pg_temp_NUMBER) and then drops it.
-        copied = any(row.catalogue(data) == TYPES for row in inserted)
+        copied = any(row.catalogue(data) == PG_TYPE_OID for row in inserted)
         return describe_tables(
             [name for name in tables if not name.startswith("pg_") and (name or not copied)], "dropped"
         )
@@ -152,7 +154,7 @@ def describe_tables(names: list[str], action: str) -> str:
 
 
 @dataclass(frozen=True)
-class Row:
+class RowLocation:
     """The physical location of a catalogue row. ``database`` is 0 for the shared catalogues."""
 
     offset: int
@@ -178,22 +180,22 @@ class Row:
     def pages(self, data: Path, images: Path) -> Iterator[bytes]:
         """Yield the row's page from disk, then its full-page images from the folder ``images``, newest first."""
         with (self.folder(data) / str(self.file)).open("rb") as file:
-            file.seek(self.block * PAGE)
-            yield file.read(PAGE).ljust(PAGE, b"\0")
+            file.seek(self.block * PAGE_BYTES)
+            yield file.read(PAGE_BYTES).ljust(PAGE_BYTES, b"\0")
         for image in sorted(images.glob(f"*.{self.file}.{self.block}_main"), reverse=True):
             yield image.read_bytes()
 
     def columns_on(self, page: bytes) -> bytes:
         """Return the column data of the row at this offset in ``page``; b"" if there is none."""
-        pointer = ITEMS + 4 * (self.offset - 1)
-        if pointer >= struct.unpack_from("=H", page, LOWER)[0]:
+        pointer = LINE_POINTERS_OFFSET + 4 * (self.offset - 1)
+        if pointer >= struct.unpack_from("=H", page, PD_LOWER_OFFSET)[0]:
             return b""
         (item,) = struct.unpack_from("=I", page, pointer)
         start, flags, length = item & 0x7FFF, item >> 15 & 3, item >> 17
-        return page[start + page[start + HEADER] : start + length] if flags == NORMAL else b""
+        return page[start + page[start + T_HOFF_OFFSET] : start + length] if flags == LP_NORMAL else b""
 
 
-def read_deleted_rows(rows: list[Row], oids: set[int], data: Path, dump: WalDump) -> list[bytes]:
+def read_deleted_rows(rows: list[RowLocation], oids: set[int], data: Path, dump: WalDump) -> list[bytes]:
     """Return the column data of deleted rows of one catalogue; b"" for a row that cannot be recovered.
 
     Row locations are reused, so the right version is the one whose OID is among the dropped ``oids``.

@@ -14,15 +14,15 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import wait_until
 
-from .facts import Facts, read_facts
-from .patroni_api import Api, describe_error, is_running, is_up, list_members
+from .facts import MemberFacts, read_facts
+from .patroni_api import PatroniApi, describe_error, is_running, is_up, list_members
 from .postmaster import extract_fatal_errors
 
 # Keys that are not in the files: an operator's pause, and the previous configuration, which Patroni ignores.
-PAUSE, FORMER = "pause", "former"
+PAUSE_KEY, FORMER_KEY = "pause", "former"
 # Also not in the files: a standby site's upstream, which `site.py` sets. Without it Patroni would promote.
 STANDBY = "standby_cluster"
 # The total time for `configure`.
@@ -35,7 +35,7 @@ REPOSITORY_TIMEOUT_S = 60.0
 PROPAGATION_S = 3
 POLL_S = 0.25
 # The keys of the state file that `bootstrap.py` writes.
-WAITS, RESTORED = "waits_for_backups", "restored_to"
+WAITS_KEY, RESTORED_KEY = "waits_for_backups", "restored_to"
 Config = dict[str, Any]
 
 
@@ -62,7 +62,7 @@ def omit_keys(config: Config, *keys: str) -> Config:
     return {key: value for key, value in config.items() if key not in keys}
 
 
-def configure(facts: Facts, api: Api, *paths: str) -> None:
+def configure(facts: MemberFacts, api: PatroniApi, *paths: str) -> None:
     """Store the configuration in the dcs, and wait until this member runs with it.
 
     Storing needs only the dcs: a wrong configuration may keep every member from starting.
@@ -82,42 +82,44 @@ def configure(facts: Facts, api: Api, *paths: str) -> None:
         # On the first apply there is no configuration to change until the bootstrap has ended.
         wait("the dcs to accept the configuration", lambda: try_store_config(api, config))
         wait("PostgreSQL to run here, and the cluster to have a leader", lambda: is_up(api))
-    except Failed as error:
+    except HostError as error:
         sys.exit(f"{error}: {read_start_errors(facts, started_at)}")
-    if restored_to := read_bootstrap_state(facts, RESTORED):
+    if restored_to := read_bootstrap_state(facts, RESTORED_KEY):
         print(f"the database comes from its backups: it has all writes until {restored_to}, and none after that")
         Path(facts.bootstrap_note).unlink()
     # Patroni reports which parameters need a restart only after it has read the change.
     time.sleep(PROPAGATION_S)
 
 
-def defer_if_bootstrapping(facts: Facts, api: Api, started_at: float) -> bool:
+def defer_if_bootstrapping(facts: MemberFacts, api: PatroniApi, started_at: float) -> bool:
     """Exit with EX_TEMPFAIL while data is cloned or restored, which may take hours; otherwise return False."""
-    waited_s, wait_reason = time.time() - started_at, read_bootstrap_state(facts, WAITS)
+    waited_s, wait_reason = time.time() - started_at, read_bootstrap_state(facts, WAITS_KEY)
     if wait_reason and waited_s > REPOSITORY_TIMEOUT_S:
         sys.exit(f"the database has no data yet: {wait_reason}")
     if waited_s > DEFER_AFTER_S and not wait_reason:
         restoring = any(member["state"] == "running custom bootstrap script" for member in list_members(api))
-        if restoring or api.try_to_ask("/patroni").get("state") == "creating replica":
+        if restoring or api.try_get("/patroni").get("state") == "creating replica":
             print("this step continues when all data has arrived")
             sys.exit(os.EX_TEMPFAIL)
     return False
 
 
-def read_bootstrap_state(facts: Facts, key: str) -> str:
+def read_bootstrap_state(facts: MemberFacts, key: str) -> str:
     """Return a value from this member's bootstrap state file; "" if there is none."""
     return records.read_or(dict[str, str], Path(facts.bootstrap_note), {}).get(key, "")
 
 
-def try_store_config(api: Api, desired: Config) -> bool:
+def try_store_config(api: PatroniApi, desired: Config) -> bool:
     """Store the configuration; return False while Patroni's API is unreachable or the dcs fails (HTTP 5xx)."""
     try:
-        current = api.ask("/config")
-        if desired != omit_keys(current, PAUSE, STANDBY, FORMER):
+        current = api.request("/config")
+        if desired != omit_keys(current, PAUSE_KEY, STANDBY, FORMER_KEY):
             # Only a configuration that a server runs with is a safe rollback target.
             in_use = is_running(api) and has_no_pending_restart(api)
-            former = omit_keys(current, PAUSE, STANDBY, FORMER) if in_use else current.get(FORMER)
-            api.ask("/config", "PUT", add_runtime_keys(desired, current) | ({FORMER: former} if former else {}))
+            former = omit_keys(current, PAUSE_KEY, STANDBY, FORMER_KEY) if in_use else current.get(FORMER_KEY)
+            api.request(
+                "/config", "PUT", add_runtime_keys(desired, current) | ({FORMER_KEY: former} if former else {})
+            )
     except OSError as error:
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
             raise
@@ -127,20 +129,20 @@ def try_store_config(api: Api, desired: Config) -> bool:
 
 def add_runtime_keys(config: Config, current: Config) -> Config:
     """Return ``config`` plus the operator's pause and the standby site's upstream from ``current``, if set."""
-    return config | {key: current[key] for key in (PAUSE, STANDBY) if key in current}
+    return config | {key: current[key] for key in (PAUSE_KEY, STANDBY) if key in current}
 
 
-def has_no_pending_restart(api: Api) -> bool:
+def has_no_pending_restart(api: PatroniApi) -> bool:
     """Return whether no parameter change is waiting for a restart."""
-    return not api.ask("/patroni").get("pending_restart")
+    return not api.request("/patroni").get("pending_restart")
 
 
-def restart(facts: Facts, api: Api, path: str) -> None:
+def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
     """Restart PostgreSQL here. If it does not come up, roll the configuration back for all members."""
     started_at = time.time()
     try:
         restart_in_order(api)
-    except (Failed, OSError):
+    except (HostError, OSError):
         errors = read_start_errors(facts, started_at)
         if is_running(api) or not errors:
             # The start is only slow; the parameters are not the cause.
@@ -162,13 +164,13 @@ def list_changed_parameters(desired: Config, former: Config) -> list[str]:
     ]
 
 
-def restart_in_order(api: Api) -> None:
+def restart_in_order(api: PatroniApi) -> None:
     """Restart this member, and the leader before it if necessary. Raises Failed, OSError."""
     restart_member(api)
     if not has_no_pending_restart(api):
         # A replica cannot have less of a resource (max_connections, …) than its leader: when a value went down,
         # the leader has to restart first.
-        if STANDBY in api.ask("/config"):
+        if STANDBY in api.request("/config"):
             print("this step continues when the leader at the other site has restarted")
             sys.exit(os.EX_TEMPFAIL)
         leader = find_leader_api(api)
@@ -180,36 +182,36 @@ def restart_in_order(api: Api) -> None:
     wait_until("the new parameters to take effect", lambda: is_up(api) and has_no_pending_restart(api), 30)
 
 
-def restart_member(api: Api) -> None:
+def restart_member(api: PatroniApi) -> None:
     """Restart a member if a restart is pending, and wait until it runs. Raises Failed, OSError."""
     try:
-        api.ask("/restart", "POST", {"restart_pending": True}, timeout=90)
+        api.request("/restart", "POST", {"restart_pending": True}, timeout=90)
     except urllib.error.HTTPError as error:
         # A long recovery is not a failure.
         if "still starting" not in (text := describe_error(error)):
-            raise Failed(text) from None
+            raise HostError(text) from None
     wait_until(f"{api.url} to run again", lambda: is_up(api), 60)
 
 
-def find_leader_api(api: Api) -> Api | None:
+def find_leader_api(api: PatroniApi) -> PatroniApi | None:
     """Return the leader's API client; None if this member is the leader or there is no leader."""
-    for member in api.ask("/cluster")["members"]:
+    for member in api.request("/cluster")["members"]:
         url = member["api_url"].removesuffix("/patroni")
         if member["role"] == "leader" and url != api.url:
-            return Api(url, api.tls)
+            return PatroniApi(url, api.tls)
     return None
 
 
-def roll_back(api: Api) -> Config | None:
+def roll_back(api: PatroniApi) -> Config | None:
     """Restore the previous configuration for all members and return it; None if none was saved."""
-    current = api.ask("/config")
-    former: Config | None = current.get(FORMER)
+    current = api.request("/config")
+    former: Config | None = current.get(FORMER_KEY)
     if former:
-        api.ask("/config", "PUT", add_runtime_keys(former, current))
+        api.request("/config", "PUT", add_runtime_keys(former, current))
     return former
 
 
-def read_start_errors(facts: Facts, since: float) -> str:
+def read_start_errors(facts: MemberFacts, since: float) -> str:
     """Return the fatal errors that PostgreSQL has logged since a Unix time."""
     argv = ["journalctl", "--quiet", "--no-pager", "--output=cat", f"--unit={facts.unit}", f"--since=@{since:.0f}"]
     return extract_fatal_errors(commands.run(argv, 20).stdout)
@@ -218,7 +220,7 @@ def read_start_errors(facts: Facts, since: float) -> str:
 def main(facts_path: str, verb: str, *files: str) -> None:
     """Run a verb."""
     facts = read_facts(facts_path)
-    api = Api(facts.url, facts.tls)
+    api = PatroniApi(facts.url, facts.tls)
     if verb == "configure":
         configure(facts, api, *files)
     elif verb == "restart":
@@ -230,5 +232,5 @@ def main(facts_path: str, verb: str, *files: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (OSError, ValueError, KeyError, Failed) as error:
+    except (OSError, ValueError, KeyError, HostError) as error:
         sys.exit(describe_error(error))

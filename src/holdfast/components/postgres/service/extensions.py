@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed, TimedOut
-from holdfast.host.waiting import retried
+from holdfast.host.errors import HostError, TimedOutError
+from holdfast.host.waiting import retry_call
 
 from .clean_schema import in_clean_schema
-from .facts import Facts, read_facts
+from .facts import MemberFacts, read_facts
 from .pinned import SAFE_SESSION
-from .roles import SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S, name
+from .roles import SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S, quote_identifier
 from .sessions import CONNECTABLE, NO_TEMPLATE, SUPERUSER, psql
 
 CHANGE_TIMEOUT_S = 300.0
@@ -82,28 +82,28 @@ class ExtensionStatus:
 
 
 class Change(NamedTuple):
-    """SQL statements (``text``), the role that runs them, and their description (``what``)."""
+    """SQL statements (``sql``), the role that runs them, and their description (``description``)."""
 
-    what: str
+    description: str
     role: str
-    text: str
+    sql: str
 
 
-def query_as_superuser(facts: Facts, database: str, text: str, **values: str) -> str:
+def query_as_superuser(facts: MemberFacts, database: str, text: str, **values: str) -> str:
     """Run SQL as the superuser and return the output. Raises Failed."""
     # Not as -d, which would read a name with = in it as options.
     env = {"PGDATABASE": database, "PGOPTIONS": SAFE_SESSION}
     return psql(facts.programs, ("-p", str(facts.port), "-U", SUPERUSER), text, SQL_TIMEOUT_S, env, **values)
 
 
-def apply_change(facts: Facts, database: str, change: Change) -> None:
+def apply_change(facts: MemberFacts, database: str, change: Change) -> None:
     """Run the statements of a change in a database. Raises Failed."""
     # Extensions go into public unless they name a schema. A change that waits for a lock blocks other sessions.
     env = {"PGDATABASE": database, "PGOPTIONS": f"{SAFE_SESSION} -c search_path=public -c lock_timeout=10s"}
     try:
-        psql(facts.programs, ("-p", str(facts.port), "-U", change.role), change.text, CHANGE_TIMEOUT_S, env)
-    except Failed as error:
-        raise Failed(f"cannot {change.what} in database {database}: {error}. {REMEDY}") from None
+        psql(facts.programs, ("-p", str(facts.port), "-U", change.role), change.sql, CHANGE_TIMEOUT_S, env)
+    except HostError as error:
+        raise HostError(f"cannot {change.description} in database {database}: {error}. {REMEDY}") from None
 
 
 def parse_version_numbers(version: str) -> list[int]:
@@ -119,22 +119,22 @@ def build_script_change(extension: RequiredExtension, description: str, role: st
 def plan_next_change(extension: RequiredExtension, status: ExtensionStatus, owner: str) -> Change | None:
     """Return the next change that an extension needs in a database; None if it is up to date."""
     if not status.installed:
-        create = f"CREATE EXTENSION IF NOT EXISTS {name(extension.name)};"
+        create = f"CREATE EXTENSION IF NOT EXISTS {quote_identifier(extension.name)};"
         role = owner if extension.by_owner else SUPERUSER
         return build_script_change(extension, f"create {extension.name} {status.offered}", role, create)
     if parse_version_numbers(status.offered) > parse_version_numbers(status.installed):
         description = f"update {extension.name} from {status.installed} to {status.offered}"
         return build_script_change(
-            extension, description, status.creator, f"ALTER EXTENSION {name(extension.name)} UPDATE;"
+            extension, description, status.creator, f"ALTER EXTENSION {quote_identifier(extension.name)} UPDATE;"
         )
     if status.lacking:
-        grants = " ".join(f"GRANT {privilege} TO {name(owner)};" for privilege in status.lacking)
+        grants = " ".join(f"GRANT {privilege} TO {quote_identifier(owner)};" for privilege in status.lacking)
         return Change(f"let {owner} use {extension.name}", SUPERUSER, grants)
     return None
 
 
 def plan_changes(
-    facts: Facts, server: ServerState, extensions: Sequence[RequiredExtension]
+    facts: MemberFacts, server: ServerState, extensions: Sequence[RequiredExtension]
 ) -> Iterator[tuple[str, Change]]:
     """Yield (database, next change) for each extension that needs a change. Raises Failed."""
     # With a restart pending, this step runs again after `apply` has restarted the members.
@@ -142,30 +142,30 @@ def plan_changes(
         return
     for database in dict.fromkeys(database for extension in extensions for database in extension.databases):
         if database not in server.owners:
-            raise Failed(f"there is no database {database}")
+            raise HostError(f"there is no database {database}")
         owner = server.owners[database]
         try:
             statuses = records.parse(
                 dict[str, ExtensionStatus], query_as_superuser(facts, database, EXTENSION_STATUS_SQL, owner=owner)
             )
-        except Failed as error:
-            error_type = TimedOut if isinstance(error, TimedOut) else Failed
+        except HostError as error:
+            error_type = TimedOutError if isinstance(error, TimedOutError) else HostError
             raise error_type(f"cannot read the extensions of database {database}: {error}. {REMEDY}") from None
         for extension in extensions:
             if database not in extension.databases:
                 continue
             if extension.name not in statuses:
-                raise Failed(f"the package of {extension.name} is not installed")
+                raise HostError(f"the package of {extension.name} is not installed")
             if change := plan_next_change(extension, statuses[extension.name], owner):
                 yield database, change
 
 
-def read_server(facts: Facts) -> ServerState:
+def read_server(facts: MemberFacts) -> ServerState:
     """Return the state of this member. Raises Failed."""
     return records.parse(ServerState, query_as_superuser(facts, "postgres", SERVER_STATE_SQL))
 
 
-def list_unavailable_extensions(facts: Facts) -> list[str]:
+def list_unavailable_extensions(facts: MemberFacts) -> list[str]:
     """Return the extensions that are installed in a database but have no package on this host. Raises Failed."""
     return sorted(
         {
@@ -176,14 +176,14 @@ def list_unavailable_extensions(facts: Facts) -> list[str]:
     )
 
 
-def apply(facts: Facts, extensions: Sequence[RequiredExtension]) -> None:
+def apply(facts: MemberFacts, extensions: Sequence[RequiredExtension]) -> None:
     """Create and update the extensions, and grant the missing privileges. Raises Failed."""
-    server = retried(lambda: read_server(facts), (Failed,), SERVER_START_TIMEOUT_S, 0.5)
+    server = retry_call(lambda: read_server(facts), (HostError,), SERVER_START_TIMEOUT_S, 0.5)
     # Two passes: the missing privileges can be determined only after the extension exists.
     for _ in range(2):
         for database, change in plan_changes(facts, server, extensions):
             apply_change(facts, database, change)
-            print(f"{database}: {change.what}")
+            print(f"{database}: {change.description}")
 
 
 def main(facts_path: str, verb: str, file: str) -> None:
@@ -195,7 +195,8 @@ def main(facts_path: str, verb: str, file: str) -> None:
         apply(facts, extensions)
     else:
         pending = [
-            f"{database}: {change.what}" for database, change in plan_changes(facts, read_server(facts), extensions)
+            f"{database}: {change.description}"
+            for database, change in plan_changes(facts, read_server(facts), extensions)
         ]
         sys.exit("; ".join(pending) or 0)
 
@@ -203,7 +204,7 @@ def main(facts_path: str, verb: str, file: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         print(error, file=sys.stderr)
         # The caller must be able to distinguish a timeout from a negative result.
-        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) else 1)
+        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOutError) else 1)

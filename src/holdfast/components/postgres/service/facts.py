@@ -9,7 +9,7 @@ AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class MemberFacts:
     """The settings of one database member on this host.
 
     ``name``: the host's name. ``url``: its Patroni API. ``programs``: the folder of PostgreSQL's binaries.
@@ -54,21 +54,21 @@ class Facts:
     max_connections: int = 200
 
     @property
-    def corrupt(self) -> Path:
+    def corrupt_marker(self) -> Path:
         """A file that exists from a checksum failure until this member gets new data."""
         return Path(f"{self.data}.corrupt")
 
     @property
-    def rebuild_reason(self) -> Path:
+    def rebuild_reason_file(self) -> Path:
         """A file with the reason why this member is being rebuilt, shown by `status`."""
         return Path(self.upkeep, "reason")
 
     @property
-    def archived(self) -> Path:
+    def archived_marker(self) -> Path:
         """A file written after a held member has tried to archive its last WAL: empty, or the error message."""
         return Path(self.held).with_suffix(".archived")
 
 
-def read_facts(path: str) -> Facts:
+def read_facts(path: str) -> MemberFacts:
     """Read the facts file. Raises OSError, Malformed."""
-    return records.read(Facts, Path(path))
+    return records.read(MemberFacts, Path(path))

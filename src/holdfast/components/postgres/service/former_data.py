@@ -11,11 +11,11 @@ from holdfast.host.restored_copies import require_room
 from holdfast.host.waiting import FOREVER
 
 from .dcs import Dcs
-from .restore_note import RestoreNote
+from .restore_note import RestoreRecord
 from .sessions import run
 
 
-def former_data_path(data: Path, restore: RestoreNote) -> Path:
+def former_data_path(data: Path, restore: RestoreRecord) -> Path:
     """Return the folder that holds the old data during a restore."""
     return data.with_name(f"{data.name}.before-{restore.since}")
 
@@ -25,9 +25,9 @@ def list_former_data(data: Path) -> list[Path]:
     return list(data.parent.glob(f"{data.name}.before-*"))
 
 
-def set_aside(data: Path, restore: RestoreNote) -> None:
+def set_aside(data: Path, restore: RestoreRecord) -> None:
     """Move a stopped server's data aside, if there is free space for a second copy. Raises Failed, OSError."""
-    du_output = run("du", "--summarize", "--bytes", "--exclude=pg_wal", data, timeout_s=FOREVER).checked()
+    du_output = run("du", "--summarize", "--bytes", "--exclude=pg_wal", data, timeout_s=FOREVER).stdout_or_raise()
     require_room(data, int(du_output.split()[0]))
     files.move(data, former_data_path(data, restore))
 

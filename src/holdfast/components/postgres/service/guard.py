@@ -21,25 +21,25 @@ from pathlib import Path
 
 from holdfast.host import commands, killing
 from holdfast.host.dcs import DcsError
-from holdfast.host.disks import FULL_MIB, MIB, DiskMonitor, lacks_room
-from holdfast.host.errors import Failed
-from holdfast.host.peers import background
+from holdfast.host.disks import FULL_MIB, MIB, DiskMonitor, describe_full_disk
+from holdfast.host.errors import HostError
+from holdfast.host.peers import run_in_background
 from holdfast.host.waiting import FOREVER, holds_within, polls
 
 from .dcs import LEADER, Dcs
-from .facts import Facts, read_facts
-from .patroni_api import Api, Json, find_leader_name
+from .facts import MemberFacts, read_facts
+from .patroni_api import Json, PatroniApi, find_leader_name
 from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
 
 POLL_S, RETRY_S = 0.5, 1.0
 # A clean shutdown avoids a rewind. A shutdown that takes longer than this is waiting for the disk.
 SHUTDOWN_S = 2.0
 # The dcs key with the Unix time at which a leader last stepped down for a stalled disk.
-STEPPED_DOWN = "stepped-down"
+STEPPED_DOWN_KEY = "stepped-down"
 # If the next leader stalls as well, the load is the cause, and another failover would not help.
 STALL_AGAIN_S = 300.0
 # The prefix of the per-member key with the time of its last disk fault, and how long such a report is valid.
-SICK, SICK_S = "sick-disk/", 8.0
+DISK_FAULT_PREFIX, DISK_FAULT_VALID_S = "sick-disk/", 8.0
 # A sort can write this much between two polls.
 TEMP_RESERVE_MIB = 256
 # A postmaster answers this request before it checks accounts, locks, limits or disks.
@@ -48,17 +48,19 @@ SSL_REQUEST = bytes.fromhex("0000000804d2162f")
 PROBE_INTERVAL_S, PROBE_TIMEOUT_S, TRIES = 5.0, 2.0, 5
 
 
-def find_failover_obstacle(cluster: Json, config: Json, sick: Collection[str]) -> str:
+def find_failover_obstacle(cluster: Json, config: Json, faulty_members: Collection[str]) -> str:
     """Return the reason why the other members could not continue without the leader, or "".
 
-    ``cluster``, ``config``: responses of Patroni's API. ``sick``: the members whose own disks are full or stalled.
+    ``cluster``, ``config``: responses of Patroni's API. ``faulty_members``: the members whose own disks are full or stalled.
     """
     if not config:
         return "Patroni does not report how many standbys a leader needs"
     if cluster.get("pause"):
         return "automatic failover is paused"
     healthy = [
-        member for member in cluster["members"] if member["state"] == "streaming" and member["name"] not in sick
+        member
+        for member in cluster["members"]
+        if member["state"] == "streaming" and member["name"] not in faulty_members
     ]
     max_lag_bytes = config.get("maximum_lag_on_failover", 2**20)
     if not any(member["role"] != "replica" or member.get("lag") in range(max_lag_bytes + 1) for member in healthy):
@@ -67,13 +69,13 @@ def find_failover_obstacle(cluster: Json, config: Json, sick: Collection[str]) -
     return "" if len(healthy) > standbys else "the next leader would lack a synchronous standby"
 
 
-def list_sick_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
-    """Return the members that reported a disk fault within the last `SICK_S` seconds. Raises DcsError."""
-    reports = dcs.texts(*(SICK + name for name in names))
+def list_faulty_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
+    """Return the members that reported a disk fault within the last `DISK_FAULT_VALID_S` seconds. Raises DcsError."""
+    reports = dcs.read_keys(*(DISK_FAULT_PREFIX + name for name in names))
     return [
-        key.removeprefix(SICK)
+        key.removeprefix(DISK_FAULT_PREFIX)
         for key, reported_at in reports.items()
-        if abs(time.time() - float(reported_at)) < SICK_S
+        if abs(time.time() - float(reported_at)) < DISK_FAULT_VALID_S
     ]
 
 
@@ -82,14 +84,14 @@ def claim_stall(dcs: Dcs) -> str:
 
     The write also shows that the disks of a majority do not stall with this one. Raises DcsError.
     """
-    last = dcs.texts(STEPPED_DOWN).get(STEPPED_DOWN, "")
+    last = dcs.read_keys(STEPPED_DOWN_KEY).get(STEPPED_DOWN_KEY, "")
     if abs(time.time() - float(last or 0)) < STALL_AGAIN_S:
         return f"a leader has stepped down for that within the last {STALL_AGAIN_S:g} s"
-    dcs.change({STEPPED_DOWN: str(time.time())})
+    dcs.change({STEPPED_DOWN_KEY: str(time.time())})
     return ""
 
 
-def step_down(facts: Facts, dcs: Dcs) -> None:
+def step_down(facts: MemberFacts, dcs: Dcs) -> None:
     """Stop Patroni, kill the server if it lingers, and release the leader key. Raises DcsError, OSError."""
     data = Path(facts.data)
     patroni = commands.systemctl("show", "--property=MainPID", "--value", facts.unit, timeout_s=SHUTDOWN_S).stdout
@@ -99,27 +101,27 @@ def step_down(facts: Facts, dcs: Dcs) -> None:
     if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1):
         with suppress(FileNotFoundError, ValueError, IndexError):
             # Killed processes acknowledge no more commits, even if they wait for the disk before they exit.
-            killing.end(read_pid_file_number(data, PID_LINE), data / "postmaster.pid", wait_s=0)
+            killing.kill_with_children(read_pid_file_number(data, PID_LINE), data / "postmaster.pid", wait_s=0)
     # Patroni may wait for the disk, or lose its dcs member to it, and its lease would last 20 s.
     dcs.remove_if(LEADER, facts.name)
 
 
-def handle_fault(facts: Facts, fault: str) -> str:
+def handle_fault(facts: MemberFacts, fault: str) -> str:
     """Step down if this member leads and may do so; otherwise, on a replica, report the fault in the dcs.
 
     Returns a message to log, or "". Raises DcsError, OSError.
     """
-    api, dcs = Api(facts.url, facts.tls), Dcs(facts)
-    cluster = api.try_to_ask("/cluster")
+    api, dcs = PatroniApi(facts.url, facts.tls), Dcs(facts)
+    cluster = api.try_get("/cluster")
     if not cluster and not Path(facts.data, "postmaster.pid").exists():
         # Patroni has exited along with its server, perhaps before it could release the key.
         dcs.remove_if(LEADER, facts.name)
     if find_leader_name(cluster.get("members", ())) != facts.name:
-        dcs.change({SICK + facts.name: str(time.time())})
+        dcs.change({DISK_FAULT_PREFIX + facts.name: str(time.time())})
         return ""
-    sick = list_sick_members(dcs, (member["name"] for member in cluster["members"]))
-    reason = find_failover_obstacle(cluster, api.try_to_ask("/config"), sick)
-    if not reason and not lacks_room(Path(facts.data)):
+    sick = list_faulty_members(dcs, (member["name"] for member in cluster["members"]))
+    reason = find_failover_obstacle(cluster, api.try_get("/config"), sick)
+    if not reason and not describe_full_disk(Path(facts.data)):
         reason = claim_stall(dcs)
     if reason:
         return f"the leader's disk is full or stalled, or its postmaster hangs, but it stays: {reason}"
@@ -132,7 +134,7 @@ def end_largest_temp_user(data: Path) -> None:
 
     ``temp_file_limit`` applies per process, and is adjusted to the free space only twice a minute.
     """
-    if not lacks_room(data, TEMP_RESERVE_MIB):
+    if not describe_full_disk(data, TEMP_RESERVE_MIB):
         return
     folder, bytes_by_pid = data / "base/pgsql_tmp", Counter[int]()
     for path in folder.rglob("*"):
@@ -179,13 +181,13 @@ def main(facts_path: str) -> None:
     """Watch the disk until systemd stops this daemon. The facts are reread because they change with the hosts."""
     data, hung = Path(read_facts(facts_path).data), threading.Event()
     disk, last_message, retry_at_s = DiskMonitor(data), "", 0.0
-    background(watch_postmaster, facts_path, hung)
+    run_in_background(watch_postmaster, facts_path, hung)
     disk.start()
     for _ in polls(FOREVER, POLL_S):
         disk.tick(time.monotonic())
-        with suppress(OSError, Failed):
+        with suppress(OSError, HostError):
             end_largest_temp_user(data)
-        if not (fault := disk.fault() or ("its postmaster hangs" if hung.is_set() else "")):
+        if not (fault := disk.describe_fault() or ("its postmaster hangs" if hung.is_set() else "")):
             last_message = ""
         elif time.monotonic() >= retry_at_s:
             try:

@@ -8,14 +8,14 @@ from pathlib import Path
 from holdfast.host import records
 from holdfast.model.site_state import Report
 
-from .facts import Facts
+from .facts import MemberFacts
 from .lineage import SAVED_HEARTBEATS
 from .sessions import psql
 from .standby import History
 
 SLOT = "other_site"
 # The origins of this many timelines are compared.
-TIMELINES = 64
+MAX_TIMELINES = 64
 # The statements have their own timeout; this one covers a server that hangs.
 TIMEOUT_S = 30.0
 SEGMENT = re.compile("[0-9A-F]{24}")
@@ -48,7 +48,7 @@ FROM (SELECT * FROM public.holdfast_heartbeat ORDER BY timeline DESC LIMIT :time
 """
 
 
-def segment_start_lsn(segment: str, facts: Facts) -> int:
+def segment_start_lsn(segment: str, facts: MemberFacts) -> int:
     """Return the LSN at which a WAL segment begins."""
     return (int(segment[8:16], 16) << 32) + int(segment[16:], 16) * facts.segment_mb * 2**20
 
@@ -60,16 +60,16 @@ def save_heartbeats(path: Path, heartbeats: list[object]) -> None:
             records.write(path, heartbeats, 0o600)
 
 
-def beat_and_report(facts: Facts, term: int) -> Report:
+def beat_and_report(facts: MemberFacts, term: int) -> Report:
     """Write a heartbeat if this member leads, and return its report. Raises Failed or OSError while it is down."""
     session = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
-    variables = {"host": facts.name, "slot": SLOT, "timelines": str(TIMELINES)}
+    variables = {"host": facts.name, "slot": SLOT, "timelines": str(MAX_TIMELINES)}
     row = json.loads(psql(facts.programs, session, QUERIES, TIMEOUT_S, {}, **variables))
     save_heartbeats(Path(facts.data, SAVED_HEARTBEATS), sorted(row["heartbeats"] or []))
     wal = Path(facts.data, "pg_wal")
     names = sorted(path.name for path in wal.iterdir())
     # An empty history file only reserves its timeline number (`recovery.py`).
-    histories = [name for name in names if name.endswith(".history") and (wal / name).stat().st_size][-TIMELINES:]
+    histories = [name for name in names if name.endswith(".history") and (wal / name).stat().st_size][-MAX_TIMELINES:]
     # The last line of a history file has the parent timeline, and the LSN at which this one forked off.
     # After a restore, the file ends with an empty line.
     lines = {name: (wal / name).read_text().strip().splitlines()[-1] for name in histories}

@@ -9,11 +9,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from . import extensions
-from .dropped_tables import TRIAL
-from .facts import Facts, read_facts
+from .dropped_tables import TRIAL_SUFFIX
+from .facts import MemberFacts, read_facts
 from .roles import make_verifier, quote_literal
 from .sessions import member_sql
 
@@ -33,7 +33,7 @@ DROP ROLE IF EXISTS :"name";
 """
 
 
-def create(facts: Facts, name: str, password: str) -> None:
+def create(facts: MemberFacts, name: str, password: str) -> None:
     """Create the role and its database, with the extensions of the cluster file. Raises Failed, OSError."""
     drop(facts, name)
     member_sql(
@@ -49,10 +49,10 @@ def create(facts: Facts, name: str, password: str) -> None:
         extensions.apply(facts, [replace(extension, databases=[name]) for extension in required])
 
 
-def drop(facts: Facts, name: str) -> None:
+def drop(facts: MemberFacts, name: str) -> None:
     """Remove the role and its database, if this member leads. Raises Failed."""
-    if not name.endswith(TRIAL):
-        raise Failed(f"{name} is not a trial database")
+    if not name.endswith(TRIAL_SUFFIX):
+        raise HostError(f"{name} is not a trial database")
     if not extensions.read_server(facts).replica:
         member_sql(facts, DROP, TIMEOUT_S, name=name)
 
@@ -68,5 +68,5 @@ def main(facts_path: str, verb: str, name: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))

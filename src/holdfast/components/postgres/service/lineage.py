@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 # A timeline, the host that wrote it, and the Unix time of its last heartbeat.
 Heartbeat = tuple[int, str, float]
@@ -37,7 +37,7 @@ def lineage_options(heartbeats: Iterable[Heartbeat], target_s: float) -> tuple[s
     """Return the options that pass a `Lineage` to a restore; () if no timeline ended before the Unix time."""
     for ended, successor in reversed(list(pairwise(sorted(heartbeats)))):
         if ended[2] < target_s:
-            return ("--lineage", records.text(Lineage(ended, successor[:2])))
+            return ("--lineage", records.to_json(Lineage(ended, successor[:2])))
     return ()
 
 
@@ -51,7 +51,7 @@ def check_lineage(expected: str, query: Callable[[str], str]) -> None:
     lineage, restored = records.parse(Lineage, expected), parse_heartbeats(query(HEARTBEATS))
     successor = next((beat[:2] for beat in restored if beat[0] > lineage.ended[0]), lineage.successor)
     if lineage.ended not in restored or successor != lineage.successor:
-        raise Failed(
+        raise HostError(
             f"these backups lead to an abandoned timeline, not to what host {lineage.successor[1]} wrote at that "
             "time: use the other site's backups (see --from), or a time after this site's next full backup"
         )

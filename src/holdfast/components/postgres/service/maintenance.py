@@ -16,11 +16,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from holdfast.host import files, memory
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .extensions import list_unavailable_extensions
-from .facts import Facts, read_facts
-from .patroni_api import Api, describe_error, is_corrupt, is_leading_or_streaming, list_members
+from .facts import MemberFacts, read_facts
+from .patroni_api import PatroniApi, describe_error, is_corrupt, is_leading_or_streaming, list_members
 from .rebuild import is_rebuild_candidate, rebuild_if_stuck
 from .sessions import member_sql, run
 from .sizing import memory_parameters_mb, slot_limit_mb, temp_limit_mb, wal_size_mb
@@ -37,8 +37,8 @@ def main(facts_path: str, turn: str) -> None:
     """Check the member once, and perform the maintenance that it needs."""
     facts = read_facts(facts_path)
     with log_and_continue():
-        api = Api(facts.url, facts.tls)
-        status, strict = api.try_to_ask("/patroni"), Path(facts.strict)
+        api = PatroniApi(facts.url, facts.tls)
+        status, strict = api.try_get("/patroni"), Path(facts.strict)
         if status.get("state") == "running":
             with log_and_continue():
                 set_limits(facts)
@@ -46,10 +46,10 @@ def main(facts_path: str, turn: str) -> None:
                 with log_and_continue():
                     leave_strict_mode(facts, api)
                     print("synchronous_mode_strict is as it was before the restore")
-        if status.get("role") == "primary" and facts.corrupt.exists():
-            hand_over(facts, api)
+        if status.get("role") == "primary" and facts.corrupt_marker.exists():
+            switch_to_healthy_replica(facts, api)
         elif is_leading_or_streaming(status):
-            facts.rebuild_reason.unlink(missing_ok=True)
+            facts.rebuild_reason_file.unlink(missing_ok=True)
             # Last: it opens every database, and must not hold up a rebuild.
             files.replace(
                 Path(facts.upkeep, "extensions"),
@@ -64,11 +64,11 @@ def log_and_continue() -> Iterator[None]:
     """Print a block's error and continue: the next run retries, and a failover must not make this unit fail."""
     try:
         yield
-    except (Failed, OSError, ValueError) as error:
+    except (HostError, OSError, ValueError) as error:
         print(describe_error(error))
 
 
-def set_limits(facts: Facts) -> None:
+def set_limits(facts: MemberFacts) -> None:
     """Update the limits that depend on this member's disk and memory, if they differ. Raises Failed, OSError."""
     wal = Path(facts.data, "pg_wal")
     free_bytes, wal_bytes = shutil.disk_usage(wal).free, sum(path.stat().st_size for path in wal.iterdir())
@@ -85,21 +85,21 @@ def set_limits(facts: Facts) -> None:
             print(f"ALTER SYSTEM SET {line}")
 
 
-def leave_strict_mode(facts: Facts, api: Api) -> None:
+def leave_strict_mode(facts: MemberFacts, api: PatroniApi) -> None:
     """Put ``synchronous_mode_strict`` back to its value from before a restore. Raises Failed, OSError."""
     # Read as the owner of the folder, who could make it a link to any file. A power cut may have left it empty.
-    if previous := run("cat", facts.strict, timeout_s=TIMEOUT_S).checked():
-        api.ask("/config", "PATCH", json.loads(previous))
+    if previous := run("cat", facts.strict, timeout_s=TIMEOUT_S).stdout_or_raise():
+        api.request("/config", "PATCH", json.loads(previous))
     files.remove(Path(facts.strict))
 
 
-def hand_over(facts: Facts, api: Api) -> None:
+def switch_to_healthy_replica(facts: MemberFacts, api: PatroniApi) -> None:
     """Switch over to a healthy replica, unless there is none or failover is paused. Raises Failed, OSError."""
     has_successor = any(member["state"] == "streaming" and not is_corrupt(member) for member in list_members(api))
-    if has_successor and not api.ask("/config").get("pause"):
+    if has_successor and not api.request("/config").get("pause"):
         print("this leader's data is corrupt: switching over")
         request = {"leader": facts.name, "candidate": choose_candidate(api, facts.name)}
-        print(api.ask("/switchover", "POST", request, timeout=TIMEOUT_S))
+        print(api.request("/switchover", "POST", request, timeout=TIMEOUT_S))
 
 
 if __name__ == "__main__":

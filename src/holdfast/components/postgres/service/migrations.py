@@ -78,7 +78,7 @@ Data = dict[str, Any]
 def main(environment_path: str, user: str, verb: str, *args: str) -> None:
     """Run a verb, as the application's user."""
     login = build_login_env(Path(environment_path).read_text())
-    commands.become(user)
+    commands.become_user(user)
     os.chdir("/")
     if verb == "list":
         print(query(login, LIST_RELEASES_SQL, name=args[0]))
@@ -134,7 +134,7 @@ class Session:
         """Run a statement and return its one line of output; "" if the server does not answer."""
         if self.pipes is None:
             # No timeout: the session lasts as long as the migration.
-            started = commands.started(PSQL, FOREVER, stdin=commands.PIPE, stderr=commands.DEVNULL, env=self.login)
+            started = commands.spawn(PSQL, FOREVER, stdin=commands.PIPE, stderr=commands.DEVNULL, env=self.login)
             psql = self.processes.enter_context(started)
             assert psql.stdin
             assert psql.stdout

@@ -10,10 +10,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
 
-from .dropped_tables import LOADING
+from .dropped_tables import LOADING_DATABASE
 from .sessions import (
     PSQL_OPTIONS,
     SUPERUSER,
@@ -95,14 +95,14 @@ WHERE relkind = 'r' AND pg_relation_size(one.oid) > 0 AND ('--exclude-schema=' |
 def restore_database(copy: Path, production: Path, name: str) -> str:
     """Restore a whole database, under another name if its own is taken. Raises Failed."""
     if name not in list_databases(copy):
-        raise Failed(f"the backup has no database {name}; it has: {', '.join(list_databases(copy))}")
+        raise HostError(f"the backup has no database {name}; it has: {', '.join(list_databases(copy))}")
     existing = list_databases(production)
     target = f"{name}_{RESTORED}" if name in existing else name
     if target in existing:
-        raise Failed(f"database {target} exists already: drop or rename it first")
+        raise HostError(f"database {target} exists already: drop or rename it first")
     owner = query_database_owner(copy, name)
     # Rename it only when complete: after a power cut, an empty database could be mistaken for the restored one.
-    variables = {"loading": LOADING, "target": target, "owner": owner}
+    variables = {"loading": LOADING_DATABASE, "target": target, "owner": owner}
     sql(production, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **variables)
     create_sql = 'CREATE DATABASE :"loading" OWNER :"owner" TEMPLATE template0 :encoding'
     sql(
@@ -117,9 +117,9 @@ def restore_database(copy: Path, production: Path, name: str) -> str:
         # Some extensions need the superuser. Create them before any of the owner's code is loaded.
         exclusions = create_extensions(copy, production, name, owner)
         left_out = sql(copy, name, EXCLUDED_TABLES_SQL, options=" ".join(exclusions))
-        load(production, LOADING, owner, [build_dump_command(copy, name, *exclusions)])
+        load(production, LOADING_DATABASE, owner, [build_dump_command(copy, name, *exclusions)])
         sql(production, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **variables)
-    except Failed:
+    except HostError:
         sql(production, "postgres", 'DROP DATABASE :"loading"', **variables)
         raise
     message = f"database {name} is back" + (f" as {target}: the current one is unchanged" if target != name else "")
@@ -139,17 +139,17 @@ def create_extensions(copy: Path, production: Path, database: str, owner: str) -
             options.append(f"--exclude-schema={schema}")
         # pg_cron can be created only in the database that a parameter names.
         if extension != "pg_cron":
-            sql(production, LOADING, create_sql, extension=extension, schema=schema, owner=owner)
+            sql(production, LOADING_DATABASE, create_sql, extension=extension, schema=schema, owner=owner)
     return options
 
 
 def restore_table(copy: Path, production: Path, database: str, table: str) -> str:
     """Restore a table with its indexes, into another schema if its name is taken. Raises Failed."""
     if database not in list_databases(production):
-        raise Failed(f"database {database} no longer exists: restore all of it, without --table")
+        raise HostError(f"database {database} no longer exists: restore all of it, without --table")
     original_name = find_qualified_name(copy, database, table)
     if not original_name:
-        raise Failed(f"the backup has no table {table} in {database}")
+        raise HostError(f"the backup has no table {table} in {database}")
     name, owner = original_name, query_database_owner(production, database)
     if relation_exists(production, database, original_name):
         # The copy is disposable, so the table and its dependent objects can be moved there.
@@ -157,7 +157,7 @@ def restore_table(copy: Path, production: Path, database: str, table: str) -> st
         sql(copy, database, move_sql, there=RESTORED, table=original_name)
         name = f"{RESTORED}.{original_name[len(extract_schema(original_name)) + 1 :]}"
         if relation_exists(production, database, name):
-            raise Failed(f"table {name} exists already: drop or rename it first")
+            raise HostError(f"table {name} exists already: drop or rename it first")
         sql(production, database, 'CREATE SCHEMA IF NOT EXISTS :"there"', owner, there=RESTORED)
     with tempfile.TemporaryDirectory() as folder:
         dump_commands = [*dump_missing_dependencies(copy, production, database, name, Path(folder))]
@@ -179,9 +179,9 @@ def find_database_with_table(copy: Path, table: str) -> str:
     """Return the database that contains a table. Raises Failed unless there is exactly one."""
     names = [name for name in list_databases(copy) if find_qualified_name(copy, name, table)]
     if not names:
-        raise Failed(f"the backup has no table {table} in any database")
+        raise HostError(f"the backup has no table {table} in any database")
     if len(names) > 1:
-        raise Failed(f"{' and '.join(names)} each have a table {table}: choose one with --database")
+        raise HostError(f"{' and '.join(names)} each have a table {table}: choose one with --database")
     return str(names[0])
 
 
@@ -267,9 +267,7 @@ def load(production: Path, database: str, owner: str, dump_commands: Sequence[tu
     # No timeouts: the duration depends on the size of the data.
     with (
         tempfile.TemporaryFile("w+", errors="replace") as errors,
-        commands.started(
-            psql, FOREVER, stdin=commands.PIPE, stdout=commands.DEVNULL, stderr=errors, env=env
-        ) as loader,
+        commands.spawn(psql, FOREVER, stdin=commands.PIPE, stdout=commands.DEVNULL, stderr=errors, env=env) as loader,
     ):
         assert loader.stdin
         with suppress(BrokenPipeError), loader.stdin as statements:
@@ -286,4 +284,4 @@ def load(production: Path, database: str, owner: str, dump_commands: Sequence[tu
         if loader.wait():
             errors.seek(0)
             reason = " / ".join(errors.read().strip().splitlines()[-3:])
-            raise Failed(f"nothing was restored: {reason}; restore --beside opens a complete copy")
+            raise HostError(f"nothing was restored: {reason}; restore --beside opens a complete copy")

@@ -16,16 +16,16 @@ WAKE_UP = {"holdfast": None}
 LOOP_RUN_S = 0.25
 
 
-class Api:
+class PatroniApi:
     """Patroni's API on one host; errors are those of urllib. ``tls``: the folder of the certificates."""
 
     def __init__(self, url: str, tls: str) -> None:
         self.url, self.tls = url, tls
-        context = peers.anonymous(tls)
+        context = peers.anonymous_tls_context(tls)
         context.load_cert_chain(f"{tls}/api/host.crt", f"{tls}/api/host.key")
         self.open = urllib.request.build_opener(urllib.request.HTTPSHandler(context=context)).open
 
-    def ask(self, path: str, method: str = "GET", body: object = None, timeout: float = 5) -> Any:
+    def request(self, path: str, method: str = "GET", body: object = None, timeout: float = 5) -> Any:
         """Send a request and return the response body, parsed if it is JSON."""
         data = None if body is None else json.dumps(body).encode()
         headers = {"Content-Type": "application/json"}
@@ -37,21 +37,21 @@ class Api:
         except ValueError:
             return text
 
-    def try_to_ask(self, path: str) -> Json:
+    def try_get(self, path: str) -> Json:
         """GET a JSON object; return {} if the request fails or the response is not an object."""
         try:
-            result = self.ask(path)
-        except peers.TROUBLE:
+            result = self.request(path)
+        except peers.PEER_ERRORS:
             return {}
         return result if isinstance(result, dict) else {}
 
 
-def list_members(api: Api) -> list[Json]:
+def list_members(api: PatroniApi) -> list[Json]:
     """Return the members of the cluster; [] if Patroni does not answer."""
-    return list(api.try_to_ask("/cluster").get("members", []))
+    return list(api.try_get("/cluster").get("members", []))
 
 
-def is_up(api: Api) -> bool:
+def is_up(api: PatroniApi) -> bool:
     """Return whether PostgreSQL runs on the API's host, and the cluster has a leader."""
     return any(map(is_running_leader, list_members(api))) and is_running(api)
 
@@ -71,9 +71,9 @@ def is_corrupt(member: Json) -> bool:
     return bool(member.get("tags", {}).get("corrupt"))
 
 
-def is_running(api: Api) -> bool:
+def is_running(api: PatroniApi) -> bool:
     """Return whether PostgreSQL runs on the API's host."""
-    return api.try_to_ask("/patroni").get("state") in ("running", "streaming")
+    return api.try_get("/patroni").get("state") in ("running", "streaming")
 
 
 def find_leader_name(cluster_members: Iterable[Json]) -> str | None:

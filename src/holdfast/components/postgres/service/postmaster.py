@@ -4,7 +4,7 @@ import os
 import re
 from pathlib import Path
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 # Lines of postmaster.pid.
 PID_LINE, PORT_LINE = 0, 3
@@ -43,7 +43,7 @@ def open_pidfd(pid: int, data: Path) -> int:
     descriptor = os.pidfd_open(pid)
     # The PID may date from before a reboot and have been reused; a pidfd always refers to the same process.
     if not Path(f"/proc/{pid}/cwd").samefile(data):
-        raise Failed(f"process {pid} does not belong to the database in {data}")
+        raise HostError(f"process {pid} does not belong to the database in {data}")
     return descriptor
 
 

@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.host import files, quarantine
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import polls
 
 from . import wal
 from .dynamic_config import STANDBY
-from .facts import Facts, read_facts
-from .patroni_api import Api, Json, describe_error, is_corrupt, is_leading_or_streaming, is_running_leader
+from .facts import MemberFacts, read_facts
+from .patroni_api import Json, PatroniApi, describe_error, is_corrupt, is_leading_or_streaming, is_running_leader
 from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
 from .roles import build_login
 from .sessions import psql
@@ -46,7 +46,7 @@ def find_rebuild_obstacle(cluster: Json, name: str) -> str:
     return f"{cloning[0]} is being copied" if cloning else ""
 
 
-def identify_donor(facts: Facts, address: str) -> Donor:
+def identify_donor(facts: MemberFacts, address: str) -> Donor:
     """Identify a server over a replication connection, as a clone would open it. Raises Failed."""
     conninfo, env = build_login(facts, address, "replicator")
     row = psql(facts.programs, ("-d", f"{conninfo} replication=true"), "IDENTIFY_SYSTEM;", TIMEOUT_S, env)
@@ -54,19 +54,19 @@ def identify_donor(facts: Facts, address: str) -> Donor:
     return Donor(system, (int(timeline), wal.parse_lsn(lsn)))
 
 
-def find_donor(facts: Facts, api: Api) -> Donor:
+def find_donor(facts: MemberFacts, api: PatroniApi) -> Donor:
     """Return the leader that this member would be copied from. Raises Failed or OSError if there is none."""
-    cluster = api.ask("/cluster")
+    cluster = api.request("/cluster")
     if not (obstacle := find_rebuild_obstacle(cluster, facts.name)):
         return identify_donor(facts, next(filter(is_running_leader, cluster["members"]))["host"])
     # A standby site has no leader while the data of all its members is unusable.
-    other_site = api.ask("/config").get(STANDBY, {}).get("host")
+    other_site = api.request("/config").get(STANDBY, {}).get("host")
     if other_site and not cluster.get("pause") and not wal.read_control(facts):
         return identify_donor(facts, other_site)
-    raise Failed(f"this member cannot be rebuilt now: {obstacle}")
+    raise HostError(f"this member cannot be rebuilt now: {obstacle}")
 
 
-def is_rebuild_candidate(facts: Facts, status: Json) -> bool:
+def is_rebuild_candidate(facts: MemberFacts, status: Json) -> bool:
     """Return whether a member has data but does not follow, and neither Patroni nor an operator is working on it."""
     if not status or is_leading_or_streaming(status) or status.get("xlog", {}).get("paused"):
         return False
@@ -74,7 +74,7 @@ def is_rebuild_candidate(facts: Facts, status: Json) -> bool:
     return not is_rewinding and status["state"] != "creating replica" and any(Path(facts.data).glob("*"))
 
 
-def find_rebuild_reason(facts: Facts, api: Api, donor: Donor, turn_s: float) -> str:
+def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_s: float) -> str:
     """Observe this member, and return why it can never follow the donor; "" if it still might.
 
     ``turn_s``: extra observation time, to detect that another member is being rebuilt. Raises Failed, OSError.
@@ -82,7 +82,7 @@ def find_rebuild_reason(facts: Facts, api: Api, donor: Donor, turn_s: float) -> 
     control = wal.read_control(facts)
     lsns, segments = set(), []
     for _ in polls(turn_s + (STUCK_S if control else POLL_S), POLL_S):
-        status = api.try_to_ask("/patroni")
+        status = api.try_get("/patroni")
         if not is_rebuild_candidate(facts, status):
             return ""
         if "xlog" in status:
@@ -94,7 +94,7 @@ def find_rebuild_reason(facts: Facts, api: Api, donor: Donor, turn_s: float) -> 
         return "its control file is damaged, or was disabled"
     position = max(control.timeline, status.get("timeline") or 0), max(lsns, default=control.checkpoint_lsn)
     if control.system != donor.system or position >= donor.position:
-        raise Failed("this member does not follow, but keeps its data: the leader's data is not newer")
+        raise HostError("this member does not follow, but keeps its data: the leader's data is not newer")
     if is_stalled(segments):
         return "neither the leader nor the archive has WAL that continues its own"
     return "" if lsns or any(segments) or wal.has_checkpoint(facts, control) else "its own WAL is gone or damaged"
@@ -106,7 +106,7 @@ def is_stalled(segments: list[str]) -> bool:
     return third > 0 and "" != max(segments[:third]) == max(segments[-third:])
 
 
-def rebuild_if_stuck(facts: Facts, api: Api, turn_s: float) -> None:
+def rebuild_if_stuck(facts: MemberFacts, api: PatroniApi, turn_s: float) -> None:
     """Rebuild this member if it is beyond repair. Raises Failed or OSError if that is not known to be safe."""
     donor = find_donor(facts, api)
     reason = find_rebuild_reason(facts, api, donor, turn_s)
@@ -115,45 +115,45 @@ def rebuild_if_stuck(facts: Facts, api: Api, turn_s: float) -> None:
         quarantine_data(facts, reason)
 
 
-def quarantine_data(facts: Facts, reason: str, *, may_delete: bool = False) -> None:
+def quarantine_data(facts: MemberFacts, reason: str, *, may_delete: bool = False) -> None:
     """Move the data to the quarantine and stop its server. Raises OSError.
 
     If a new copy would not fit beside the old data, delete that with ``may_delete``, otherwise raise NoSpaceError.
     """
     data = Path(facts.data)
-    folder, is_kept = quarantine.beside(data), True
+    folder, is_kept = quarantine.default_path(data), True
     try:
-        old_data = quarantine.keep(data, folder)
+        old_data = quarantine.move_in(data, folder)
     except quarantine.NoSpaceError:
         if not may_delete:
             raise
         old_data, is_kept = quarantine.add_entry(folder) / data.name, False
         files.move(data, old_data)
     # Only after the move, or Patroni would start the server again.
-    with suppress(FileNotFoundError, ProcessLookupError, PermissionError, ValueError, IndexError, Failed):
+    with suppress(FileNotFoundError, ProcessLookupError, PermissionError, ValueError, IndexError, HostError):
         postmaster = open_pidfd(read_pid_file_number(old_data, PID_LINE), old_data)
         signal.pidfd_send_signal(postmaster, signal.SIGQUIT)
         os.close(postmaster)
     # Only for `status`. The folder is missing until maintenance has run once.
     with suppress(OSError):
-        facts.rebuild_reason.write_text(reason)
+        facts.rebuild_reason_file.write_text(reason)
     if not is_kept:
         files.remove(old_data.parent)
     outcome = f"is in {old_data}" if is_kept else "was deleted, because the disk cannot hold both copies"
     print(f"rebuilding this member, as {reason}; its old data {outcome}", flush=True)
 
 
-def rebuild_on_request(facts: Facts) -> None:
+def rebuild_on_request(facts: MemberFacts) -> None:
     """Rebuild this member, even if its own Patroni does not answer. Raises Failed, OSError."""
-    apis = (Api(url, facts.tls) for name, url in facts.members.items() if name != facts.name)
-    if not (api := next((api for api in apis if api.try_to_ask("/cluster")), None)):
-        raise Failed("this member cannot be rebuilt now: no other member answers")
+    apis = (PatroniApi(url, facts.tls) for name, url in facts.members.items() if name != facts.name)
+    if not (api := next((api for api in apis if api.try_get("/cluster")), None)):
+        raise HostError("this member cannot be rebuilt now: no other member answers")
     find_donor(facts, api)
     if Path(facts.data).exists():
         quarantine_data(facts, "an operator asked for it", may_delete=True)
 
 
-def rebuild_after_rewind(facts: Facts, conninfo: str) -> None:
+def rebuild_after_rewind(facts: MemberFacts, conninfo: str) -> None:
     """Rebuild this member if the source of a failed rewind still leads the same database. Raises Failed, OSError."""
     query = "SELECT system_identifier FROM pg_control_system() WHERE NOT pg_is_in_recovery();"
     control = wal.read_control(facts)
@@ -174,5 +174,5 @@ def main(facts_path: str, verb: str, conninfo: str = "") -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(describe_error(error))

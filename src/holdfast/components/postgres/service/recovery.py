@@ -13,7 +13,7 @@ from pathlib import Path
 
 from holdfast.host import commands
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, holds_within
 
 from .limits import LIMITS
@@ -27,7 +27,7 @@ from .replay import (
     stop_at_last_record,
     take_archive_end,
 )
-from .restore_note import RestoreNote
+from .restore_note import RestoreRecord
 from .sessions import CONNECTABLE, SUPERUSER, as_postgres, psql, run, session_env
 
 # A replay is judged by its log, so the logging parameters in the backup are overridden.
@@ -64,7 +64,7 @@ def refuse_used_timeline(new: int, last_archived: str) -> None:
     """
     if f"{new:08X}" <= last_archived[:8]:
         remedy = "bring the database back with --latest first, and then restore to that time"
-        raise Failed(f"the restored data would reuse timeline {new}: {remedy}")
+        raise HostError(f"the restored data would reuse timeline {new}: {remedy}")
 
 
 def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
@@ -84,45 +84,45 @@ def read_fork_line(history: Path) -> str:
 class Recovery:
     """The recovery of one data directory.
 
-    ``programs``: the folder of PostgreSQL's binaries. ``private``: a folder of the server's user, for its socket and
+    ``programs``: the folder of PostgreSQL's binaries. ``private_dir``: a folder of the server's user, for its socket and
     log. ``archive``: the program that restores backups. ``parameters``: override those in the data directory.
     """
 
     programs: str
     data: Path
-    private: Path
+    private_dir: Path
     archive: str
     parameters: Mapping[str, str] = field(default_factory=dict)
 
-    def run(self, *target: str, up_to_gap: bool = False, note: RestoreNote | None = None) -> str:
+    def run(self, *target: str, up_to_gap: bool = False, record: RestoreRecord | None = None) -> str:
         """Restore a backup, replay WAL up to a recovery target, and check that every database opens.
 
         ``target``: arguments for the archive program. ``up_to_gap``: accept that missing WAL ends the replay.
-        ``note``: the record of the restore, when a running cluster is restored.
+        ``record``: the record of the restore, when a running cluster is restored.
         Returns what the server logged about the last transaction that it replayed. Raises Failed.
         """
         result = commands.run((self.archive, "restore", self.data, *target), FOREVER)
         if not result.ok:
-            raise Failed(f"the backup cannot be restored: {(result.stderr or result.stdout).strip()}")
+            raise HostError(f"the backup cannot be restored: {(result.stderr or result.stdout).strip()}")
         print(result.stdout.strip(), flush=True)
         end = take_archive_end(self.data)
-        if note and note.timeline:
-            self._keep_timelines_apart(note)
-        recovered, log = self._replay(end.lineage), self._log()
+        if record and record.timeline:
+            self._reserve_timeline_numbers(record)
+        recovered, log = self._replay(end.lineage), self._read_log()
         if not recovered and ENDED_TOO_EARLY not in log:
-            raise Failed(f"the WAL cannot be replayed: {describe_replay_failure(log)}")
+            raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(log)}")
         if (gap := describe_missing_wal(log, end)) and not up_to_gap:
-            raise Failed(gap)
+            raise HostError(gap)
         if not recovered:
             print("nothing was written after the recovery target: replaying all WAL")
             if not self._replay(end.lineage, **stop_at_last_record(log)):
-                raise Failed(f"the WAL cannot be replayed: {describe_replay_failure(self._log())}")
-        if note and not note.timeline:
+                raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(self._read_log())}")
+        if record and not record.timeline:
             refuse_used_timeline(read_newest_timeline(self.data), end.segment)
         self._fetch_histories()
         try:
             self.archive_wal()
-        except Failed as error:
+        except HostError as error:
             # The data is good, and the server will retry the archiving.
             print(error)
         reached = "; ".join(REACHED.findall(log)) or "the end of the newest backup"
@@ -131,7 +131,7 @@ class Recovery:
     def promote(self, timelines: tuple[str, ...]) -> None:
         """Replay the first of ``timelines`` that the data can follow, and begin a new timeline. Raises Failed."""
         if not any(self._replay("", recovery_target_timeline=timeline) for timeline in timelines):
-            raise Failed(f"the WAL cannot be replayed: {describe_replay_failure(self._log())}")
+            raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(self._read_log())}")
         self._fetch_histories()
 
     def archive_wal(self) -> None:
@@ -141,31 +141,33 @@ class Recovery:
             or not (self.data / "global/pg_control").exists()
         ):
             return
-        control = run(f"{self.programs}/pg_controldata", self.data, env={"LC_ALL": "C"}).checked()
+        control = run(f"{self.programs}/pg_controldata", self.data, env={"LC_ALL": "C"}).stdout_or_raise()
         if not SHUT_DOWN.search(control) or any(self.data.glob("pg_wal/archive_status/*.ready")):
             print("starting the server once more, to archive its last WAL")
             with self._server() as is_up:
                 if not is_up:
-                    raise Failed(f"crash recovery has failed: {describe_exit(self._log())}")
+                    raise HostError(f"crash recovery has failed: {describe_exit(self._read_log())}")
         if unarchived := list(self.data.glob("pg_wal/archive_status/*.ready")):
-            raise Failed(f"no repository has accepted {min(unarchived).stem} and the WAL after it")
+            raise HostError(f"no repository has accepted {min(unarchived).stem} and the WAL after it")
 
-    def _keep_timelines_apart(self, note: RestoreNote) -> None:
+    def _reserve_timeline_numbers(self, record: RestoreRecord) -> None:
         """Ensure that no timeline number is reused in this cluster. Raises Failed.
 
         PostgreSQL takes the first number after the target's that has no history file, in the archive or in pg_wal.
         The archive lacks the other site's history files, so empty ones stand in. They stay: replicas request them.
         """
-        numbers = range(note.timeline, max(note.timeline, note.before or 0) + 1)
+        numbers = range(record.timeline, max(record.timeline, record.before or 0) + 1)
         target, *later = (self.data / "pg_wal" / f"{number:08X}.history" for number in numbers)
-        if note.fork:
+        if record.fork:
             self._fetch(target.name, target)
-            if read_fork_line(target) not in ("", note.fork):
-                raise Failed(f"timeline {note.timeline} of those backups is not this site's: choose an earlier time")
+            if read_fork_line(target) not in ("", record.fork):
+                raise HostError(
+                    f"timeline {record.timeline} of those backups is not this site's: choose an earlier time"
+                )
         for path in later:
-            if note.fork is None:
+            if record.fork is None:
                 self._fetch(path.name, path)
-            run("touch", path).checked()
+            run("touch", path).stdout_or_raise()
 
     def _replay(self, lineage: str, /, **settings: str) -> bool:
         """Run the recovery, and open every database; return False if the server exits instead."""
@@ -173,7 +175,7 @@ class Recovery:
             if is_up:
                 self._open_databases()
                 check_lineage(lineage, partial(self._sql, "postgres"))
-        if not is_up and (higher_limit := increase_prepared_limit(self._log())):
+        if not is_up and (higher_limit := increase_prepared_limit(self._read_log())):
             return self._replay(lineage, **(settings | higher_limit))
         return is_up
 
@@ -183,14 +185,16 @@ class Recovery:
 
         Patroni is bypassed, because it would write its own recovery settings and replay past the target.
         """
-        server_settings = ISOLATED_SETTINGS | {"unix_socket_directories": str(self.private), "port": PORT} | settings
+        server_settings = (
+            ISOLATED_SETTINGS | {"unix_socket_directories": str(self.private_dir), "port": PORT} | settings
+        )
         options = [f"-c{name}={value}" for name, value in {**self.parameters, **server_settings}.items()]
         argv = as_postgres(f"{self.programs}/postgres", "-D", self.data, *options)
-        (self.private / "log").unlink(missing_ok=True)
+        (self.private_dir / "log").unlink(missing_ok=True)
         with (
             # Exclusive creation: root must not write to an existing path in a folder of the server's user.
-            (self.private / "log").open("x") as log,
-            commands.started(argv, DATA_STALL, stdout=log, stderr=log, cwd="/") as process,
+            (self.private_dir / "log").open("x") as log,
+            commands.spawn(argv, DATA_STALL, stdout=log, stderr=log, cwd="/") as process,
         ):
             try:
                 holds_within(lambda: process.poll() is not None or self._is_ready(), FOREVER, 0.25)
@@ -201,7 +205,7 @@ class Recovery:
                 process.wait()
 
     def _is_ready(self) -> bool:
-        return run(f"{self.programs}/pg_isready", "-q", "-h", self.private, "-p", PORT).ok
+        return run(f"{self.programs}/pg_isready", "-q", "-h", self.private_dir, "-p", PORT).ok
 
     def _fetch_histories(self) -> None:
         """Fetch the history files of all timelines: a replica asks its leader for each, even for abandoned ones."""
@@ -210,12 +214,12 @@ class Recovery:
             name = f"{number:08X}.history"
             if not (folder / name).exists():
                 self._fetch(name, folder / name)
-                # See `_keep_timelines_apart`.
-                run("touch", folder / name).checked()
+                # See `_reserve_timeline_numbers`.
+                run("touch", folder / name).stdout_or_raise()
 
     def _fetch(self, name: str, path: Path) -> None:
         """Fetch a file with the server's restore_command, if the archive has it."""
-        command = run(f"{self.programs}/postgres", "-D", self.data, "-C", "restore_command").checked().strip()
+        command = run(f"{self.programs}/postgres", "-D", self.data, "-C", "restore_command").stdout_or_raise().strip()
         argv = as_postgres("sh", "-c", command.replace("%f", name).replace("%p", str(path)))
         commands.run(argv, FETCH_TIMEOUT_S, stdout=None, stderr=None, cwd=self.data)
 
@@ -227,8 +231,8 @@ class Recovery:
         print(f"opened {len(names)} databases")
 
     def _sql(self, database: str, text: str) -> str:
-        connection_args = ("-h", str(self.private), "-p", PORT, "-d", database)
+        connection_args = ("-h", str(self.private_dir), "-p", PORT, "-d", database)
         return psql(self.programs, connection_args, text, FOREVER, session_env(SUPERUSER))
 
-    def _log(self) -> str:
-        return run("cat", self.private / "log").checked()
+    def _read_log(self) -> str:
+        return run("cat", self.private_dir / "log").stdout_or_raise()

@@ -1,7 +1,7 @@
 """Find the recovery target: postgres-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601) HOST…
 
 HOST…: the members at this site. latest@FOLDER and TIME@FOLDER mean another site's backups.
-Prints a JSON list of `RestoreNote`: first a restore that was begun with the same argument, then a new one.
+Prints a JSON list of `RestoreRecord`: first a restore that was begun with the same argument, then a new one.
 """
 
 import json
@@ -16,16 +16,16 @@ from pathlib import Path
 
 from holdfast.host import commands, records
 from holdfast.host.dcs import DcsError
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
 from holdfast.model.site_state import KEPT, Term
 
 from .dcs import Dcs
 from .dropped_tables import find_last_drop
-from .facts import Facts, read_facts
+from .facts import MemberFacts, read_facts
 from .lineage import HEARTBEATS, SAVED_HEARTBEATS, Heartbeat, lineage_options, parse_heartbeats
 from .recovery import read_fork_line
-from .restore_note import RestoreNote
+from .restore_note import RestoreRecord
 from .sessions import SUPERUSER, psql, run, session_env
 
 # After a failover, the last segment of the old timeline is archived only as the first segment of the new one.
@@ -36,15 +36,19 @@ def main(facts_path: str, requested: str, *hosts: str) -> None:
     """Print the candidate restores as JSON. Raises Failed, DcsError."""
     facts = read_facts(facts_path)
     if not facts.archive:
-        raise Failed("this database has no backups: add backup: {} under layers, and apply")
+        raise HostError("this database has no backups: add backup: {} under layers, and apply")
     dcs = Dcs(facts)
     restores = list_restore_choices(facts, requested, dcs.pending_restore(), dcs.past_restores(), hosts)
     print(json.dumps([restore.as_data() for restore in restores]))
 
 
 def list_restore_choices(
-    facts: Facts, requested: str, pending: RestoreNote | None, past: Sequence[RestoreNote], hosts: Sequence[str] = ()
-) -> list[RestoreNote]:
+    facts: MemberFacts,
+    requested: str,
+    pending: RestoreRecord | None,
+    past: Sequence[RestoreRecord],
+    hosts: Sequence[str] = (),
+) -> list[RestoreRecord]:
     """Return the restores that the operator may mean, given the unfinished one and the past ones. Raises Failed."""
     if pending and not pending.leads:
         if requested == "undo":
@@ -69,15 +73,17 @@ def list_restore_choices(
             *resumable,
             replace(plan_restore(facts, requested, past, hosts), irreversible=True if pending else None),
         ]
-    except Failed:
+    except HostError:
         if not resumable:
             raise
         return resumable
 
 
-def plan_restore(facts: Facts, requested: str, past: Sequence[RestoreNote], hosts: Sequence[str] = ()) -> RestoreNote:
+def plan_restore(
+    facts: MemberFacts, requested: str, past: Sequence[RestoreRecord], hosts: Sequence[str] = ()
+) -> RestoreRecord:
     """Return the record of a new restore. Raises Failed if the recovery target does not exist."""
-    record = RestoreNote(requested, since=datetime.now(UTC).isoformat())
+    record = RestoreRecord(requested, since=datetime.now(UTC).isoformat())
     if "@" in requested:
         return with_other_site_target(facts, record, hosts)
     live_beats = query_heartbeats(facts) if hosts else []
@@ -86,7 +92,7 @@ def plan_restore(facts: Facts, requested: str, past: Sequence[RestoreNote], host
     if requested == "latest":
         return replace(record, to=("latest", *lineage_at(math.inf)))
     if not known_beats and have_sites_switched():
-        raise Failed(
+        raise HostError(
             "the current data is gone, so backups of a timeline that a site switch has abandoned cannot be "
             "recognised: put the other site in charge. Without it, run holdfast restore --latest first"
         )
@@ -95,12 +101,14 @@ def plan_restore(facts: Facts, requested: str, past: Sequence[RestoreNote], host
         try_sql(facts, "postgres", "CHECKPOINT")
         drop = find_last_drop(Path(facts.data), f"{facts.programs}/pg_waldump", partial(query_table_names, facts))
         if drop is None:
-            raise Failed("no dropped table or database was found in the WAL on the server: give the time with --to")
+            raise HostError(
+                "no dropped table or database was found in the WAL on the server: give the time with --to"
+            )
         lineage = lineage_at(datetime.fromisoformat(f"{drop.at}+00:00").timestamp())
-        return replace(record, to=("lsn", drop.before, *lineage), at=f"{drop.at}+00:00", what=drop.what)
+        return replace(record, to=("lsn", drop.previous_lsn, *lineage), at=f"{drop.at}+00:00", what=drop.description)
     abandoned = [(datetime.fromisoformat(restore.until), restore.before or 0) for restore in past if restore.until]
     if requested == "undo" and not abandoned:
-        raise Failed("nothing was restored here yet, so there is nothing to undo")
+        raise HostError("nothing was restored here yet, so there is nothing to undo")
     target_time = (abandoned[-1][0] if requested == "undo" else datetime.fromisoformat(requested)).astimezone(UTC)
     # A time before a restore lies on the timeline that the restore has abandoned.
     timeline = next((timeline for until, timeline in abandoned if until >= target_time), 0)
@@ -120,37 +128,37 @@ def have_sites_switched() -> bool:
     return Path(KEPT).exists() and records.read(Term, Path(KEPT)).number > 1
 
 
-def has_discarded(restore: RestoreNote, target_time: datetime) -> bool:
+def has_discarded(restore: RestoreRecord, target_time: datetime) -> bool:
     """Return whether a past restore may have discarded the data at a time. Such a time is valid, as for --undo."""
     is_before_end = bool(restore.until and target_time <= datetime.fromisoformat(restore.until))
     return is_before_end and (not restore.at or datetime.fromisoformat(restore.at) < target_time)
 
 
-def with_time_target(note: RestoreNote, target_time: datetime) -> RestoreNote:
-    """Return a copy of ``note`` with a UTC time as its recovery target."""
-    return replace(note, to=("time", f"{target_time:%Y-%m-%d %H:%M:%S.%f}+00"), at=target_time.isoformat())
+def with_time_target(record: RestoreRecord, target_time: datetime) -> RestoreRecord:
+    """Return a copy of ``record`` with a UTC time as its recovery target."""
+    return replace(record, to=("time", f"{target_time:%Y-%m-%d %H:%M:%S.%f}+00"), at=target_time.isoformat())
 
 
-def with_other_site_target(facts: Facts, note: RestoreNote, hosts: Sequence[str]) -> RestoreNote:
-    """Return a copy of ``note`` with its recovery target in another site's backups. Raises Failed.
+def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Sequence[str]) -> RestoreRecord:
+    """Return a copy of ``record`` with its recovery target in another site's backups. Raises Failed.
 
     Only an ancestor timeline of the current data is followed. A site that was given up may have begun others, under
     numbers that mean another history here: pg_rewind would then leave replicas with a mixture of both.
     """
-    requested, _, folder = note.wanted.partition("@")
+    requested, _, folder = record.wanted.partition("@")
     archived = commands.output((facts.archive, "timelines", facts.data, "--from", folder), FOREVER).split()
     timeline_beats = query_heartbeats(facts)
     remote_ends_s = find_other_site_timelines(timeline_beats, hosts, set(map(int, archived)))
     if not remote_ends_s:
         remedy = "if it is down, bring it back first: holdfast restore --latest"
-        raise Failed(f"the database has no record of that site being in charge; {remedy}")
+        raise HostError(f"the database has no record of that site being in charge; {remedy}")
     target_time = None if requested == "latest" else datetime.fromisoformat(requested).astimezone(UTC)
-    note = with_time_target(note, target_time) if target_time else replace(note, to=("latest",))
+    record = with_time_target(record, target_time) if target_time else replace(record, to=("latest",))
     target_s = target_time.timestamp() if target_time else math.inf
     timeline = find_timeline_at(target_s, remote_ends_s) or max(remote_ends_s)
     fork = read_fork_line(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
     lineage = lineage_options(timeline_beats, min(target_s, remote_ends_s[timeline]))
-    return replace(note, to=(*note.to, "--from", folder, *lineage), timeline=timeline, fork=fork)
+    return replace(record, to=(*record.to, "--from", folder, *lineage), timeline=timeline, fork=fork)
 
 
 def find_other_site_timelines(
@@ -163,12 +171,12 @@ def find_other_site_timelines(
     return {number: until_s for number, host, until_s in timeline_beats if host not in hosts and number in archived}
 
 
-def query_heartbeats(facts: Facts) -> list[Heartbeat]:
+def query_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
     """Return the last heartbeat of each timeline that led to the current data; [] without two sites."""
     return parse_heartbeats(try_sql(facts, "postgres", HEARTBEATS))
 
 
-def read_saved_heartbeats(facts: Facts) -> list[Heartbeat]:
+def read_saved_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
     """Return the saved heartbeats of a server that is down. The last one dates from the start of its timeline."""
     path = Path(facts.data, SAVED_HEARTBEATS)
     return parse_heartbeats(run("cat", path).stdout) if path.exists() else []
@@ -180,7 +188,7 @@ def find_timeline_at(at_s: float, ends_s: Mapping[int, float]) -> int:
     return next((timeline for timeline in later if ends_s[timeline] >= at_s + LAST_SEGMENT_S), max(later, default=0))
 
 
-def query_table_names(facts: Facts, database: str, relations: Iterable[str]) -> list[str]:
+def query_table_names(facts: MemberFacts, database: str, relations: Iterable[str]) -> list[str]:
     """Return the names of the relations that are tables; [] if the server is down. Both arguments are OIDs."""
     name = try_sql(facts, "postgres", f"SELECT datname FROM pg_database WHERE oid = {database}")  # noqa: S608
     oid_filter = f"oid IN ({', '.join(relations)})"
@@ -188,9 +196,9 @@ def query_table_names(facts: Facts, database: str, relations: Iterable[str]) -> 
     return try_sql(facts, name or "postgres", query).splitlines()
 
 
-def try_sql(facts: Facts, database: str, text: str) -> str:
+def try_sql(facts: MemberFacts, database: str, text: str) -> str:
     """Run a statement as the superuser and return the output; "" if it fails."""
-    with suppress(Failed):
+    with suppress(HostError):
         # A checkpoint may be long; the operator's side has a timeout.
         return psql(facts.programs, ("-p", str(facts.port), "-d", database), text, FOREVER, session_env(SUPERUSER))
     return ""
@@ -199,5 +207,5 @@ def try_sql(facts: Facts, database: str, text: str) -> str:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (Failed, DcsError) as error:
+    except (HostError, DcsError) as error:
         sys.exit(str(error))

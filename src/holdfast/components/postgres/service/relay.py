@@ -5,7 +5,7 @@ import struct
 import sys
 
 from holdfast.host import relay
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 SSL_REQUEST, GSSENC_REQUEST = (struct.pack("!II", 8, code) for code in (80877103, 80877104))
 # The server's own size limit for a startup message.
@@ -13,14 +13,14 @@ STARTUP_MAX_BYTES = 10000
 SASL = struct.pack("!I", 10)
 
 
-async def handshake(client: relay.Stream, server: relay.Server) -> relay.Stream:
+async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> relay.Stream:
     """Negotiate TLS on the client's behalf, and forward its startup message. Raises Failed."""
     while (startup := await read_startup_message(client)) in (SSL_REQUEST, GSSENC_REQUEST):
         client.writer.write(b"N")
     await server.send(SSL_REQUEST)
     if await server.readexactly(1) != b"S":
-        raise Failed("the server refuses TLS")
-    secure = await server.encrypted()
+        raise HostError("the server refuses TLS")
+    secure = await server.start_tls()
     secure.writer.write(startup)
     while True:
         message_type, size_bytes = struct.unpack("!cI", await secure.reader.readexactly(5))
@@ -38,7 +38,7 @@ async def read_startup_message(client: relay.Stream) -> bytes:
     """Read a message without a type byte, as sent at the start of a session. Raises Failed."""
     length_field = await client.reader.readexactly(4)
     if not 8 <= (size_bytes := int.from_bytes(length_field, "big")) <= STARTUP_MAX_BYTES:
-        raise Failed("the client speaks another protocol")
+        raise HostError("the client speaks another protocol")
     return length_field + await client.reader.readexactly(size_bytes - 4)
 
 

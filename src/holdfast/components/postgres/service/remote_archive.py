@@ -8,9 +8,9 @@ import base64
 import sys
 from pathlib import Path
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
-from .facts import Facts
+from .facts import MemberFacts
 from .heartbeat import segment_start_lsn
 from .roles import build_login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, psql
@@ -40,13 +40,13 @@ END
 """
 
 
-def install_segment_function(facts: Facts, restore_command: str) -> None:
+def install_segment_function(facts: MemberFacts, restore_command: str) -> None:
     """Create the SQL function through which this leader serves archived segments. Raises Failed."""
     body = FUNCTION_BODY.format(fetch=restore_command.replace("%p", FETCHED), path=FETCHED)
     member_sql(facts, CREATE_FUNCTION_SQL, COMMAND_TIMEOUT_S, body=body)
 
 
-def has_complete_segment(facts: Facts, name: str) -> bool:
+def has_complete_segment(facts: MemberFacts, name: str) -> bool:
     """Return whether this member has a whole segment, because it has begun the next one of the same timeline.
 
     A recycled segment has a new name already, but the old LSN in its first page header (``xlp_pageaddr``).
@@ -63,10 +63,10 @@ def has_complete_segment(facts: Facts, name: str) -> bool:
     return True
 
 
-def fetch(facts: Facts, address: str, name: str, path: Path) -> None:
+def fetch(facts: MemberFacts, address: str, name: str, path: Path) -> None:
     """Fetch a segment from the archive of the leader at ``address`` into ``path``. Raises Failed if it has none."""
     conninfo, env = build_login(facts, address, "rewinder")
     query = "SELECT public.holdfast_segment(:'name');"
     if not (text := psql(facts.programs, ("-d", conninfo), query, FETCH_TIMEOUT_S, env, name=name)):
-        raise Failed(f"the other site could not fetch {name} from its archive")
+        raise HostError(f"the other site could not fetch {name} from its archive")
     path.write_bytes(base64.b64decode(text))

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .postmaster import describe_exit
 from .sessions import run
@@ -40,7 +40,7 @@ def take_archive_end(data: Path) -> ArchiveEnd:
     path = data / ARCHIVE_END
     if not path.exists():
         return ArchiveEnd()
-    end = records.parse(ArchiveEnd, run("cat", path).checked())
+    end = records.parse(ArchiveEnd, run("cat", path).stdout_or_raise())
     path.unlink()
     return end
 
@@ -67,7 +67,7 @@ def stop_at_last_record(log: str) -> dict[str, str]:
     Without a target, the replay would continue into WAL that has arrived since, or end early.
     """
     if not (match := LAST_RECORD.search(log)):
-        raise Failed(f"no WAL was replayed: {describe_exit(log)}")
+        raise HostError(f"no WAL was replayed: {describe_exit(log)}")
     # The server rejects even an empty target after a non-empty one, and Patroni sets all of them on a replica.
     empty_targets = dict.fromkeys((f"recovery_target{kind}" for kind in ("", "_name", "_time", "_xid")), "")
     return empty_targets | {"recovery_target_lsn": match[1]}

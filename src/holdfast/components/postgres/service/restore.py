@@ -4,7 +4,7 @@ hold NOTE     stops this member; none starts again before one has the restored d
 restore NOTE  restores the data on this member, which then leads; the others follow it
 undo NOTE     cancels an unfinished restore: the former leader leads again, with all its data
 
-NOTE is a `RestoreNote` as JSON. It stays in the dcs until the restore has ended, and every member reads it before it
+NOTE is a `RestoreRecord` as JSON. It stays in the dcs until the restore has ended, and every member reads it before it
 starts. So any host may be cut off, lose power or come back in the middle.
 """
 
@@ -20,16 +20,16 @@ from types import FrameType
 
 from holdfast.host import commands, files, records
 from holdfast.host.dcs import DcsError
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, holds_within, wait_until
 
 from . import former_data, roles
 from .dcs import CONFIG, LEADER, RESTORE, RESTORES, Dcs
-from .facts import Facts, read_facts
+from .facts import MemberFacts, read_facts
 from .maintenance import leave_strict_mode
-from .patroni_api import Api, Json, list_members
+from .patroni_api import Json, PatroniApi, list_members
 from .recovery import Recovery, read_newest_timeline, recovery_limits
-from .restore_note import RestoreNote
+from .restore_note import RestoreRecord
 from .sessions import run
 
 # The private folder for the server's socket and log during a restore.
@@ -47,31 +47,33 @@ LEADER_TIMEOUT_S, ROLLBACK_TIMEOUT_S = 120.0, 90.0
 STRICT = "synchronous_mode_strict"
 
 
-def main(facts_path: str, verb: str, note_json: str) -> None:
+def main(facts_path: str, verb: str, record_json: str) -> None:
     """Run a verb."""
     signal.signal(signal.SIGTERM, on_sigterm)
     facts = read_facts(facts_path)
-    {"hold": hold, "restore": restore, "undo": undo}[verb](facts, Dcs(facts), records.parse(RestoreNote, note_json))
+    {"hold": hold, "restore": restore, "undo": undo}[verb](
+        facts, Dcs(facts), records.parse(RestoreRecord, record_json)
+    )
 
 
 def on_sigterm(_signal: int, _frame: FrameType | None) -> None:
     """Raise Failed, so that SIGTERM is handled like any other failure."""
-    raise Failed("the restore was terminated")
+    raise HostError("the restore was terminated")
 
 
 # Hold
 
 
-def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
+def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     """Stop this member. From then on the restore record in the dcs decides when it may start."""
-    if is_accepted(dcs, note):
+    if is_accepted(dcs, record):
         return
     pending = dcs.pending_restore()
-    if not pending or (pending.to, pending.former, pending.before) != (note.to, note.former, note.before):
-        dcs.change({RESTORE: note.as_text()})
+    if not pending or (pending.to, pending.former, pending.before) != (record.to, record.former, record.before):
+        dcs.change({RESTORE: record.as_text()})
     held = Path(facts.held)
     held.unlink(missing_ok=True)
-    commands.systemctl("restart", "--no-block", facts.unit).checked()
+    commands.systemctl("restart", "--no-block", facts.unit).stdout_or_raise()
     wait_until("this member to stop", held.exists, STOP_TIMEOUT_S)
     # Patroni leaves the server running while failover is paused.
     stop_server(facts)
@@ -79,30 +81,30 @@ def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
         # Data that was set aside has been archived already, and the directory in its place is half restored.
         if not former_data.list_former_data(Path(facts.data)):
             prepare_recovery(facts).archive_wal()
-    except Failed as error:
-        if note.former in (facts.name, "") and not note.without_undo:
+    except HostError as error:
+        if record.former in (facts.name, "") and not record.without_undo:
             reason = f"--undo could not bring the last commits back ({error}): fix that, or add --without-undo"
-            raise Failed(f"{reason}; {try_roll_back(facts, dcs, note)}") from error
+            raise HostError(f"{reason}; {try_roll_back(facts, dcs, record)}") from error
         # Damaged data may be the very reason for the restore.
         print(f"--undo may lack the last commits: {error}")
-        files.replace(facts.archived, str(error))
+        files.replace(facts.archived_marker, str(error))
     else:
-        files.replace(facts.archived, "")
+        files.replace(facts.archived_marker, "")
 
 
-def prepare_recovery(facts: Facts) -> Recovery:
+def prepare_recovery(facts: MemberFacts) -> Recovery:
     """Create the private folder, and return a `Recovery` for this member's data."""
     PRIVATE_DIR.mkdir(exist_ok=True)
     shutil.chown(PRIVATE_DIR, "postgres", "postgres")
     return Recovery(facts.programs, Path(facts.data), PRIVATE_DIR, facts.archive)
 
 
-def stop_server(facts: Facts) -> None:
+def stop_server(facts: MemberFacts) -> None:
     """Stop PostgreSQL if it runs, and wait until its WAL is archived. Raises Failed."""
     pg_ctl = (f"{facts.programs}/pg_ctl", "-D", facts.data)
     # No timeouts here: `stop` has its own, and an interrupted `status` would be mistaken for "not running".
     if run(*pg_ctl, "status", timeout_s=FOREVER).ok:
-        run(*pg_ctl, "stop", "-s", "-m", "fast", "-t", f"{STOP_TIMEOUT_S:.0f}", timeout_s=FOREVER).checked()
+        run(*pg_ctl, "stop", "-s", "-m", "fast", "-t", f"{STOP_TIMEOUT_S:.0f}", timeout_s=FOREVER).stdout_or_raise()
     # A killed server or host leaves this file behind, and other programs would conclude that the server runs.
     Path(facts.data, "postmaster.pid").unlink(missing_ok=True)
 
@@ -110,85 +112,85 @@ def stop_server(facts: Facts) -> None:
 # Restore
 
 
-def restore(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
+def restore(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     """Restore the data here, unless that is done already, and make this member the leader. Raises Failed."""
-    if not is_accepted(dcs, note):
-        dcs.change({RESTORE: note.as_text()})
+    if not is_accepted(dcs, record):
+        dcs.change({RESTORE: record.as_text()})
         refuse_running_leader(dcs)
         try:
-            limits = todays_limits(dcs)
-            note = keep_former_data(facts, dcs, note)
-            recover(facts, note, limits)
+            limits = read_current_limits(dcs)
+            record = keep_former_data(facts, dcs, record)
+            recover(facts, record, limits)
             # If no server was running to report its timeline: a recovery takes the number after the archive's newest.
-            note = replace(note, before=note.before or read_newest_timeline(Path(facts.data)) - 1)
-            keys = prepare_acceptance(facts, dcs, note)
+            record = replace(record, before=record.before or read_newest_timeline(Path(facts.data)) - 1)
+            keys = prepare_acceptance(facts, dcs, record)
         except Exception as error:
-            raise Failed(f"{error}; {try_roll_back(facts, dcs, note)}") from error
+            raise HostError(f"{error}; {try_roll_back(facts, dcs, record)}") from error
         # No rollback from here on: an unanswered write may have succeeded, and this member may lead already.
         dcs.change(keys, delete=OUTDATED_KEYS)
-        files.remove(facts.corrupt)
+        files.remove(facts.corrupt_marker)
     leader = wait_until("a leader with the restored data", dcs.leader, LEADER_TIMEOUT_S)
     print(f"{leader} leads with the restored data; the others follow", flush=True)
     if leader == facts.name:
         set_passwords(facts)
-    if not note.alone:
+    if not record.alone:
         wait_for_replica(facts)
     dcs.change({}, delete=[RESTORE])
 
 
 def refuse_running_leader(dcs: Dcs) -> None:
     """Cancel the restore if a leader could not be stopped and still renews its lease. Raises Failed."""
-    holds_within(lambda: not dcs.texts(LEADER), LEASE_TIMEOUT_S)
-    if leader := dcs.texts(LEADER).get(LEADER):
+    holds_within(lambda: not dcs.read_keys(LEADER), LEASE_TIMEOUT_S)
+    if leader := dcs.read_keys(LEADER).get(LEADER):
         dcs.change({}, delete=[RESTORE])
-        raise Failed(f"{leader} could not be stopped and still leads: the data is unchanged")
+        raise HostError(f"{leader} could not be stopped and still leads: the data is unchanged")
 
 
-def is_accepted(dcs: Dcs, note: RestoreNote) -> bool:
+def is_accepted(dcs: Dcs, record: RestoreRecord) -> bool:
     """Return whether the cluster has already accepted this restore; if so, later writes must not be lost."""
-    same_target = (past_record for past_record in dcs.past_restores() if past_record.to == note.to)
+    same_target = (past_record for past_record in dcs.past_restores() if past_record.to == record.to)
     # ``before`` may have been determined only during the restore itself.
     return any(
-        past_record.before == note.before if note.before else past_record.since == note.since
+        past_record.before == record.before if record.before else past_record.since == record.since
         for past_record in same_target
     )
 
 
-def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
+def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> RestoreRecord:
     """Set this member's data aside unless another member led; return the updated record. Raises Failed."""
-    if note.former not in (facts.name, ""):
-        return note
+    if record.former not in (facts.name, ""):
+        return record
     stop_server(facts)
     # An interrupted restore begins again.
     former_data.settle_former_data(Path(facts.data), dcs)
     try:
         if Path(facts.data).exists():
-            former_data.set_aside(Path(facts.data), note)
-    except (Failed, OSError) as error:
-        if not note.without_undo:
+            former_data.set_aside(Path(facts.data), record)
+    except (HostError, OSError) as error:
+        if not record.without_undo:
             remedy = "--without-undo overwrites it, and it is lost if the restore fails"
-            raise Failed(f"the current data cannot be kept during the restore ({error}): {remedy}") from error
-        note = replace(note, former="")
+            raise HostError(f"the current data cannot be kept during the restore ({error}): {remedy}") from error
+        record = replace(record, former="")
     if not former_data.list_former_data(Path(facts.data)):
-        note = replace(note, irreversible=True)
-        dcs.change({RESTORE: note.as_text()})
-    return note
+        record = replace(record, irreversible=True)
+        dcs.change({RESTORE: record.as_text()})
+    return record
 
 
-def todays_limits(dcs: Dcs) -> dict[str, str]:
+def read_current_limits(dcs: Dcs) -> dict[str, str]:
     """Return the `recovery_limits` of the cluster. Raises DcsError."""
-    config = json.loads(dcs.texts(CONFIG)[CONFIG])
+    config = json.loads(dcs.read_keys(CONFIG)[CONFIG])
     return recovery_limits(config.get("postgresql", {}).get("parameters", {}))
 
 
-def recover(facts: Facts, note: RestoreNote, limits: Mapping[str, str]) -> None:
+def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str]) -> None:
     """Bring this member's data to the recovery target. Raises Failed, OSError."""
     stop_server(facts)
     print("restoring the backup and replaying WAL", flush=True)
-    timeline = ("--timeline", str(note.timeline)) if note.timeline else ()
-    before = note.before or read_timeline_on_disk(Path(facts.data))
+    timeline = ("--timeline", str(record.timeline)) if record.timeline else ()
+    before = record.before or read_timeline_on_disk(Path(facts.data))
     recovery = replace(prepare_recovery(facts), parameters=limits)
-    print(recovery.run(*note.to, *timeline, note=replace(note, before=before)))
+    print(recovery.run(*record.to, *timeline, record=replace(record, before=before)))
 
 
 def read_timeline_on_disk(data: Path) -> int:
@@ -204,40 +206,42 @@ def read_timeline_on_disk(data: Path) -> int:
 # Afterwards
 
 
-def prepare_acceptance(facts: Facts, dcs: Dcs, note: RestoreNote) -> dict[str, str]:
+def prepare_acceptance(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> dict[str, str]:
     """Flush the restored data; return the dcs keys that make this member the leader."""
-    config = json.loads(dcs.texts(CONFIG)[CONFIG])
-    if config.get("synchronous_mode") and not note.alone:
+    config = json.loads(dcs.read_keys(CONFIG)[CONFIG])
+    if config.get("synchronous_mode") and not record.alone:
         # Commits wait until a replica has the restored data too. The file is written as the owner of its folder, who
         # could put a link there.
-        run("tee", facts.strict, feed=json.dumps({STRICT: config.get(STRICT)})).checked()
+        run("tee", facts.strict, feed=json.dumps({STRICT: config.get(STRICT)})).stdout_or_raise()
         config[STRICT] = True
     # The dcs must not refer to data or a marker that a power cut could still lose.
     files.flush(Path(facts.data), Path(facts.strict).parent)
-    return build_acceptance_keys(facts.name, note, config, dcs.past_restores())
+    return build_acceptance_keys(facts.name, record, config, dcs.past_restores())
 
 
-def build_acceptance_keys(name: str, note: RestoreNote, config: Json, past: Sequence[RestoreNote]) -> dict[str, str]:
+def build_acceptance_keys(
+    name: str, record: RestoreRecord, config: Json, past: Sequence[RestoreRecord]
+) -> dict[str, str]:
     """Return the dcs keys that record the restore as accepted, with member ``name`` as the leader."""
-    finished = replace(note, until=datetime.now(UTC).isoformat())
+    finished = replace(record, until=datetime.now(UTC).isoformat())
     return {
         CONFIG: json.dumps(config),
         RESTORES: json.dumps([past_record.as_data() for past_record in (*past, finished)]),
-        RESTORE: replace(note, leads=name).as_text(),
+        RESTORE: replace(record, leads=name).as_text(),
     }
 
 
-def set_passwords(facts: Facts) -> None:
+def set_passwords(facts: MemberFacts) -> None:
     """Set the current passwords: data from before a rotation would reject replicas and clients. Raises Failed."""
     try:
-        roles.apply(facts, roles.read_roles(facts.roles), alone=True)
-    except Failed as error:
-        raise Failed(f"the passwords could not be set: {error}") from error
+        roles.apply(facts, roles.read_roles(facts.roles), local_commit=True)
+    except HostError as error:
+        raise HostError(f"the passwords could not be set: {error}") from error
 
 
-def wait_for_replica(facts: Facts) -> None:
+def wait_for_replica(facts: MemberFacts) -> None:
     """Wait for a replica to stream, for `REPLICA_TIMEOUT_S` at most; then leave strict mode."""
-    api = Api(facts.url, facts.tls)
+    api = PatroniApi(facts.url, facts.tls)
     if not holds_within(
         lambda: any(member["state"] == "streaming" for member in list_members(api)), REPLICA_TIMEOUT_S
     ):
@@ -249,45 +253,45 @@ def wait_for_replica(facts: Facts) -> None:
 # Rolling back
 
 
-def undo(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
+def undo(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     """Cancel a restore that has not ended."""
     if dcs.pending_restore():
-        print(roll_back(facts, dcs, note))
+        print(roll_back(facts, dcs, record))
 
 
-def try_roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
+def try_roll_back(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> str:
     """Roll back after a failure, without letting a second error hide it; return the outcome as a sentence."""
     try:
-        return roll_back(facts, dcs, note)
-    except (Failed, DcsError, OSError) as error:
+        return roll_back(facts, dcs, record)
+    except (HostError, DcsError, OSError) as error:
         return f"the rollback has failed too ({error}): if the database stays down, run holdfast restore --undo"
 
 
-def roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
+def roll_back(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> str:
     """Let the former leader lead again, with all its data; return the outcome as a sentence."""
     if former_data.list_former_data(Path(facts.data)):
         stop_server(facts)
         # The member's start would do this too, but not on a disk that the restore has filled.
         former_data.settle_former_data(Path(facts.data), dcs)
-    if not note.former:
-        if note.irreversible:
+    if not record.former:
+        if record.irreversible:
             return "no member can lead with the former data: restore to another time, or to the latest state"
         dcs.change({}, delete=[RESTORE])
         return "the members start again with the data that they had"
-    if facts.name == note.host != note.former:
+    if facts.name == record.host != record.former:
         # This member is half restored, and will be rebuilt from the leader.
         stop_server(facts)
         shutil.rmtree(facts.data, ignore_errors=True)
         files.flush(Path(facts.data), Path(facts.data).parent)
-    dcs.change({RESTORE: replace(note, leads=note.former).as_text()})
-    if not holds_within(lambda: dcs.texts(LEADER).get(LEADER) == note.former, ROLLBACK_TIMEOUT_S):
-        return f"{note.former} has the former data and must start first, but does not lead yet"
+    dcs.change({RESTORE: replace(record, leads=record.former).as_text()})
+    if not holds_within(lambda: dcs.read_keys(LEADER).get(LEADER) == record.former, ROLLBACK_TIMEOUT_S):
+        return f"{record.former} has the former data and must start first, but does not lead yet"
     dcs.change({}, delete=[RESTORE])
-    return f"the cluster is as it was before, led by {note.former}"
+    return f"the cluster is as it was before, led by {record.former}"
 
 
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (Failed, DcsError, OSError) as error:
+    except (HostError, DcsError, OSError) as error:
         sys.exit(str(error))

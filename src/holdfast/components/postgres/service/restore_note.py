@@ -7,7 +7,7 @@ from holdfast.host import records
 
 
 @dataclass(frozen=True, slots=True)
-class RestoreNote:
+class RestoreRecord:
     """One point-in-time recovery of the whole cluster. A field that is None is not known yet.
 
     `recovery_target.py` creates the record. ``wanted``: the operator's argument. ``to``, ``timeline``: the recovery
@@ -49,6 +49,6 @@ class RestoreNote:
         """Return the record as a JSON string."""
         return json.dumps(self.as_data())
 
-    def holds_back(self, name: str, leader: str) -> bool:
+    def must_wait(self, name: str, leader: str) -> bool:
         """Return whether a member must not start yet, because it might lead with the data that is being replaced."""
         return self.leads != name and (not self.leads or self.leads != leader)

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 
 from .lineage import check_lineage
@@ -98,7 +98,7 @@ def main(verb: str, folder: str, *args: str) -> None:
     become_data_owner(data)
     try:
         if verb == "check":
-            print(records.text(verify(data, dict(zip(args[::2], args[1::2], strict=True)))))
+            print(records.to_json(verify(data, dict(zip(args[::2], args[1::2], strict=True)))))
         elif verb == "start":
             start(data)
             print(f"postgresql:///postgres?host={socket_folder(data)}")
@@ -110,7 +110,7 @@ def main(verb: str, folder: str, *args: str) -> None:
             print(restore_into_production(data, *args))
         else:
             sys.exit(__doc__)
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))
 
 
@@ -118,7 +118,7 @@ def become_data_owner(data: Path) -> None:
     """Switch to the user who owns the data; a server refuses to run as root."""
     if not (owner := data.lstat().st_uid):
         sys.exit(f"{data} belongs to root: it is not a restored copy of a database")
-    commands.become(pwd.getpwuid(owner).pw_name)
+    commands.become_user(pwd.getpwuid(owner).pw_name)
     os.chdir("/")
 
 
@@ -153,16 +153,18 @@ def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
     end = take_archive_end(data)
     is_up, log_text = try_start(data, settings, log), log.read_text(errors="replace")
     if not is_up and ENDED_TOO_EARLY not in log_text:
-        raise Failed(f"the restored copy does not start: {describe_replay_failure(log_text)}")
+        raise HostError(f"the restored copy does not start: {describe_replay_failure(log_text)}")
     if gap := describe_missing_wal(log_text, end):
         stop(data)
-        raise Failed(gap)
+        raise HostError(gap)
     # Nothing was written after the recovery target.
     if not is_up and not try_start(data, settings | stop_at_last_record(log_text), log):
-        raise Failed(f"the restored copy does not start: {describe_replay_failure(log.read_text(errors='replace'))}")
+        raise HostError(
+            f"the restored copy does not start: {describe_replay_failure(log.read_text(errors='replace'))}"
+        )
     try:
         check_lineage(end.lineage, partial(sql, data, "postgres"))
-    except Failed:
+    except HostError:
         stop(data)
         raise
 
@@ -203,7 +205,7 @@ def verify(data: Path, queries: dict[str, str]) -> VerificationResult:
         for name, query in queries.items():
             output = sql(data, name, query, choose_query_role(data, name))
             if output.partition("\n")[0] in FALSE_OUTPUTS:
-                raise Failed(f"the check of {name} returned {output or 'nothing'!r}: {query}")
+                raise HostError(f"the check of {name} returned {output or 'nothing'!r}: {query}")
         log = (socket_folder(data) / "log").read_text(errors="replace")
     run_pg_tool(data, "pg_checksums", "--check", "-D", str(data))
     return VerificationResult(tables, parse_last_commit_time(log))
@@ -244,7 +246,7 @@ def restore_into_production(copy: Path, database: str, table: str = "") -> str:
     production = copy.with_name(copy.name.rpartition("-")[0])
     is_running = (production / "postmaster.pid").exists()
     if not is_running or sql(production, "postgres", "SELECT pg_is_in_recovery()") == "t":
-        raise Failed("this server is no longer the leader: run the same command again")
+        raise HostError("this server is no longer the leader: run the same command again")
     with running_copy(copy):
         if table:
             return restore_table(copy, production, database or find_database_with_table(copy, table), table)

@@ -16,10 +16,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.host import commands, records
-from holdfast.host.errors import Failed, TimedOut
-from holdfast.host.waiting import retried
+from holdfast.host.errors import HostError, TimedOutError
+from holdfast.host.waiting import retry_call
 
-from .facts import Facts, read_facts
+from .facts import MemberFacts, read_facts
 from .sessions import member_sql
 
 # The minimum of RFC 7677. Fewer would do for random passwords, but some drivers (Go's lib/pq) refuse them.
@@ -44,7 +44,7 @@ CATALOGUE_SQL = f"""SELECT json_build_object(
     'open', ARRAY(SELECT datname FROM pg_database WHERE has_database_privilege('public', oid, 'CONNECT'))
 );"""  # noqa: S608
 # The name suffix of a stand-in role.
-STAND_IN = "-rotation"
+STAND_IN_SUFFIX = "-rotation"
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,17 +80,17 @@ def read_roles(path: str) -> list[Role]:
     return records.read(dict[str, list[Role]], Path(path))["roles"]
 
 
-def build_login(facts: Facts, address: str, role: str) -> tuple[str, dict[str, str]]:
+def build_login(facts: MemberFacts, address: str, role: str) -> tuple[str, dict[str, str]]:
     """Return the connection string and the environment with which a role connects to another member."""
     passwords = {account.name: account.password for account in read_roles(facts.roles)}
     # In that phase of a rotation, the role itself may still have the old password.
-    user = role + STAND_IN if passwords.get(role + STAND_IN) == passwords[role] else role
+    user = role + STAND_IN_SUFFIX if passwords.get(role + STAND_IN_SUFFIX) == passwords[role] else role
     server = f"host={address} port={facts.port} dbname=postgres user={user} connect_timeout=10"
     tls = f"sslmode=verify-full sslrootcert={facts.tls}/ca.crt keepalives_idle=10 keepalives_interval=5"
     return f"{server} {tls}", {"PGPASSWORD": passwords[role]}
 
 
-def run_sql(facts: Facts, text: str, options: str = "") -> str:
+def run_sql(facts: MemberFacts, text: str, options: str = "") -> str:
     """Run statements as the superuser and return the output. Raises Failed."""
     return member_sql(facts, text, SQL_TIMEOUT_S, f"-c statement_timeout=20s {options}")
 
@@ -118,12 +118,12 @@ def quote_literal(text: str) -> str:
     return "'" + text.replace("'", "''") + "'"
 
 
-def name(text: str) -> str:
+def quote_identifier(text: str) -> str:
     """Quote a name as an SQL identifier."""
     return '"' + text.replace('"', '""') + '"'
 
 
-def read_catalogue(facts: Facts) -> Catalogue:
+def read_catalogue(facts: MemberFacts) -> Catalogue:
     """Return this member's roles and databases. Raises Failed."""
     return records.parse(Catalogue, run_sql(facts, CATALOGUE_SQL))
 
@@ -151,7 +151,7 @@ def list_obsolete_stand_in_owners(roles: Sequence[Role], catalogue: Catalogue) -
     """Return the roles whose stand-in exists but is no longer configured."""
     configured = {role.name for role in roles}
     return sorted(
-        role_name for role_name in configured if role_name + STAND_IN in catalogue.roles.keys() - configured
+        role_name for role_name in configured if role_name + STAND_IN_SUFFIX in catalogue.roles.keys() - configured
     )
 
 
@@ -162,24 +162,26 @@ def is_up_to_date(roles: Sequence[Role], catalogue: Catalogue) -> bool:
 
 def build_stand_in_sql(stand_in: str, owner: str) -> str:
     """Return SQL that gives a stand-in the privileges and settings of ``owner``, who also owns all it creates."""
-    stand_in_oid, owner_oid = (f"{quote_literal(name(role_name))}::regrole" for role_name in (stand_in, owner))
+    stand_in_oid, owner_oid = (
+        f"{quote_literal(quote_identifier(role_name))}::regrole" for role_name in (stand_in, owner)
+    )
     # Settings such as search_path are not inherited, and no statement copies them.
-    return f"""GRANT {name(owner)} TO {name(stand_in)};
+    return f"""GRANT {quote_identifier(owner)} TO {quote_identifier(stand_in)};
         INSERT INTO pg_db_role_setting
             SELECT setdatabase, {stand_in_oid}, setconfig FROM pg_db_role_setting WHERE setrole = {owner_oid};
-        ALTER ROLE {name(stand_in)} SET role = {quote_literal(owner)};"""  # noqa: S608
+        ALTER ROLE {quote_identifier(stand_in)} SET role = {quote_literal(owner)};"""  # noqa: S608
 
 
 def build_stand_in_removal_sql(owner: str, catalogue: Catalogue) -> str:
     """Return SQL that ends the sessions of an owner's stand-in and drops it."""
-    role = owner + STAND_IN
-    return f"""\\connect {name(owner if owner in catalogue.owners else "postgres")}
+    role = owner + STAND_IN_SUFFIX
+    return f"""\\connect {quote_identifier(owner if owner in catalogue.owners else "postgres")}
         SET search_path = pg_catalog;
         SET ROLE NONE;
         SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {quote_literal(role)};
-        REASSIGN OWNED BY {name(role)} TO {name(owner)};
-        DROP OWNED BY {name(role)};
-        DROP ROLE {name(role)};"""  # noqa: S608
+        REASSIGN OWNED BY {quote_identifier(role)} TO {quote_identifier(owner)};
+        DROP OWNED BY {quote_identifier(role)};
+        DROP ROLE {quote_identifier(role)};"""  # noqa: S608
 
 
 def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
@@ -188,22 +190,22 @@ def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
     if not has_password(role, catalogue):
         password = quote_literal(make_verifier(role.password, secrets.token_bytes(16)))
         verb = "ALTER" if role.name in catalogue.roles else "CREATE"
-        text = f"{verb} ROLE {name(role.name)} {role.attributes} PASSWORD {password};"
+        text = f"{verb} ROLE {quote_identifier(role.name)} {role.attributes} PASSWORD {password};"
         if verb == "CREATE" and role.acts_as:
             text = f"BEGIN; {text} {build_stand_in_sql(role.name, role.acts_as)} COMMIT;"
         pending.append(text)
     if role.name == REWINDER and not catalogue.may_rewind:
         pending.append(f"GRANT EXECUTE ON FUNCTION {', '.join(REWIND_FUNCTIONS)} TO {REWINDER};")
     if not has_limit(role, catalogue):
-        pending.append(f"ALTER ROLE {name(role.name)} CONNECTION LIMIT {role.connection_limit};")
+        pending.append(f"ALTER ROLE {quote_identifier(role.name)} CONNECTION LIMIT {role.connection_limit};")
     if not has_database(role, catalogue):
-        database = name(role.database)
+        database = quote_identifier(role.database)
         verb, owner_clause = ("ALTER", "OWNER TO") if role.database in catalogue.owners else ("CREATE", "OWNER")
-        owner_sql = f"{verb} DATABASE {database} {owner_clause} {name(role.name)};"
+        owner_sql = f"{verb} DATABASE {database} {owner_clause} {quote_identifier(role.name)};"
         pending.append(f"{owner_sql} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
     if role.database in catalogue.closed:
         # The owner can disallow connections, which locks out the superuser too.
-        pending.append(f"ALTER DATABASE {name(role.database)} ALLOW_CONNECTIONS true;")
+        pending.append(f"ALTER DATABASE {quote_identifier(role.database)} ALLOW_CONNECTIONS true;")
     return pending
 
 
@@ -225,12 +227,12 @@ def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str,
     ]
 
 
-def apply(facts: Facts, roles: Sequence[Role], alone: bool = False) -> None:
-    """Apply all pending changes on a leader. ``alone``: commits do not wait for a replica. Raises Failed."""
-    catalogue = retried(lambda: read_catalogue(facts), (Failed,), SERVER_START_TIMEOUT_S, 0.5)
+def apply(facts: MemberFacts, roles: Sequence[Role], local_commit: bool = False) -> None:
+    """Apply all pending changes on a leader. ``local_commit``: commits do not wait for a replica. Raises Failed."""
+    catalogue = retry_call(lambda: read_catalogue(facts), (HostError,), SERVER_START_TIMEOUT_S, 0.5)
     if not catalogue.replica:
         for text, is_local in plan_changes(roles, catalogue):
-            run_sql(facts, text, "-c synchronous_commit=local" if alone or is_local else "")
+            run_sql(facts, text, "-c synchronous_commit=local" if local_commit or is_local else "")
 
 
 def main(facts_path: str, verb: str, file: str) -> None:
@@ -245,7 +247,7 @@ def main(facts_path: str, verb: str, file: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         print(error, file=sys.stderr)
         # The caller must be able to distinguish a timeout from a negative result.
-        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) or "statement timeout" in str(error) else 1)
+        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOutError) or "statement timeout" in str(error) else 1)

@@ -12,7 +12,7 @@ from pathlib import Path
 from holdfast.host import commands
 from holdfast.host.waiting import FOREVER
 
-from .facts import AS_POSTGRES, Facts
+from .facts import AS_POSTGRES, MemberFacts
 from .pinned import OWNER_SESSION, SAFE_SESSION
 
 SUPERUSER = "postgres"
@@ -54,10 +54,10 @@ def psql(
     variables = [f"-v{name}={value}" for name, value in values.items()]
     # Not /usr/bin/psql: Debian's wrapper, in Perl, takes ten times as long to start.
     argv = (f"{programs}/psql", *PSQL_OPTIONS, *connection_args, *variables, "-f", "-")
-    return run(*argv, timeout_s=timeout_s, feed=text, env=env).checked().strip()
+    return run(*argv, timeout_s=timeout_s, feed=text, env=env).stdout_or_raise().strip()
 
 
-def member_sql(facts: Facts, text: str, timeout_s: float, options: str = "", **values: str) -> str:
+def member_sql(facts: MemberFacts, text: str, timeout_s: float, options: str = "", **values: str) -> str:
     """Run statements as the superuser on this member; ``options`` as in PGOPTIONS. Raises Failed."""
     env = {"PGOPTIONS": f"{SAFE_SESSION} {options}"}
     return psql(facts.programs, ("-d", facts.conninfo), text, timeout_s, env, **values)
@@ -74,7 +74,11 @@ def find_bin_dir(data: Path) -> str:
 def run_pg_tool(data: Path, name: str, *args: str) -> str:
     """Run one of PostgreSQL's programs and return its stdout. Raises Failed."""
     # The duration of dumps and checks grows with the data, so only the enclosing systemd unit can end them.
-    return run(f"{find_bin_dir(data)}/{name}", *args, timeout_s=FOREVER, env=session_env(SUPERUSER)).checked().strip()
+    return (
+        run(f"{find_bin_dir(data)}/{name}", *args, timeout_s=FOREVER, env=session_env(SUPERUSER))
+        .stdout_or_raise()
+        .strip()
+    )
 
 
 def sql(data: Path, database: str, text: str, role: str = SUPERUSER, **values: str) -> str:

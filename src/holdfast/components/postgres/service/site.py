@@ -16,7 +16,7 @@ from pathlib import Path
 
 from holdfast.host import files, records, sites
 from holdfast.host.dcs import DcsError
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model import site_state
 from holdfast.model.site_state import Report, SiteView
@@ -24,9 +24,9 @@ from holdfast.model.site_state import Report, SiteView
 from . import remote_archive, standby
 from .dcs import CONFIG, LEADER, Dcs
 from .dynamic_config import STANDBY, Config, omit_keys, read_config_files
-from .facts import Facts, read_facts
+from .facts import MemberFacts, read_facts
 from .heartbeat import SEGMENT, SLOT, beat_and_report, segment_start_lsn
-from .patroni_api import LOOP_RUN_S, WAKE_UP, Api
+from .patroni_api import LOOP_RUN_S, WAKE_UP, PatroniApi
 from .rebuild import quarantine_data
 from .roles import build_login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, run
@@ -34,15 +34,15 @@ from .switchover import FAST_STOP_TIMEOUT_S
 
 # A standby cluster without an upstream. It never reads this site's archive, which may have another history.
 FENCE = {"restore_command": "/bin/false", "create_replica_methods": ["other_site"]}
-# The loop runs every `REST_S`; in a new term every `STEP_S`, until the site in charge writes or `HURRY_S` is over.
-REST_S, STEP_S, HURRY_S = 1.0, 0.2, 60.0
+# The loop runs every `IDLE_INTERVAL_S`; in a new term every `FAST_INTERVAL_S`, until the site in charge writes or `FAST_PERIOD_S` is over.
+IDLE_INTERVAL_S, FAST_INTERVAL_S, FAST_PERIOD_S = 1.0, 0.2, 60.0
 # How long replicas let their leader stop cleanly. Then they set the fence, and Patroni stops it as in a crash.
 CLEAN_STOP_TIMEOUT_S = 30.0
 # Below the start timeout of Patroni's unit.
 PREPARE_TIMEOUT_S = 25.0
 # A diverged server that started more recently than this is left to Patroni, which may be about to rewind it.
 REWIND_AFTER_S = 25.0
-RECONCILE_ERRORS = (DcsError, Failed, OSError, ValueError, LookupError, TypeError, AttributeError)
+RECONCILE_ERRORS = (DcsError, HostError, OSError, ValueError, LookupError, TypeError, AttributeError)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class SiteMember:
     archive of this site and of the other one; "" without backups.
     """
 
-    facts: Facts
+    facts: MemberFacts
     layer: str
     site: str
     near: list[str]
@@ -84,7 +84,7 @@ def build_standby_config(member: SiteMember, host: str) -> Config:
 def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None, waited_s: float) -> bool:
     """Take the next step that the term requires; return whether this member is fenced."""
     facts, far_reports = member.facts, view.reports(member.layer, member.far)
-    keys = Dcs(facts).texts(CONFIG, LEADER)
+    keys = Dcs(facts).read_keys(CONFIG, LEADER)
     config, leader = keys.get(CONFIG, ""), keys.get(LEADER, "")
     is_standby = STANDBY in json.loads(config or "{}")
     if view.term.site == member.site:
@@ -109,7 +109,7 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
             Dcs(facts).change({}, delete=["status"])
         return True
     # The holder of the leader key may be in the middle of a promotion until Patroni has seen the fence.
-    return leader != facts.name or Api(facts.url, facts.tls).ask("/patroni")["role"] == "standby_leader"
+    return leader != facts.name or PatroniApi(facts.url, facts.tls).request("/patroni")["role"] == "standby_leader"
 
 
 def take_over(member: SiteMember, view: SiteView, own_report: Report, config: str) -> None:
@@ -121,39 +121,39 @@ def take_over(member: SiteMember, view: SiteView, own_report: Report, config: st
         set_standby_cluster(member, config, build_standby_config(member, host))
 
 
-def stop_cleanly(facts: Facts) -> None:
+def stop_cleanly(facts: MemberFacts) -> None:
     """Stop the leader, so that its last WAL reaches all replicas. Patroni 4.0 would demote it as in a crash."""
     # Errors are harmless: the fence comes next, and the other site waits for all WAL in any case.
-    with suppress(Failed, OSError):
+    with suppress(HostError, OSError):
         member_sql(facts, "SET statement_timeout = '15s'; CHECKPOINT;", COMMAND_TIMEOUT_S)
         # Patroni's loop runs now, and not again in the middle of the stop.
-        Api(facts.url, facts.tls).ask("/config", "PATCH", WAKE_UP)
+        PatroniApi(facts.url, facts.tls).request("/config", "PATCH", WAKE_UP)
         time.sleep(LOOP_RUN_S)
         stop_server(facts, f"--timeout={FAST_STOP_TIMEOUT_S:.0f}")
         print("the leader has stopped cleanly")
 
 
-def stop_server(facts: Facts, wait_option: str) -> None:
+def stop_server(facts: MemberFacts, wait_option: str) -> None:
     """Begin a fast shutdown. ``wait_option``: pg_ctl's option for how long to wait. Raises Failed."""
-    run(f"{facts.programs}/pg_ctl", "stop", "--mode=fast", wait_option, "-D", facts.data).checked()
+    run(f"{facts.programs}/pg_ctl", "stop", "--mode=fast", wait_option, "-D", facts.data).stdout_or_raise()
 
 
 def can_follow(member: SiteMember, own_report: Report, writer: Report) -> bool:
     """Return whether this member can follow a writer, if need be by archive or rewind; otherwise start a rebuild."""
     facts = member.facts
     if standby.parse_history(own_report).system != standby.parse_history(writer).system:
-        raise Failed("the other site has a different database, perhaps an empty one: this site keeps its data")
+        raise HostError("the other site has a different database, perhaps an empty one: this site keeps its data")
     if timeline := standby.find_timeline_collision(own_report, writer):
         quarantine_data(facts, f"both sites have written a timeline {timeline}")
         return False
-    catches_up = member.fetch_far and member.catch_up.goes_on(own_report, writer, time.monotonic())
+    catches_up = member.fetch_far and member.catch_up.can_continue(own_report, writer, time.monotonic())
     if standby.lacks_wal(own_report, writer) and not catches_up:
         quarantine_data(facts, "the other site no longer has the WAL that it needs")
         return False
     return True
 
 
-def stop_for_rewind(facts: Facts) -> None:
+def stop_for_rewind(facts: MemberFacts) -> None:
     """Stop a server that has run for a while: Patroni compares timelines before a start, and not always later."""
     if time.time() - Path(facts.data, "postmaster.opts").stat().st_mtime > REWIND_AFTER_S:
         print("this member has WAL that the other site lacks: stopping it for a rewind")
@@ -163,7 +163,7 @@ def stop_for_rewind(facts: Facts) -> None:
 def reconcile(member: SiteMember, view: SiteView, waited_s: float) -> bool:
     """Take one step and publish this member's report; return whether it writes. Raises one of `RECONCILE_ERRORS`."""
     own_report = None
-    with suppress(Failed, OSError):
+    with suppress(HostError, OSError):
         own_report = beat_and_report(member.facts, view.term.number)
     try:
         fenced = reconcile_step(member, view, own_report, waited_s)
@@ -179,18 +179,18 @@ def reconcile(member: SiteMember, view: SiteView, waited_s: float) -> bool:
 def reconcile_forever(member: SiteMember) -> None:
     """Run the daemon's main loop."""
     term, term_started_s, due_s, last_error, is_function_installed = None, 0.0, 0.0, "", False
-    for _ in polls(FOREVER, STEP_S):
+    for _ in polls(FOREVER, FAST_INTERVAL_S):
         now = time.monotonic()
         try:
             view = sites.view()
             if view.term != term:
                 term, term_started_s = view.term, now
             hosts_in_charge = member.near if view.term.site == member.site else member.far
-            hurry = now - term_started_s < HURRY_S and not standby.find_writer(
+            hurry = now - term_started_s < FAST_PERIOD_S and not standby.find_writer(
                 view.term, view.reports(member.layer, hosts_in_charge)
             )
             if hurry or now >= due_s:
-                due_s = now + REST_S - STEP_S / 2
+                due_s = now + IDLE_INTERVAL_S - FAST_INTERVAL_S / 2
                 if reconcile(member, view, now - term_started_s) and member.fetch and not is_function_installed:
                     remote_archive.install_segment_function(member.facts, member.fetch)
                     is_function_installed = True
@@ -204,7 +204,7 @@ def is_prepared(member: SiteMember) -> bool:
     """Return whether Patroni may start: this site is in charge or fenced. A new site would bootstrap otherwise."""
     if Path(site_state.IN_CHARGE).exists():
         return True
-    config = Dcs(member.facts).texts(CONFIG).get(CONFIG, "")
+    config = Dcs(member.facts).read_keys(CONFIG).get(CONFIG, "")
     if STANDBY in json.loads(config or "{}"):
         return True
     if Path(site_state.STANDBY).exists():
@@ -216,18 +216,18 @@ def clone(member: SiteMember) -> None:
     """Wait for a writer at the other site, then exec pg_basebackup from it. Raises one of `RECONCILE_ERRORS`."""
     facts = member.facts
     # No timeout: the other site may be down for any length of time, and there is no other source.
-    for _ in polls(FOREVER, REST_S):
+    for _ in polls(FOREVER, IDLE_INTERVAL_S):
         if (view := sites.view()).term.site == member.site:
             break
         if writer := standby.find_writer(view.term, view.reports(member.layer, member.far)):
             set_standby_cluster(
-                member, Dcs(facts).texts(CONFIG).get(CONFIG, ""), build_standby_config(member, writer)
+                member, Dcs(facts).read_keys(CONFIG).get(CONFIG, ""), build_standby_config(member, writer)
             )
             conninfo, environment = build_login(facts, member.far[writer], "replicator")
             argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", conninfo]
-            files.remove(facts.corrupt)
+            files.remove(facts.corrupt_marker)
             os.execve(argv[0], argv, environment)  # noqa: S606
-    raise Failed("this site is in charge: its members copy from their own leader")
+    raise HostError("this site is in charge: its members copy from their own leader")
 
 
 def fetch(member: SiteMember, name: str, path: Path) -> bool:

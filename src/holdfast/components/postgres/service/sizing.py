@@ -9,7 +9,7 @@ from pathlib import Path
 from holdfast.host import files, memory
 from holdfast.host.disks import MIB
 
-from .facts import Facts
+from .facts import MemberFacts
 
 MIN_SLOT_LIMIT_MB = 64
 MIN_TEMP_LIMIT_MB, USUAL_TEMP_LIMIT_MB = 16, 5120
@@ -55,7 +55,7 @@ def memory_parameters_mb(buffers_mb: int, total_mb: int, max_connections: int) -
     }
 
 
-def write_local_config(facts: Facts) -> None:
+def write_local_config(facts: MemberFacts) -> None:
     """Write Patroni's configuration folder: a link to its file, and this host's ``shared_buffers``. Raises OSError.
 
     Unlike the other parameters it is not set by ALTER SYSTEM: a clone or restore would carry it to a smaller host.

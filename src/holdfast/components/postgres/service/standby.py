@@ -31,30 +31,34 @@ def parse_history(report: Report) -> History:
     return records.load(History, report.details)
 
 
-def may_write(term: Term, near: Collection[str], far: Collection[str], reports: Reports) -> bool:
-    """Return whether the standby cluster of the site in charge may be promoted; ``near`` are its members.
+def may_write(term: Term, local_hosts: Collection[str], remote_hosts: Collection[str], reports: Reports) -> bool:
+    """Return whether the standby cluster of the site in charge may be promoted; ``local_hosts`` are its members.
 
     In a planned switch every member of the other site must be fenced, as any may have led last. And every member here
     must have all their WAL, as any may lead next.
     """
     if term.lost:
-        return not any(reports[host].writes for host in far if host in reports)
+        return not any(reports[host].writes for host in remote_hosts if host in reports)
     current = {host: report for host, report in reports.items() if report.term == term.number}
-    if not all(host in current for host in (*near, *far)) or not all(current[host].fenced for host in far):
+    if not all(host in current for host in (*local_hosts, *remote_hosts)) or not all(
+        current[host].fenced for host in remote_hosts
+    ):
         return False
-    return min(current[host].position for host in near) >= max(current[host].position for host in far)
+    return min(current[host].position for host in local_hosts) >= max(current[host].position for host in remote_hosts)
 
 
-def find_writer(term: Term, far: Reports) -> str:
+def find_writer(term: Term, remote_reports: Reports) -> str:
     """Return the member of the other site that writes in a term, "" unless there is exactly one."""
-    writers = [host for host, report in far.items() if report.writes and report.term == term.number]
+    writers = [host for host, report in remote_reports.items() if report.writes and report.term == term.number]
     return writers[0] if len(writers) == 1 else ""
 
 
-def find_member_ahead(own_report: Report, far: Reports) -> str:
+def find_member_ahead(own_report: Report, remote_reports: Reports) -> str:
     """Return the fenced member of the other site with the most WAL; "" unless it has more than this member."""
-    candidates = [host for host, report in far.items() if report.fenced and report.position > own_report.position]
-    return max(candidates, key=lambda host: (far[host].position, host), default="")
+    candidates = [
+        host for host, report in remote_reports.items() if report.fenced and report.position > own_report.position
+    ]
+    return max(candidates, key=lambda host: (remote_reports[host].position, host), default="")
 
 
 def find_timeline_collision(own_report: Report, other_report: Report) -> str:
@@ -98,7 +102,7 @@ class CatchUp:
     gap_bytes: int = 0
     since_s: float = 0.0
 
-    def goes_on(self, own_report: Report, writer: Report, now_s: float) -> bool:
+    def can_continue(self, own_report: Report, writer: Report, now_s: float) -> bool:
         """Record the current gap; return whether the member needs the archive and can still catch up from it.
 
         False if it needs a rewind: the WAL before the fork is not in that archive, and no server starts without it.

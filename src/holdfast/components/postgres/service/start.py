@@ -28,7 +28,7 @@ from holdfast.host.waiting import holds_within, polls
 
 from . import former_data, wal
 from .dcs import CONFIG, INITIALIZE, LEADER, RESTORE, Dcs
-from .facts import Facts, read_facts
+from .facts import MemberFacts, read_facts
 from .postmaster import remove_stale_pid_file
 from .sizing import write_local_config
 
@@ -46,20 +46,20 @@ def find_responsive_endpoint(endpoints: Sequence[str], context: ssl.SSLContext) 
     for waited_s in polls(TIMEOUT_S, 0.25):
         candidates = endpoints if waited_s >= NEAREST_ONLY_S else endpoints[:1]
         for endpoint in candidates:
-            with suppress(*peers.TROUBLE):
+            with suppress(*peers.PEER_ERRORS):
                 peers.get(object, endpoint, "/version", context, REQUEST_TIMEOUT_S)
                 return endpoint
     return None
 
 
-def remove_interrupted_bootstrap(facts: Facts, dcs: Dcs) -> None:
+def remove_interrupted_bootstrap(facts: MemberFacts, dcs: Dcs) -> None:
     """Remove the data of an interrupted bootstrap, and let the cluster start over. Raises DcsError."""
     marker = Path(facts.unfinished)
     if marker.exists():
         print("the bootstrap of the cluster was interrupted: starting over")
         shutil.rmtree(facts.data, ignore_errors=True)
         # Patroni leaves this key empty until the bootstrap has ended, and then writes the system identifier.
-        if dcs.texts(INITIALIZE).get(INITIALIZE) == "":
+        if dcs.read_keys(INITIALIZE).get(INITIALIZE) == "":
             dcs.change({}, delete=[INITIALIZE])
         files.flush(Path(facts.data))
         files.remove(marker)
@@ -77,12 +77,12 @@ def disable_interrupted_rewind(data: Path) -> None:
     files.remove(marker)
 
 
-def find_written_lsn(facts: Facts, dcs: Dcs, control: wal.Control) -> int | None:
+def find_written_lsn(facts: MemberFacts, dcs: Dcs, control: wal.ControlData) -> int | None:
     """Return the LSN up to which, according to the dcs, this member flushed WAL as a leader. Raises DcsError.
 
     Returns 0 if the dcs has no such record, and None if a successor has not yet recorded where it took over.
     """
-    texts = dcs.texts(CONFIG, LEADER, "sync", "status", "history")
+    texts = dcs.read_keys(CONFIG, LEADER, "sync", "status", "history")
     leader = texts.pop(LEADER, "")
     keys = {name: json.loads(text) for name, text in texts.items() if text}
     if "standby_cluster" in keys.get(CONFIG, {}):
@@ -95,7 +95,7 @@ def find_written_lsn(facts: Facts, dcs: Dcs, control: wal.Control) -> int | None
     return forks.get(control.timeline, None if leader else 0)
 
 
-def disable_reverted_leader(facts: Facts, dcs: Dcs) -> None:
+def disable_reverted_leader(facts: MemberFacts, dcs: Dcs) -> None:
     """Disable data that has lost WAL it once had; exit while no other member leads. Raises DcsError, Failed.
 
     Crash recovery would write different WAL in place of the lost part. The member could then win an election with it,
@@ -114,25 +114,25 @@ def disable_reverted_leader(facts: Facts, dcs: Dcs) -> None:
     files.move(data / "global/pg_control", data / "global/pg_control.disabled")
 
 
-def hold(facts: Facts, dcs: Dcs, deadline: float) -> None:
+def hold(facts: MemberFacts, dcs: Dcs, deadline: float) -> None:
     """Wait until this member may start; exit at the monotonic time ``deadline``."""
     if not holds_within(lambda: may_start(facts, dcs), deadline - time.monotonic(), 0.5):
         sys.exit("not starting yet: a restore is in progress, or the dcs does not answer")
     Path(facts.held).unlink(missing_ok=True)
-    facts.archived.unlink(missing_ok=True)
+    facts.archived_marker.unlink(missing_ok=True)
 
 
-def may_start(facts: Facts, dcs: Dcs) -> bool:
+def may_start(facts: MemberFacts, dcs: Dcs) -> bool:
     """Return whether this member may start now.
 
     False while the dcs does not answer: Patroni could do nothing without it either.
     """
     try:
         restore = dcs.pending_restore()
-        if restore and restore.holds_back(facts.name, dcs.leader()):
+        if restore and restore.must_wait(facts.name, dcs.leader()):
             # For the probe, which reports why this member waits.
-            has_tried = facts.archived.exists()
-            archive_error = facts.archived.read_text() if has_tried else ""
+            has_tried = facts.archived_marker.exists()
+            archive_error = facts.archived_marker.read_text() if has_tried else ""
             files.replace(
                 Path(facts.held),
                 json.dumps({"held": restore.as_data(), "archived": has_tried, "unarchived": archive_error}),
@@ -158,11 +158,11 @@ def main(facts_path: str, variable: str, *endpoints: str) -> None:
     facts = read_facts(facts_path)
     remove_stale_pid_file(Path(facts.data))
     remove_temporary_files(Path(facts.data))
-    if not holds_within(lambda: not disks.lacks_room(Path(facts.data)), TIMEOUT_S, 1.0):
-        sys.exit(f"not starting yet: {disks.lacks_room(Path(facts.data))}")
+    if not holds_within(lambda: not disks.describe_full_disk(Path(facts.data)), TIMEOUT_S, 1.0):
+        sys.exit(f"not starting yet: {disks.describe_full_disk(Path(facts.data))}")
     deadline = time.monotonic() + TIMEOUT_S
     disable_interrupted_rewind(Path(facts.data))
-    first = find_responsive_endpoint(endpoints, peers.credentials(f"{facts.tls}/dcs"))
+    first = find_responsive_endpoint(endpoints, peers.client_tls_context(f"{facts.tls}/dcs"))
     if first is None:
         sys.exit(f"no dcs member answers: {', '.join(endpoints)}")
     ordered_endpoints = [first, *(endpoint for endpoint in endpoints if endpoint != first)]

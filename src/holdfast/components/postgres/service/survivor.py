@@ -11,13 +11,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from holdfast.host import commands, files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
-from .facts import Facts, read_facts
+from .facts import MemberFacts, read_facts
 from .postmaster import remove_stale_pid_file
 from .recovery import FETCH_TIMEOUT_S, Recovery
 from .sessions import SUPERUSER
-from .wal import Control, dump_wal, read_control
+from .wal import ControlData, dump_wal, read_control
 
 SEGMENT = re.compile("[0-9A-F]{24}")
 COMMIT = re.compile(r"^rmgr: Transaction .*? desc: COMMIT (\S+ \S+ UTC)", re.MULTILINE)
@@ -32,14 +32,14 @@ class ArchiveEnd:
     silent: tuple[str, ...] = ()
 
 
-def read_archive_end(facts: Facts) -> ArchiveEnd:
+def read_archive_end(facts: MemberFacts) -> ArchiveEnd:
     """Query the repositories for the end of the archive. Raises Failed."""
     if not facts.archive:
         return ArchiveEnd()
     return records.parse(ArchiveEnd, commands.output((facts.archive, "archive-end", facts.data), FETCH_TIMEOUT_S))
 
 
-def list_written_segments(facts: Facts) -> list[Path]:
+def list_written_segments(facts: MemberFacts) -> list[Path]:
     """Return the WAL segments, newest first, without those that are only recycled. Raises Failed if there is none."""
     segments = []
     for path in Path(facts.data, "pg_wal").iterdir():
@@ -50,11 +50,11 @@ def list_written_segments(facts: Facts) -> list[Path]:
                 if file.read(16)[8:] == struct.pack("=Q", start):
                     segments.append(path)
     if not segments:
-        raise Failed(f"{facts.data} has no WAL")
+        raise HostError(f"{facts.data} has no WAL")
     return sorted(segments, reverse=True)
 
 
-def find_last_commit_time(facts: Facts, segments: list[Path]) -> str:
+def find_last_commit_time(facts: MemberFacts, segments: list[Path]) -> str:
     """Return the time of the last commit in segments that are given newest first; "" if they have none."""
     for segment in segments:
         if times := COMMIT.findall(dump_wal(facts, segment, "--rmgr=Transaction")):
@@ -62,21 +62,21 @@ def find_last_commit_time(facts: Facts, segments: list[Path]) -> str:
     return ""
 
 
-def require_complete_copy(facts: Facts) -> Control:
+def require_complete_copy(facts: MemberFacts) -> ControlData:
     """Return the control file. Raises Failed if no server may start with this data."""
     unfinished = (Path(facts.data, "backup_label"), Path(f"{facts.data}.rewinding"), Path(facts.unfinished))
     if not (control := read_control(facts)) or any(path.exists() for path in unfinished):
-        raise Failed(f"{facts.data} is incomplete: it was being copied, rewound or restored")
+        raise HostError(f"{facts.data} is incomplete: it was being copied, rewound or restored")
     return control
 
 
-def assess(facts: Facts) -> None:
+def assess(facts: MemberFacts) -> None:
     """Print how far this copy and the archive reach. Raises Failed for an incomplete copy."""
     control = require_complete_copy(facts)
     segments, archive = list_written_segments(facts), read_archive_end(facts)
     last_commit_time = find_last_commit_time(facts, segments) or f"{control.checkpoint_time} UTC"
     print(f"{facts.name} has the commits up to {last_commit_time}; any later ones may be lost")
-    if facts.corrupt.exists():
+    if facts.corrupt_marker.exists():
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     print(compare_with_archive(segments[0].name, archive.segment))
     for reason in archive.silent:
@@ -97,7 +97,7 @@ def compare_with_archive(local: str, archived: str) -> str:
     )
 
 
-def detach(facts: Facts) -> None:
+def detach(facts: MemberFacts) -> None:
     """Replay the archive's newer WAL, and begin a timeline that is not in the archive yet. Raises Failed."""
     data, archive = Path(facts.data), read_archive_end(facts)
     remove_stale_pid_file(data)
@@ -115,7 +115,7 @@ def detach(facts: Facts) -> None:
 
 if __name__ == "__main__":
     try:
-        commands.become(SUPERUSER)
+        commands.become_user(SUPERUSER)
         {"assess": assess, "detach": detach}[sys.argv[2]](read_facts(sys.argv[1]))
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))

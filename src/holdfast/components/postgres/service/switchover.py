@@ -10,11 +10,20 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.host import commands
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import holds_within, wait_until
 
-from .facts import Facts, read_facts
-from .patroni_api import LOOP_RUN_S, WAKE_UP, Api, Json, describe_error, find_leader_name, is_corrupt, list_members
+from .facts import MemberFacts, read_facts
+from .patroni_api import (
+    LOOP_RUN_S,
+    WAKE_UP,
+    Json,
+    PatroniApi,
+    describe_error,
+    find_leader_name,
+    is_corrupt,
+    list_members,
+)
 from .postmaster import PID_LINE, PORT_LINE, is_stopping, open_pidfd, read_pid_file_number
 from .sessions import member_sql
 
@@ -47,40 +56,40 @@ add rule inet holdfast_handover input tcp flags & (syn | ack) == syn tcp dport @
 REMOVE_RULES = "delete table inet holdfast_handover"
 
 
-def switchover(facts: Facts, api: Api, candidate: str | None = None) -> None:
+def switchover(facts: MemberFacts, api: PatroniApi, candidate: str | None = None) -> None:
     """Make another member the leader: ``candidate``, if given. Raises Failed and urllib's errors."""
-    own_name = api.ask("/patroni")["patroni"]["name"]
-    leader = find_leader_name(api.ask("/cluster")["members"])
+    own_name = api.request("/patroni")["patroni"]["name"]
+    leader = find_leader_name(api.request("/cluster")["members"])
     if leader != own_name or leader == candidate:
         print(f"{leader} leads already")
         return
     try_sql(facts, CHECKPOINT)
     stop_archiver(facts)
-    reason = find_election_obstacle(api.ask("/cluster"), api.ask("/config"), own_name, candidate)
+    reason = find_election_obstacle(api.request("/cluster"), api.request("/config"), own_name, candidate)
     if reason:
         print(f"using Patroni's own, slower switchover: {reason}")
         request = {"leader": own_name, "candidate": candidate or choose_candidate(api, own_name)}
-        print(api.ask("/switchover", "POST", request, timeout=60))
+        print(api.request("/switchover", "POST", request, timeout=60))
     else:
         leave_to_election(facts, api, candidate)
     wait_until("this member to follow a new leader", lambda: follows_new_leader(api, own_name), 60)
-    leader = find_leader_name(api.ask("/cluster")["members"])
+    leader = find_leader_name(api.request("/cluster")["members"])
     if candidate not in (None, leader):
         sys.exit(f"{leader} was elected, not {candidate}; the cluster is healthy")
 
 
-def try_sql(facts: Facts, text: str, **values: str) -> str:
+def try_sql(facts: MemberFacts, text: str, **values: str) -> str:
     """Run statements and return the output. An error only lengthens the pause, so it is printed. Raises TimedOut."""
     try:
         return member_sql(facts, text, SQL_TIMEOUT_S, **values)
-    except TimedOut:
+    except TimedOutError:
         raise
-    except Failed as error:
+    except HostError as error:
         print(error)
         return ""
 
 
-def stop_archiver(facts: Facts) -> None:
+def stop_archiver(facts: MemberFacts) -> None:
     """Stop archiving here. The next leader has the same WAL, and archives the rest.
 
     The archiver finishes its current segment. Should the server not stop after all, it starts another archiver within
@@ -124,16 +133,16 @@ def find_election_obstacle(cluster: Json, config: Json, own_name: str, candidate
     return ""
 
 
-def leave_to_election(facts: Facts, api: Api, candidate: str | None = None) -> None:
+def leave_to_election(facts: MemberFacts, api: PatroniApi, candidate: str | None = None) -> None:
     """Stop the leader cleanly; Patroni finds it gone and releases the key at once (primary_start_timeout 0)."""
     # Patroni's loop would retry for seconds if it ran during the stop. So run it now, and stop right after.
-    api.ask("/config", "PATCH", WAKE_UP)
+    api.request("/config", "PATCH", WAKE_UP)
     time.sleep(LOOP_RUN_S)
     other_senders = (
         [int(pid) for pid in try_sql(facts, OTHER_SENDERS, candidate=candidate).split()] if candidate else []
     )
     print(f"stopped in {1000 * stop(Path(facts.data), other_senders):.0f} ms")
-    api.ask("/config", "PATCH", WAKE_UP)
+    api.request("/config", "PATCH", WAKE_UP)
 
 
 def stop(data: Path, senders: Sequence[int] = ()) -> float:
@@ -153,7 +162,7 @@ def stop(data: Path, senders: Sequence[int] = ()) -> float:
                 if select.select([postmaster], [], [], timeout_s)[0]:
                     break
             else:
-                raise TimedOut("PostgreSQL does not stop")
+                raise TimedOutError("PostgreSQL does not stop")
             # Until systemd has reaped the process, Patroni treats it as running, and waits.
             holds_within(lambda: not Path(f"/proc/{pid}").exists(), REAP_TIMEOUT_S, 0.005)
     return time.monotonic() - started_s
@@ -183,18 +192,18 @@ def end_senders(data: Path, senders: Sequence[int]) -> None:
             signal.pidfd_send_signal(open_pidfd(pid, data), signal.SIGTERM)
 
 
-def choose_candidate(api: Api, own_name: str) -> str:
+def choose_candidate(api: PatroniApi, own_name: str) -> str:
     """Return the streaming replica with the least lag, preferring synchronous ones, as Patroni accepts no other.
 
     Raises Failed if none streams.
     """
     streaming = [
         member
-        for member in api.ask("/cluster")["members"]
+        for member in api.request("/cluster")["members"]
         if member["name"] != own_name and member["state"] == "streaming"
     ]
     if not streaming:
-        raise Failed("no replica is streaming: nobody can take over")
+        raise HostError("no replica is streaming: nobody can take over")
     healthy = [member for member in streaming if not is_corrupt(member)]
     best = min(
         healthy or streaming,
@@ -203,7 +212,7 @@ def choose_candidate(api: Api, own_name: str) -> str:
     return str(best["name"])
 
 
-def follows_new_leader(api: Api, own_name: str) -> bool:
+def follows_new_leader(api: PatroniApi, own_name: str) -> bool:
     """Return whether another member leads, and this one streams."""
     members_by_name = {member["name"]: member for member in list_members(api)}
     return (
@@ -215,11 +224,11 @@ def follows_new_leader(api: Api, own_name: str) -> bool:
 def main(facts_path: str, *candidate: str) -> None:
     """Switch over from the member that the facts describe."""
     facts = read_facts(facts_path)
-    switchover(facts, Api(facts.url, facts.tls), *candidate)
+    switchover(facts, PatroniApi(facts.url, facts.tls), *candidate)
 
 
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (OSError, ValueError, KeyError, Failed) as error:
+    except (OSError, ValueError, KeyError, HostError) as error:
         sys.exit(describe_error(error))

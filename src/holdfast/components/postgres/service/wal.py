@@ -6,9 +6,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
-from .facts import Facts
+from .facts import MemberFacts
 from .postmaster import PID_LINE, read_pid_file_number
 from .sessions import run
 
@@ -19,7 +19,7 @@ STARTUP_TITLE = re.compile(r"postgres: \S+: startup (?:recovering|waiting for) [
 
 
 @dataclass(frozen=True, slots=True)
-class Control:
+class ControlData:
     """Fields of pg_control. ``timeline``: of the last checkpoint. ``was_primary``: the server last ran as primary."""
 
     system: str
@@ -40,7 +40,7 @@ def format_lsn(lsn: int) -> str:
     return f"{lsn >> 32:X}/{lsn % 2**32:X}"
 
 
-def read_control(facts: Facts) -> Control | None:
+def read_control(facts: MemberFacts) -> ControlData | None:
     """Return the control file; None if it is missing or damaged. Raises Failed or OSError if that is unknown."""
     path = Path(facts.data, "global/pg_control")
     if not path.exists() or path.stat().st_size < CONTROL_BYTES:
@@ -48,8 +48,8 @@ def read_control(facts: Facts) -> Control | None:
     result = run(f"{facts.programs}/pg_controldata", facts.data, env=C_LOCALE_ENV)
     if "CRC checksum does not match" in result.stdout + result.stderr:
         return None
-    fields = dict(re.findall(r"^(.+?): *(.*)$", result.checked(), re.MULTILINE))
-    return Control(
+    fields = dict(re.findall(r"^(.+?): *(.*)$", result.stdout_or_raise(), re.MULTILINE))
+    return ControlData(
         system=fields["Database system identifier"],
         timeline=int(fields["Latest checkpoint's TimeLineID"]),
         checkpoint_lsn=parse_lsn(fields["Latest checkpoint location"]),
@@ -58,7 +58,7 @@ def read_control(facts: Facts) -> Control | None:
     )
 
 
-def find_segments(facts: Facts, lsn: int) -> list[Path]:
+def find_segments(facts: MemberFacts, lsn: int) -> list[Path]:
     """Return the segment files of all timelines that contain an LSN. The page address rules out recycled files."""
     size_bytes = facts.segment_mb * 2**20
     paths = Path(facts.data, "pg_wal").glob(f"????????{lsn >> 32:08X}{lsn % 2**32 // size_bytes:08X}")
@@ -66,15 +66,15 @@ def find_segments(facts: Facts, lsn: int) -> list[Path]:
     return [path for path in paths if path.read_bytes()[8:16] == address]
 
 
-def dump_wal(facts: Facts, segment: Path, *options: str) -> str:
+def dump_wal(facts: MemberFacts, segment: Path, *options: str) -> str:
     """Return the records and errors that pg_waldump prints. Raises Failed if it did not run to its end."""
     result = run(f"{facts.programs}/pg_waldump", *options, segment, env=C_LOCALE_ENV)
     if result.exit_code not in (0, 1):
-        raise Failed(result.failure)
+        raise HostError(result.failure)
     return result.stdout + result.stderr
 
 
-def ends_before(facts: Facts, control: Control, lsn: int) -> bool:
+def ends_before(facts: MemberFacts, control: ControlData, lsn: int) -> bool:
     """Return whether a stopped member's WAL ends before an LSN. Raises Failed, OSError."""
     if control.checkpoint_lsn >= lsn:
         return False
@@ -82,7 +82,7 @@ def ends_before(facts: Facts, control: Control, lsn: int) -> bool:
     return all("error in WAL record" in dump_wal(facts, path, *options) for path in find_segments(facts, lsn - 1))
 
 
-def has_checkpoint(facts: Facts, control: Control) -> bool:
+def has_checkpoint(facts: MemberFacts, control: ControlData) -> bool:
     """Return whether the WAL has the checkpoint that recovery starts from, and its redo point. Raises Failed."""
     lsn, label = control.checkpoint_lsn, Path(facts.data, "backup_label")
     if label.exists():

@@ -27,14 +27,14 @@ import sys
 from pathlib import Path
 
 from holdfast.host import locks, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .backups import list_backups, start_upkeep, stop_upkeep, verify_if_due
 from .cluster_state import upload_state
 from .progress import application_lock, host_lock
 from .repair import repair
-from .restoring import first, restore
+from .restoring import restore, restore_initial_files
 from .room import serve
 from .rounds import LATE_S, back_up_all, run_maintenance
 from .settings import read_settings
@@ -74,13 +74,13 @@ def main(args: argparse.Namespace) -> None:
     if args.verb == "keep":
         upload(args.repository, args.owner, args.what, args.name, args.words, args.command)
     elif args.verb == "kept":
-        print(records.text(list_streams(args.owner, args.folder)))
+        print(records.to_json(list_streams(args.owner, args.folder)))
     elif args.verb == "bring":
         download(args.repository, args.id, args.name, args.folder)
     elif args.verb == "serve":
         sys.exit(serve(Path(args.folder), args.command))
     elif args.verb == "list":
-        print(records.text(list_backups(args.folder)))
+        print(records.to_json(list_backups(args.folder)))
     elif args.verb == "mend":
         repair(args.folder)
     elif action := {"check": verify_if_due, "state": upload_state}.get(args.verb):
@@ -88,13 +88,13 @@ def main(args: argparse.Namespace) -> None:
     elif args.verb == "restore":
         stop_upkeep()
         try:
-            with locks.locked(application_lock(args.application), DATA_TIMEOUT_S), host_lock():
+            with locks.hold_lock(application_lock(args.application), DATA_TIMEOUT_S), host_lock():
                 restore(args.application, args.target, args.missing)
         finally:
             start_upkeep()
     elif args.verb == "first":
         with host_lock():
-            first(args.application, args.empty)
+            restore_initial_files(args.application, args.empty)
     elif args.verb == "upkeep":
         sys.exit(not run_maintenance())
     elif failures := back_up_all(read_settings().places, 0 if args.shared else LATE_S):
@@ -106,5 +106,5 @@ def main(args: argparse.Namespace) -> None:
 if __name__ == "__main__":
     try:
         main(parse_arguments(sys.argv[1:]))
-    except Failed as error:
+    except HostError as error:
         sys.exit(str(error))

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from holdfast.host import commands, records
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed
-from holdfast.host.restore_tests import RestoreTest, attempt
+from holdfast.host.errors import HostError
+from holdfast.host.restore_tests import RestoreTest, record_attempt
 from holdfast.model.backup_schedule import DAY_S, WEEK_S, is_due
 
 from . import local_copy, receipts
@@ -26,11 +26,11 @@ from .repository import (
     check_result,
     exists,
     list_repositories,
+    list_snapshots,
     parent_file,
     prepare,
     restic,
     run,
-    snapshots,
 )
 from .settings import Application, LocalCopy, Repository, read_settings, repositories_in_folder
 
@@ -42,19 +42,21 @@ INODES = "inodes"
 # At the top of a folder: files that a restore or an import has not put in place yet.
 STAGING = (BULK_LOAD_FOLDER, ".import-new")
 # FOLDER… -- COMMAND…
-FOLLOW_NO_LINK = (
+NO_SYMLINKS_SCRIPT = (
     'until [ "$1" = -- ]; do mount --rbind -o nosymfollow=recursive "$1" "$1"; shift; done; shift; exec "$@"'
 )
 
 
-def back_up(name: str, repositories: Sequence[Repository], *tags: str, wait: str) -> dict[str, str]:
+def back_up(name: str, repositories: Sequence[Repository], *tags: str, lock_wait: str) -> dict[str, str]:
     """Back up an application's files; return the failures by repository.
 
-    ``wait`` is a ``--retry-lock`` option.
+    ``lock_wait`` is a ``--retry-lock`` option.
     """
     failures = prepare_all(repositories)
     ready = [repository for repository in repositories if repository.place not in failures]
-    return failures | {place: str(error) for place, error in back_up_to(name, ready, *tags, wait=wait).items()}
+    return failures | {
+        place: str(error) for place, error in back_up_to(name, ready, *tags, lock_wait=lock_wait).items()
+    }
 
 
 def prepare_all(repositories: Sequence[Repository]) -> dict[str, str]:
@@ -63,30 +65,32 @@ def prepare_all(repositories: Sequence[Repository]) -> dict[str, str]:
     for repository in repositories:
         try:
             prepare(repository)
-        except Failed as error:
+        except HostError as error:
             failures[repository.place] = str(error)
     return failures
 
 
 def back_up_to(
-    name: str, ready: Sequence[Repository], *tags: str, wait: str, late_s: float | None = None
-) -> dict[str, Failed]:
+    name: str, ready: Sequence[Repository], *tags: str, lock_wait: str, late_s: float | None = None
+) -> dict[str, HostError]:
     """Back up an application to prepared repositories; return the failures.
 
     With ``late_s``, also back up shared folders whose usual host has made no backup for that long.
     """
-    application, failures = read_settings().applications[name], dict[str, Failed]()
+    application, failures = read_settings().applications[name], dict[str, HostError]()
     for repository in ready:
         try:
-            back_up_one(application, read_settings().host, repository, wait, (name, *tags))
+            back_up_one(application, read_settings().host, repository, lock_wait, (name, *tags))
             if application.standby and late_s is not None:
-                back_up_as_standby(name, repository, wait, late_s)
-        except Failed as error:
+                back_up_as_standby(name, repository, lock_wait, late_s)
+        except HostError as error:
             failures[repository.place] = error
     return failures
 
 
-def back_up_one(application: Application, host: str, repository: Repository, wait: str, tags: Sequence[str]) -> None:
+def back_up_one(
+    application: Application, host: str, repository: Repository, lock_wait: str, tags: Sequence[str]
+) -> None:
     """Back up the existing folders of an application. The first tag is the application's name. Raises Failed."""
     folders = [folder for folder in application.folders if Path(folder).is_dir()]
     if not folders:
@@ -97,7 +101,7 @@ def back_up_one(application: Application, host: str, repository: Repository, wai
     # The scan only serves a progress bar.
     options = ("--no-scan", f"--exclude-larger-than={largest_disk_bytes(folders)}", "--host", host, "--tag", tag_list)
     excludes = [f"--exclude={folder}/{name}" for folder in folders for name in STAGING]
-    arguments = (wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
+    arguments = (lock_wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
     parent_id_file = parent_file(repository, tags[0], host)
     # One backup a day still reads through the mount, so that backups do not depend on a single disk.
     if application.shared and not local_copy.is_mount_due(parent_id_file) and (copy := current_copy(application)):
@@ -107,17 +111,17 @@ def back_up_one(application: Application, host: str, repository: Repository, wai
         result, snapshot_id = make_snapshot(repository, arguments, wrapper, local_parent_id_file)
         # An unreliable snapshot gets no receipt, so it does not count as a backup.
         if is_complete_read(repository, result) and local_copy.is_reliable(copy, repository, snapshot_id, begun):
-            sign_snapshot(repository, wait, tags[0], result, snapshot_id)
+            sign_snapshot(repository, lock_wait, tags[0], result, snapshot_id)
             return
     result, snapshot_id = make_snapshot(repository, arguments, no_symlinks_wrapper(application), parent_id_file)
-    sign_snapshot(repository, wait, tags[0], result, snapshot_id)
+    sign_snapshot(repository, lock_wait, tags[0], result, snapshot_id)
 
 
 def is_complete_read(repository: Repository, result: commands.Result) -> bool:
     """Return whether a backup of the local copy has saved every file; if not, print why."""
     try:
         check_result(repository, result)
-    except Failed as error:
+    except HostError as error:
         print(f"the shared files are read again through their mount: {error}")
         return False
     return True
@@ -149,7 +153,9 @@ def make_snapshot(
     return result, snapshot_id
 
 
-def sign_snapshot(repository: Repository, wait: str, name: str, result: commands.Result, snapshot_id: str) -> None:
+def sign_snapshot(
+    repository: Repository, lock_wait: str, name: str, result: commands.Result, snapshot_id: str
+) -> None:
     """Add a receipt for the snapshot, if one was made. Raises Failed unless the snapshot is complete."""
     is_complete = False
     try:
@@ -157,14 +163,14 @@ def sign_snapshot(repository: Repository, wait: str, name: str, result: commands
         is_complete = True
     finally:
         if snapshot_id:
-            add_receipt(repository, wait, receipts.sign(name, snapshot_id, is_complete=is_complete))
+            add_receipt(repository, lock_wait, receipts.sign(name, snapshot_id, is_complete=is_complete))
 
 
-def add_receipt(repository: Repository, wait: str, tags: Mapping[str, str]) -> None:
+def add_receipt(repository: Repository, lock_wait: str, tags: Mapping[str, str]) -> None:
     """Store a receipt. Its fixed time keeps it from being restic's "latest" snapshot. Raises Failed."""
     tag_list = ",".join(f"{name}={value}" for name, value in tags.items())
     options = ("--quiet", "--force", "--host=receipts", "--time=2000-01-01 00:00:00", f"--tag={tag_list}")
-    restic(repository, wait, "backup", *options, "--stdin-from-command", "--", "echo")
+    restic(repository, lock_wait, "backup", *options, "--stdin-from-command", "--", "echo")
 
 
 def largest_disk_bytes(folders: Sequence[str]) -> int:
@@ -175,12 +181,12 @@ def largest_disk_bytes(folders: Sequence[str]) -> int:
     try:
         return max(shutil.disk_usage(folder).total for folder in folders)
     except OSError as error:
-        raise Failed(str(error)) from None
+        raise HostError(str(error)) from None
 
 
 def find_oversized_file(application: Application) -> str:
     """Return the path of one file that backups exclude because of its size, or "" if none is found."""
-    with suppress(Failed):
+    with suppress(HostError):
         if folders := [folder for folder in application.folders if Path(folder).is_dir()]:
             find = ("find", *folders, "-type", "f", "-size", f"+{largest_disk_bytes(folders)}c", "-print0", "-quit")
             copy = current_copy(application)
@@ -197,27 +203,29 @@ def no_symlinks_wrapper(application: Application) -> tuple[str, ...]:
     Otherwise the application could make root read or write any path, by replacing a directory with a symlink.
     """
     writable = [folder for folder in (f"/var/lib/{application.user}", *application.shared) if Path(folder).is_dir()]
-    return ("unshare", "--mount", "sh", "-ec", FOLLOW_NO_LINK, "-", *writable, "--")
+    return ("unshare", "--mount", "sh", "-ec", NO_SYMLINKS_SCRIPT, "-", *writable, "--")
 
 
-def back_up_as_standby(name: str, repository: Repository, wait: str, late_s: float) -> None:
+def back_up_as_standby(name: str, repository: Repository, lock_wait: str, late_s: float) -> None:
     """Back up an application's shared folders if their usual host has not done so for ``late_s``. Raises Failed.
 
     That host must have backed up these same folders before: until then, new ones are empty or half restored.
     """
     application = read_settings().applications[name]
     standby = Application(application.standby, application.user, application.standby)
-    all_snapshots = select_file_backups(snapshots(repository))
+    all_snapshots = select_file_backups(list_snapshots(repository))
     regular = [
-        backup for backup in all_snapshots if backup.application == name and not backup.undo and not backup.stands_in
+        backup
+        for backup in all_snapshots
+        if backup.application == name and not backup.undo and not backup.is_standby_backup
     ]
     end_times = [backup.ended for backup in regular if backup.words.get(INODES) == inode_fingerprint(standby)]
     if not end_times and not late_s:
-        raise Failed(
+        raise HostError(
             f"{repository.place}: only the first host of {name} can make the first backup of its shared files"
         )
     if end_times and max(end_times) <= time.time() - late_s:
-        back_up_one(standby, read_settings().host + STANDBY_SUFFIX, repository, wait, (name,))
+        back_up_one(standby, read_settings().host + STANDBY_SUFFIX, repository, lock_wait, (name,))
 
 
 def inode_fingerprint(application: Application) -> str:
@@ -227,7 +235,7 @@ def inode_fingerprint(application: Application) -> str:
     )
 
 
-def counts(all_snapshots: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
+def count_backed_up_files(all_snapshots: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
     """Return, by application, the file count of a host's newest backup and the highest count within a week."""
     host_backups = [
         backup for backup in select_file_backups(all_snapshots) if backup.host == host and not backup.undo
@@ -263,12 +271,12 @@ def verify_if_due() -> None:
         check = partial(verify, repository, int(previous.proven // WEEK_S))
         try:
             if repository.kept and is_due(time.time(), previous.at, period_s) and exists(repository):
-                result = attempt(check, previous)
+                result = record_attempt(check, previous)
                 # Check twice: restic reports a lost connection or a concurrent prune as damage.
                 if result.why and not previous.why and exists(repository):
-                    result = attempt(check, previous)
+                    result = record_attempt(check, previous)
                 records.write(CHECKS, read_checks() | {repository.name: result})
-        except Failed as error:
+        except HostError as error:
             # This is not damage. The backups report an unreachable repository, and the check is retried in an hour.
             print(error)
 
@@ -277,8 +285,8 @@ def verify(repository: Repository, sample: int) -> str:
     """Check the data of a repository and return "verified". Raises Failed if it is damaged."""
     try:
         check_data(repository, sample)
-    except Failed as error:
-        raise Failed(f"restic check finds damage: {error}") from None
+    except HostError as error:
+        raise HostError(f"restic check finds damage: {error}") from None
     return "verified"
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from holdfast.host import records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .progress import ROOT, host_lock
 from .repository import QUERY_TIMEOUT_S, NoRepositoryError, exists, prepare, restic
@@ -50,7 +50,7 @@ def upload_state() -> None:
                     prepare(storage)
             upload(replace(storage, repository=storage.state, sealed=True))
             uploads[storage.place] = new_upload
-        except Failed as error:
+        except HostError as error:
             uploads[storage.place] = replace(last_upload, why=str(error), foreign="wrong password" in str(error))
         records.write(SENT, uploads)
 

@@ -19,7 +19,7 @@ CHECK_TIMEOUT_S = 60.0
 # The kernel dates files by a coarse clock.
 CLOCK_TOLERANCE_S = 1.0
 # COPY MOUNT COMMAND…
-COVER_MOUNT = 'mount --bind -o ro "$1" "$2"; shift 2; exec "$@"'
+BIND_MOUNT_SCRIPT = 'mount --bind -o ro "$1" "$2"; shift 2; exec "$@"'
 # Hides the trusted.* attributes with which the shared folder's engine manages its copy. No restore may set them.
 WITHOUT_TRUSTED_ATTRIBUTES = ("setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin")
 
@@ -34,7 +34,7 @@ def is_current(copy: LocalCopy) -> bool:
 
 def bind_mount_wrapper(copy: LocalCopy, wrapper: tuple[str, ...]) -> tuple[str, ...]:
     """Extend the command prefix ``wrapper`` so that the command sees the copy at the path of the mount."""
-    bind_mount = ("unshare", "--mount", "sh", "-ec", COVER_MOUNT, "-", copy.path, copy.mounted)
+    bind_mount = ("unshare", "--mount", "sh", "-ec", BIND_MOUNT_SCRIPT, "-", copy.path, copy.mounted)
     return (*bind_mount, *wrapper, *WITHOUT_TRUSTED_ATTRIBUTES)
 
 
@@ -48,11 +48,11 @@ def is_mount_due(parent_file: Path) -> bool:
     return is_due(time.time(), parent_file.stat().st_mtime, DAY_S)
 
 
-def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, begun: float) -> bool:
-    """Return whether a snapshot of the copy is reliable. ``begun`` is its start in Unix time. Raises Failed."""
+def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, started_at: float) -> bool:
+    """Return whether a snapshot of the copy is reliable. ``started_at`` is its start in Unix time. Raises Failed."""
     read_fd, write_fd = os.pipe()
     with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, "rb") as listing:
-        is_reused = pool.submit(has_reused_inode, listing, copy.mounted, begun - CLOCK_TOLERANCE_S)
+        is_reused = pool.submit(has_reused_inode, listing, copy.mounted, started_at - CLOCK_TOLERANCE_S)
         # A reader that has failed must not leave restic waiting.
         is_reused.add_done_callback(lambda _: listing.close())
         with os.fdopen(write_fd, "wb") as pipe:

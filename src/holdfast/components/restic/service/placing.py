@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from holdfast.host import commands, disks
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .progress import ROOT
 from .repository import restic, run
@@ -36,7 +36,7 @@ class Difference(NamedTuple):
     size_bytes: int = 0
 
 
-class NoSpaceError(Failed):
+class NoSpaceError(HostError):
     """There is not enough free space to stage the restored files."""
 
 
@@ -97,7 +97,7 @@ def restore_via_staging(
             if is_loaded:
                 # Done as the owner, who could have replaced the folder with a symlink.
                 os.chdir(folder / BULK_LOAD_FOLDER)
-            move_into_folder(folder, deleted_paths, missing="--overwrite=never" in options)
+            move_into_folder(folder, deleted_paths, only_missing="--overwrite=never" in options)
             if is_loaded:
                 shutil.rmtree(folder / BULK_LOAD_FOLDER)
 
@@ -121,7 +121,7 @@ def space_shortage(size_bytes: int, *folders: Path) -> str:
     """Return why files of this size do not fit on each folder's disk, with a reserve for databases; else ""."""
     needed_mib = size_bytes // disks.MIB + disks.ROOM_MIB
     for folder in folders:
-        if size_bytes and (reason := disks.lacks_room(folder, needed_mib)):
+        if size_bytes and (reason := disks.describe_full_disk(folder, needed_mib)):
             return f"the restore needs {needed_mib} MB in {folder}, but {reason}; free disk space, and run it again"
     return ""
 
@@ -138,7 +138,7 @@ def list_differences(repository: Repository, *arguments: str) -> list[Difference
         entries = parser.result()
     errors = parse_differences(result.stderr.splitlines())
     if not result.ok and not errors:
-        raise Failed(f"{repository.place}: {(result.stderr.strip() or 'no answer').splitlines()[-1]}")
+        raise HostError(f"{repository.place}: {(result.stderr.strip() or 'no answer').splitlines()[-1]}")
     entries += errors
     return entries
 
@@ -193,13 +193,13 @@ def run_as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) 
         reason = output.read()
     # The child can be killed by the owner, or by the kernel when memory is short.
     if os.waitpid(child, 0)[1] or reason:
-        raise Failed(f"the files cannot be put in place: {reason or 'the process that moves them was killed'}")
+        raise HostError(f"the files cannot be put in place: {reason or 'the process that moves them was killed'}")
 
 
-def move_into_folder(folder: Path, deleted_paths: list[str], missing: bool) -> None:
+def move_into_folder(folder: Path, deleted_paths: list[str], only_missing: bool) -> None:
     """Remove ``deleted_paths``, then move the contents of the current directory into ``folder``.
 
-    With ``missing``, existing files are left untouched.
+    With ``only_missing``, existing files are left untouched.
     """
     folder.mkdir(parents=True, exist_ok=True)
     for name in deleted_paths:
@@ -211,7 +211,7 @@ def move_into_folder(folder: Path, deleted_paths: list[str], missing: bool) -> N
             target = folder / directory / name
             if is_folder(target):
                 continue
-            if missing and os.path.lexists(target):
+            if only_missing and os.path.lexists(target):
                 folders.remove(name)
                 continue
             remove_path(target)
@@ -221,7 +221,7 @@ def move_into_folder(folder: Path, deleted_paths: list[str], missing: bool) -> N
                 target.mkdir(mode=stat.S_IMODE(Path(directory, name).stat().st_mode))
         for name in (*files, *links):
             target = folder / directory / name
-            if not (missing and os.path.lexists(target)):
+            if not (only_missing and os.path.lexists(target)):
                 # This includes a symlink to a directory: shutil.move would move the file into it.
                 if target.is_dir():
                     remove_path(target)

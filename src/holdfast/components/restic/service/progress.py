@@ -18,7 +18,7 @@ BEGUN = "begun"
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class BackupProgress:
     """The state of this host's backups and restores. ``at`` is the start of the last backup round.
 
     By repository: the start of its ``newest`` backup, its last error (``wrong``), its last prune (``thinned``).
@@ -42,9 +42,9 @@ class Progress:
     folders: frozenset[str] = frozenset()
 
 
-def read_progress() -> Progress:
+def read_progress() -> BackupProgress:
     """Read the state file; return an empty state if it is missing or damaged."""
-    return records.read_or(Progress, PROGRESS, Progress())
+    return records.read_or(BackupProgress, PROGRESS, BackupProgress())
 
 
 def update_progress(**changes: Any) -> None:
@@ -76,4 +76,4 @@ def application_lock(name: str) -> Path:
 
 def host_lock() -> AbstractContextManager[object]:
     """Return the lock that serialises backup rounds and restores of files on this host. Raises Busy."""
-    return locks.locked(LOCK, DATA_TIMEOUT_S)
+    return locks.hold_lock(LOCK, DATA_TIMEOUT_S)

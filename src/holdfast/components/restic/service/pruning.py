@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .repository import LONG_LOCK_WAIT, RETENTION_LOCK_WAIT, LockedError, check_data, restic
 from .settings import Repository
@@ -35,10 +35,10 @@ def prune(repository: Repository, *options: str) -> None:
     if has_duplicates(stdout) or was_interrupted:
         try:
             check_data(repository)
-        except Failed as error:
+        except HostError as error:
             link_all(held_packs, packs)
             restic(repository, LONG_LOCK_WAIT, "repair", "index")
-            raise Failed(f"{repository.place} is damaged, and nothing is pruned: {error}") from None
+            raise HostError(f"{repository.place} is damaged, and nothing is pruned: {error}") from None
     shutil.rmtree(held_packs)
 
 

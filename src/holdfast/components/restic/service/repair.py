@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import files, quarantine
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import WEEK_S
 
 from .progress import ROOT
@@ -32,7 +32,7 @@ def repair(folder: str = "") -> None:
         if repository.here and folder in ("", repository.repository) and root.is_dir() and any(root.iterdir()):
             try:
                 repair_one(repository, root)
-            except Failed as error:
+            except HostError as error:
                 # The next backup fails for the same reason, and reports it.
                 print(error)
 

@@ -16,7 +16,7 @@ from typing import Any
 
 from holdfast.host import commands, disks
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.host.waiting import polls
 
@@ -51,11 +51,11 @@ RETENTION_LOCK_WAIT = "--retry-lock=30s"
 SAMPLES = 20
 
 
-class NoRepositoryError(Failed):
+class NoRepositoryError(HostError):
     """The repository is not initialised."""
 
 
-class LockedError(Failed):
+class LockedError(HostError):
     """Another process has locked the repository."""
 
 
@@ -89,7 +89,7 @@ class Snapshot:
     attachments: tuple[str, ...] = ()
 
     @property
-    def stands_in(self) -> bool:
+    def is_standby_backup(self) -> bool:
         """Whether it has shared folders that another host usually backs up."""
         return self.host.endswith(STANDBY_SUFFIX)
 
@@ -126,10 +126,10 @@ def run(
             if "backup" in arguments
             else commands.run(argv, timeout_s, **options)
         )
-    except disks.NoRoom as error:
-        raise disks.NoRoom(f"{repository.place}: {error}") from None
+    except disks.BackupSpaceError as error:
+        raise disks.BackupSpaceError(f"{repository.place}: {error}") from None
     if result.timed_out:
-        raise TimedOut(f"{repository.place} does not answer")
+        raise TimedOutError(f"{repository.place} does not answer")
     if result.exit_code == NO_REPOSITORY:
         raise NoRepositoryError(f"{repository.place} has no repository yet")
     if result.exit_code == LOCKED:
@@ -159,7 +159,7 @@ def check_result(repository: Repository, result: commands.Result) -> str:
         subprocess_errors = (
             [line for line in lines if line.startswith("subprocess ")] if "command failed" in result.stderr else []
         )
-        raise Failed(f"{repository.place}: {(subprocess_errors or errors or lines or [result.failure])[-1]}")
+        raise HostError(f"{repository.place}: {(subprocess_errors or errors or lines or [result.failure])[-1]}")
     return result.stdout
 
 
@@ -201,7 +201,7 @@ def check_reachable(repository: Repository) -> None:
         try:
             socket.create_connection(repository.address, CONNECT_TIMEOUT_S).close()
         except OSError as error:
-            raise Failed(f"{repository.place} does not answer ({error.strerror or error})") from None
+            raise HostError(f"{repository.place} does not answer ({error.strerror or error})") from None
 
 
 def exists(repository: Repository) -> bool:
@@ -265,7 +265,7 @@ def prepare(repository: Repository) -> None:
     raise NoRepositoryError(f"{repository.place} has no repository yet")
 
 
-def snapshots(repository: Repository) -> list[Snapshot]:
+def list_snapshots(repository: Repository) -> list[Snapshot]:
     """Return the snapshots in a repository, oldest first. Raises Failed when it does not answer."""
     try:
         entries = json.loads(fetch_snapshots_json(repository)) or []
@@ -317,7 +317,7 @@ def fetch_snapshots_json(repository: Repository) -> str:
         before = cached_snapshots()
         try:
             return restic(repository, "snapshots", "--json", "--no-lock", timeout_s=QUERY_TIMEOUT_S)
-        except TimedOut:
+        except TimedOutError:
             if cached_snapshots() <= before:
                 raise
 
@@ -354,8 +354,8 @@ def list_repositories(repositories: Sequence[Repository]) -> list[Listing]:
 
     def listing(repository: Repository) -> Listing:
         try:
-            return Listing(repository, snapshots(repository))
-        except Failed as error:
+            return Listing(repository, list_snapshots(repository))
+        except HostError as error:
             return Listing(repository, error=str(error))
 
     with ThreadPoolExecutor(max(len(repositories), 1)) as pool:

@@ -11,16 +11,25 @@ from pathlib import Path, PurePath
 
 from holdfast.host import commands
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.files import flush
 from holdfast.host.waiting import polls
-from holdfast.model.backup_schedule import DAY_S, utc
+from holdfast.model.backup_schedule import DAY_S, format_utc_second
 
 from .backups import back_up, no_symlinks_wrapper, snapshots_differ, start_upkeep
 from .placing import NoSpaceError, is_empty, list_differences, restore_via_staging
 from .progress import ROOT, interrupted_folders, read_progress, set_restore_status, update_progress
 from .receipts import INCOMPLETE, REPAIRED, UNSIGNED
-from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, list_repositories, lock_option, restic, snapshots
+from .repository import (
+    SHORT_LOCK_WAIT,
+    UNDO,
+    Listing,
+    Snapshot,
+    list_repositories,
+    list_snapshots,
+    lock_option,
+    restic,
+)
 from .settings import Application, Repository, read_settings, repositories_in_folder
 
 PROGRAM = "/usr/local/lib/holdfast/restic-files"
@@ -32,7 +41,7 @@ REPEATED_WITHIN_S = DAY_S
 RestoreSource = tuple[Repository, Snapshot, Application]
 
 
-def first(name: str, may_be_empty: bool = False) -> None:
+def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
     """On a new server, restore the empty folders of an application.
 
     Raises Failed while it is unknown whether backups exist: an empty folder must not be served or backed up then.
@@ -41,18 +50,22 @@ def first(name: str, may_be_empty: bool = False) -> None:
     empty_folders = tuple(
         folder for folder in application.folders if folder in interrupted_folders(name) or is_empty(Path(folder))
     )
-    if empty_folders and (choice := last_backup(name, may_be_empty)):
+    if empty_folders and (choice := find_newest_backup(name, may_be_empty)):
         parts = list(split_by_source(name, choice, replace(application, folders=empty_folders), math.inf))
         refuse_unverified(parts)
         set_restore_status(name, *empty_folders)
-        notes = [note for part in parts for note in restore_folders(*part, missing=False, was_empty=True)]
-        notes += add_newer_files(name, parts, math.inf, missing=False)
-        print(f"the files of {name} are those of {utc(choice[1].begun)}, from {choice[0].place}", *notes, sep="; ")
+        notes = [note for part in parts for note in restore_folders(*part, only_missing=False, was_empty=True)]
+        notes += add_newer_files(name, parts, math.inf, only_missing=False)
+        print(
+            f"the files of {name} are those of {format_utc_second(choice[1].begun)}, from {choice[0].place}",
+            *notes,
+            sep="; ",
+        )
     set_restore_status(name)
     start_upkeep()
 
 
-def last_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | None:
+def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | None:
     """Return an application's newest backup, or None if it has none or that one was rejected. Raises Failed."""
     for _ in polls(UNREACHABLE_TIMEOUT_S, 1.0):
         repository_listings = list_repositories(read_settings().places)
@@ -65,7 +78,7 @@ def last_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | 
             best = max(choices, key=lambda choice: backup_rank(choice[1])[:-1], default=None)
             return None if best and (ROOT / f"reject-{best[1].id}").exists() else best
     hint = f"to use only the other repositories, run this on {read_settings().host}: {PROGRAM} first {name} --empty"
-    raise Failed(f"cannot determine whether {name} has files in these backups: {'; '.join(errors)}; {hint}")
+    raise HostError(f"cannot determine whether {name} has files in these backups: {'; '.join(errors)}; {hint}")
 
 
 def backup_rank(backup: Snapshot) -> tuple[bool, bool, float]:
@@ -83,32 +96,32 @@ def refuse_unverified(parts: Iterable[RestoreSource]) -> None:
     """Raise Failed if a restore would use a backup that `is_unverified`."""
     for repository, backup, _ in parts:
         if is_unverified(backup):
-            raise Failed(
-                f"backup {backup.id} of {utc(backup.begun)} on {repository.place} {backup.fault}. If you trust it "
+            raise HostError(
+                f"backup {backup.id} of {format_utc_second(backup.begun)} on {repository.place} {backup.fault}. If you trust it "
                 f"(version 1.0.0 signed none), run this on {read_settings().host}, and try again: touch "
                 f"{ROOT}/accept-{backup.id}; a new server starts empty after: touch {ROOT}/reject-{backup.id}"
             )
 
 
-def add_newer_files(name: str, parts: Iterable[RestoreSource], before: float, missing: bool) -> Iterator[str]:
+def add_newer_files(name: str, parts: Iterable[RestoreSource], before: float, only_missing: bool) -> Iterator[str]:
     """Restore the newest later incomplete backup on top of the restored one; yield notes. Raises Failed."""
     for repository, restored, application in parts:
-        later = (backup for backup in snapshots(repository) if restored.begun < backup.begun <= before)
+        later = (backup for backup in list_snapshots(repository) if restored.begun < backup.begun <= before)
         expected_key = (name, restored.host, False, INCOMPLETE)
         incomplete = [
             backup for backup in later if (backup.application, backup.host, backup.undo, backup.fault) == expected_key
         ]
         if incomplete:
-            restore_folders(repository, incomplete[-1], application, missing, delete=False)
-            yield f"newer files are from the backup of {utc(incomplete[-1].begun)}, which {INCOMPLETE}"
+            restore_folders(repository, incomplete[-1], application, only_missing, delete=False)
+            yield f"newer files are from the backup of {format_utc_second(incomplete[-1].begun)}, which {INCOMPLETE}"
 
 
 def find_best_backup(
-    name: str, repository_listings: Iterable[Listing], before: float, undo: bool = False, own: bool = False
+    name: str, repository_listings: Iterable[Listing], before: float, undo: bool = False, only_this_host: bool = False
 ) -> tuple[Repository, Snapshot] | None:
     """Return the best backup (see `backup_rank`) of an application that began before a time, and its repository.
 
-    ``undo`` selects the backups made before restores instead of the regular ones. Unless ``own`` is set,
+    ``undo`` selects the backups made before restores instead of the regular ones. Unless ``only_this_host`` is set,
     backups of the shared folders count too, which another host may have made before the hosts changed.
     """
     host, application = read_settings().host, read_settings().applications.get(name)
@@ -118,7 +131,7 @@ def find_best_backup(
         for listing in repository_listings
         for snapshot in listing.snapshots
         if (snapshot.application, snapshot.undo) == (name, undo) and snapshot.begun <= before
-        if snapshot.host == host or (not own and shared.intersection(snapshot.paths))
+        if snapshot.host == host or (not only_this_host and shared.intersection(snapshot.paths))
     )
     return max(candidates, key=lambda pair: backup_rank(pair[1]), default=None)
 
@@ -136,48 +149,50 @@ def split_by_source(
     if not local_folders:
         return
     repository_listings = list_repositories(read_settings().places)
-    if local_choice := find_best_backup(name, repository_listings, before, choice[1].undo, own=True):
+    if local_choice := find_best_backup(name, repository_listings, before, choice[1].undo, only_this_host=True):
         yield (*local_choice, replace(application, folders=local_folders))
 
 
-def restore(name: str, target: str, missing: bool) -> None:
+def restore(name: str, target: str, only_missing: bool) -> None:
     """Back up an application's current files, then restore those of ``target``. Raises Failed."""
     application = read_settings().applications.get(name)
     if application is None:
-        raise Failed(f"no files of {name} on this host")
+        raise HostError(f"no files of {name} on this host")
     undo_times = read_progress().undo
     target, _, folder = target.partition("@")
     if target == UNDO and name not in undo_times:
-        raise Failed(f"the files of {name} were never restored here")
+        raise HostError(f"the files of {name} were never restored here")
     keyword_times = {"latest": time.time(), UNDO: undo_times.get(name)}
     until = keyword_times.get(target) or datetime.fromisoformat(target).timestamp()
     repository, backup = choice = resolve_target(name, target, until, folder)
     parts = list(split_by_source(name, choice, application, until))
     refuse_unverified(parts)
     # Also after an interrupted restore: the application has taken uploads since.
-    saved = save_undo_backup(name, repository, missing)
+    saved = save_undo_backup(name, repository, only_missing)
     saved_at = time.time()
     is_recent = saved_at - undo_times.get(name, 0) < REPEATED_WITHIN_S
     is_resumed = read_progress().unfinished == name
     if saved and not folder and not is_resumed and not snapshots_differ(repository, saved, backup):
         update_progress(undo=undo_times if is_recent else undo_times | {name: saved_at})
-        finish_restore(name, f"nothing was restored: the files of {name} are those of {utc(backup.begun)} already")
+        finish_restore(
+            name, f"nothing was restored: the files of {name} are those of {format_utc_second(backup.begun)} already"
+        )
         return
     # `restic diff` cannot compare across repositories.
     is_repeated = is_recent and (is_resumed or (folder and all(is_in_place(*part) for part in parts)))
     # A repeated undo must find the same backup, and a half-restored folder must not become the state to undo to.
     keeps_undo = target == UNDO or is_repeated
     update_progress(undo=undo_times if keeps_undo else undo_times | {name: saved_at}, unfinished=name)
-    notes = [note for part in parts for note in restore_folders(*part, missing)]
-    notes += add_newer_files(name, parts, until, missing)
-    if is_resumed and not missing:
+    notes = [note for part in parts for note in restore_folders(*part, only_missing)]
+    notes += add_newer_files(name, parts, until, only_missing)
+    if is_resumed and not only_missing:
         moment = datetime.fromtimestamp(saved_at, UTC).isoformat()
         notes.append(f"uploads since the interrupted restore come back with --missing --to {moment}")
     set_restore_status(name)
     if target == UNDO:
         update_progress(undo=undo_times | {name: saved_at})
-    relation = "were compared with" if missing else "are"
-    message = f"the files of {name} {relation} those of {utc(backup.begun)}"
+    relation = "were compared with" if only_missing else "are"
+    message = f"the files of {name} {relation} those of {format_utc_second(backup.begun)}"
     finish_restore(name, "; ".join((f"{message}, from {repository.place}", *notes)))
 
 
@@ -188,21 +203,21 @@ def resolve_target(name: str, target: str, until: float, folder: str) -> tuple[R
     if choices := [choice for undo in kinds if (choice := find_best_backup(name, repository_listings, until, undo))]:
         return max(choices, key=lambda pair: backup_rank(pair[1]))
     errors = "".join(f"; {listing.error}" for listing in repository_listings if listing.error)
-    raise Failed(f"found no backup of the files of {name} on this host that is that old{errors}")
+    raise HostError(f"found no backup of the files of {name} on this host that is that old{errors}")
 
 
-def save_undo_backup(name: str, repository: Repository, missing: bool) -> Snapshot | None:
+def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> Snapshot | None:
     """Back up the current files to every repository; return the snapshot in ``repository``, if it was made.
 
-    Raises Failed if all repositories fail, unless only ``missing`` files are restored, which overwrites nothing.
+    Raises Failed if all repositories fail, unless only ``only_missing`` files are restored, which overwrites nothing.
     """
     repositories = read_settings().places
-    failures = back_up(name, repositories, UNDO, wait=SHORT_LOCK_WAIT)
-    if len(failures) == len(repositories) and not missing:
-        raise Failed(f"the current files cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
+    failures = back_up(name, repositories, UNDO, lock_wait=SHORT_LOCK_WAIT)
+    if len(failures) == len(repositories) and not only_missing:
+        raise HostError(f"the current files cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
     if repository.place in failures:
         return None
-    choice = find_best_backup(name, list_repositories([repository]), time.time(), True, own=True)
+    choice = find_best_backup(name, list_repositories([repository]), time.time(), True, only_this_host=True)
     return choice[1] if choice else None
 
 
@@ -241,11 +256,11 @@ def restore_folders(
     repository: Repository,
     backup: Snapshot,
     application: Application,
-    missing: bool,
+    only_missing: bool,
     was_empty: bool = False,
     delete: bool = True,
 ) -> list[str]:
-    """Restore the files of a backup, or only the ``missing`` ones; return notes for the operator. Raises Failed.
+    """Restore the files of a backup, or only the ``only_missing`` ones; return notes for the operator. Raises Failed.
 
     ``was_empty``: any files in the folders come from an interrupted restore, and may be half written.
     ``delete``: remove the files that the backup lacks.
@@ -256,8 +271,8 @@ def restore_folders(
         if not source:
             notes.append(f"but that backup lacks {folder}, which is unchanged")
             continue
-        options: tuple[str, ...] = ("--overwrite=never",) if missing else ("--overwrite=always",)
-        if delete and not missing:
+        options: tuple[str, ...] = ("--overwrite=never",) if only_missing else ("--overwrite=always",)
+        if delete and not only_missing:
             options += ("--delete",)
         if source != folder:
             # Delete nothing: files that this backup lacks may belong to other hosts.
@@ -265,7 +280,7 @@ def restore_folders(
             notes.append(f"but {source} was not shared then: only missing files that {backup.host} had are back")
         # Holes in sparse files took no space when they were backed up, and must not fill the disk now.
         restore_args = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{source}")
-        if missing:
+        if only_missing:
             changes = list_differences(repository, *restore_args, "--target", folder, *options)
             count = sum(not os.path.lexists(folder + item) for item in {change.item for change in changes})
             notes.append(f"restored in {folder}: {count}" if count else f"nothing was restored in {folder}")

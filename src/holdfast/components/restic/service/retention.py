@@ -14,7 +14,7 @@ from holdfast.model.backup_schedule import DAY_S, SKEW_S, is_due, retention_star
 from .backups import read_checks
 from .progress import read_progress, update_progress
 from .pruning import prune
-from .repository import RETENTION_LOCK_WAIT, Snapshot, restic, snapshots
+from .repository import RETENTION_LOCK_WAIT, Snapshot, list_snapshots, restic
 from .room import refusal_reason
 from .settings import Repository, read_settings
 from .streams import FULL
@@ -25,7 +25,7 @@ KEEP_ALL_S = 2 * DAY_S
 
 def expire(repository: Repository) -> None:
     """Forget expired snapshots; prune once a day, and whenever disk space is short. Raises Failed."""
-    now, all_snapshots, prune_times = time.time(), snapshots(repository), read_progress().thinned
+    now, all_snapshots, prune_times = time.time(), list_snapshots(repository), read_progress().thinned
     # On a full disk, time without backups must count towards the retention: only expiry lets backups resume.
     clean_times = (
         [] if refusal_reason(repository) else [snapshot.ended for snapshot in all_snapshots if not snapshot.fault]
@@ -100,7 +100,7 @@ def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]
     newest |= {
         series_key(backup): min(by_folder.get(path, 0) for path in backup.paths)
         for backup in backups
-        if backup.stands_in
+        if backup.is_standby_backup
     }
     daily = {(series_key(backup), backup.ended // DAY_S): backup.id for backup in backups}
     return [

@@ -23,7 +23,7 @@ REQUEST_TIMEOUT_S = 2.0
 def refusal_reason(repository: Repository) -> str:
     """Return why a repository refuses backups now; "" if it accepts them or cannot be asked."""
     if repository.here:
-        return disks.refuses_backups(Path(repository.repository))
+        return disks.find_backup_obstacle(Path(repository.repository))
     if not (repository.certificates and repository.address):
         return ""
     ca_file, client_pem = repository.certificates
@@ -32,19 +32,19 @@ def refusal_reason(repository: Repository) -> str:
         context.load_cert_chain(client_pem)
         with closing(peers.connect("{}:{}".format(*repository.address), context, REQUEST_TIMEOUT_S)) as connection:
             connection.request("HEAD", f"/{FULL_MARKER}")
-            return disks.NO_BACKUPS if connection.getresponse().status == http.client.OK else ""
-    except peers.TROUBLE:
+            return disks.BACKUPS_REFUSED_MESSAGE if connection.getresponse().status == http.client.OK else ""
+    except peers.PEER_ERRORS:
         return ""
 
 
 def serve(folder: Path, server_argv: Sequence[str]) -> int:
     """Run a folder's REST server and keep the marker up to date; return the server's exit code. Raises OSError."""
     marker = folder / FULL_MARKER
-    with commands.started(server_argv, FOREVER, stdout=None, stderr=None) as process:
-        for _ in polls(FOREVER, disks.WATCH_S):
+    with commands.spawn(server_argv, FOREVER, stdout=None, stderr=None) as process:
+        for _ in polls(FOREVER, disks.BACKUP_WATCH_INTERVAL_S):
             if process.poll() is not None:
                 break
-            if (is_full := bool(disks.refuses_backups(folder))) != marker.exists():
+            if (is_full := bool(disks.find_backup_obstacle(folder))) != marker.exists():
                 set_full_marker(marker, is_full=is_full)
         return process.returncode
 

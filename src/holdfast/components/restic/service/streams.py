@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 from .progress import host_lock
 from .repository import (
@@ -59,4 +59,4 @@ def find_store(name: str, folder: str = "") -> Repository:
     for repository in repositories_in_folder(read_settings().stores, folder):
         if repository.place == name:
             return repository
-    raise Failed(f"there is no repository {name}")
+    raise HostError(f"there is no repository {name}")

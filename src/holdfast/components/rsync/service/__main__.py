@@ -15,12 +15,12 @@ from pathlib import Path
 from uuid import uuid4
 
 from holdfast.host import files, locks, records, sites
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model.site_state import Report, SiteView, Term
 
-from .copying import GROUP, TICK_S, History, MirrorSettings, SuspectSourceError, copy
-from .steps import State, Step, latest_generation, next_step, origin_of
+from .copying import GROUP, TICK_S, MirrorSettings, PassHistory, SuspectSourceError, copy
+from .steps import FolderState, Step, latest_generation, next_step, origin_of
 
 # At the top of the shared folder, where only root writes.
 STATE, LOCK = Path(".mirror.json"), Path(".mirror.lock")
@@ -30,14 +30,14 @@ SETTLE_S = 3.0
 PAUSE_S = 5.0
 
 
-def save_state(state: State) -> None:
+def save_state(state: FolderState) -> None:
     """Write the state file. Raises OSError, also if the folder is no longer mounted and so has no path."""
     records.write(Path.cwd() / STATE, state)
 
 
-def report_and_read_view(settings: MirrorSettings) -> tuple[State, SiteView]:
+def report_and_read_view(settings: MirrorSettings) -> tuple[FolderState, SiteView]:
     """Report the folder's state; return that state and this host's view of both sites. Raises Failed, OSError."""
-    state = records.parse(State, STATE.read_text())
+    state = records.parse(FolderState, STATE.read_text())
     sites.report(settings.layer, state.report())
     return state, sites.view()
 
@@ -54,10 +54,10 @@ def take_step(
     step: Step,
     sources: Mapping[str, Report],
     settings: MirrorSettings,
-    state: State,
+    state: FolderState,
     term: Term,
-    passes: dict[str, History],
-) -> State:
+    passes: dict[str, PassHistory],
+) -> FolderState:
     """Perform a step and return the new state. For ``passes`` see `copy`. Raises Failed, OSError."""
     # Force a full pass. This matters most for the last pass of a switch.
     if step is not Step.COPY or not state.follows:
@@ -65,7 +65,7 @@ def take_step(
 
     def check_term_unchanged() -> None:
         if report_and_read_view(settings)[1].term != term:
-            raise Failed("a new term began during the copy")
+            raise HostError("a new term began during the copy")
 
     if step is Step.CLOSE:
         set_mode(CLOSED)
@@ -83,7 +83,7 @@ def take_step(
                 raise SuspectSourceError("the other site's folder was rolled back to an earlier state")
             copy(settings, host, check_term_unchanged, passes, lost_term, may_empty=state.is_new())
         except SuspectSourceError as error:
-            raise Failed(
+            raise HostError(
                 f"{error}: this site's files are left unchanged. "
                 f"To replace them with the other site's, remove {settings.root}/{STATE} here"
             ) from error
@@ -91,12 +91,12 @@ def take_step(
     if step is Step.COPY:
         return replace(state, follows=True, until=begun)
     generation = (term.number, 0) if term.lost else state.generation
-    return State(term.number, opened=term.number, origin=state.origin, generation=generation)
+    return FolderState(term.number, opened=term.number, origin=state.origin, generation=generation)
 
 
 def find_due_step(
     settings: MirrorSettings, last_step_at: float
-) -> tuple[Step, Mapping[str, Report], State, Term] | None:
+) -> tuple[Step, Mapping[str, Report], FolderState, Term] | None:
     """Report, update the folder's mode and generation, and return the step that is due. Raises Failed, OSError."""
     state, view = report_and_read_view(settings)
     far_reports = view.reports(settings.layer, settings.far)
@@ -116,14 +116,14 @@ def find_due_step(
 
 def run_steps(settings: MirrorSettings) -> None:
     """Perform steps as they become due, until one fails. Raises Failed, OSError."""
-    last_step_at, passes = -PAUSE_S, dict[str, History]()
+    last_step_at, passes = -PAUSE_S, dict[str, PassHistory]()
     while True:
         step, sources, state, term = wait_until(
             "a step", partial(find_due_step, settings, last_step_at), FOREVER, TICK_S
         )
         try:
             state = take_step(step, sources, settings, state, term, passes)
-        except (Failed, OSError):
+        except (HostError, OSError):
             save_state(replace(state, follows=False))
             raise
         save_state(state)
@@ -135,16 +135,16 @@ def reconcile(settings: MirrorSettings) -> None:
     # Relative paths fail when the mount disappears. Absolute ones would lead to the empty mount point.
     os.chdir(settings.root)
     if Path().stat().st_dev == Path("..").stat().st_dev:
-        raise Failed(f"{settings.root} is not mounted")
+        raise HostError(f"{settings.root} is not mounted")
     try:
-        with locks.locked(Path.cwd() / LOCK, timeout_s=0):
+        with locks.hold_lock(Path.cwd() / LOCK, timeout_s=0):
             time.sleep(SETTLE_S)
             if not STATE.exists():
-                save_state(State(origin=uuid4().hex))
+                save_state(FolderState(origin=uuid4().hex))
             run_steps(settings)
-    except locks.Busy:
+    except locks.LockBusyError:
         # The lock holder may be replacing the state file right now. A missing report is noticed anyway.
-        with suppress(Failed, OSError):
+        with suppress(HostError, OSError):
             report_and_read_view(settings)
         Path(settings.run, "failure").unlink(missing_ok=True)
 
@@ -154,7 +154,7 @@ def main(settings: MirrorSettings) -> None:
     for _ in polls(FOREVER, TICK_S):
         try:
             reconcile(settings)
-        except (Failed, OSError) as error:
+        except (HostError, OSError) as error:
             print(error)
             files.replace(Path(settings.run, "failure"), str(error))
 

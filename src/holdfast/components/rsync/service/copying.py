@@ -13,7 +13,7 @@ from subprocess import TimeoutExpired
 from tempfile import NamedTemporaryFile, TemporaryFile
 
 from holdfast.host import commands, disks, quarantine
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
 
 from .changes import OUT_FORMAT, Changes, file_list, include_rules, parse_changes
@@ -36,7 +36,7 @@ FULL_PASS_OPTIONS = ("--recursive", "--delete-delay")
 SLOW_PASS_S, FULL_EVERY_S = 2.0, 6 * 3600.0
 
 
-class RsyncError(Failed):
+class RsyncError(HostError):
     """A run of rsync has failed."""
 
 
@@ -44,7 +44,7 @@ class IncompleteError(RsyncError):
     """Some files of one application were not copied."""
 
 
-class SuspectSourceError(Failed):
+class SuspectSourceError(HostError):
     """The other site seems to have lost files, so mirroring would destroy their only copy."""
 
 
@@ -68,7 +68,7 @@ class MirrorSettings:
 
 
 @dataclass(frozen=True, slots=True)
-class History:
+class PassHistory:
     """When a folder's last full pass ended (`time.monotonic`), how long it took, and what the last pass updated."""
 
     full_at: float
@@ -81,7 +81,7 @@ class History:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class RsyncResult:
     """The result of a run of rsync. ``changes`` is None if there were too many to keep."""
 
     exit_code: int
@@ -92,26 +92,26 @@ class Outcome:
 class Transfer:
     """The transfer of one folder to this site.
 
-    ``command`` is rsync with the options of every run; ``backup`` holds further options for runs that write.
+    ``command`` is rsync with the options of every run; ``backup_options`` holds further options for runs that write.
     ``source`` and ``target`` are the mounted folders, ``local_source`` and ``local_target`` their copies on disk.
     """
 
     name: str
     command: tuple[str, ...]
-    backup: tuple[str, ...]
+    backup_options: tuple[str, ...]
     source: str
     target: str
     local_source: str
     local_target: str
     environment: Mapping[str, str]
-    meanwhile: Callable[[], object]
+    on_tick: Callable[[], object]
     may_empty: bool
 
-    def write(self, *options: str, tolerated: Collection[int] = ()) -> Outcome:
+    def write(self, *options: str, tolerated: Collection[int] = ()) -> RsyncResult:
         """Run rsync between the mounted folders. Returns and raises as `_run`."""
         # To the nanosecond: a file may change twice in one second and keep its size.
-        argv = (*self.command, *self.backup, "--modify-window=-1", *options, self.source, self.target)
-        return _run(argv, self.environment, self.meanwhile, tolerated)
+        argv = (*self.command, *self.backup_options, "--modify-window=-1", *options, self.source, self.target)
+        return _run(argv, self.environment, self.on_tick, tolerated)
 
     def refuse_empty_source(self) -> None:
         """Raise SuspectSourceError if the source is empty while this folder has many files."""
@@ -123,7 +123,7 @@ def copy(
     settings: MirrorSettings,
     source: str,
     on_tick: Callable[[], object],
-    passes: dict[str, History],
+    passes: dict[str, PassHistory],
     lost_term: int = 0,
     may_empty: bool = False,
 ) -> None:
@@ -140,7 +140,7 @@ def copy(
     _prune_replaced(on_tick)
     # A second attempt must not overwrite the files that the first one has saved.
     backup_root = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _format_hour(time.time()))
-    incomplete = list[Failed]()
+    incomplete = list[HostError]()
     for name, owner in settings.owners.items():
         command = (
             *("rsync", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
@@ -153,13 +153,16 @@ def copy(
         transfer = Transfer(
             name=name,
             command=command,
-            backup=("--backup", f"--backup-dir={settings.root}/{_make_backup_folder(backup_root / name, owner)}"),
+            backup_options=(
+                "--backup",
+                f"--backup-dir={settings.root}/{_make_backup_folder(backup_root / name, owner)}",
+            ),
             source=f"rsync://{source}/{name}/",
             target=f"{settings.root}/{name}/",
             local_source=f"rsync://{source}/+{name}/",
             local_target=f"{settings.local_copy}/{name}/",
             environment=os.environ | {"RSYNC_CONNECT_PROG": connect_command},
-            meanwhile=on_tick,
+            on_tick=on_tick,
             may_empty=may_empty,
         )
         try:
@@ -172,7 +175,7 @@ def copy(
         raise incomplete[0]
 
 
-def copy_folder(transfer: Transfer, history: History | None) -> History | None:
+def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory | None:
     """Make a quick pass, or else a full one. Returns None if the next must be full. Raises Failed, OSError."""
     if history and history.allows_quick_pass() and (changes := _find_changes(transfer)):
         # A list of files can fail where a full pass does not, such as for a name with a backslash and a wildcard.
@@ -182,7 +185,7 @@ def copy_folder(transfer: Transfer, history: History | None) -> History | None:
             return replace(history, updated=copied.updated) if copied else None
     begun = time.monotonic()
     updated = _copy_all(transfer)
-    return None if updated is None else History(time.monotonic(), time.monotonic() - begun, updated)
+    return None if updated is None else PassHistory(time.monotonic(), time.monotonic() - begun, updated)
 
 
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
@@ -202,7 +205,7 @@ def _find_changes(transfer: Transfer) -> Changes | None:
     options = ("--dry-run", *FULL_PASS_OPTIONS, "--modify-window=1", "--omit-dir-times", "--omit-link-times")
     argv = (*transfer.command, *options, transfer.local_source, transfer.local_target)
     try:
-        return _run(argv, transfer.environment, transfer.meanwhile).changes
+        return _run(argv, transfer.environment, transfer.on_tick).changes
     except RsyncError:
         return None
 
@@ -228,7 +231,7 @@ def _has_many_files(folder: str) -> bool:
 def _is_empty(url: str, environment: Mapping[str, str]) -> bool:
     """Return whether a source contains only directories. Raises Failed if it cannot be listed."""
     argv = ("rsync", "--recursive", "--list-only", url)
-    with commands.started(argv, LIST_TIMEOUT_S, env=environment, stderr=commands.DEVNULL) as process:
+    with commands.spawn(argv, LIST_TIMEOUT_S, env=environment, stderr=commands.DEVNULL) as process:
         assert process.stdout
         if any(not line.startswith(b"d") for line in process.stdout):
             return False
@@ -242,7 +245,7 @@ def _run(
     environment: Mapping[str, str],
     on_tick: Callable[[], object],
     tolerated: Collection[int] = (),
-) -> Outcome:
+) -> RsyncResult:
     """Run rsync. Raises RsyncError unless the exit code is 0, `VANISHED` or in ``tolerated``.
 
     `VANISHED` takes precedence over `DELETIONS_SKIPPED`, and so hides it.
@@ -250,7 +253,7 @@ def _run(
     # No timeout: the first copy of a large folder is slow, and rsync's own --timeout ends a stalled one.
     with (
         TemporaryFile(dir="/var/tmp") as items,
-        commands.started((*argv, OUT_FORMAT), FOREVER, env=environment, stdout=items, process_group=0) as process,
+        commands.spawn((*argv, OUT_FORMAT), FOREVER, env=environment, stdout=items, process_group=0) as process,
     ):
         try:
             while process.returncode is None:
@@ -268,7 +271,7 @@ def _run(
                 raise IncompleteError(message)
             raise RsyncError(message)
         items.seek(0)
-        return Outcome(process.returncode, parse_changes(items))
+        return RsyncResult(process.returncode, parse_changes(items))
 
 
 def _make_backup_folder(folder: Path, owner: int) -> Path:
@@ -299,7 +302,7 @@ def _trim_replaced(on_tick: Callable[[], object]) -> None:
         sizes[folder] = quarantine.disk_usage_bytes(folder)
     for folder in list(sizes)[:-1]:
         is_recent = folder.name >= _format_hour(time.time() - MIN_RETENTION_S)
-        is_protected = is_recent and not disks.refuses_copy(Path.cwd())
+        is_protected = is_recent and not disks.find_copy_obstacle(Path.cwd())
         if is_protected or sum(sizes.values()) <= quarantine.limit_bytes(REPLACED):
             return
         shutil.rmtree(folder)

@@ -13,7 +13,7 @@ Generation = tuple[int, int]
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class FolderState:
     """The state of a site's shared folder, common to all hosts of the site.
 
     ``term``: the term in which it was last opened or closed. ``follows``: the last copy in that term was complete.
@@ -53,7 +53,7 @@ class State:
 
 def latest_generation(reports: Iterable[Report]) -> Generation:
     """Return the `FolderState.generation` of a site, some of whose hosts may report late. Raises Malformed."""
-    return max(records.load(State, report.details).generation for report in reports)
+    return max(records.load(FolderState, report.details).generation for report in reports)
 
 
 def origin_of(report: Report) -> str:
@@ -61,7 +61,7 @@ def origin_of(report: Report) -> str:
     return str(report.details.get("origin", ""))
 
 
-def next_step(site: str, term: Term, state: State, far: Mapping[str, Report]) -> tuple[Step, tuple[str, ...]]:
+def next_step(site: str, term: Term, state: FolderState, far: Mapping[str, Report]) -> tuple[Step, tuple[str, ...]]:
     """Return the next step, and the hosts that it may copy from. ``far`` has the other site's reports, by host.
 
     A copy also deletes, so its source must be the newer side: a folder that was opened in this term, or one that was

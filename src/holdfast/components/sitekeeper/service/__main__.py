@@ -69,7 +69,7 @@ def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mappi
     if serves:
         set_flag(IN_CHARGE, STANDBY, term)
     return Message(
-        term, serves, {layer: report for layer in settings.layers if (report := sites.fresh_report(layer))}
+        term, serves, {layer: report for layer in settings.layers if (report := sites.read_fresh_report(layer))}
     )
 
 
@@ -79,9 +79,9 @@ def run(settings: SitekeeperSettings) -> None:
     others = {name: address for name, address in (settings.near | settings.far).items() if name != settings.host}
     gossip = Gossip(others, settings.port, settings.tls, Message(view.term, view.in_charge, {}))
     for _ in polls(FOREVER, TICK_S):
-        messages = gossip.heard()
+        messages = gossip.latest_messages()
         message = messages[settings.host] = reconcile(settings, view.term, messages)
-        gossip.tell(message)
+        gossip.broadcast(message)
         if messages != view.hosts or abs(time.time() - view.at) > REPEAT_S:
             view = SiteView(time.time(), message.term, message.in_charge, messages)
             records.write(VIEW, view)

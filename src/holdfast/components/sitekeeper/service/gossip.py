@@ -15,38 +15,40 @@ class Gossip:
     """This host's connections to all ``others`` (name → address). ``tls`` is the folder of its certificates."""
 
     def __init__(self, others: Mapping[str, str], port: int, tls: str, first_message: Message) -> None:
-        self._port, self._tls, self._own = port, tls, first_message
+        self._port, self._tls, self._own_message = port, tls, first_message
         self._changed = threading.Condition()
-        self._heard: dict[str, Message] = {}
-        peers.Server(tls, self._speak, FRESH_S).listen(("", port))
+        self._messages: dict[str, Message] = {}
+        peers.TlsServer(tls, self._send_messages, FRESH_S).listen(("", port))
         for name, address in others.items():
-            peers.background(self._listen_to, name, address)
+            peers.run_in_background(self._receive_messages, name, address)
 
-    def heard(self) -> dict[str, Message]:
+    def latest_messages(self) -> dict[str, Message]:
         """Return the last message of every host that is still connected."""
-        return self._heard.copy()
+        return self._messages.copy()
 
-    def tell(self, message: Message) -> None:
+    def broadcast(self, message: Message) -> None:
         """Send a message to all hosts at once if it has changed, and repeat it from then on."""
         with self._changed:
-            if message != self._own:
-                self._own = message
+            if message != self._own_message:
+                self._own_message = message
                 self._changed.notify_all()
 
-    def _speak(self, connection: ssl.SSLSocket) -> None:
+    def _send_messages(self, connection: ssl.SSLSocket) -> None:
         while True:
-            peers.send(connection, sent := self._own)
+            peers.send(connection, sent := self._own_message)
             with self._changed:
-                if sent is self._own:
+                if sent is self._own_message:
                     self._changed.wait(REPEAT_S)
 
-    def _listen_to(self, name: str, address: str) -> None:
+    def _receive_messages(self, name: str, address: str) -> None:
         # A host that is down may return at any time.
         for _ in polls(FOREVER, REPEAT_S / 2):
             try:
-                with peers.dial((address, self._port), name, peers.credentials(self._tls), REPEAT_S) as connection:
+                with peers.dial(
+                    (address, self._port), name, peers.client_tls_context(self._tls), REPEAT_S
+                ) as connection:
                     for message in peers.receive(Message, connection, FRESH_S):
-                        self._heard[name] = message
-            except peers.TROUBLE as error:
-                if self._heard.pop(name, None):
+                        self._messages[name] = message
+            except peers.PEER_ERRORS as error:
+                if self._messages.pop(name, None):
                     print(f"lost contact with {name}: {error!r}")

@@ -24,8 +24,8 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.host import commands, disks, files, records
-from holdfast.host.errors import Failed
-from holdfast.host.packing import despite_deletions
+from holdfast.host.errors import HostError
+from holdfast.host.packing import retry_on_deleted_files
 from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
@@ -78,17 +78,17 @@ def run_shell(settings: StagingSettings, script: str) -> str:
     """Run a shell script and return its stdout. It is stopped if the disk gets too full. Raises Failed."""
     # timeout forwards the signal to all processes of the script.
     argv = ("timeout", "0", "bash", "-o", "pipefail", "-ec", script)
-    result = disks.run_backup(argv, DATA_TIMEOUT_S, partial(disks.refuses_copy, settings.folder), cwd="/")
+    result = disks.run_backup(argv, DATA_TIMEOUT_S, partial(disks.find_copy_obstacle, settings.folder), cwd="/")
     if not result.ok:
-        raise Failed(" / ".join(result.stderr.strip().splitlines()[-4:]) or result.failure)
+        raise HostError(" / ".join(result.stderr.strip().splitlines()[-4:]) or result.failure)
     return result.stdout
 
 
 def copy_folder(settings: StagingSettings, source: Path, target: Path) -> None:
     """Copy a folder of production. Raises Failed."""
     sizes = run_shell(settings, f"{as_user(settings.original, 'du', '--summarize', '--bytes', f'{source}/')} || true")
-    if reason := disks.refuses_copy(settings.folder, int(next(iter(sizes.split()), 0))):
-        raise Failed(reason)
+    if reason := disks.find_copy_obstacle(settings.folder, int(next(iter(sizes.split()), 0))):
+        raise HostError(reason)
     pack = PACK_COMMAND.format(as_user(settings.original, "tar"), shlex.quote(str(source)))
     unpack = as_user(settings.user, "tar", "--extract", "--no-overwrite-dir", f"--directory={target}")
     run_shell(settings, f"{as_user(settings.user, 'mkdir', '--parents', target)}; {pack} | {unpack}")
@@ -146,9 +146,9 @@ def copy_code_and_files(settings: StagingSettings, settings_path: str) -> str:
 
 def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> None:
     """Replace code, files and database. A failed copy is emptied to free its disk space. Raises Failed."""
-    commands.systemctl("stop", *settings.units, timeout_s=STOP_TIMEOUT_S).checked()
+    commands.systemctl("stop", *settings.units, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
     try:
-        before = despite_deletions(partial(copy_code_and_files, settings, settings_path), Failed)
+        before = retry_on_deleted_files(partial(copy_code_and_files, settings, settings_path), HostError)
         if settings.load:
             copy_database(settings, dump)
         files.flush(settings.folder, settings.state)
@@ -164,7 +164,7 @@ def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> 
         journal = commands.run(
             ("journalctl", "-o", "cat", "-n", "8", *(f"--unit={unit}" for unit in settings.units)), 60.0
         )
-        raise Failed(f"the copy has its data, but does not start:\n{journal.stdout.strip()}")
+        raise HostError(f"the copy has its data, but does not start:\n{journal.stdout.strip()}")
     print("the copy runs")
 
 
@@ -215,7 +215,7 @@ def main(settings_path: str, verb: str, *dump: str) -> None:
         after = before | json.load(sys.stdin)
         files.replace(settings.before, json.dumps({name: digest for name, digest in after.items() if digest}), 0o600)
     else:
-        commands.become(settings.user)
+        commands.become_user(settings.user)
         if verb == "send":
             send(settings, json.load(sys.stdin))
         else:
@@ -224,7 +224,7 @@ def main(settings_path: str, verb: str, *dump: str) -> None:
                     {
                         "before": before,
                         "now": dict(hash_code_files(settings)),
-                        "why": disks.refuses_copy(settings.folder),
+                        "why": disks.find_copy_obstacle(settings.folder),
                     }
                 )
             )
@@ -233,5 +233,5 @@ def main(settings_path: str, verb: str, *dump: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))

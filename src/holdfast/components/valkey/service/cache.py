@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from holdfast.host import commands, files, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.model.memory_budget import Claim
 
 USER = "valkey"
 # A server or sentinel that takes longer than this counts as not answering.
 TIMEOUT_S = 0.7
 # valkey-cli exits 0 for an error reply, so errors are recognised by their text.
-REFUSAL = re.compile(r"(ERR|NOAUTH|NOPERM|WRONGPASS|NOGOODSLAVE|INPROG|NOREPLICAS|READONLY|IDONTKNOW)")
+ERROR_REPLY = re.compile(r"(ERR|NOAUTH|NOPERM|WRONGPASS|NOGOODSLAVE|INPROG|NOREPLICAS|READONLY|IDONTKNOW)")
 ResultT = TypeVar("ResultT")
 
 
@@ -92,8 +92,8 @@ class Cache:
         environment = {"PATH": "/usr/bin:/bin", "REDISCLI_AUTH": self.facts.passwords[user]}
         result = commands.run([*argv, *credentials, *options, *command], timeout_s, env=environment)
         answer = result.stdout.strip()
-        if not result.ok or REFUSAL.match(answer):
-            raise Failed(f"{address}:{port}: {answer or result.stderr.strip()}")
+        if not result.ok or ERROR_REPLY.match(answer):
+            raise HostError(f"{address}:{port}: {answer or result.stderr.strip()}")
         return answer
 
     def info(self, address: str) -> dict[str, str]:
@@ -101,7 +101,7 @@ class Cache:
         try:
             sections = ("server", "replication", "persistence", "keyspace", "memory")
             text = self.ask(address, self.facts.port, "probe", "INFO", *sections)
-        except Failed:
+        except HostError:
             return {}
         return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
 
@@ -110,7 +110,7 @@ class Cache:
         command = ("SENTINEL", "PRIMARY", self.facts.group)
         try:
             lines = self.ask(address, self.facts.sentinel_port, "probe", *command).splitlines()
-        except Failed:
+        except HostError:
             return {}
         return dict(zip(lines[::2], lines[1::2], strict=False))
 
@@ -119,7 +119,7 @@ class Cache:
         fields = self.sentinel_fields(address)
         return Leadership(int(fields["config-epoch"]), fields["ip"]) if fields else None
 
-    def remembered(self) -> Leadership | None:
+    def saved_leadership(self) -> Leadership | None:
         """Return the primary that this host's sentinel last saved in its file, or None."""
         if not self.sentinel_file.exists():
             return None
@@ -134,7 +134,9 @@ class Cache:
         others = [address for address in facts.sentinels if address != facts.own]
         live = [leadership for leadership in query_all(self.sentinel_leadership, others) if leadership]
         claims = [
-            leadership for leadership in (*live, self.remembered()) if leadership and leadership.primary in facts.data
+            leadership
+            for leadership in (*live, self.saved_leadership())
+            if leadership and leadership.primary in facts.data
         ]
         if claims:
             newest = max(claims)
@@ -149,7 +151,7 @@ class Cache:
             return Leadership(0, primaries[0]), "it is already the primary"
         return Leadership(0, facts.data[0]), "the first host, as no primary is known"
 
-    def put(self, path: Path, text: str) -> None:
+    def write_file(self, path: Path, text: str) -> None:
         """Write a file atomically, accessible to the engine's user only."""
         files.replace(path, text, 0o600, pwd.getpwnam(USER).pw_uid, grp.getgrnam(USER).gr_gid)
 
@@ -169,6 +171,6 @@ def run_action(action: Callable[..., None], path: str, *arguments: str) -> None:
     """Call ``action`` with the cache of a settings file. If it raises Failed, print the error and exit with 1."""
     try:
         action(read_cache(path), *arguments)
-    except Failed as error:
+    except HostError as error:
         print(error)
         sys.exit(1)

@@ -11,7 +11,9 @@ from pathlib import Path
 from .cache import Cache, CacheSettings, run_action
 
 # The state that a sentinel must keep across restarts: its id, the epochs, and the known replicas and sentinels.
-LEARNED = re.compile(r"sentinel (myid|current-epoch|config-epoch|leader-epoch|known-replica|known-sentinel) ")
+SAVED_STATE_LINE = re.compile(
+    r"sentinel (myid|current-epoch|config-epoch|leader-epoch|known-replica|known-sentinel) "
+)
 
 # The sentinel's polling and reconnect intervals (ms). The engine cannot read them from a configuration file.
 # ping-period: liveness checks. It must not be shorter: a replica is promoted only if it replied within five
@@ -28,13 +30,13 @@ DOWN_AFTER_MS = "1150"
 
 def start(cache: Cache) -> None:
     """Write the sentinel's start file."""
-    facts, saved = cache.facts, cache.remembered()
+    facts, saved = cache.facts, cache.saved_leadership()
     if saved and saved.primary in facts.data:
         # Keep the whole saved state even if it is outdated: the others correct it within two seconds. Mixing
         # old state with a new primary would make that primary its own replica.
         primary, reason = saved.primary, "from the saved state"
         lines = cache.sentinel_file.read_text(errors="replace").splitlines()
-        learned = [line for line in lines if LEARNED.match(line) and is_still_member(facts, line)]
+        learned = [line for line in lines if SAVED_STATE_LINE.match(line) and is_still_member(facts, line)]
     else:
         leadership, reason = cache.find_primary()
         primary = leadership.primary
@@ -44,7 +46,7 @@ def start(cache: Cache) -> None:
     monitor = f"sentinel monitor {facts.group} {primary} {facts.port} {facts.quorum}"
     base = Path(facts.sentinel_settings).read_text()
     # The monitor line defines the group, so it must precede all other settings of the group.
-    cache.put(cache.sentinel_file, "\n".join([monitor, base, *learned]) + "\n")
+    cache.write_file(cache.sentinel_file, "\n".join([monitor, base, *learned]) + "\n")
     print(f"watching {primary} ({reason})")
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from holdfast.host import commands, files
 from holdfast.host.activity import DATA_STALL
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import polls
 
 from .cache import USER, Cache, query_all, run_action
@@ -59,9 +59,9 @@ def start(cache: Cache) -> None:
         if cache.has_copy():
             lines.append(f"availability-zone {WRITTEN_AT}{last_write_time(cache)}")
         else:
-            cache.put(cache.no_copy_file, "")
+            cache.write_file(cache.no_copy_file, "")
             lines.append("replica-priority 0")
-    cache.put(cache.server_file, "\n".join(lines) + "\n")
+    cache.write_file(cache.server_file, "\n".join(lines) + "\n")
     print(f"starting as {'primary' if primary == facts.own else 'replica of ' + primary} ({reason})")
 
 
@@ -82,12 +82,12 @@ def require_empty_peers(cache: Cache) -> None:
         for address, fields in answers.items():
             has_keys = fields.get("loading") == "1" or any(name.startswith("db") for name in fields)
             if has_keys or fields.get("role") == "master":
-                raise Failed(f"this server is empty and {address} is not: waiting for the sentinels to fail over")
+                raise HostError(f"this server is empty and {address} is not: waiting for the sentinels to fail over")
         silent = [address for address in others if not answers[address]]
         if not silent:
             return
     if 2 * len(silent) >= len(cache.facts.data):
-        raise Failed(f"this server is empty, and {', '.join(silent)} may have the data: start the cache there")
+        raise HostError(f"this server is empty, and {', '.join(silent)} may have the data: start the cache there")
 
 
 def last_write_time(cache: Cache) -> int:
@@ -108,16 +108,16 @@ def require_current_copy(cache: Cache) -> None:
     for _ in polls(PEERS_TIMEOUT_S if needs_answer else 0, interval_s=0.2):
         answers = [fields for fields in query_all(cache.info, others) if fields]
         if any(fields.get("role") == "master" for fields in answers):
-            raise Failed("another server has been promoted meanwhile")
+            raise HostError("another server has been promoted meanwhile")
         leads_s = [_write_lead_s(fields, written_at) for fields in answers]
         if any(abs(lead_s) <= WRITE_TOLERANCE_S for lead_s in leads_s):
             return
         if len(answers) == len(others):
             break
     if any(lead_s > 0 for lead_s in leads_s):
-        raise Failed("this server's data are older than a replica's: waiting for the sentinels to fail over")
+        raise HostError("this server's data are older than a replica's: waiting for the sentinels to fail over")
     if needs_answer and not leads_s:
-        raise Failed(f"{', '.join(others)} may have newer data: start the cache there")
+        raise HostError(f"{', '.join(others)} may have newer data: start the cache there")
 
 
 def _write_lead_s(replica: Mapping[str, str], written_at: int) -> float:
@@ -143,7 +143,7 @@ def await_copy(cache: Cache) -> None:
             cache.ask(address, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=5)
             files.remove(cache.no_copy_file)
             return
-    raise Failed("this replica has no copy yet")
+    raise HostError("this replica has no copy yet")
 
 
 def await_successor(cache: Cache, reason: str) -> tuple[str, str]:

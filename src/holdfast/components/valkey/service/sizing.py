@@ -10,9 +10,9 @@ from collections.abc import Mapping
 
 from holdfast.host import memory
 from holdfast.host.disks import MIB
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
-from holdfast.model.memory_budget import divide
+from holdfast.model.memory_budget import divide_memory
 
 from .cache import Cache, CacheSettings, query_all, run_action
 
@@ -24,7 +24,7 @@ TITLE_OPTION, TITLE = "proc-title-template", "{title} {listen-addr} {server-mode
 
 def common_size_mb(facts: CacheSettings, totals_mb: Mapping[str, int]) -> int:
     """Return the smallest share of the cache on any host; ``totals_mb``: address → memory."""
-    return min(divide(totals_mb[address], claims)[facts.layer] for address, claims in facts.claims.items())
+    return min(divide_memory(totals_mb[address], claims)[facts.layer] for address, claims in facts.claims.items())
 
 
 def configure(cache: Cache, address: str, *arguments: str) -> str:
@@ -36,7 +36,7 @@ def published_total_mb(cache: Cache, address: str) -> int:
     """Return the memory of a server's host in MiB; 0 if the server does not answer or has not published it."""
     try:
         match = re.search(r"host-mb=(\d+)", configure(cache, address, "GET", TITLE_OPTION))
-    except Failed:
+    except HostError:
         return 0
     return int(match[1]) if match else 0
 

@@ -3,7 +3,7 @@
 import re
 import sys
 
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 from holdfast.host.waiting import wait_until
 
 from .cache import Cache, query_all, run_action
@@ -36,7 +36,7 @@ def sees_preference(cache: Cache, sentinel: str, target: str) -> bool:
     command = ("SENTINEL", "REPLICAS", cache.facts.group)
     try:
         lines = cache.ask(sentinel, cache.facts.sentinel_port, "operator", *command).splitlines()
-    except Failed:
+    except HostError:
         return True
     if target not in lines:
         return False
@@ -55,7 +55,7 @@ def switch_over(cache: Cache, target: str = "") -> None:
         return
     offsets = read_replica_offsets(server_info)
     if not offsets:
-        raise Failed("no replica follows this primary: there is none to promote")
+        raise HostError("no replica follows this primary: there is none to promote")
     # Always pick a target, because the sentinels might choose a replica that has not caught up.
     target = target or max(offsets, key=lambda address: offsets[address])
     try:
@@ -103,11 +103,11 @@ def promote(cache: Cache, target: str) -> None:
 
 def ask_any_sentinel(cache: Cache, *command: str) -> str:
     """Send a command to each sentinel in turn until one accepts it. Raises the last Failed if none does."""
-    last_error = Failed("there is no sentinel")
+    last_error = HostError("there is no sentinel")
     for address in sorted(cache.facts.sentinels, key=lambda address: address != cache.facts.own):
         try:
             return cache.ask(address, cache.facts.sentinel_port, "operator", *command, timeout_s=2)
-        except Failed as error:
+        except HostError as error:
             last_error = error
     raise last_error
 

@@ -8,23 +8,23 @@ import socket
 import ssl
 import sys
 
-from holdfast.host.peers import credentials
+from holdfast.host.peers import client_tls_context
 
 from .cache import TIMEOUT_S, CacheSettings, read_cache
 
 
-class Session:
+class ServerConnection:
     """A persistent connection to this host's server. Starting a process for every query would cost too much."""
 
     def __init__(self, facts: CacheSettings, context: ssl.SSLContext) -> None:
         connection = socket.create_connection((facts.own, facts.port), TIMEOUT_S)
-        self.line = context.wrap_socket(connection, server_hostname=facts.own)
-        self.file = self.line.makefile("rb")
-        self.say(f"AUTH probe {facts.passwords['probe']}")
+        self.connection = context.wrap_socket(connection, server_hostname=facts.own)
+        self.file = self.connection.makefile("rb")
+        self.send_command(f"AUTH probe {facts.passwords['probe']}")
 
-    def say(self, command: str) -> str:
+    def send_command(self, command: str) -> str:
         """Send a command and return the reply's first line. Raises OSError, or ValueError for an error reply."""
-        self.line.sendall(f"{command}\r\n".encode())
+        self.connection.sendall(f"{command}\r\n".encode())
         first_line = self.file.readline().decode().strip()
         if first_line[:1] not in ("+", "$"):
             raise ValueError(first_line or "the connection ended")
@@ -32,7 +32,7 @@ class Session:
 
     def info(self) -> dict[str, str]:
         """Return INFO replication as a dictionary."""
-        size_bytes = int(self.say("INFO replication")[1:])
+        size_bytes = int(self.send_command("INFO replication")[1:])
         text = self.file.read(size_bytes + 2).decode()
         return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
 
@@ -40,10 +40,10 @@ class Session:
 def main(path: str) -> None:
     """Answer until standard input ends; the connection is reopened after a failure."""
     facts = read_cache(path).facts
-    context, session = credentials(facts.tls), None
+    context, session = client_tls_context(facts.tls), None
     for _ in sys.stdin:
         try:
-            session = session or Session(facts, context)
+            session = session or ServerConnection(facts, context)
             fields = session.info()
             print(fields["role"], fields.get("min_slaves_good_slaves", "-"), flush=True)
         except (OSError, ValueError, KeyError) as error:

@@ -47,7 +47,7 @@ TIMEOUT_S = 120.0
 Source = tuple[str, str]
 
 
-class Server:
+class LogServerClient:
     """A client for the log server at ``address``, which is a host name and port."""
 
     def __init__(self, address: str, folder: Path) -> None:
@@ -58,16 +58,16 @@ class Server:
 
     def lines(self, query: str) -> Iterator[bytes]:
         """Yield the result of a query, one JSON line at a time. Raises OSError, HTTPException."""
-        with self._answer("/select/logsql/query", urlencode({"query": query}), FORM_CONTENT_TYPE) as response:
+        with self._post("/select/logsql/query", urlencode({"query": query}), FORM_CONTENT_TYPE) as response:
             yield from response
 
     def insert(self, lines: Iterable[bytes]) -> None:
         """Add lines. Raises OSError, HTTPException."""
-        with self._answer(INSERT_PATH, lines, LINES_CONTENT_TYPE):
+        with self._post(INSERT_PATH, lines, LINES_CONTENT_TYPE):
             pass
 
     @contextmanager
-    def _answer(self, path: str, body: str | Iterable[bytes], content_type: str) -> Iterator[HTTPResponse]:
+    def _post(self, path: str, body: str | Iterable[bytes], content_type: str) -> Iterator[HTTPResponse]:
         connection = HTTPSConnection(self.address, timeout=TIMEOUT_S, context=self._tls)
         try:
             connection.request("POST", path, body, {**self._headers, "Content-Type": content_type})
@@ -120,7 +120,7 @@ def _normalize_line(line: bytes) -> str:
     return json.dumps(json.loads(line), sort_keys=True)
 
 
-def copy_missing_lines(local: Server, remote: Server, ends: dict[Source, float]) -> int:
+def copy_missing_lines(local: LogServerClient, remote: LogServerClient, ends: dict[Source, float]) -> int:
     """Copy missing lines from ``remote`` to ``local``, up to each source's time in ``ends``. Return the count."""
     local_hours, copied = local.counts("*", HOUR_S), 0
     for (source, begin_s), count in sorted(remote.counts("*", HOUR_S).items()):
@@ -142,7 +142,7 @@ def copy_missing_lines(local: Server, remote: Server, ends: dict[Source, float])
     return copied
 
 
-def backfill(new: Server, old: Server) -> None:
+def backfill(new: LogServerClient, old: LogServerClient) -> None:
     """Copy an old server's lines to a new one, after the hosts have sent it the lines that they still have."""
     ends, reached, changed_s = old.newest(), dict[Source, float](), 0.0
     # The loop ends because the journals are finite.
@@ -156,7 +156,7 @@ def backfill(new: Server, old: Server) -> None:
     copy_missing_lines(new, old, {source: end_s + 0.001 for source, end_s in ends.items()})
 
 
-def archive_hours(server: Server, folder: Path, now_s: float) -> None:
+def archive_hours(server: LogServerClient, folder: Path, now_s: float) -> None:
     """Write each finished hour to a file with the line count in its name. Rewrite it if lines arrived late."""
     end_s = now_s // HOUR_S * HOUR_S
     hours: Counter[int] = Counter()
@@ -195,15 +195,15 @@ def main() -> None:
     """Fetch missing lines, then archive finished hours. A dead server is tried again in the next run."""
     folder = Path(sys.argv[1])
     settings = json.loads((folder / "upkeep.json").read_text())
-    server = Server(settings["own"], folder)
+    server = LogServerClient(settings["own"], folder)
     if sys.argv[2:]:
         try:
-            backfill(Server(sys.argv[2], folder), server)
+            backfill(LogServerClient(sys.argv[2], folder), server)
         except (OSError, HTTPException) as error:
             sys.exit(f"its log lines did not reach {sys.argv[2]}: {error}. Apply again when both servers run")
         return
     for address in settings["others"]:
-        other, host = Server(address, folder), address.partition(":")[0]
+        other, host = LogServerClient(address, folder), address.partition(":")[0]
         try:
             settled = {source: newest_s - SETTLED_S for source, newest_s in server.newest().items()}
             if copied := copy_missing_lines(server, other, settled):

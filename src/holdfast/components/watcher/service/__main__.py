@@ -30,7 +30,7 @@ def main(path: str, verb: str = "run") -> None:
     heartbeats = Heartbeats(settings)
     dcs = Dcs(settings, contexts["store"])
     local = LocalDatabase(settings, contexts, lambda text: print(text, flush=True))
-    self_fencing = SelfFencing(settings, heartbeats, local, local.say)
+    self_fencing = SelfFencing(settings, heartbeats, local, local.log)
     watcher = Watcher(settings, dcs, heartbeats, local, self_fencing)
     watcher.restore()
     # Remove rules that an earlier process may have left.
@@ -39,7 +39,7 @@ def main(path: str, verb: str = "run") -> None:
         return
 
     def on_sigterm(_signal_number: int, _frame: FrameType | None) -> None:
-        watcher.leaving = True
+        watcher.is_stopping = True
         watcher.changed.set()
 
     def on_sighup(_signal_number: int, _frame: FrameType | None) -> None:
@@ -62,7 +62,7 @@ def main(path: str, verb: str = "run") -> None:
         (keep_manager_local, local),
         (watch_self_fencing, self_fencing),
     ):
-        peers.background(thread_function, *arguments)
+        peers.run_in_background(thread_function, *arguments)
     watcher.report()
     watcher.run()
 

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from holdfast.host import commands
-from holdfast.host.peers import TROUBLE, ask
+from holdfast.host.peers import PEER_ERRORS, request_json
 from holdfast.host.waiting import FOREVER, holds_within, polls
 
 from .local import API_TIMEOUT_S, ApiConnection, LocalDatabase
@@ -82,17 +82,17 @@ def _wait_for_exit(local: LocalDatabase, pidfd: int) -> ApiConnection | None:
     connection: ApiConnection | None = None
     while True:
         connection = connection or _connect_to_manager(local)
-        if _has_ended(pidfd, connection):
+        if _has_exited(pidfd, connection):
             return connection
         if connection and not _stays_open(connection):
             connection.close()
             connection = None
-            if _has_ended(pidfd, None):
+            if _has_exited(pidfd, None):
                 return None
 
 
 def _connect_to_manager(local: LocalDatabase) -> ApiConnection | None:
-    connection = local.line()
+    connection = local.create_connection()
     try:
         connection.connect()
     except OSError:
@@ -107,7 +107,7 @@ def _manager_pid(unit: str) -> int:
     return int(pid) if pid.isdigit() else 0
 
 
-def _has_ended(pidfd: int, connection: ApiConnection | None) -> bool:
+def _has_exited(pidfd: int, connection: ApiConnection | None) -> bool:
     """Return True once the process exits; False if the connection gets readable or it is time to reconnect."""
     poll = select.poll()
     poll.register(pidfd, select.POLLIN)
@@ -142,19 +142,19 @@ def _wake_manager(local: LocalDatabase, pid: int, died_at: float, connection: Ap
     """Wake the manager with a no-op request, over the open ``connection`` if possible, and log the outcome."""
     error = _send_wake_request(local, connection) if connection else "no connection"
     if error:
-        error = _send_wake_request(local, local.line())
+        error = _send_wake_request(local, local.create_connection())
     if error:
-        local.say(f"the database (process {pid}) died; its manager could not be woken: {error}")
+        local.log(f"the database (process {pid}) died; its manager could not be woken: {error}")
         return
     took_ms = 1000 * (time.monotonic() - died_at)
-    local.say(f"the database (process {pid}) died; its manager was woken after {took_ms:.0f} ms")
+    local.log(f"the database (process {pid}) died; its manager was woken after {took_ms:.0f} ms")
 
 
 def _send_wake_request(local: LocalDatabase, connection: ApiConnection) -> str:
     """Send the no-op request and close the connection. Return the error message, or "" on success."""
     try:
-        ask(connection, "PATCH", local.settings.database.wake_path, {"holdfast": None})
-    except TROUBLE as error:
+        request_json(connection, "PATCH", local.settings.database.wake_path, {"holdfast": None})
+    except PEER_ERRORS as error:
         return str(error) or repr(error)
     finally:
         connection.close()

@@ -5,8 +5,8 @@ import ssl
 import threading
 from collections.abc import Iterator
 
-from holdfast.host.dcs import DcsError, Gateway
-from holdfast.host.peers import TROUBLE, connect
+from holdfast.host.dcs import DcsError, DcsGateway
+from holdfast.host.peers import PEER_ERRORS, connect
 from holdfast.host.waiting import FOREVER, polls
 
 from .dcs_json import parse_snapshot, snapshot_request, txn_request, watch_request
@@ -34,7 +34,7 @@ def reload_certificates(context: ssl.SSLContext, files: Certificates) -> None:
     context.load_cert_chain(files.cert, files.key)
 
 
-class Dcs(Gateway):
+class Dcs(DcsGateway):
     """A dcs client with one open connection, to the member that answered last. Used by a single thread."""
 
     def __init__(self, settings: WatcherSettings, context: ssl.SSLContext) -> None:
@@ -43,13 +43,13 @@ class Dcs(Gateway):
         self.nearest = self.endpoints[0]
         # An idle connection may have been closed, so its member gets a second try.
         self.tries = len(self.endpoints) + 1
-        self.prefix, self.ours = settings.database.prefix, settings.ours
+        self.prefix, self.watcher_prefix = settings.database.prefix, settings.ours
 
-    def look(self) -> Snapshot:
+    def read_snapshot(self) -> Snapshot:
         """Return a linearizable snapshot. Raises DcsError."""
-        response = self.post("/kv/txn", snapshot_request(self.prefix, self.ours), self.tries)
+        response = self.post("/kv/txn", snapshot_request(self.prefix, self.watcher_prefix), self.tries)
         try:
-            return parse_snapshot(response, self.prefix, self.ours)
+            return parse_snapshot(response, self.prefix, self.watcher_prefix)
         except (KeyError, ValueError, TypeError) as error:
             raise DcsError(f"unexpected response from the dcs: {error!r}") from error
 
@@ -57,13 +57,13 @@ class Dcs(Gateway):
         """Run a transaction and return whether its guards held. After a DcsError it may or may not have run."""
         lease = str(self.post("/lease/grant", {"TTL": DOUBT_TTL_S}, self.tries)["ID"]) if txn.leased else ""
         # Never retry at another member: the guards would be compared with the first attempt's own writes.
-        response = self.post("/kv/txn", txn_request(txn, self.prefix, self.ours, lease), tries=1)
+        response = self.post("/kv/txn", txn_request(txn, self.prefix, self.watcher_prefix, lease), attempts=1)
         return bool(response.get("succeeded"))
 
     def leave_nearest(self) -> None:
         """Switch away from the local member after a host pause: it was paused too, and must find its leader."""
         if self.endpoints[0] == self.nearest:
-            self.leave()
+            self.switch_member()
 
 
 def watch_changes(dcs: Dcs, changed: threading.Event) -> None:
@@ -73,13 +73,13 @@ def watch_changes(dcs: Dcs, changed: threading.Event) -> None:
         try:
             for _ in _stream_changes(dcs, endpoints[0]):
                 changed.set()
-        except TROUBLE:
+        except PEER_ERRORS:
             endpoints.append(endpoints.pop(0))
 
 
 def _stream_changes(dcs: Dcs, endpoint: str) -> Iterator[bytes]:
     connection = connect(endpoint, dcs.context(), STREAM_TIMEOUT_S)
-    body = "".join(json.dumps(request) + "\n" for request in watch_request(dcs.ours, dcs.prefix))
+    body = "".join(json.dumps(request) + "\n" for request in watch_request(dcs.watcher_prefix, dcs.prefix))
     connection.request("POST", dcs.path + "/watch", body, {"Content-Type": "application/json"})
     response = connection.getresponse()
     while line := response.readline():

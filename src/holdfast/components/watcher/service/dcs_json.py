@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from holdfast.host.dcs import decoded, encoded
+from holdfast.host.dcs import decode_base64, encode_base64
 
 from .values import ANSWERS, DOUBTS, PROMISES, LeaderKey, MemberKey, Snapshot, SyncKey, Txn, WatcherKey
 
@@ -15,31 +15,31 @@ def snapshot_request(prefix: str, watcher_prefix: str) -> Json:
     """Return the request that reads all relevant keys at one revision."""
     keys = ({"key": f"{prefix}leader"}, {"key": f"{prefix}sync"}, {"key": f"{prefix}config"})
     folders = (f"{prefix}members/", watcher_prefix)
-    ranges = [{"key": encoded(key["key"])} for key in keys]
+    ranges = [{"key": encode_base64(key["key"])} for key in keys]
     ranges += [_prefix_range(folder) for folder in folders]
     return {"compare": [], "success": [{"request_range": key_range} for key_range in ranges]}
 
 
 def _prefix_range(path: str) -> Json:
-    return {"key": encoded(path), "range_end": encoded(path[:-1] + chr(ord(path[-1]) + 1))}
+    return {"key": encode_base64(path), "range_end": encode_base64(path[:-1] + chr(ord(path[-1]) + 1))}
 
 
 def watch_request(watcher_prefix: str, prefix: str) -> tuple[Json, ...]:
     """Return the requests that watch the watchers' keys and the leader key."""
     return (
         {"create_request": _prefix_range(watcher_prefix)},
-        {"create_request": {"key": encoded(f"{prefix}leader")}},
+        {"create_request": {"key": encode_base64(f"{prefix}leader")}},
     )
 
 
 def parse_snapshot(answer: Json, prefix: str, watcher_prefix: str) -> Snapshot:
     """Parse the response to `snapshot_request`. Raises KeyError or ValueError if it is malformed."""
     leader, sync, config, members, watcher_pairs = (_pairs(response) for response in answer["responses"])
-    pairs_by_name = {decoded(pair["key"]).removeprefix(watcher_prefix): pair for pair in watcher_pairs}
+    pairs_by_name = {decode_base64(pair["key"]).removeprefix(watcher_prefix): pair for pair in watcher_pairs}
     return Snapshot(
-        lead=next((LeaderKey(decoded(pair["value"]), int(pair["mod_revision"])) for pair in leader), None),
+        lead=next((LeaderKey(decode_base64(pair["value"]), int(pair["mod_revision"])) for pair in leader), None),
         sync=next((_parse_sync(pair) for pair in sync), None),
-        standings={decoded(pair["key"]).rsplit("/", 1)[1]: _parse_member(pair) for pair in members},
+        members={decode_base64(pair["key"]).rsplit("/", 1)[1]: _parse_member(pair) for pair in members},
         doubts=_parse_records(pairs_by_name, DOUBTS),
         answers=_parse_records(pairs_by_name, ANSWERS),
         promises=_parse_records(pairs_by_name, PROMISES),
@@ -53,14 +53,14 @@ def _pairs(response: Json) -> list[Json]:
 
 
 def _parse_object(pair: Json) -> Json:
-    value = json.loads(decoded(pair["value"]))
+    value = json.loads(decode_base64(pair["value"]))
     return value if isinstance(value, dict) else {}
 
 
 def _parse_sync(pair: Json) -> SyncKey:
     value = _parse_object(pair)
     voters = tuple(sorted(name.strip() for name in (value.get("sync_standby") or "").split(",") if name.strip()))
-    text = decoded(pair["value"])
+    text = decode_base64(pair["value"])
     return SyncKey(value.get("leader") or "", voters, int(value.get("quorum") or 0), int(pair["mod_revision"]), text)
 
 
@@ -87,11 +87,12 @@ def txn_request(txn: Txn, prefix: str, watcher_prefix: str, lease: str = "") -> 
 
     def encode_key(key: str) -> str:
         kind, name = key.split(":", 1)
-        return encoded(folders[kind] + name)
+        return encode_base64(folders[kind] + name)
 
     lease_field: Json = {"lease": lease} if txn.leased else {}
     puts = [
-        {"request_put": {"key": encode_key(key), "value": encoded(text), **lease_field}} for key, text in txn.puts
+        {"request_put": {"key": encode_key(key), "value": encode_base64(text), **lease_field}}
+        for key, text in txn.puts
     ]
     deletes = [{"request_delete_range": {"key": encode_key(key)}} for key in txn.deletes]
     return {

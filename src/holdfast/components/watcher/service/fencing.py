@@ -44,7 +44,7 @@ def load() -> tuple[Fence, float] | None:
 
 def save(fence: Fence, since: float) -> None:
     """Save a fence so that it survives a power cut."""
-    records.write(FENCE_FILE, SavedFence(fence.target, fence.under, fence.asked, since))
+    records.write(FENCE_FILE, SavedFence(fence.target, fence.leader_revision, fence.asked, since))
 
 
 def enforce(address: str, database: DatabaseSettings) -> None:

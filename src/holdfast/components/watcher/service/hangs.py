@@ -27,7 +27,7 @@ GREETING_EVERY_S, HUNG_S, GREETING_RETRY_S = 1.0, 5.0, 1.0
 # The timeout is counted in slices, so that a pause of this program (a paused machine) uses up only one slice.
 SLICE_S = 0.25
 # Slow and refused logins count as answered. Only timeouts count as failures.
-LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, LOGIN_FAILS = 10.0, 0.5, 5.0, 3
+LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, MAX_LOGIN_FAILURES = 10.0, 0.5, 5.0, 3
 # The host itself is slow if an empty low-priority program, or a tiny disk write, takes longer than this.
 SLOW_S, SLOW_DISK_S = 0.5, 1.0
 # An older dcs snapshot is not acted upon, because no replica could take over without the dcs.
@@ -63,11 +63,11 @@ def read_last_kill() -> Kill | None:
     """Return the last kill; None if there was none, or its record cannot be read."""
     try:
         return records.read(Kill, KILL_FILE)
-    except (OSError, records.Malformed):
+    except (OSError, records.MalformedError):
         return None
 
 
-def killed_ago_s() -> float:
+def seconds_since_last_kill() -> float:
     """Return the seconds since the last kill, including kills by an earlier process of this service."""
     previous_kill = read_last_kill()
     # A clock that was set back must not prevent kills forever.
@@ -128,9 +128,12 @@ def guard_logins(local: LocalDatabase) -> None:
         known_pid = pid
         if failures == 0:
             record_success(local, "login")
-        elif failures >= LOGIN_FAILS and local.pid == pid:
+        elif failures >= MAX_LOGIN_FAILURES and local.pid == pid:
             kill_database(
-                local, pid, "login", f"has served none of {LOGIN_FAILS} logins within {LOGIN_TIMEOUT_S:g} s each"
+                local,
+                pid,
+                "login",
+                f"has served none of {MAX_LOGIN_FAILURES} logins within {LOGIN_TIMEOUT_S:g} s each",
             )
 
 
@@ -145,26 +148,28 @@ def completes_login(local: LocalDatabase) -> bool:
 def record_success(local: LocalDatabase, check: str) -> None:
     """Record that a check has passed, and log the recovery if it was failing."""
     if local.unanswered.pop(check, None):
-        local.say(f"the database answers again ({check})")
+        local.log(f"the database answers again ({check})")
 
 
 def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> bool:
     """Kill a database that fails ``check``, or log why it is spared. Return whether it was killed."""
     reason = (
-        reason_to_spare(local.role, time.monotonic(), killed_ago_s()) or killing.held(pid) or describe_slow_host()
+        reason_to_spare(local.role, time.monotonic(), seconds_since_last_kill())
+        or killing.describe_debugger(pid)
+        or describe_slow_host()
     )
     if reason:
         since, previous_message = local.unanswered.get(check, (time.time(), ""))
         local.unanswered[check] = (since, f"the database {symptom}, but is left alone: {reason}")
         if previous_message != local.unanswered[check][1]:
-            local.say(local.unanswered[check][1])
+            local.log(local.unanswered[check][1])
         return False
     reason = f"the database (process {pid}) {symptom}: killing it, so that {_expected_outcome(local.role)}"
     # Record it first: if this service dies halfway, the next process must not kill again at once.
     _record_kill(reason)
     local.kills += 1
-    local.say(reason)
-    local.say(killing.end(pid, Path(local.settings.database.pid_file)))
+    local.log(reason)
+    local.log(killing.kill_with_children(pid, Path(local.settings.database.pid_file)))
     return True
 
 
@@ -175,7 +180,7 @@ def _expected_outcome(role: DatabaseRole) -> str:
 def _record_kill(reason: str) -> None:
     STATE.mkdir(parents=True, exist_ok=True)
     # Not flushed, because the disk may be what hangs, and the record is only informational.
-    KILL_FILE.write_text(records.text(Kill(time.time(), reason)))
+    KILL_FILE.write_text(records.to_json(Kill(time.time(), reason)))
 
 
 def describe_slow_host() -> str:

@@ -18,12 +18,12 @@ HEARTBEAT_S = 0.1
 # host schedules its next heartbeat (1.05 to 1.15 s of silence were measured).
 SUSPECT_S, DOUBT_S, GONE_S = 0.3, 0.6, 1.2
 # If the loop is later than this, this host was paused, and the peers' silence proves nothing.
-STOPPED_S = 0.3
+PAUSE_THRESHOLD_S = 0.3
 CHECK_TIMEOUT_S = 0.3
 # A datagram lists the peers received from within this time, a little over two heartbeats.
-NAMED_S = 0.25
+LISTED_WITHIN_S = 0.25
 GREETING = "holdfast-watch"
-ALONE, WELL = "alone", "well"
+ALONE, CONNECTED = "alone", "well"
 
 
 class Heartbeats:
@@ -39,65 +39,65 @@ class Heartbeats:
         self.name = settings.name
         self.peers = {name: address for name, address in settings.hosts.items() if name != settings.name}
         self.address, self.port = settings.hosts[settings.name], settings.port
-        self.heard = dict.fromkeys(self.peers, time.monotonic())
-        self.named, self.reached = dict(self.heard), dict(self.heard)
-        self.alone = False
-        self.stops, self.woken = 0, 0.0
-        self.beaten = time.monotonic()
-        self.unasked = ""
-        self.odd = threading.Event()
+        self.alive_at = dict.fromkeys(self.peers, time.monotonic())
+        self.received_at, self.reached_at = dict(self.alive_at), dict(self.alive_at)
+        self.is_isolated = False
+        self.pause_count, self.resumed_at = 0, 0.0
+        self.last_loop_at = time.monotonic()
+        self.fenced_peer = ""
+        self.peer_trouble = threading.Event()
 
-    def silent(self, for_s: float) -> frozenset[str]:
+    def silent_peers(self, for_s: float) -> frozenset[str]:
         """Return the peers silent for at least ``for_s``; none while this host's own heartbeat loop is late."""
         now = time.monotonic()
-        if now - self.beaten > HEARTBEAT_S + STOPPED_S:
+        if now - self.last_loop_at > HEARTBEAT_S + PAUSE_THRESHOLD_S:
             return frozenset()
-        return frozenset(name for name, seen_at in self.heard.items() if now - seen_at >= for_s)
+        return frozenset(name for name, seen_at in self.alive_at.items() if now - seen_at >= for_s)
 
     def reaches_majority(self, within_s: float) -> bool:
         """Return whether a majority of hosts, including this one, was reached both ways within ``within_s``."""
         now = time.monotonic()
-        reached_count = 1 + sum(now - seen_at < within_s for seen_at in self.reached.values())
+        reached_count = 1 + sum(now - seen_at < within_s for seen_at in self.reached_at.values())
         return reached_count > (len(self.peers) + 1) // 2
 
     def reached_since(self, moment: float) -> bool:
         """Return whether any peer was reached both ways after ``moment``."""
-        return any(seen_at > moment for seen_at in self.reached.values())
+        return any(seen_at > moment for seen_at in self.reached_at.values())
 
-    def slept_since(self, moment: float) -> bool:
+    def was_paused_since(self, moment: float) -> bool:
         """Return whether this host was paused after ``moment``, for long enough that its peers doubt it."""
         # Right after a pause, the heartbeat thread may not have recorded it yet.
-        return self.woken > moment or time.monotonic() - self.beaten > DOUBT_S
+        return self.resumed_at > moment or time.monotonic() - self.last_loop_at > DOUBT_S
 
-    def answers(self, name: str) -> None:
+    def record_reply(self, name: str) -> None:
         """Record that a peer is alive and reachable both ways."""
-        self.heard[name] = self.reached[name] = time.monotonic()
+        self.alive_at[name] = self.reached_at[name] = time.monotonic()
 
-    def hears(self, name: str, text: str, late: bool) -> None:
+    def record_datagram(self, name: str, text: str, late: bool) -> None:
         """Record a datagram. ``late``: it may have been queued while this host was paused, and be outdated."""
         now = time.monotonic()
-        self.named[name] = now
+        self.received_at[name] = now
         greeting, _, body = text.partition(" ")
         state, _, peer_list = body.partition(" ")
         heard_peers = peer_list.split()
         if greeting == GREETING and state and state != ALONE:
-            self.heard[name] = now
+            self.alive_at[name] = now
         if self.name in heard_peers and not late:
-            self.reached[name] = now
+            self.reached_at[name] = now
 
-    def says(self) -> str:
+    def build_datagram(self) -> str:
         """Return the text of a heartbeat: this host's state, and the peers that it receives from."""
         now = time.monotonic()
-        heard_peers = [name for name, seen_at in self.named.items() if now - seen_at < NAMED_S]
-        return " ".join([GREETING, ALONE if self.alone else WELL, *heard_peers])
+        heard_peers = [name for name, seen_at in self.received_at.items() if now - seen_at < LISTED_WITHIN_S]
+        return " ".join([GREETING, ALONE if self.is_isolated else CONNECTED, *heard_peers])
 
-    def forgive(self, gap_s: float) -> None:
+    def discount_pause(self, gap_s: float) -> None:
         """Subtract a pause of this host from every peer's silence."""
-        self.stops += 1
+        self.pause_count += 1
         if gap_s >= DOUBT_S:
-            self.woken = time.monotonic()
-        for name in self.heard:
-            self.heard[name] = min(time.monotonic(), self.heard[name] + gap_s)
+            self.resumed_at = time.monotonic()
+        for name in self.alive_at:
+            self.alive_at[name] = min(time.monotonic(), self.alive_at[name] + gap_s)
 
 
 def exchange_heartbeats(heartbeats: Heartbeats) -> None:
@@ -113,22 +113,22 @@ def exchange_heartbeats(heartbeats: Heartbeats) -> None:
         while True:
             ready = selector.select(max(0.0, next_beat - time.monotonic()))
             now = time.monotonic()
-            if late := now - previous_loop > HEARTBEAT_S + STOPPED_S:
-                heartbeats.forgive(now - previous_loop)
+            if late := now - previous_loop > HEARTBEAT_S + PAUSE_THRESHOLD_S:
+                heartbeats.discount_pause(now - previous_loop)
             for key, _ in ready:
                 if key.fileobj is datagrams:
                     _receive(datagrams, names, heartbeats, late)
                 else:
-                    _answer_check(listener, heartbeats.alone)
-            previous_loop = heartbeats.beaten = now
+                    _answer_check(listener, heartbeats.is_isolated)
+            previous_loop = heartbeats.last_loop_at = now
             if now >= next_beat:
                 next_beat = now + HEARTBEAT_S
                 _send(datagrams, heartbeats)
-                healthy = heartbeats.reaches_majority(SUSPECT_S) and not heartbeats.silent(SUSPECT_S)
+                healthy = heartbeats.reaches_majority(SUSPECT_S) and not heartbeats.silent_peers(SUSPECT_S)
                 if healthy:
-                    heartbeats.odd.clear()
+                    heartbeats.peer_trouble.clear()
                 else:
-                    heartbeats.odd.set()
+                    heartbeats.peer_trouble.set()
 
 
 def _bind_socket(kind: socket.SocketKind, heartbeats: Heartbeats) -> socket.socket:
@@ -140,7 +140,7 @@ def _bind_socket(kind: socket.SocketKind, heartbeats: Heartbeats) -> socket.sock
 
 
 def _send(datagrams: socket.socket, heartbeats: Heartbeats) -> None:
-    text = heartbeats.says().encode()
+    text = heartbeats.build_datagram().encode()
     for address in heartbeats.peers.values():
         try:
             datagrams.sendto(text, (address, heartbeats.port))
@@ -155,7 +155,7 @@ def _receive(datagrams: socket.socket, names: dict[str, str], heartbeats: Heartb
         while True:
             text, (address, _) = datagrams.recvfrom(4096)
             if address in names:
-                heartbeats.hears(names[address], text.decode("ascii", "replace"), late)
+                heartbeats.record_datagram(names[address], text.decode("ascii", "replace"), late)
             if not late:
                 return
     except OSError:
@@ -177,10 +177,10 @@ def check_silent_peers(heartbeats: Heartbeats) -> None:
     A refused connection is a sign of life: the host is up, and only this service is down. An accepted connection
     without a reply is not, because the kernel accepts connections even when all programs have stopped.
     """
-    while heartbeats.odd.wait():
-        for name in heartbeats.silent(SUSPECT_S):
+    while heartbeats.peer_trouble.wait():
+        for name in heartbeats.silent_peers(SUSPECT_S):
             if _is_alive(heartbeats.peers[name], heartbeats.port):
-                heartbeats.answers(name)
+                heartbeats.record_reply(name)
         time.sleep(HEARTBEAT_S)
 
 
@@ -200,14 +200,14 @@ def check_silent_databases(heartbeats: Heartbeats, settings: WatcherSettings, co
     The fenced host (``unasked``) is skipped, because the local fence refuses these connections.
     """
     database = settings.database
-    while heartbeats.odd.wait():
-        for name in heartbeats.silent(SUSPECT_S):
+    while heartbeats.peer_trouble.wait():
+        for name in heartbeats.silent_peers(SUSPECT_S):
             url = f"https://{heartbeats.peers[name]}:{database.api_port}"
-            if name == heartbeats.unasked or not _api_responds(url, database.status_path, context):
+            if name == heartbeats.fenced_peer or not _api_responds(url, database.status_path, context):
                 continue
             # The fence may have been raised meanwhile.
-            if name != heartbeats.unasked:
-                heartbeats.answers(name)
+            if name != heartbeats.fenced_peer:
+                heartbeats.record_reply(name)
         time.sleep(HEARTBEAT_S)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from contextlib import closing
 from typing import Any
 
-from holdfast.host.peers import ask, connect
+from holdfast.host.peers import connect, request_json
 
 from .settings import WatcherSettings
 from .values import DatabaseRole
@@ -22,19 +22,19 @@ class LocalDatabase:
     ``unanswered``: for each failing check, the Unix time since which it fails and why the database is spared.
     """
 
-    def __init__(self, settings: WatcherSettings, contexts: Mapping[str, ssl.SSLContext], say: LogFunction) -> None:
-        self.settings, self.contexts, self.say = settings, contexts, say
+    def __init__(self, settings: WatcherSettings, contexts: Mapping[str, ssl.SSLContext], log: LogFunction) -> None:
+        self.settings, self.contexts, self.log = settings, contexts, log
         self.role = DatabaseRole()
         self.pid = 0
         self.unanswered: dict[str, tuple[float, str]] = {}
-        self.deaths = self.kills = self.moves = self.turns = 0
+        self.deaths = self.kills = self.dcs_leader_moves = self.manager_redirects = 0
 
-    def line(self) -> ApiConnection:
+    def create_connection(self) -> ApiConnection:
         """Return an unopened connection to the local database's API."""
         url = f"https://{self.settings.hosts[self.settings.name]}:{self.settings.database.api_port}"
         return connect(url, self.contexts["database"], API_TIMEOUT_S)
 
-    def api(self, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
+    def request(self, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
         """Send a request to the local database's API. Raises one of `peers.TROUBLE`."""
-        with closing(self.line()) as connection:
-            return ask(connection, method, path, body)
+        with closing(self.create_connection()) as connection:
+            return request_json(connection, method, path, body)

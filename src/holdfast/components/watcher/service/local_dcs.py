@@ -14,9 +14,9 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from holdfast.host import commands
-from holdfast.host.dcs import Data, ask_once, encoded
-from holdfast.host.errors import Failed
-from holdfast.host.peers import TROUBLE
+from holdfast.host.dcs import JsonObject, ask_once, encode_base64
+from holdfast.host.errors import HostError
+from holdfast.host.peers import PEER_ERRORS
 
 from .fencing import load_rules, removal_rules
 from .hangs import ROLE_MAX_AGE_S
@@ -116,25 +116,25 @@ def _parse_address(text: str) -> tuple[str, int]:
 
 
 def _is_member_healthy(local: LocalDatabase, local_endpoint: str) -> bool:
-    key = encoded(f"{local.settings.database.prefix}leader")
+    key = encode_base64(f"{local.settings.database.prefix}leader")
     try:
         # Reads need a quorum by default.
         return bool(ask_dcs(local, local_endpoint, "/kv/range", {"key": key}, HEALTH_TIMEOUT_S).get("kvs"))
-    except (*TROUBLE, AttributeError):
+    except (*PEER_ERRORS, AttributeError):
         return False
 
 
 def force_manager_local(local: LocalDatabase, used_members: frozenset[tuple[str, int]]) -> None:
     """Briefly refuse the manager's connections to ``used_members``, so that it switches to the local member."""
-    local.turns += 1
+    local.manager_redirects += 1
     hosts = ", ".join(sorted(address for address, _ in used_members))
-    local.say(f"the database's manager uses the dcs on {hosts}, though the local member is healthy: redirecting it")
+    local.log(f"the database's manager uses the dcs on {hosts}, though the local member is healthy: redirecting it")
     try:
         load_rules(reject_rules(used_members, _database_uid(local)))
         time.sleep(REFUSED_S)
         load_rules(removal_rules(TABLE))
-    except Failed as error:
-        local.say(f"the database's manager could not be redirected: {error}")
+    except HostError as error:
+        local.log(f"the database's manager could not be redirected: {error}")
 
 
 def reject_rules(used_members: frozenset[tuple[str, int]], uid: int) -> str:
@@ -159,7 +159,7 @@ def keep_dcs_leader_away(local: LocalDatabase) -> None:
             leader = _local_dcs_leader_id(local) if local.role.leads else ""
             streak = streak + 1 if leader else 0
             moved = streak >= CONSECUTIVE_CHECKS and _move_dcs_leader(local, leader)
-        except (*TROUBLE, KeyError):
+        except (*PEER_ERRORS, KeyError):
             # The main loop already reports dcs failures, and the next attempt follows soon.
             moved = False
         if moved:
@@ -181,17 +181,19 @@ def _move_dcs_leader(local: LocalDatabase, leader: str) -> bool:
     for endpoint in store.far:
         try:
             status = ask_dcs(local, endpoint, STATUS_PATH, {})
-        except TROUBLE:
+        except PEER_ERRORS:
             continue
         if status["leader"] == leader and not status.get("isLearner"):
             target = status["header"]["member_id"]
             ask_dcs(local, store.near, "/maintenance/transfer-leadership", {"targetID": target})
-            local.moves += 1
-            local.say(f"moved the dcs leader to {endpoint}, because this host leads the database")
+            local.dcs_leader_moves += 1
+            local.log(f"moved the dcs leader to {endpoint}, because this host leads the database")
             return True
     return False
 
 
-def ask_dcs(local: LocalDatabase, endpoint: str, path: str, body: Data, timeout_s: float = API_TIMEOUT_S) -> Any:
-    """Send a request to one dcs member. Raises one of `TROUBLE`."""
+def ask_dcs(
+    local: LocalDatabase, endpoint: str, path: str, body: JsonObject, timeout_s: float = API_TIMEOUT_S
+) -> Any:
+    """Send a request to one dcs member. Raises one of `PEER_ERRORS`."""
     return ask_once(endpoint, local.settings.store.gateway + path, body, local.contexts["store"], timeout_s)

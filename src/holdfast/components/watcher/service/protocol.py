@@ -24,7 +24,7 @@ from .values import (
     Decision,
     Fence,
     HostIdentity,
-    Observed,
+    Observations,
     Snapshot,
     SyncKey,
     Txn,
@@ -34,18 +34,26 @@ from .values import (
 REPLICA, RUNNING_STATES = "replica", ("running", "streaming")
 
 
-def decide(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
+def decide(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observations) -> Decision:
     """Return this host's next step. Call it again after every step, with a fresh snapshot."""
     if fence:
         return _decide_with_fence(me, view, fence, observed)
     if (promise := view.promises.get(me.name, MISSING_KEY)).about:
         if promise.about not in me.hosts:
             return _retract_or_unfence(
-                me, Fence(promise.about, promise.under), promise, f"{promise.about} has left the database", ()
+                me,
+                Fence(promise.about, promise.leader_revision),
+                promise,
+                f"{promise.about} has left the database",
+                (),
             )
         # A promise without a fence means that the fence's state file was lost. The promise must still be kept.
         return Decision(
-            "fence", f"a promise to fence {promise.about} stands without a fence", None, promise.about, promise.under
+            "fence",
+            f"a promise to fence {promise.about} stands without a fence",
+            None,
+            promise.about,
+            promise.leader_revision,
         )
     if view.lead is None:
         return Decision("rest", "there is no leader: the database runs its own election")
@@ -57,7 +65,7 @@ def decide(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Obse
 # The leader's own host
 
 
-def _decide_as_leader(me: HostIdentity, view: Snapshot, observed: Observed) -> Decision:
+def _decide_as_leader(me: HostIdentity, view: Snapshot, observed: Observations) -> Decision:
     """Answer the peers' doubts through the dcs to prove that this host is alive. Resign if it stays isolated."""
     lead, answer = view.lead, view.answers.get(me.name, MISSING_KEY)
     doubts = _current_doubts(me, view)
@@ -96,11 +104,11 @@ def _is_stuck(me: HostIdentity, view: Snapshot, doubts: dict[str, WatcherKey]) -
 # The other hosts, while they stream or follow
 
 
-def _decide_as_replica(me: HostIdentity, view: Snapshot, observed: Observed) -> Decision:
+def _decide_as_replica(me: HostIdentity, view: Snapshot, observed: Observations) -> Decision:
     lead = view.lead
     assert lead is not None
     doubt = view.doubts.get(me.name, MISSING_KEY)
-    doubted = doubt.about == lead.name and doubt.under == lead.revision
+    doubted = doubt.about == lead.name and doubt.leader_revision == lead.revision
     if lead.name not in observed.silent:
         if doubt.about:
             key = f"our:{DOUBTS}{me.name}"
@@ -143,7 +151,7 @@ def _reason_to_await_lease(me: HostIdentity, view: Snapshot) -> str:
     return ""
 
 
-def _reason_to_wait(me: HostIdentity, view: Snapshot, observed: Observed) -> str:
+def _reason_to_wait(me: HostIdentity, view: Snapshot, observed: Observations) -> str:
     """Return why the leader's silence is not yet enough to act on, or "" if it is."""
     lead = view.lead
     assert lead is not None
@@ -153,7 +161,7 @@ def _reason_to_wait(me: HostIdentity, view: Snapshot, observed: Observed) -> str
         return f"{lead.name} is doubted: it may still answer"
     if len(doubts) <= len(me.hosts) // 2:
         return f"only {_join_names(doubts)} of {len(me.hosts)} hosts cannot reach {lead.name}: no majority"
-    if answer.under == lead.revision and answer.revision > min(doubt.revision for doubt in doubts.values()):
+    if answer.leader_revision == lead.revision and answer.revision > min(doubt.revision for doubt in doubts.values()):
         return f"{lead.name} answers through the dcs: it is alive, only cut off from here"
     return ""
 
@@ -165,7 +173,7 @@ def _current_doubts(me: HostIdentity, view: Snapshot) -> dict[str, WatcherKey]:
     return {
         name: doubt
         for name, doubt in host_doubts.items()
-        if lead and (doubt.about, doubt.under) == (lead.name, lead.revision)
+        if lead and (doubt.about, doubt.leader_revision) == (lead.name, lead.revision)
     }
 
 
@@ -176,11 +184,11 @@ def _voters(view: Snapshot) -> tuple[str, ...]:
 # Hosts that have fenced
 
 
-def _decide_with_fence(me: HostIdentity, view: Snapshot, fence: Fence, observed: Observed) -> Decision:
+def _decide_with_fence(me: HostIdentity, view: Snapshot, fence: Fence, observed: Observations) -> Decision:
     """Return the next step while a fence stands: promise it, depose the leader, or lift it."""
     promise = view.promises.get(me.name, MISSING_KEY)
     lead = view.lead
-    if lead is not None and (lead.name, lead.revision) == (fence.target, fence.under):
+    if lead is not None and (lead.name, lead.revision) == (fence.target, fence.leader_revision):
         return _decide_before_deposing(me, view, fence, observed, promise)
     if lead is None:
         return Decision("rest", f"the fence against {fence.target} stands: nobody leads yet")
@@ -190,23 +198,27 @@ def _decide_with_fence(me: HostIdentity, view: Snapshot, fence: Fence, observed:
 
 
 def _decide_before_deposing(
-    me: HostIdentity, view: Snapshot, fence: Fence, observed: Observed, promise: WatcherKey
+    me: HostIdentity, view: Snapshot, fence: Fence, observed: Observations, promise: WatcherKey
 ) -> Decision:
-    lead = Compare("db:leader", fence.under)
+    lead = Compare("db:leader", fence.leader_revision)
     if fence.target not in observed.silent:
         return _retract_or_unfence(me, fence, promise, f"{fence.target} is reachable again", (lead,))
     if observed.expired:
         return _retract_or_unfence(me, fence, promise, f"{fence.target} could not be deposed in time", (lead,))
     if reason := _reason_to_await_lease(me, view) or _reason_to_wait(me, view, observed):
         return Decision("rest", reason)
-    if (promise.about, promise.under) == (fence.target, fence.under):
+    if (promise.about, promise.leader_revision) == (fence.target, fence.leader_revision):
         return _depose(me, view)
     if not observed.secured:
         return Decision(
-            "fence", f"the fence against {fence.target} is not verified yet", None, fence.target, fence.under
+            "fence",
+            f"the fence against {fence.target} is not verified yet",
+            None,
+            fence.target,
+            fence.leader_revision,
         )
     key = f"our:{PROMISES}{me.name}"
-    promise_json = _encode_record(fence.target, fence.under)
+    promise_json = _encode_record(fence.target, fence.leader_revision)
     txn = Txn((lead, Compare(key, promise.revision)), ((key, promise_json),))
     return Decision("promise", f"this host's database can no longer reach {fence.target}", txn)
 
@@ -219,7 +231,7 @@ def _depose(me: HostIdentity, view: Snapshot) -> Decision:
     promised = {
         name: promise
         for name, promise in sorted(view.promises.items())
-        if name in sync.voters and (promise.about, promise.under) == (lead.name, lead.revision)
+        if name in sync.voters and (promise.about, promise.leader_revision) == (lead.name, lead.revision)
     }
     if len(promised) < fences_needed(sync):
         return Decision("rest", f"{len(promised)} of {fences_needed(sync)} needed voters have fenced {lead.name}")
@@ -258,14 +270,14 @@ def _reason_to_unfence(me: HostIdentity, view: Snapshot, fence: Fence) -> str:
     """Return why the fenced host is now harmless, or "" if it may still be a leader on the old timeline."""
     lead = view.lead
     assert lead is not None
-    target_state, own_state = view.standings.get(fence.target), view.standings.get(me.name)
+    target_state, own_state = view.members.get(fence.target), view.members.get(me.name)
     if target_state is None or own_state is None:
         return ""
     if lead.name == fence.target:
         # The fenced host has retaken the leader key. If this host had followed another leader in between, it would
         # be on a later timeline.
         return f"{fence.target} leads again" if target_state.timeline >= own_state.timeline else ""
-    leader_state = view.standings.get(lead.name)
+    leader_state = view.members.get(lead.name)
     # The member key must be newer than the new leader key, and so newer than any promise under the old one.
     fresh = target_state.revision > lead.revision
     if (
@@ -288,14 +300,14 @@ def _retract_or_unfence(
         key = f"our:{PROMISES}{me.name}"
         txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_record("", 0)),))
         return Decision("retract", f"{reason}: retracting the promise", txn)
-    return Decision("unfence", f"{reason}: lifting the fence", None, fence.target, fence.under)
+    return Decision("unfence", f"{reason}: lifting the fence", None, fence.target, fence.leader_revision)
 
 
 def _encode_record(about: str, under: int) -> str:
     return json.dumps({"about": about, "under": under}, separators=(",", ":"))
 
 
-def role_of(me: HostIdentity, view: Snapshot, at: float) -> DatabaseRole:
+def determine_role(me: HostIdentity, view: Snapshot, at: float) -> DatabaseRole:
     """Return the role of this host's database in a snapshot taken at monotonic time ``at``."""
     lead, sync = view.lead, view.sync
     leads = lead is not None and lead.name == me.name

@@ -8,11 +8,11 @@ is blocked. The manager runs on the same host and uses a Unix socket.
 import time
 from pathlib import Path
 
-from holdfast.host.killing import end
-from holdfast.host.peers import TROUBLE
+from holdfast.host.killing import kill_with_children
+from holdfast.host.peers import PEER_ERRORS
 
 from .fencing import find_processes, load_rules, removal_rules
-from .heartbeats import NAMED_S, Heartbeats
+from .heartbeats import LISTED_WITHIN_S, Heartbeats
 from .local import LocalDatabase, LogFunction
 from .settings import WatcherSettings, table_name
 
@@ -44,83 +44,87 @@ class SelfFencing:
     """
 
     def __init__(
-        self, settings: WatcherSettings, heartbeats: Heartbeats, local: LocalDatabase, say: LogFunction
+        self, settings: WatcherSettings, heartbeats: Heartbeats, local: LocalDatabase, log: LogFunction
     ) -> None:
-        self.settings, self.heartbeats, self.local, self.say = settings, heartbeats, local, say
-        self.leading = self.deposed = self.acts = False
-        self.confirmed = self.since = self.asked = self.stop_at = 0.0
-        self.near_at = time.monotonic()
-        self.times = self.stops = self.stops_seen = 0
+        self.settings, self.heartbeats, self.local, self.log = settings, heartbeats, local, log
+        self.leading = self.deposed = self.is_enabled = False
+        self.confirmed_at = self.blocked_since = self.role_polled_at = self.stop_at = 0.0
+        self.majority_at = time.monotonic()
+        self.block_count = self.pauses_at_block = self.pauses_seen = 0
 
-    def looked(self, started_at: float, leader: str, acts: bool) -> None:
+    def record_dcs_read(self, started_at: float, leader: str, is_enabled: bool) -> None:
         """Record a dcs read that began at ``started_at`` and showed ``leader`` ("" for none)."""
-        self.acts = acts
+        self.is_enabled = is_enabled
         if leader == self.heartbeats.name:
-            self.leading, self.deposed, self.confirmed = True, False, started_at
+            self.leading, self.deposed, self.confirmed_at = True, False, started_at
         elif self.leading and not self.deposed:
-            replaced = leader != "" and self.heartbeats.slept_since(self.confirmed)
-            self.deposed, self.confirmed = True, 0.0
+            replaced = leader != "" and self.heartbeats.was_paused_since(self.confirmed_at)
+            self.deposed, self.confirmed_at = True, 0.0
             self.stop_at = started_at if replaced else started_at + DEPOSED_S
 
-    def entitled(self, now: float) -> bool:
+    def is_sole_leader(self, now: float) -> bool:
         """Return whether no other host can lead yet. Deposing requires a majority that lost contact a while ago."""
-        return self.heartbeats.reaches_majority(ALONE_S) or now - self.confirmed < ALONE_S
+        return self.heartbeats.reaches_majority(ALONE_S) or now - self.confirmed_at < ALONE_S
 
-    def isolated(self, now: float) -> bool:
+    def is_isolated(self, now: float) -> bool:
         """Return whether this leader has been without a majority for long enough to resign."""
-        return self.leading and now - self.near_at >= ISOLATED_S
+        return self.leading and now - self.majority_at >= ISOLATED_S
 
     def step(self, now: float) -> None:
         """Block or unblock clients as needed, and stop a database that is deposed or cut off."""
-        if self.heartbeats.reaches_majority(ALONE_S) or self.heartbeats.stops != self.stops_seen:
-            self.near_at, self.stops_seen = now, self.heartbeats.stops
-        if self.deposed and self.acts and 0.0 < self.stop_at <= now:
+        if self.heartbeats.reaches_majority(ALONE_S) or self.heartbeats.pause_count != self.pauses_seen:
+            self.majority_at, self.pauses_seen = now, self.heartbeats.pause_count
+        if self.deposed and self.is_enabled and 0.0 < self.stop_at <= now:
             self.stop_at = 0.0
             self._stop("the dcs says that this host no longer leads, but its database was not stopped")
-        if self.since and self.stops == self.heartbeats.stops and now - self.since >= self._hope_s():
-            self.stops = -1
-            if not self.heartbeats.reached_since(self.since):
+        if (
+            self.blocked_since
+            and self.pauses_at_block == self.heartbeats.pause_count
+            and now - self.blocked_since >= self._stop_delay_s()
+        ):
+            self.pauses_at_block = -1
+            if not self.heartbeats.reached_since(self.blocked_since):
                 self._stop("no peer is reachable any more")
-        if self.leading and (self.since or self.deposed) and now - self.asked >= ROLE_POLL_S:
-            self.asked = now
-            if self._standing() == STREAMING_REPLICA:
+        if self.leading and (self.blocked_since or self.deposed) and now - self.role_polled_at >= ROLE_POLL_S:
+            self.role_polled_at = now
+            if self._query_role() == STREAMING_REPLICA:
                 self.leading = self.deposed = False
-        if self.since and not self.leading:
-            self._end("the database here follows another leader now: clients are unblocked")
-        elif self.since and self.confirmed > self.since:
-            self._end("the dcs says that this host still leads: clients are unblocked")
-        elif not self.since and self.leading and self.acts and not self.entitled(now):
-            self._begin(now)
+        if self.blocked_since and not self.leading:
+            self._unblock_clients("the database here follows another leader now: clients are unblocked")
+        elif self.blocked_since and self.confirmed_at > self.blocked_since:
+            self._unblock_clients("the dcs says that this host still leads: clients are unblocked")
+        elif not self.blocked_since and self.leading and self.is_enabled and not self.is_sole_leader(now):
+            self._block_clients(now)
 
-    def _hope_s(self) -> float:
-        """Return the wait before stopping. A host that can only receive notices its isolation `NAMED_S` later."""
-        is_mute = any(received_at > self.since for received_at in self.heartbeats.named.values())
-        return STOP_AFTER_S - NAMED_S if is_mute else STOP_AFTER_S
+    def _stop_delay_s(self) -> float:
+        """Return the wait before stopping. A host that can only receive notices its isolation `LISTED_WITHIN_S` later."""
+        is_mute = any(received_at > self.blocked_since for received_at in self.heartbeats.received_at.values())
+        return STOP_AFTER_S - LISTED_WITHIN_S if is_mute else STOP_AFTER_S
 
-    def _begin(self, now: float) -> None:
+    def _block_clients(self, now: float) -> None:
         load_rules(self_fence_rules(self.settings.database.port))
-        self.since, self.heartbeats.alone, self.stops = now, True, self.heartbeats.stops
-        self.times += 1
-        self.say("neither a majority of the hosts nor the dcs is reachable: another may lead, clients must wait")
+        self.blocked_since, self.heartbeats.is_isolated, self.pauses_at_block = now, True, self.heartbeats.pause_count
+        self.block_count += 1
+        self.log("neither a majority of the hosts nor the dcs is reachable: another may lead, clients must wait")
 
-    def _end(self, reason: str) -> None:
+    def _unblock_clients(self, reason: str) -> None:
         load_rules(removal_rules(TABLE))
-        self.since, self.heartbeats.alone = 0.0, False
-        self.say(reason)
+        self.blocked_since, self.heartbeats.is_isolated = 0.0, False
+        self.log(reason)
 
     def _stop(self, reason: str) -> None:
         """Stop the database if it is writable, as another host leads or soon will. Acknowledged commits are safe."""
         database = self.settings.database
         if self.local.pid and not find_processes(database.recovering):
-            self.say(f"{reason}: stopping the database")
-            self.say(end(self.local.pid, Path(database.pid_file)))
+            self.log(f"{reason}: stopping the database")
+            self.log(kill_with_children(self.local.pid, Path(database.pid_file)))
 
-    def _standing(self) -> tuple[str, str]:
+    def _query_role(self) -> tuple[str, str]:
         """Return the role and replication state of this host's database; empty strings if its API fails."""
         try:
-            status = self.local.api("GET", self.settings.database.status_path)
+            status = self.local.request("GET", self.settings.database.status_path)
             return str(status.get("role")), str(status.get("replication_state"))
-        except (*TROUBLE, AttributeError):
+        except (*PEER_ERRORS, AttributeError):
             return "", ""
 
 
@@ -137,6 +141,6 @@ def self_fence_rules(port: int) -> str:
 def watch_self_fencing(self_fencing: SelfFencing) -> None:
     """Run the self-fencing checks forever. They have their own thread, so that a dcs timeout cannot delay them."""
     while True:
-        if self_fencing.heartbeats.odd.wait(IDLE_STEP_S):
+        if self_fencing.heartbeats.peer_trouble.wait(IDLE_STEP_S):
             time.sleep(STEP_S)
         self_fencing.step(time.monotonic())

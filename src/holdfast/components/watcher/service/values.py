@@ -42,10 +42,10 @@ class MemberKey:
 
 @dataclass(frozen=True, slots=True)
 class WatcherKey:
-    """A doubt, answer or promise. ``about``: the leader ("" for none). ``under``: the leader key's revision."""
+    """A doubt, answer or promise. ``about``: the leader ("" for none). ``leader_revision``: the leader key's revision."""
 
     about: str
-    under: int
+    leader_revision: int
     revision: int
 
 
@@ -58,7 +58,7 @@ class Snapshot:
 
     lead: LeaderKey | None = None
     sync: SyncKey | None = None
-    standings: Mapping[str, MemberKey] = field(default_factory=dict)
+    members: Mapping[str, MemberKey] = field(default_factory=dict)
     doubts: Mapping[str, WatcherKey] = field(default_factory=dict)
     answers: Mapping[str, WatcherKey] = field(default_factory=dict)
     promises: Mapping[str, WatcherKey] = field(default_factory=dict)
@@ -67,19 +67,19 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class Fence:
-    """A fence that this host holds against ``target``, who led at revision ``under`` of the leader key.
+    """A fence that this host holds against ``target``, who led at revision ``leader_revision`` of the leader key.
 
     ``asked``: the highest revision of this host's promise key at which a promise was requested; -1 for never. That
     request may still be in flight.
     """
 
     target: str
-    under: int
+    leader_revision: int
     asked: int = -1
 
 
 @dataclass(frozen=True, slots=True)
-class Observed:
+class Observations:
     """This host's own observations.
 
     ``silent``: hosts without a sign of life for long enough to be doubted. ``gone``: for long enough to act.
@@ -145,14 +145,14 @@ class Txn:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """A host's next step, with its reason in ``why``.
+    """A host's next step, with its reason in ``reason``.
 
-    ``act``: ``rest``, ``fence``, ``unfence``, or the name of a transaction (``doubt``, ``withdraw``, ``answer``,
+    ``action``: ``rest``, ``fence``, ``unfence``, or the name of a transaction (``doubt``, ``withdraw``, ``answer``,
     ``resign``, ``promise``, ``retract``, ``depose``).
     """
 
-    act: str
-    why: str
+    action: str
+    reason: str
     txn: Txn | None = None
     target: str = ""
-    under: int = 0
+    leader_revision: int = 0

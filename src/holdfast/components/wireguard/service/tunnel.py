@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.host import commands, files, locks, records, waiting
-from holdfast.host.errors import Failed
+from holdfast.host.errors import HostError
 
 SETTINGS, LOCK = Path("/etc/holdfast/wireguard.json"), Path("/run/holdfast-wireguard.lock")
 FOLDER = Path("/var/lib/holdfast/wireguard")
-KEY, NEXT, GREETED = FOLDER / "key", FOLDER / "next", FOLDER / "greeted"
-# The hosts that the last apply left out, as passed to `make`.
+KEY, NEXT_KEY, GREETED = FOLDER / "key", FOLDER / "next", FOLDER / "greeted"
+# The hosts that the last apply left out, as passed to `generate_keys`.
 LEFT_OUT = Path("/run/holdfast-wireguard.left-out")
-COMMAND_S, REACH_S, FOLLOW_EVERY_S = 20.0, 30.0, 0.02
+COMMAND_TIMEOUT_S, REACH_TIMEOUT_S, FOLLOW_INTERVAL_S = 20.0, 30.0, 0.02
 # Below the 30 s for which NAT and firewalls track UDP. It also sustains the handshakes that `status` relies on.
 KEEPALIVE_S = 25
 PING_HEADERS_BYTES = 28
@@ -30,7 +30,7 @@ Handshakes = Mapping[str, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Host:
+class TunnelHost:
     """One end of the tunnel. ``keys``: its public keys, space-separated, newest last; empty until it has one."""
 
     name: str
@@ -45,7 +45,7 @@ class Host:
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class TunnelSettings:
     """The tunnel's settings. ``prefix``: this site's prefix length. ``routes``: the other site's networks."""
 
     interface: str
@@ -53,11 +53,11 @@ class Settings:
     mtu_bytes: int
     prefix: int
     routes: tuple[str, ...]
-    host: Host
-    peers: tuple[Host, ...]
+    host: TunnelHost
+    peers: tuple[TunnelHost, ...]
 
 
-def allowed(settings: Settings, handshakes: Handshakes) -> dict[str, str]:
+def allowed_addresses(settings: TunnelSettings, handshakes: Handshakes) -> dict[str, str]:
     """Return the allowed address for each peer key; "" for a key that is listed but not in use."""
     return {
         key: f"{peer.address}/32" if key == peer.key_in_use(handshakes) else ""
@@ -66,41 +66,43 @@ def allowed(settings: Settings, handshakes: Handshakes) -> dict[str, str]:
     }
 
 
-def configuration(settings: Settings, private_key: str, handshakes: Handshakes, call_all: bool = False) -> str:
-    """Return the configuration for wg(8). Only keys in use get keepalives, unless ``call_all`` is set."""
-    addresses = allowed(settings, handshakes)
+def render_configuration(
+    settings: TunnelSettings, private_key: str, handshakes: Handshakes, keepalive_all: bool = False
+) -> str:
+    """Return the configuration for wg(8). Only keys in use get keepalives, unless ``keepalive_all`` is set."""
+    addresses = allowed_addresses(settings, handshakes)
     lines = ["[Interface]", f"PrivateKey = {private_key}", f"ListenPort = {settings.port}"]
     for peer in settings.peers:
         for key in peer.keys.split():
             lines += ["[Peer]", f"PublicKey = {key}", f"Endpoint = {peer.public}:{settings.port}"]
             if addresses[key]:
                 lines.append(f"AllowedIPs = {addresses[key]}")
-            lines += [f"PersistentKeepalive = {KEEPALIVE_S if addresses[key] or call_all else 'off'}"]
+            lines += [f"PersistentKeepalive = {KEEPALIVE_S if addresses[key] or keepalive_all else 'off'}"]
     return "\n".join(lines) + "\n"
 
 
 def _run(*argv: str, feed: str | None = None) -> str:
-    return commands.run(argv, COMMAND_S, feed=feed).checked().strip()
+    return commands.run(argv, COMMAND_TIMEOUT_S, feed=feed).stdout_or_raise().strip()
 
 
-def _read_peer_field(settings: Settings, field: str) -> dict[str, str]:
+def _read_peer_field(settings: TunnelSettings, field: str) -> dict[str, str]:
     rows = (line.split("\t") for line in _run("wg", "show", settings.interface, field).splitlines())
     return {key: text.removeprefix("(none)") for key, text in rows}
 
 
-def _read_handshakes(settings: Settings) -> Handshakes:
+def _read_handshakes(settings: TunnelSettings) -> Handshakes:
     return {key: int(text) for key, text in _read_peer_field(settings, "latest-handshakes").items() if text != "0"}
 
 
-def _read_settings() -> Settings:
-    return records.read(Settings, SETTINGS)
+def _read_settings() -> TunnelSettings:
+    return records.read(TunnelSettings, SETTINGS)
 
 
 def _public_key(private_key_file: Path) -> str:
     return _run("wg", "pubkey", feed=private_key_file.read_text())
 
 
-def make(left_out: Sequence[str], *paths: Path) -> None:
+def generate_keys(left_out: Sequence[str], *paths: Path) -> None:
     """Generate any missing private keys, and record the hosts that will not receive the public keys."""
     files.replace(LEFT_OUT, " ".join(left_out))
     files.make_folder(FOLDER, 0o700)
@@ -111,20 +113,20 @@ def make(left_out: Sequence[str], *paths: Path) -> None:
 
 def show() -> None:
     """Print the public keys, the current one first."""
-    print(*(_public_key(path) for path in (KEY, NEXT) if path.exists()))
+    print(*(_public_key(path) for path in (KEY, NEXT_KEY) if path.exists()))
 
 
-def configure(call_all: bool = False) -> None:
+def configure(keepalive_all: bool = False) -> None:
     """Apply the private key and the peers to the interface, without interrupting sessions."""
-    with locks.locked(LOCK, COMMAND_S):
+    with locks.hold_lock(LOCK, COMMAND_TIMEOUT_S):
         settings = _read_settings()
-        text = configuration(settings, KEY.read_text(), _read_handshakes(settings), call_all)
+        text = render_configuration(settings, KEY.read_text(), _read_handshakes(settings), keepalive_all)
         _run("wg", "syncconf", settings.interface, "/dev/stdin", feed=text)
 
 
-def _set(settings: Settings, *arguments: str) -> None:
+def _wg_set(settings: TunnelSettings, *arguments: str) -> None:
     """Run ``wg set``. It is faster than `configure`, for changes during which packets are lost."""
-    with locks.locked(LOCK, COMMAND_S):
+    with locks.hold_lock(LOCK, COMMAND_TIMEOUT_S):
         _run("wg", "set", settings.interface, *arguments)
 
 
@@ -133,7 +135,7 @@ def load() -> None:
     settings = _read_settings()
     name = settings.interface
     attempts = (("ip", "link", "show", name), ("ip", "link", "add", name, "type", "wireguard"))
-    if not any(commands.run(argv, COMMAND_S).ok for argv in attempts):
+    if not any(commands.run(argv, COMMAND_TIMEOUT_S).ok for argv in attempts):
         _run("wireguard-go", name)
     _run("ip", "address", "replace", f"{settings.host.address}/{settings.prefix}", "dev", name)
     _run("ip", "link", "set", name, "mtu", str(settings.mtu_bytes), "up")
@@ -145,16 +147,19 @@ def load() -> None:
 def start() -> None:
     """Load the settings and try all peer keys, as a reboot during a rotation loses track of those in use."""
     load()
-    configure(call_all=True)
+    configure(keepalive_all=True)
     configure()
 
 
-def difference(settings: Settings) -> str:
+def describe_difference(settings: TunnelSettings) -> str:
     """Describe how the interface differs from its settings, or return "". Raises Failed if it does not exist."""
     name, address = settings.interface, settings.host.address
     if _run("wg", "show", name, "public-key") != _public_key(KEY):
         return f"{name} does not have the host's key"
-    actual, expected = _read_peer_field(settings, "allowed-ips"), allowed(settings, _read_handshakes(settings))
+    actual, expected = (
+        _read_peer_field(settings, "allowed-ips"),
+        allowed_addresses(settings, _read_handshakes(settings)),
+    )
     if unknown_keys := sorted(actual.keys() - expected.keys()):
         return f"{name} accepts a key that belongs to no host: {unknown_keys[0]}"
     if actual != expected:
@@ -169,8 +174,8 @@ def difference(settings: Settings) -> str:
 
 def check() -> None:
     """Raise Failed if the interface differs from its settings."""
-    if problem := difference(_read_settings()):
-        raise Failed(problem)
+    if problem := describe_difference(_read_settings()):
+        raise HostError(problem)
 
 
 def status() -> None:
@@ -181,36 +186,36 @@ def status() -> None:
         peer.name: min((now_s - handshakes[key] for key in peer.keys.split() if key in handshakes), default=None)
         for peer in settings.peers
     }
-    print(json.dumps({"differs": difference(settings), "handshakes": ages}))
+    print(json.dumps({"differs": describe_difference(settings), "handshakes": ages}))
 
 
-def reach(left_out: Sequence[str] = ()) -> None:
+def wait_for_peers(left_out: Sequence[str] = ()) -> None:
     """Wait until every peer outside ``left_out`` has answered a full-size ping. Raises Failed."""
     settings = _read_settings()
     ping = ("ping", "-c", "1", "-W", "1", "-M", "do", "-s", str(settings.mtu_bytes - PING_HEADERS_BYTES))
     silent = [peer for peer in settings.peers if peer.keys and peer.name not in left_out]
-    for _ in waiting.polls(REACH_S, 0.1):
-        silent = [peer for peer in silent if not commands.run((*ping, peer.address), COMMAND_S).ok]
+    for _ in waiting.polls(REACH_TIMEOUT_S, 0.1):
+        silent = [peer for peer in silent if not commands.run((*ping, peer.address), COMMAND_TIMEOUT_S).ok]
         if not silent:
             return
     names = ", ".join(f"{peer.name} ({peer.public})" for peer in silent)
-    raise Failed(
-        f"no answer from {names} through the tunnel within {REACH_S:.0f} s: check the public addresses, and "
+    raise HostError(
+        f"no answer from {names} through the tunnel within {REACH_TIMEOUT_S:.0f} s: check the public addresses, and "
         f"allow {settings.port}/udp between them in the providers' firewalls"
     )
 
 
 def greet() -> None:
     """Wait until all peers that take part in this apply answer, and record the success."""
-    reach(LEFT_OUT.read_text().split())
+    wait_for_peers(LEFT_OUT.read_text().split())
     files.replace(GREETED, "")
 
 
 def switch() -> None:
     """Use the next key and destroy the old one; wait until all peers have followed."""
-    files.move(NEXT, KEY)
-    _set(_read_settings(), "private-key", str(KEY))
-    reach()
+    files.move(NEXT_KEY, KEY)
+    _wg_set(_read_settings(), "private-key", str(KEY))
+    wait_for_peers()
 
 
 def follow() -> None:
@@ -218,21 +223,21 @@ def follow() -> None:
     settings = _read_settings()
     awaited = {key: peer.address for peer in settings.peers for key in peer.keys.split()[1:]}
     # No timeout, because a rotation may be interrupted indefinitely.
-    for _ in waiting.polls(waiting.FOREVER, FOLLOW_EVERY_S):
+    for _ in waiting.polls(waiting.FOREVER, FOLLOW_INTERVAL_S):
         for key in awaited.keys() & _read_handshakes(settings).keys():
-            _set(settings, "peer", key, "allowed-ips", awaited.pop(key), "persistent-keepalive", str(KEEPALIVE_S))
+            _wg_set(settings, "peer", key, "allowed-ips", awaited.pop(key), "persistent-keepalive", str(KEEPALIVE_S))
         if not awaited:
             return
 
 
 VERBS: Mapping[str, Callable[[], None]] = {
-    "make": lambda: make(sys.argv[2:], KEY),
-    "make-next": lambda: make(sys.argv[2:], KEY, NEXT),
+    "make": lambda: generate_keys(sys.argv[2:], KEY),
+    "make-next": lambda: generate_keys(sys.argv[2:], KEY, NEXT_KEY),
     **{verb.__name__: verb for verb in (show, start, load, check, status, greet, switch, follow)},
 }
 
 if __name__ == "__main__":
     try:
         VERBS[sys.argv[1]]()
-    except (Failed, OSError) as error:
+    except (HostError, OSError) as error:
         sys.exit(str(error))
