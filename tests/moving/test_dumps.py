@@ -81,13 +81,24 @@ CREATE DATABASE /*!32312 IF NOT EXISTS*/ `wp` /*!40100 DEFAULT CHARACTER SET utf
 USE `wp`;
 LOCK TABLES `a` WRITE;
 /*!40000 ALTER TABLE `a` DISABLE KEYS */;
-SET AUTOCOMMIT = 0;
 START TRANSACTION;
 COMMIT;
 UNLOCK TABLES;
 GRANT ALL ON *.* TO `root`@`localhost`;
 """
     assert run_of(MysqlTranslation(), HEAD + text + END) == ["/*!40101 SET NAMES utf8mb4 */"]
+
+
+@pytest.mark.parametrize(
+    ("written", "run"),
+    [
+        ("SET AUTOCOMMIT = 0", "SET AUTOCOMMIT=1"),
+        ("SET @OLD_AUTOCOMMIT=@@AUTOCOMMIT, @@AUTOCOMMIT=0", "SET @OLD_AUTOCOMMIT=@@AUTOCOMMIT, @@AUTOCOMMIT=1"),
+        ("SET foreign_key_checks=0, SESSION autocommit = OFF", "SET foreign_key_checks=0, SESSION AUTOCOMMIT=1"),
+    ],
+)
+def test_a_dump_cannot_turn_autocommit_off(written: str, run: str) -> None:
+    assert run_of(MysqlTranslation(), f"{written};\n".encode() + END) == [run]
 
 
 def test_triggers_and_views_belong_to_whoever_loads_them() -> None:

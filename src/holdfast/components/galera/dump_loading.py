@@ -102,6 +102,8 @@ def load_into_database(
         answer = yield Query(batch.text, batch.line, may_fail=verb == "SET")
         if (verb == "SET" or object_type in CODE_OBJECT_TYPES) and not isinstance(answer, Refusal):
             deferred.append(batch)
+    # If the dump has left a transaction open, its rows would be counted, and then lost with this session.
+    yield Query(b"COMMIT")
     yield Query(_RESET_SESSION)
     return _swap_in_tables(database, translation.collation, deferred, replace)
 

@@ -61,7 +61,8 @@ _SERVER_VERBS = {
 }
 _SESSION_VERBS = {"LOCK", "UNLOCK", "BEGIN", "COMMIT", "ROLLBACK"}
 _SERVER_SETTING = re.compile(rb"\b(?:GLOBAL|PERSIST|PERSIST_ONLY|GTID_\w+|SQL_LOG_BIN|WSREP_\w+)\b", re.IGNORECASE)
-_AUTOCOMMIT = re.compile(rb"SET\s+AUTOCOMMIT\b", re.IGNORECASE)
+# The loader chooses the transactions: a dump's own may exceed Galera's limit of 2 GB.
+_AUTOCOMMIT = re.compile(rb"\bAUTOCOMMIT\s*:?=\s*(?:@?\w+|'OFF')", re.IGNORECASE)
 
 _TABLE_OPTIONS = re.compile(
     rb"(?P<kept>" + STRING + rb"|`[^`]*`)"
@@ -170,7 +171,7 @@ class Translation:
         if (verb, object_type) == ("CREATE", "VIEW") and (view := _VIEW.search(text)):
             self.contents.views.add(matched_name(view))
         if verb == "SET":
-            return b"" if _SERVER_SETTING.search(text) or _AUTOCOMMIT.search(text) else self._sorted(text)
+            return b"" if _SERVER_SETTING.search(text) else self._sorted(_AUTOCOMMIT.sub(b"AUTOCOMMIT=1", text))
         text = self._sorted(_DEFINER.sub(b"", text) if object_type in CODE_OBJECT_TYPES else text)
         return self._table(verb, text) if object_type == "TABLE" else text
 
