@@ -11,6 +11,8 @@ from .decision import LastView, read_last_view
 USER = "mysql"
 DATA = Path("/var/lib/mysql")
 LARGE_PACKETS = "--max-allowed-packet=1G"
+# By default a dump loads each table in one transaction. Galera refuses one above 2 GB, and stalls during a large one.
+SMALL_TRANSACTIONS = "--skip-no-autocommit"
 SOCKET = "/run/mysqld/mysqld.sock"
 # The connection to the other site is named, because Galera would also obey the filters of the unnamed connection.
 SITE_CONNECTION = "other_site"

@@ -15,7 +15,7 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from .archive_progress import update_progress
 from .binlog_files import LOADING
 from .convert import confined_user, safe_form_clauses
-from .facts import LARGE_PACKETS, SOCKET, Facts, read_facts_as_root
+from .facts import LARGE_PACKETS, SMALL_TRANSACTIONS, SOCKET, Facts, read_facts_as_root
 from .restored_copy import run_sql, temporary_copy
 from .session import Session, identifier, quoted
 from .state import RecoveryTarget
@@ -97,6 +97,7 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
         "--no-defaults",
         f"--socket={copy_socket}",
         LARGE_PACKETS,
+        SMALL_TRANSACTIONS,
         *options,
         *selection,
     )

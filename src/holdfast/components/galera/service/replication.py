@@ -13,7 +13,7 @@ from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .accounts import REPLICATOR
-from .facts import LARGE_PACKETS, SITE_CONNECTION, SOCKET, Facts
+from .facts import LARGE_PACKETS, SITE_CONNECTION, SMALL_TRANSACTIONS, SOCKET, Facts
 from .session import TRANSIENT, RemoteSession, Session, quoted
 from .stored_objects import StoredObject, create_all, dump_options, stored_objects
 from .survey import unsafe_tables
@@ -25,7 +25,7 @@ LOCAL_LOGIN = (f"--socket={SOCKET}",)
 # Table locks do not reach the other members.
 DUMP_OPTIONS = (
     *("--all-databases", "--add-drop-database", "--routines", "--events", "--hex-blob", LARGE_PACKETS),
-    *("--single-transaction", "--master-data=2", "--skip-add-locks", "--skip-disable-keys"),
+    *("--single-transaction", "--master-data=2", "--skip-add-locks", "--skip-disable-keys", SMALL_TRANSACTIONS),
     *(f"--ignore-database={name}" for name in LOCAL_DATABASES),
 )
 BINLOG_PURGED = 1236
