@@ -12,11 +12,12 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.galera.service import facts, force, guard, reload, status, switchover
+from holdfast.components.galera.service import certification, facts, force, guard, reload, status, switchover
 from holdfast.components.galera.service.decision import BUSY, READY, RUNS
 from holdfast.components.galera.service.session import Disconnected, NotRunning, Session, SqlError
 from holdfast.components.galera.service.state import MemberState, Restore, Seeding, dump_without_none
 from holdfast.host import peers, records
+from holdfast.host.activity import Activity
 from holdfast.host.errors import Failed, TimedOut
 from tests.support.galera import REPLICA, WRITER, Scripted, member_a, server
 from tests.support.tls import certified, one_call
@@ -116,6 +117,23 @@ def test_a_writer_that_stops_answering_has_no_role(own: facts.Facts, error: Fail
     session.script = {"": error}
     member.reconcile()
     assert (member.role(), member.state().why) == ("", why)
+
+
+@pytest.mark.usefixtures("killed")
+@pytest.mark.parametrize(
+    ("cores", "limit_s", "role"), [(1, 300, "writer"), (0, 300, ""), (1, 0, "")], ids=["works", "deadlock", "spins"]
+)
+def test_a_writer_keeps_its_role_while_it_certifies_a_large_transaction(
+    own: facts.Facts, monkeypatch: pytest.MonkeyPatch, cores: int, limit_s: float, role: str
+) -> None:
+    monkeypatch.setattr(certification, "activity_of", lambda _: Activity(processor_s=cores * time.monotonic()))
+    monkeypatch.setattr(certification, "MAX_CERTIFICATION_S", limit_s)
+    member = status.Member(own, session := server())
+    member.reconcile()
+    session.script["OBJECTAGG"] = TimedOut("late")
+    for _ in range(3):
+        member.reconcile()
+    assert member.role() == role
 
 
 @pytest.mark.parametrize(

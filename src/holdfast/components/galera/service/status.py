@@ -20,6 +20,7 @@ from holdfast.host import peers, records
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import FOREVER, polls
 
+from .certification import CertificationWait
 from .corruption import Detector
 from .datadir import list_quarantines
 from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
@@ -80,6 +81,8 @@ class Member:
         self._server: ServerStatus | None = None
         self._seen_s = self._remembered_s = self._counted_s = 0.0
         self._metrics: list[str] = []
+        self._variables: dict[str, str] = {}
+        self._certification: CertificationWait | None = None
         self._served_s = self._donor_seen_s = self._donor_asked_s = time.monotonic()
         self._why = "does not run"
         self._left_out = 0
@@ -97,7 +100,7 @@ class Member:
             self._seen_s = time.monotonic()
             if should_claim(server):
                 self._claim(server)
-            if time.monotonic() - self._counted_s > METRICS_S:
+            if time.monotonic() - self._counted_s > METRICS_S and not self._certification:
                 self._metrics = self._session.query(QUERY)
                 self._counted_s = time.monotonic()
                 self._yield_if_corrupt(server)
@@ -115,8 +118,23 @@ class Member:
             self._served_s = time.monotonic()
             self._rejoin()
 
+    def _read_variables(self) -> dict[str, str]:
+        """Return the status variables, or the previous ones while a certification blocks them. Raises Failed."""
+        try:
+            self._variables = json.loads(self._session.query(_STATUS)[0])
+            self._certification = None
+        except TimedOut:
+            # Only then does the caller read tables, which shows whether the server still answers.
+            if not (self._server and self._server.serves):
+                raise
+            if not self._certification:
+                self._certification = CertificationWait(server_pid() or 0)
+            elif not self._certification.is_progressing():
+                raise
+        return self._variables
+
     def _ask(self) -> ServerStatus:
-        status = json.loads(self._session.query(_STATUS)[0])
+        status = self._read_variables()
         writer, members = "", []
         if status.get("wsrep_cluster_status") == "Primary" and status.get("wsrep_ready") == "ON":
             try:
