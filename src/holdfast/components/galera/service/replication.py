@@ -13,7 +13,7 @@ from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .accounts import REPLICATION_ACCOUNT
-from .facts import LARGE_PACKETS, SITE_CONNECTION, SOCKET, GaleraFacts
+from .facts import LARGE_PACKETS, SITE_CONNECTION, SMALL_TRANSACTIONS, SOCKET, GaleraFacts
 from .session import TRANSIENT_ERRORS, RemoteSession, Session, quoted
 from .stored_objects import StoredObject, create_all, dump_options, stored_objects
 from .survey import find_unsafe_tables
@@ -25,7 +25,7 @@ LOCAL_LOGIN = (f"--socket={SOCKET}",)
 # Table locks do not reach the other members.
 DUMP_OPTIONS = (
     *("--all-databases", "--add-drop-database", "--routines", "--events", "--hex-blob", LARGE_PACKETS),
-    *("--single-transaction", "--master-data=2", "--skip-add-locks", "--skip-disable-keys"),
+    *("--single-transaction", "--master-data=2", "--skip-add-locks", "--skip-disable-keys", SMALL_TRANSACTIONS),
     *(f"--ignore-database={name}" for name in LOCAL_DATABASES),
 )
 BINLOG_PURGED = 1236

@@ -20,6 +20,7 @@ from holdfast.host import peers, records
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, polls
 
+from .certification import CertificationWait
 from .corruption import CorruptionDetector
 from .datadir import list_quarantines
 from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
@@ -90,6 +91,8 @@ class MemberMonitor:
         self._server: ServerStatus | None = None
         self._status_at_s = self._recorded_at_s = self._metrics_at_s = 0.0
         self._metrics: list[str] = []
+        self._variables: dict[str, str] = {}
+        self._certification: CertificationWait | None = None
         self._served_s = self._donor_seen_s = self._donor_asked_s = time.monotonic()
         self._down_reason = "does not run"
         self._left_out_checks = 0
@@ -107,7 +110,7 @@ class MemberMonitor:
             self._status_at_s = time.monotonic()
             if should_claim(server):
                 self._claim_writer_role(server)
-            if time.monotonic() - self._metrics_at_s > METRICS_S:
+            if time.monotonic() - self._metrics_at_s > METRICS_S and not self._certification:
                 self._metrics = self._session.query(METRICS_QUERY)
                 self._metrics_at_s = time.monotonic()
                 self._yield_if_corrupt(server)
@@ -125,8 +128,23 @@ class MemberMonitor:
             self._served_s = time.monotonic()
             self._rejoin()
 
+    def _read_variables(self) -> dict[str, str]:
+        """Return the status variables, or the previous ones while a certification blocks them. Raises HostError."""
+        try:
+            self._variables = json.loads(self._session.query(_STATUS)[0])
+            self._certification = None
+        except TimedOutError:
+            # Only then does the caller read tables, which shows whether the server still answers.
+            if not (self._server and self._server.serves):
+                raise
+            if not self._certification:
+                self._certification = CertificationWait(server_pid() or 0)
+            elif not self._certification.is_progressing():
+                raise
+        return self._variables
+
     def _query_status(self) -> ServerStatus:
-        status = json.loads(self._session.query(_STATUS)[0])
+        status = self._read_variables()
         writer, members = "", []
         if status.get("wsrep_cluster_status") == "Primary" and status.get("wsrep_ready") == "ON":
             try:
