@@ -40,8 +40,12 @@ SST_TIMEOUT_S = DAY_S
 # mariadb-backup is verbose on success, so only its errors are passed on.
 BACKUP_SCRIPT = f"""
 folder=$(mktemp -d) && trap 'rm -rf "$folder"' EXIT
+# It keeps the files of all tables open.
+ulimit -S -n hard
+# It succeeds even if it cannot open the system tables, without which no server starts.
 mariadb-backup --backup --stream=mbstream --galera-info --user={USER} --socket={SOCKET} \
-    --datadir={DATA} --target-dir="$folder" --tmpdir="$folder" 2>"$folder/log" && exit
+    --datadir={DATA} --target-dir="$folder" --tmpdir="$folder" 2>"$folder/log" \
+    && ! grep -aqE 'Error on aria table .*/mysql/[^/]+$' "$folder/log" && exit
 grep -aiE '^\\[.*corrupt' "$folder/log" | tail -n 2 > {HINTS}/backup
 # Only the last line reaches `backup check`, which may ask before the damage has been verified.
 tail -n 1 {HINTS}/backup | grep -a . >&2 && exit 1
