@@ -25,13 +25,13 @@ def paths_of(name: str) -> tuple[Path, Path]:
 
 
 def read_mark_value(mark: str) -> str:
-    """Return the PEM text for a design's mark ``NAME.crt`` (the chain) or ``NAME.key``. Raises Failed."""
+    """Return the PEM text for a design's mark ``NAME.crt`` (the chain) or ``NAME.key``. Raises HostError."""
     name, _, kind = mark.rpartition(".")
     return read_pem_blocks(paths_of(name)[0], keys=kind == "key")
 
 
 def read_pem_blocks(path: Path, keys: bool) -> str:
-    """Return a file's private keys if ``keys`` is true, else its certificates. Raises Failed."""
+    """Return a file's private keys if ``keys`` is true, else its certificates. Raises HostError."""
     try:
         blocks = _PEM_BLOCK.finditer(path.read_text())
     except OSError as error:

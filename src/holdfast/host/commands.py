@@ -80,7 +80,7 @@ class Result(NamedTuple):
         return self._replace(stdout=stdout, stderr=stderr)
 
     def stdout_or_raise(self) -> str:
-        """Return the standard output. Raises TimedOut, or Failed for any other failure."""
+        """Return the standard output. Raises TimedOutError, or HostError for any other failure."""
         if not self.ok:
             raise (TimedOutError if self.timed_out else HostError)(self.failure)
         return self.stdout
@@ -116,7 +116,7 @@ def run(
 
 
 def output(argv: Argv, timeout_s: Limit, *, feed: str | bytes | None = None, **options: Unpack[Options]) -> str:
-    """Run a command that must succeed, and return its standard output. Raises TimedOut, Failed."""
+    """Run a command that must succeed, and return its standard output. Raises TimedOutError, HostError."""
     return run(argv, timeout_s, feed=feed, **options).stdout_or_raise()
 
 
@@ -129,7 +129,7 @@ def systemctl(*arguments: str, timeout_s: float = 60.0) -> Result:
 def spawn(argv: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Iterator["subprocess.Popen[bytes]"]:
     """Yield a running command. It is killed at the timeout and when the block ends, so ``wait()`` for it inside.
 
-    Raises OSError if it cannot start, and TimedOut after the block if the timeout has killed it.
+    Raises OSError if it cannot start, and TimedOutError after the block if the timeout has killed it.
     """
     process = _spawn(argv, options)
     with _reap_on_exit(process), _enforce_limit(process, timeout_s) as expired:
@@ -143,7 +143,7 @@ def spawn(argv: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Iterator[
 def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Result:
     """Run ``source | sink``, and return the sink's result, or the source's if only the source failed.
 
-    ``env`` and ``cwd`` apply to both. Raises TimedOut, and OSError if the source cannot start.
+    ``env`` and ``cwd`` apply to both. Raises TimedOutError, and OSError if the source cannot start.
     """
     # An in-memory file works on a full disk, and saves every probe from importing tempfile.
     with os.fdopen(os.memfd_create("stderr"), "w+b") as stderr_file:

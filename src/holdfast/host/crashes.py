@@ -20,7 +20,7 @@ def read_fatal_output(unit: str, since_s: float = 0.0) -> list[str]:
     """Return the last lines of a unit's previous run, if its main process exited with an error.
 
     Returns no lines if it was stopped or killed, ended before this boot or before the Unix time ``since_s``, or if
-    the journal has no record. Call this from the unit's ExecStartPre. Raises TimedOut.
+    the journal has no record. Call this from the unit's ExecStartPre. Raises TimedOutError.
     """
     current_run = os.environ.get("INVOCATION_ID")
     events = _read_journal(since_s, "_PID=1", f"UNIT={unit}")

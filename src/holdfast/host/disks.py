@@ -23,7 +23,7 @@ MIB = 2**20
 # (A dcs member that dies of a full disk frees 61 MiB.)
 FULL_MIB, ROOM_MIB = 16, 128
 FULL_INODES = 100
-# A small write is flushed every WRITE_EVERY_S, and counts as quick if it takes less than QUICK_S.
+# A small write is flushed every WRITE_EVERY_S, and counts as quick if it takes less than QUICK_WRITE_S.
 WRITE_EVERY_S, QUICK_WRITE_S = 2.0, 1.0
 # Without a quick write, a disk is suspect after DOUBT_S and stalled after STALLED_S. (A rotating disk under a drill's
 # load has pauses of 3 s.)

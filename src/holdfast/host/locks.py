@@ -19,7 +19,7 @@ class LockBusyError(TimedOutError):
 def hold_lock(path: Path, timeout_s: float) -> Iterator[TextIO]:
     """Hold an exclusive lock, and yield its file, which is created if need be. Timeout 0 tries once.
 
-    Raises Busy; see also `files.opened`.
+    Raises LockBusyError; see also `files.opened`.
     """
     with files.locking(path) as file:
         if not holds_within(lambda: _acquire(file), timeout_s, interval_s=0.05):

@@ -55,7 +55,7 @@ def send(tls_socket: socket.socket, message: object) -> None:
 def receive(
     kind: type[T], tls_socket: socket.socket, timeout_s: float, max_bytes: int = MAX_LINE_BYTES
 ) -> Iterator[T]:
-    """Yield one record per line. Raises OSError at EOF or after ``timeout_s`` without data, and Malformed."""
+    """Yield one record per line. Raises OSError at EOF or after ``timeout_s`` without data, and MalformedError."""
     tls_socket.settimeout(timeout_s)
     with tls_socket.makefile("rb") as lines:
         while line := lines.readline(max_bytes):

@@ -26,13 +26,13 @@ class MalformedError(HostError, ValueError):
 def load(kind: type[T], data: object) -> T:
     """Convert JSON data to ``kind``: a record, enum, path, literal, union, scalar, or a container of those.
 
-    Raises Malformed.
+    Raises MalformedError.
     """
     return cast(T, _load(kind, data, getattr(kind, "__name__", "record")))
 
 
 def parse(kind: type[T], text: str | bytes) -> T:
-    """Return the value in a JSON text. Raises Malformed."""
+    """Return the value in a JSON text. Raises MalformedError."""
     try:
         data = json.loads(text)
     except (ValueError, RecursionError) as error:
@@ -41,7 +41,7 @@ def parse(kind: type[T], text: str | bytes) -> T:
 
 
 def read(kind: type[T], path: Path) -> T:
-    """Return the value in a file. Raises Malformed, and OSError as `files.reading` does."""
+    """Return the value in a file. Raises MalformedError, and OSError as `files.reading` does."""
     with files.reading(path) as file:
         return parse(kind, file.read())
 

@@ -70,7 +70,7 @@ class PlaintextUpstream:
         return Stream(reader, writer)
 
 
-# Brings client and server to the same point in their protocol, and returns the server's stream. Raises Failed.
+# Brings client and server to the same point in their protocol, and returns the server's stream. Raises HostError.
 Handshake = Callable[[Stream, PlaintextUpstream], Awaitable[Stream]]
 
 

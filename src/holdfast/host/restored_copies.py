@@ -25,7 +25,7 @@ STOP_TIMEOUT_S = 3600.0
 
 
 def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
-    """Return a command's stdout. Raises Failed with only its last lines, where Holdfast's programs put the error."""
+    """Return a command's stdout. Raises HostError with only its last lines, where Holdfast's programs put the error."""
     # Another user may have no access to the current working directory.
     result = commands.run(argv, timeout_s, cwd="/")
     if not result.ok:
@@ -34,7 +34,7 @@ def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
 
 
 def require_room(folder: Path, backup_bytes: int) -> None:
-    """Raise Failed unless a backup fits into a folder."""
+    """Raise HostError unless a backup fits into a folder."""
     needed_bytes, free_bytes = backup_bytes + SPARE_BYTES, shutil.disk_usage(folder).free
     if free_bytes < needed_bytes:
         raise HostError(
@@ -43,7 +43,7 @@ def require_room(folder: Path, backup_bytes: int) -> None:
 
 
 def begin_dump(folder: Path, backup_bytes: int) -> None:
-    """Raise Failed unless there is space for a restored copy and for the staging copy that is loaded from it.
+    """Raise HostError unless there is space for a restored copy and for the staging copy that is loaded from it.
 
     Also makes SIGTERM unwind the program, so that the restored copy is removed.
     """
@@ -54,7 +54,7 @@ def begin_dump(folder: Path, backup_bytes: int) -> None:
 
 @dataclass(frozen=True, slots=True)
 class RestoredCopy:
-    """One restored copy. All methods raise Failed.
+    """One restored copy. All methods raise HostError.
 
     ``as_owner`` runs a command as the database's user, because root must not operate on paths in that user's folders.
     ``stop`` stops the server that runs in a folder, if any.

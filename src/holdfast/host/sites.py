@@ -11,7 +11,7 @@ from holdfast.model.site_state import FRESH_S, REPORTS, VIEW, Report, SiteView
 def view() -> SiteView:
     """Return this host's current view of both sites.
 
-    Raises Failed if it is missing, malformed or older than `FRESH_S`: the other site may have taken over since.
+    Raises HostError if it is missing, malformed or older than `FRESH_S`: the other site may have taken over since.
     """
     try:
         site_view = records.read(SiteView, Path(VIEW))

@@ -27,7 +27,7 @@ def holds_within(condition: Callable[[], object], timeout_s: float, interval_s: 
 
 
 def wait_until(description: str, condition: Callable[[], T | None], timeout_s: float, interval_s: float = 0.2) -> T:
-    """Return the first true value of a condition. Raises TimedOut.
+    """Return the first true value of a condition. Raises TimedOutError.
 
     ``description`` completes the message "timed out after 30 s waiting for …".
     """

@@ -126,7 +126,7 @@ def test_a_writer_that_stops_answering_has_no_role(own: facts.GaleraFacts, error
 def test_a_writer_keeps_its_role_while_it_certifies_a_large_transaction(
     own: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch, cores: int, limit_s: float, role: str
 ) -> None:
-    monkeypatch.setattr(certification, "activity_of", lambda _: Activity(processor_s=cores * time.monotonic()))
+    monkeypatch.setattr(certification, "measure_activity", lambda _: Activity(processor_s=cores * time.monotonic()))
     monkeypatch.setattr(certification, "MAX_CERTIFICATION_S", limit_s)
     member = status.MemberMonitor(own, session := server())
     member.reconcile()

@@ -32,7 +32,7 @@ KINDS = ("file", "package", "user", "directory", "certificate", "once", "link", 
 
 @exclusive_change()
 def answer(request: Data) -> Data:
-    """Apply parts member by member, reporting each as an event. Raises Failed at the first part that fails.
+    """Apply parts member by member, reporting each as an event. Raises HostError at the first part that fails.
 
     The packages of all members are installed together, after the early files.
     """
@@ -61,7 +61,7 @@ def group_by_kind(parts: list[Data]) -> dict[str, list[Data]]:
 
 
 def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]) -> None:
-    """Apply the parts of one member in the fixed order of kinds. Raises Failed."""
+    """Apply the parts of one member in the fixed order of kinds. Raises HostError."""
     before = copy.deepcopy(ledger)
     record_pending_restarts(ledger, parts_by_kind["file"] + parts_by_kind["link"])
     for part in parts_by_kind["user"]:
@@ -158,7 +158,7 @@ def make_link(ledger: Ledger, member: str, part: Data) -> None:
 
 
 def verify(units: list[Data]) -> None:
-    """Have each engine check its new files. Raises Failed with the engine's error message."""
+    """Have each engine check its new files. Raises HostError with the engine's error message."""
     for part in units:
         if part["verify"] and (result := run(part["verify"], VERIFY_TIMEOUT_S)).exit_code:
             output = (result.stderr or result.stdout).strip()
@@ -236,7 +236,7 @@ def ensure_running(ledger: Ledger, name: str, effect: str, timeout_s: Limit = 12
 
 
 def start_or_explain(action: str, name: str, timeout_s: Limit) -> None:
-    """Run a systemctl action on a unit. Raises Failed with the unit's last journal lines."""
+    """Run a systemctl action on a unit. Raises HostError with the unit's last journal lines."""
     result = run(["systemctl", action, "--", name], timeout_s)
     if result.exit_code:
         lines = run(["journalctl", "-u", name, "-n", "8", "--no-pager", "-o", "cat"], 10).stdout
@@ -244,7 +244,7 @@ def start_or_explain(action: str, name: str, timeout_s: Limit) -> None:
 
 
 def run_step(part: Data) -> bool:
-    """Run a step unless its check passes; afterwards the check must pass. Raises Failed.
+    """Run a step unless its check passes; afterwards the check must pass. Raises HostError.
 
     Returns False if the step is deferred until the member has a full copy of its data.
     """
@@ -267,7 +267,7 @@ def run_step(part: Data) -> bool:
 
 
 def mark_once(part: Data) -> None:
-    """Record on this host that another host has run a Once part. Raises Failed."""
+    """Record on this host that another host has run a Once part. Raises HostError."""
     run_checked(part["mark"])
     emit_event(event="done", key=part["key"])
 

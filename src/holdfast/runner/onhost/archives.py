@@ -24,7 +24,7 @@ NONE_UNPACKED: Unpacked = MappingProxyType({})
 
 @contextmanager
 def receive_stdin(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
-    """Copy standard input to an anonymous file in a folder, and yield the file. Raises Failed for a wrong size."""
+    """Copy standard input to an anonymous file in a folder, and yield the file. Raises HostError for a wrong size."""
     with opened(folder, make=True) as folder_fd, tempfile.TemporaryFile(dir=f"/proc/self/fd/{folder_fd}") as file:
         shutil.copyfileobj(sys.stdin.buffer, file)
         if file.tell() != size_bytes:
@@ -36,7 +36,7 @@ def receive_stdin(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
 def extract(
     archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile, unpacked: Unpacked = NONE_UNPACKED
 ) -> None:
-    """Unpack archives into an empty directory as `extract_here` does. Raises Failed."""
+    """Unpack archives into an empty directory as `extract_here` does. Raises HostError."""
     with opened(folder) as folder_fd:
         extract_here(archive, Path(f"/proc/self/fd/{folder_fd}"), *more, unpacked=unpacked)
 
@@ -46,7 +46,7 @@ def extract_here(
 ) -> None:
     """Unpack files, directories and links into a new or empty directory that no other user can change. Portable.
 
-    Raises Failed for any other entry, and if the contents exceed the free space.
+    Raises HostError for any other entry, and if the contents exceed the free space.
 
     The archives are untrusted. No path or link may leave the directory, except for links into ``/usr`` like those of
     a Python environment. Of the permissions only the execute bit is kept.
@@ -111,7 +111,7 @@ def _escapes_folder(path: str) -> bool:
 
 
 def chown_tree(folder: Path, owner: int) -> None:
-    """Change the owner and group of a directory tree. Raises Failed for a file with several hard links."""
+    """Change the owner and group of a directory tree. Raises HostError for a file with several hard links."""
     with opened(folder) as top_fd:
         for parent, folders, file_names, parent_fd in os.fwalk(".", dir_fd=top_fd):
             for name in (*folders, *file_names):

@@ -75,7 +75,7 @@ SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def answer(request: Data) -> Data:
-    """Build the ``wanted`` outputs, "dependencies" or "release" or both, and stream them back. Raises Failed.
+    """Build the ``wanted`` outputs, "dependencies" or "release" or both, and stream them back. Raises HostError.
 
     The release's pieces follow it one by one, except for those listed in ``there``. ``own`` and ``needed`` are the
     directories of the release and its dependencies on servers; the other keys are fields of a `Recipe`. The packed
@@ -100,7 +100,7 @@ def answer(request: Data) -> Data:
 
 
 def run_recipe(request: Data, source: IO[bytes]) -> None:
-    """Run the commands of a recipe that the wanted outputs need, and send the results. Raises Failed."""
+    """Run the commands of a recipe that the wanted outputs need, and send the results. Raises HostError."""
     if request["on_server"]:
         ensure_packages(request["packages"])
     root = FOLDER / "server" if request["on_server"] else ensure_build_root(request["packages"], request["home"])
@@ -114,12 +114,12 @@ def run_recipe(request: Data, source: IO[bytes]) -> None:
 
 
 def ensure_packages(packages: list[str]) -> None:
-    """Install packages on this server, with their services masked. Raises Failed."""
+    """Install packages on this server, with their services masked. Raises HostError."""
     apt.install(read_ledger(), [{"key": f"package:{name}", "name": name, "masked": True} for name in packages])
 
 
 def ensure_build_root(packages: list[str], home: str) -> Path:
-    """Return a Debian root directory with the given packages; it is recreated every two weeks. Raises Failed.
+    """Return a Debian root directory with the given packages; it is recreated every two weeks. Raises HostError.
 
     Each application has its own root, so that files left by its packages cannot get into another one's release.
     """
@@ -168,7 +168,7 @@ def path_in_root(root: Path, path: str) -> Path:
 
 
 def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> None:
-    """Install the application's dependencies, completely or not at all. Raises Failed."""
+    """Install the application's dependencies, completely or not at all. Raises HostError."""
     remove(dependencies_dir)
     oldest_first = sorted(dependencies_dir.parent.glob("*/"), key=lambda path: path.stat().st_mtime)
     for old in oldest_first[: -DEPENDENCIES_KEPT + 1]:
@@ -198,7 +198,7 @@ def unfinished_marker(folder: Path) -> Path:
 
 
 def build_release(root: Path, dependencies_dir: Path | None, request: Data, source: IO[bytes]) -> None:
-    """Run the release's build commands in its directory, and send the result. Raises Failed."""
+    """Run the release's build commands in its directory, and send the result. Raises HostError."""
     release_dir = path_in_root(root, request["own"])
     remove(release_dir)
     make_folder(release_dir, 0o755, 0, 0)
@@ -220,7 +220,7 @@ def build_release(root: Path, dependencies_dir: Path | None, request: Data, sour
 
 
 def unpack_source(source: IO[bytes], names: dict[str, str], pieces_dir: Path, release_dir: Path) -> None:
-    """Unpack a source with copies of its pieces, which stay in ``pieces_dir`` for the next build. Raises Failed."""
+    """Unpack a source with copies of its pieces, which stay in ``pieces_dir`` for the next build. Raises HostError."""
     with tarfile.open(fileobj=source) as tar:
         extract_with_bundles(tar, release_dir, names, pieces_dir)
     for name, piece in names.items():
@@ -231,7 +231,7 @@ def unpack_source(source: IO[bytes], names: dict[str, str], pieces_dir: Path, re
 
 
 def send_release(release_dir: Path, excluded: Iterable[str], known_pieces: Iterable[str]) -> None:
-    """Send the built release, and then its pieces except for ``known_pieces``. Raises Failed."""
+    """Send the built release, and then its pieces except for ``known_pieces``. Raises HostError."""
     # Use a separate folder: never write where the untrusted commands have run.
     with scratch(FOLDER) as work_dir:
         piece_paths = split_into_pieces(release_dir, work_dir)
@@ -248,7 +248,7 @@ def send_release(release_dir: Path, excluded: Iterable[str], known_pieces: Itera
 def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
     """Bundle a release's small files into ``folder``; return the paths of the bundles and large files, by name.
 
-    Raises Failed.
+    Raises HostError.
     """
     sizes = {str(path.relative_to(release_dir)): status.st_size for path, status in check_build_output(release_dir)}
     piece_paths = {name: release_dir / name for name, size in sizes.items() if size >= LARGE_BYTES}
@@ -270,7 +270,7 @@ def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
 
 
 def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
-    """Return the files that untrusted commands left in a directory. Raises Failed if they cannot form a release."""
+    """Return the files that untrusted commands left in a directory. Raises HostError if they cannot form a release."""
     if os.path.lexists(folder / PIECES):
         raise HostError(
             f"the build created {PIECES} in {folder}. That name is reserved for Holdfast's index of large files, "
@@ -294,7 +294,7 @@ def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
 def run_build_commands(
     root: Path, folder: str, lines: list[str], environment: Data, search_path: str, on_server: bool = False
 ) -> None:
-    """Run shell commands in sequence in a directory of the build root. Raises Failed at the first that fails."""
+    """Run shell commands in sequence in a directory of the build root. Raises HostError at the first that fails."""
     sandbox = (
         f"RootDirectory={root}",
         f"WorkingDirectory={folder}",
@@ -316,7 +316,7 @@ def run_build_commands(
 
 
 def run_with_progress(argv: list[str], label: str) -> None:
-    """Run a command, reporting its latest output as progress. Raises Failed with its last lines.
+    """Run a command, reporting its latest output as progress. Raises HostError with its last lines.
 
     If the operator disconnects, the command is stopped, and the next build starts over.
     """
@@ -359,7 +359,7 @@ def report_progress(process: "subprocess.Popen[bytes]") -> deque[str]:
 def send_directory(name: str, folder: Path, excluded: Iterable[str], first: Path | None = None) -> None:
     """Send a directory as a compressed tar, one chunk per event; ``first``: an extra file to put at its start.
 
-    Raises Failed.
+    Raises HostError.
     """
     argv = [*TAR, "--use-compress-program=gzip -1", "--sort=name", "--no-wildcards"]
     argv += [f"--directory={first.parent}", f"./{first.name}"] if first else []

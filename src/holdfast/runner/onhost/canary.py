@@ -31,7 +31,7 @@ WRITE_ONCE = (Verdict.PROTECTED, "the canary could be neither deleted nor overwr
 
 
 def answer(request: Data) -> Data:
-    """Return ``verdict`` and ``why`` for the ``folder`` of a ``storage``, given by its options. Raises Failed.
+    """Return ``verdict`` and ``why`` for the ``folder`` of a ``storage``, given by its options. Raises HostError.
 
     ``keys``: the path prefix of the storage's key files on this server.
     """
@@ -66,7 +66,7 @@ class S3Object:
     name: str
 
     def send_request(self, method: str, version: str = "", body: bytes = b"", bypass: bool = False) -> Reply:
-        """Send a request. Raises OSError, HTTPException, or Failed for any error other than denied access."""
+        """Send a request. Raises OSError, HTTPException, or HostError for any error other than denied access."""
         host, bucket = self.storage["endpoint"], self.storage["bucket"]
         is_virtual_hosted = host.endswith(".amazonaws.com") and "." not in bucket
         host, path = (f"{bucket}.{host}", f"/{self.name}") if is_virtual_hosted else (host, f"/{bucket}/{self.name}")
@@ -132,7 +132,7 @@ def try_destroy_in_bucket(canary: S3Object) -> Outcome:
 
 
 def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
-    """Try to delete a file, and to overwrite it. Raises Failed."""
+    """Try to delete a file, and to overwrite it. Raises HostError."""
     server, _, port = storage["server"].partition(":")
     trust = ("IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "UpdateHostKeys=no")
     login = (

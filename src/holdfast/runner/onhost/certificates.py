@@ -65,7 +65,7 @@ def install_certificate(ledger: Ledger, member: str, part: Data) -> None:
 
 
 def fill_server_values(part: Data) -> str:
-    """Return a file's content with the server's own values filled in. Raises Failed if a value is missing."""
+    """Return a file's content with the server's own values filled in. Raises HostError if a value is missing."""
     text: str = part["content"]
     for name in part.get("certificates", []):
         text = text.replace(

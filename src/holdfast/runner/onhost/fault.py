@@ -42,12 +42,12 @@ SYSTEMD = Path("/run/systemd/system")
 
 
 def answer(request: Data) -> Data:
-    """Inject or heal a fault, as ``do`` selects. Raises Failed."""
+    """Inject or heal a fault, as ``do`` selects. Raises HostError."""
     return {"inject": inject, "heal": heal}[request["do"]](request)
 
 
 def inject(request: Data) -> Data:
-    """Arm the switch, then inject the fault. If either fails, undo the fault and raise Failed."""
+    """Arm the switch, then inject the fault. If either fails, undo the fault and raise HostError."""
     folder = folder_of(request["id"])
     remove_old_faults()
     if request["heal"]:
@@ -60,14 +60,14 @@ def inject(request: Data) -> Data:
 
 
 def folder_of(fault: str) -> Path:
-    """Return the folder of a fault. Raises Failed for an invalid name."""
+    """Return the folder of a fault. Raises HostError for an invalid name."""
     if not ID.fullmatch(fault):
         raise HostError(f"{fault!r} is not a valid fault name: use up to 100 letters, digits, '.', '_' and '-'")
     return STATE / fault
 
 
 def arm(folder: Path, request: Data) -> None:
-    """Start the switch and wait until it is ready. Raises Failed on a timeout, or if the fault is already armed."""
+    """Start the switch and wait until it is ready. Raises HostError on a timeout, or if the fault is already armed."""
     if is_abandoned(folder):
         heal({"id": folder.name, "heal": []})
     if is_folder(folder):
@@ -104,7 +104,7 @@ def roll_back_injection(folder: Path, commands: list[list[str]]) -> list[str]:
 
 
 def heal(request: Data) -> Data:
-    """Undo a fault and disarm its switch. Raises Failed when it cannot be undone; the switch stays armed then."""
+    """Undo a fault and disarm its switch. Raises HostError when it cannot be undone; the switch stays armed then."""
     folder = folder_of(request["id"])
     started_s = time.monotonic()
     with lock_fault(folder):

@@ -33,7 +33,7 @@ def answer(_request: Data) -> Data:
 
 
 def list_interfaces() -> tuple[InterfaceInfo, ...]:
-    """Return the network interfaces that are up. Raises Failed."""
+    """Return the network interfaces that are up. Raises HostError."""
     return tuple(
         InterfaceInfo(
             interface["ifname"],

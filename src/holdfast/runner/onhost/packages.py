@@ -37,7 +37,7 @@ _INSTALL = ("-o", "APT::Cmd::Pattern-Only=true", "install", "-y", "--no-install-
 
 
 def install(ledger: Ledger, parts: list[Data]) -> None:
-    """Install packages, and mask the units that come with those marked ``masked``. Raises Failed."""
+    """Install packages, and mask the units that come with those marked ``masked``. Raises HostError."""
     os.environ |= _INSTALL_ENV
     if ledger["installing"]:
         repair(ledger)
@@ -53,7 +53,7 @@ def install(ledger: Ledger, parts: list[Data]) -> None:
 
 
 def install_missing(ledger: Ledger, parts: list[Data]) -> None:
-    """Install packages, recording them in the ledger first for `repair`. Raises Failed."""
+    """Install packages, recording them in the ledger first for `repair`. Raises HostError."""
     names = {part["name"] for part in parts}
     record_installing(ledger, names)
     run_apt([*_APT, "update"], 300)
@@ -71,7 +71,7 @@ def install_missing(ledger: Ledger, parts: list[Data]) -> None:
 
 
 def repair(ledger: Ledger) -> None:
-    """Repair an installation that a power cut may have damaged. Raises Failed.
+    """Repair an installation that a power cut may have damaged. Raises HostError.
 
     dpkg flushes its own database, but nothing flushes apt's lists and downloads or the files that package scripts
     write. A package may therefore count as installed and have empty files.
@@ -88,7 +88,7 @@ def repair(ledger: Ledger) -> None:
 
 
 def finish_interrupted() -> None:
-    """Finish an interrupted installation, whichever program began it. Raises Failed."""
+    """Finish an interrupted installation, whichever program began it. Raises HostError."""
     # dpkg fails if a dependency is not fully unpacked yet; apt repairs that below.
     with suppress(HostError):
         run_apt(["dpkg", "--configure", "-a", "--force-confold"], 600)
@@ -134,7 +134,7 @@ def mask_package_units(ledger: Ledger) -> None:
 
 
 def run_apt(argv: list[str], timeout_s: float) -> str:
-    """Run apt or dpkg once their locks are free, and return stdout. Raises Failed.
+    """Run apt or dpkg once their locks are free, and return stdout. Raises HostError.
 
     Reports which process holds a lock while waiting.
     """

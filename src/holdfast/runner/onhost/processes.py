@@ -18,7 +18,7 @@ NO_BUS_TIMEOUT = {"SYSTEMD_BUS_TIMEOUT": "1d"}
 
 
 class NoAnswerError(Exception):
-    """A query got no answer, so its result is unknown. Not a `Failed`, so that no caller takes it for a "no"."""
+    """A query got no answer, so its result is unknown. Not a `HostError`, so that no caller takes it for a "no"."""
 
 
 def lower_own_priority() -> None:
@@ -55,7 +55,7 @@ def run(argv: Argv, timeout_s: commands.Limit = 60.0, low_priority: bool = False
 
 
 def run_checked(argv: Argv, timeout_s: float = 60.0) -> str:
-    """Run a command that must succeed, and return its output. Raises Failed."""
+    """Run a command that must succeed, and return its output. Raises HostError."""
     return run(argv, timeout_s).stdout_or_raise()
 
 

@@ -19,7 +19,7 @@ STOP_TIMEOUT_S = 900
 
 @exclusive_change()
 def answer(request: Data) -> Data:
-    """Stop ``member``, or clear the whole server if none is given; return the files ``left``. Raises Failed."""
+    """Stop ``member``, or clear the whole server if none is given; return the files ``left``. Raises HostError."""
     ledger = read_ledger()
     if not ledger["vault"]:
         return {"left": []}
@@ -45,7 +45,7 @@ def members_by_unit(ledger: Ledger) -> dict[str, str]:
 
 
 def stop_units(ledger: Ledger, units: list[str]) -> None:
-    """Stop and disable units, and remove them from the ledger. Raises Failed if a unit keeps running."""
+    """Stop and disable units, and remove them from the ledger. Raises HostError if a unit keeps running."""
     states = unit_states([name for name in units if "*" not in name])
     existing = [name for name in units if states.get(name, {}).get("LoadState") != "not-found"]
     if enabled := [name for name in existing if name in ledger["units"]]:

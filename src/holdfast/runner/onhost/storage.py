@@ -16,7 +16,7 @@ COPY_TIMEOUT_S = 600.0
 def answer(request: Data) -> Data:
     """Install ``package``, write ``files``, run ``argv``, and return the files in ``target`` by name, in base64.
 
-    Only the package remains on the server afterwards. Raises Failed.
+    Only the package remains on the server afterwards. Raises HostError.
     """
     install(read_ledger(), [{"key": "package:", "name": request["package"], "masked": False}])
     target = Path(request["target"])

@@ -64,7 +64,7 @@ def read_task_unit() -> Data:
 
 
 def start_task(request: Data) -> None:
-    """Start a task as a unit, first reporting an earlier failure that no operator has seen. Raises Failed."""
+    """Start a task as a unit, first reporting an earlier failure that no operator has seen. Raises HostError."""
     if (unit_state := read_task_unit())["ActiveState"] == "failed":
         emit_event(event="note", text=f"an interrupted run failed here: {task_result(unit_state)['words']}")
         run_checked(RESET_FAILED_ARGV)

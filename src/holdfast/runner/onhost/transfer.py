@@ -22,7 +22,7 @@ CHUNK_BYTES = 192 * 1024
 
 
 def answer(request: Data) -> Data:
-    """Perform one ``step`` of a transfer in ``folder``. Raises Failed."""
+    """Perform one ``step`` of a transfer in ``folder``. Raises HostError."""
     folder, step = Path(request["folder"]), request["step"]
     if not files.is_folder(folder):
         if step != "begin":
@@ -111,7 +111,7 @@ def send_files(folder: Path, names: Iterable[str]) -> None:
 
 
 def receive_files(folder: Path, events: Iterator[Data]) -> None:
-    """Write the files from the events of `send_files`, each one atomically. Raises Failed."""
+    """Write the files from the events of `send_files`, each one atomically. Raises HostError."""
     for event in events:
         path = path_within(folder, event["name"])
         if event["event"] == "directory":
@@ -128,7 +128,7 @@ def receive_files(folder: Path, events: Iterator[Data]) -> None:
 
 
 def path_within(folder: Path, name: str) -> Path:
-    """Return the path for a name received from another host. Raises Failed if it lies outside ``folder``."""
+    """Return the path for a name received from another host. Raises HostError if it lies outside ``folder``."""
     if ".." in (path := folder / name).parts or folder not in path.parents:
         raise HostError(f"{name!r} is not within {folder}")
     return path

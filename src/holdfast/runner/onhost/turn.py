@@ -18,7 +18,7 @@ TIMEOUT_S = 1200.0
 
 @contextmanager
 def exclusive_change() -> Iterator[None]:
-    """Wait for an earlier request to end, and make later ones wait. Raises Busy."""
+    """Wait for an earlier request to end, and make later ones wait. Raises LockBusyError."""
     with ExitStack() as stack:
         try:
             stack.enter_context(hold_lock(LOCK, timeout_s=0))

@@ -156,7 +156,7 @@ def list_tcp_listeners() -> list[tuple[str, str]]:
 
 
 def socket_units() -> dict[str, str]:
-    """Return systemd's socket units by port. Raises Failed, since systemd would otherwise look foreign."""
+    """Return systemd's socket units by port. Raises HostError, since systemd would otherwise look foreign."""
     sockets = json.loads(run_checked(["systemctl", "list-sockets", "--output=json"]) or "[]")
     return {entry["listen"].rpartition(":")[2]: entry["unit"] for entry in sockets}
 

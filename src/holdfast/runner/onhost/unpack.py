@@ -45,7 +45,7 @@ def answer(request: Data) -> Data:
     """Unpack an archive of ``size_bytes`` into the directory ``path``, or store a single ``piece`` beside it.
 
     ``keep`` is the number of this application's archives to retain. Given ``pieces``, only return those that are
-    absent or damaged, as ``missing``. Raises Failed.
+    absent or damaged, as ``missing``. Raises HostError.
     """
     path = Path(request["path"])
     pieces_dir = path.parent / PIECES
@@ -75,7 +75,7 @@ def is_intact_piece(piece: Path) -> bool:
 
 
 def store_piece(piece: Path, file: IO[bytes]) -> None:
-    """Store a piece atomically. Raises Failed if its content does not match its name."""
+    """Store a piece atomically. Raises HostError if its content does not match its name."""
     digest = hashlib.sha256()
     with tarfile.open(fileobj=file) as archive:
         member = next((entry for entry in archive if entry.isfile()), None)
@@ -149,7 +149,7 @@ def find_predecessor(ledger: Ledger, path: Path) -> Path | None:
 def extract_with_bundles(
     archive: tarfile.TarFile, folder: Path, names: Mapping[str, str], pieces_dir: Path, former: Path | None = None
 ) -> None:
-    """Unpack an archive and the bundles among ``names``, which are stored in ``pieces_dir``. Raises Failed.
+    """Unpack an archive and the bundles among ``names``, which are stored in ``pieces_dir``. Raises HostError.
 
     If the release ``former`` has the same bundle, its files are hard-linked instead of being written again.
     """
@@ -167,7 +167,7 @@ def extract_with_bundles(
 
 
 def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:
-    """Return a release's piece names by path. Raises Failed for a path outside the release or an invalid name."""
+    """Return a release's piece names by path. Raises HostError for a path outside the release or an invalid name."""
     index_entry = next((entry for entry in archive.getmembers() if Path(entry.name) == Path(PIECES)), None)
     file = archive.extractfile(index_entry) if index_entry and index_entry.isfile() else None
     names: dict[str, str] = json.loads(file.read(_NAMES_MAX_BYTES)) if file else {}

@@ -9,14 +9,14 @@ from holdfast.host.errors import HostError
 
 
 def uid(name: str) -> int:
-    """Return a user's ID. Raises Failed if the user does not exist."""
+    """Return a user's ID. Raises HostError if the user does not exist."""
     with suppress(KeyError):
         return pwd.getpwnam(name).pw_uid
     raise HostError(f"no user {name} on this machine")
 
 
 def gid(name: str) -> int:
-    """Return a group's ID. Raises Failed if the group does not exist."""
+    """Return a group's ID. Raises HostError if the group does not exist."""
     with suppress(KeyError):
         return grp.getgrnam(name).gr_gid
     raise HostError(f"no group {name} on this machine")

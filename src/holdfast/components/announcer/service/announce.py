@@ -28,7 +28,7 @@ LONGEST_PAUSE_S, LONGEST_PAUSE_OF_HOOK_S, LONGEST_RETRY_AFTER_S = 30.0, 120.0, 3
 RECLAIM_DELAY_S = 90.0
 # Every API refuses a call now and then. Only this many failures in a row are reported.
 REPORT_AFTER_FAILURES = 5
-# All but Failed result from a response that differs from the provider's documentation.
+# All but HostError result from a response that differs from the provider's documentation.
 ANNOUNCE_ERRORS = (HostError, LookupError, TypeError, ValueError)
 
 
@@ -49,7 +49,7 @@ def holds_address(settings: AnnouncerSettings) -> bool:
 
 
 def provider_api(settings: AnnouncerSettings) -> Hetzner | DigitalOcean:
-    """Return a client for the configured provider's API. Raises Failed if the key file holds no plain token."""
+    """Return a client for the configured provider's API. Raises HostError if the key file holds no plain token."""
     token = Path(settings.key).read_text().strip()
     if not re.fullmatch(r"[!-~]+", token):
         raise HostError("the key file must hold the API token, and nothing else")

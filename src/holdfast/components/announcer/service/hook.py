@@ -13,7 +13,7 @@ TTL_S = 30
 
 @dataclass(frozen=True, slots=True)
 class Hook:
-    """Directs traffic here during one term, without a built-in provider API. Every method may raise Failed."""
+    """Directs traffic here during one term, without a built-in provider API. Every method may raise HostError."""
 
     settings: AnnouncerSettings
     term: str

@@ -26,7 +26,7 @@ class ApiError(HostError):
 
 
 def request(endpoint: str, path: str, token: str = "", body: object = None) -> Any:
-    """Send a GET, or a POST if there is a ``body``, and return the decoded JSON response. Raises Failed.
+    """Send a GET, or a POST if there is a ``body``, and return the decoded JSON response. Raises HostError.
 
     Redirects are not followed, because they would hand the token to another host.
     """
@@ -52,7 +52,7 @@ def request(endpoint: str, path: str, token: str = "", body: object = None) -> A
 
 
 class Api:
-    """A provider's API for one address, as used by this server for one attempt. Every method may raise Failed."""
+    """A provider's API for one address, as used by this server for one attempt. Every method may raise HostError."""
 
     ENDPOINT: str
     SERVER_ID_PATH: str

@@ -123,11 +123,11 @@ class DatabaseHistory:
         self.name = settings.application
 
     def read(self) -> dict[str, float]:
-        """Return the Unix time at which the command ran, by release. Raises Failed if the query fails."""
+        """Return the Unix time at which the command ran, by release. Raises HostError if the query fails."""
         return records.parse(dict[str, float], self._query("list", self.name))
 
     def add(self, release: str) -> None:
-        """Record that the command ran for a release now. Raises Failed."""
+        """Record that the command ran for a release now. Raises HostError."""
         self._query("note", self.name, release)
 
     def now(self) -> str:
@@ -141,7 +141,7 @@ class DatabaseHistory:
 def run(
     settings: BeforeReleaseSettings, history: DatabaseHistory | FileHistory, release: str, folder: str, command: str
 ) -> None:
-    """Run the command unless it already ran, retry it if it gave way, and record its success. Raises Failed."""
+    """Run the command unless it already ran, retry it if it gave way, and record its success. Raises HostError."""
     if release in history.read():
         print("the command has already run for this release")
         return

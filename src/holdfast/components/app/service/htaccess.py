@@ -93,7 +93,7 @@ def hide_variables(rules: str, output: Path, writable: Collection[str]) -> None:
 
 
 def main(root: Path, conf: str, output: Path, writable: Collection[str]) -> None:
-    """Write all files. A section that Apache refuses is left out, and its file stays in force. Raises Failed."""
+    """Write all files. A section that Apache refuses is left out, and its file stays in force. Raises HostError."""
     texts = dict(find_htaccess_files(root, writable))
     hide_variables("\n".join(texts.values()), output, writable)
     if selected := {folder: text for folder, text in texts.items() if any(parse_php_settings(text))}:

@@ -26,7 +26,7 @@ REPORT_LENGTH_MAX = 2000
 
 
 def check(local_folder: Path, shared: Path) -> None:
-    """Raise Failed if sharing would damage or hide files. Raises OSError for a file that cannot be read."""
+    """Raise HostError if sharing would damage or hide files. Raises OSError for a file that cannot be read."""
     if not os.path.lexists(local_folder):
         return
     if local_folder.is_symlink():
@@ -159,7 +159,7 @@ def print_report(report_path: Path) -> None:
 
 
 def main(verb: str, *arguments: str) -> None:
-    """Run the subcommand ``verb``. Raises Failed or OSError."""
+    """Run the subcommand ``verb``. Raises HostError or OSError."""
     paths = [Path(argument) for argument in arguments]
     if verb == "tell":
         for local_folder in paths:

@@ -97,7 +97,7 @@ class LockStore:
 
 
 def systemctl(*arguments: str) -> str:
-    """Run systemctl and return stdout. Raises Failed if it cannot start: the guard's exit then kills all units."""
+    """Run systemctl and return stdout. Raises HostError if it cannot start: the guard's exit then kills all units."""
     # A stop waits for a job as long as its unit allows; the watchdog ends a guard that hangs.
     result = commands.systemctl(*arguments, timeout_s=FOREVER)
     return result.stdout_or_raise() if result.exit_code == commands.NOT_FOUND else result.stdout

@@ -22,7 +22,7 @@ from holdfast.host.errors import HostError
 def read_volumes(image: Path) -> set[str]:
     """Return the absolute paths of the volumes that a directory in the OCI layout declares.
 
-    Raises Failed if the directory is not a readable image.
+    Raises HostError if the directory is not a readable image.
     """
     try:
         index = json.loads((image / "index.json").read_bytes())
@@ -40,7 +40,7 @@ def _read_blob(image: Path, digest: str) -> Any:
 
 
 def refuse_volumes(container: str, allowed: Collection[str], new: set[str], running: set[str]) -> None:
-    """Raise Failed, with instructions, if the new or the running image has a volume that is not allowed."""
+    """Raise HostError, with instructions, if the new or the running image has a volume that is not allowed."""
     state_dir = f"/var/lib/{container}"
     erased = sorted((new | running) - {state_dir, *allowed})
     if not erased:
@@ -58,7 +58,7 @@ def refuse_volumes(container: str, allowed: Collection[str], new: set[str], runn
 
 
 def main(container: str, *arguments: str) -> None:
-    """Check a release, and the live one if its container may be running. Raises Failed."""
+    """Check a release, and the live one if its container may be running. Raises HostError."""
     *allowed, image = arguments
     live = Path("/opt/holdfast", container, "current")
     state = commands.systemctl("show", "--value", "--property=ActiveState", f"{container}.service").stdout_or_raise()

@@ -25,7 +25,7 @@ def _renew(settings: AcmeSettings) -> None:
 
 
 def main(settings_file: str, verb: str, *args: str) -> None:
-    """Run the subcommand ``verb``. Raises Failed."""
+    """Run the subcommand ``verb``. Raises HostError."""
     settings = records.read(AcmeSettings, Path(settings_file))
     match verb:
         case "begin":

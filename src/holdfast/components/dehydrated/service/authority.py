@@ -27,7 +27,7 @@ def read_last_ordered(settings: AcmeSettings) -> Bundle | None:
 
 
 def order(settings: AcmeSettings, names: tuple[str, ...]) -> None:
-    """Order a certificate, which `read_last_ordered` then returns. Raises Failed with the authority's reason."""
+    """Order a certificate, which `read_last_ordered` then returns. Raises HostError with the authority's reason."""
     _refuse_repeat(settings, names)
     _remove_damaged_files(settings)
     _run_dehydrated(settings, TIMEOUT_S, "--register", "--accept-terms")
@@ -37,7 +37,7 @@ def order(settings: AcmeSettings, names: tuple[str, ...]) -> None:
 
 
 def _refuse_repeat(settings: AcmeSettings, names: tuple[str, ...]) -> None:
-    """Raise Failed if the same names were ordered recently.
+    """Raise HostError if the same names were ordered recently.
 
     If the clock is far ahead, every certificate looks old, and the weekly rate limit would be used up in hours.
     """

@@ -44,7 +44,7 @@ class IssuedCertificate:
 
 
 def parse_bundle(bundle: Bundle) -> IssuedCertificate | None:
-    """Parse a bundle. Returns None if it is damaged or its key does not match. Raises TimedOut."""
+    """Parse a bundle. Returns None if it is damaged or its key does not match. Raises TimedOutError."""
     stdout = _run_openssl(bundle.chain, "x509", "-noout", "-dates", "-ext", "subjectAltName", "-pubkey")
     public_key = _run_openssl(bundle.key, "pkey", "-pubout", "-passin", "pass:")
     dates = re.findall(r"^not(?:Before|After)=(.*)$", stdout, re.MULTILINE)

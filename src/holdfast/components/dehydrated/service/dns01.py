@@ -39,7 +39,7 @@ def parse_challenge_records(args: Sequence[str]) -> tuple[Record, ...]:
 
 
 def hook(dns: DnsSettings, event: str, args: Sequence[str]) -> None:
-    """Handle one of dehydrated's hook events; most are ignored. Raises Failed."""
+    """Handle one of dehydrated's hook events; most are ignored. Raises HostError."""
     if event == "deploy_challenge":
         records = [follow_cnames(dns, record) for record in parse_challenge_records(args)]
         for record in records:
@@ -53,7 +53,7 @@ def hook(dns: DnsSettings, event: str, args: Sequence[str]) -> None:
 
 
 def follow_cnames(dns: DnsSettings, record: Record) -> Record:
-    """Return the record moved to the end of its CNAME chain, where the authority will look. Raises Failed."""
+    """Return the record moved to the end of its CNAME chain, where the authority will look. Raises HostError."""
     name = record.name
     for _ in range(MAX_CNAMES):
         target = _resolve_cname(dns, name)

@@ -37,7 +37,7 @@ class Survey:
 
 
 def survey_peers(settings: AcmeSettings) -> Survey:
-    """Offer this host's certificate to all peers, and adopt the best of theirs. Raises Failed."""
+    """Offer this host's certificate to all peers, and adopt the best of theirs. Raises HostError."""
     local_message, context = (
         _make_message(store.find_best_certificate(settings)),
         peers.client_tls_context(settings.tls),
@@ -57,7 +57,7 @@ def survey_peers(settings: AcmeSettings) -> Survey:
 
 
 def serve(settings: AcmeSettings, connection: socket.socket) -> None:
-    """Answer one connection, if it comes from an edge host. Raises Failed."""
+    """Answer one connection, if it comes from an edge host. Raises HostError."""
     peers.TlsServer(settings.tls, partial(_reply, settings), CONNECT_TIMEOUT_S).serve_connection(connection)
 
 

@@ -48,7 +48,7 @@ def is_due(peer_survey: Survey, host_count: int, now: float) -> bool:
 
 
 def renew(settings: AcmeSettings) -> str:
-    """Renew the certificate if needed. Returns a message about names that it still lacks, or "". Raises Failed."""
+    """Renew the certificate if needed. Returns a message about names that it still lacks, or "". Raises HostError."""
     selection, orders = _plan_orders(settings, exchange.survey_peers(settings))
     if not orders:
         return _describe_missing_names(selection)
@@ -93,7 +93,7 @@ def _plan_orders(settings: AcmeSettings, peer_survey: Survey) -> tuple[NameSelec
 
 
 def _order_with_fallback(settings: AcmeSettings, orders: tuple[Names, ...]) -> str:
-    """Try the first order, then the second. Returns why the first was refused, or "". Raises Failed."""
+    """Try the first order, then the second. Returns why the first was refused, or "". Raises HostError."""
     try:
         authority.order(settings, orders[0])
     except HostError as error:

@@ -14,7 +14,7 @@ LOCK, TIMEOUT_S = "store.lock", 120.0
 
 
 def find_best_certificate(settings: AcmeSettings, offered: Iterable[Bundle | None] = ()) -> IssuedCertificate | None:
-    """Return the best of this host's certificates and the ``offered`` ones. Raises Failed.
+    """Return the best of this host's certificates and the ``offered`` ones. Raises HostError.
 
     The last ordered certificate counts even if the power failed before it was installed.
     """
@@ -24,7 +24,7 @@ def find_best_certificate(settings: AcmeSettings, offered: Iterable[Bundle | Non
 
 
 def adopt(settings: AcmeSettings, offered: Iterable[Bundle | None] = ()) -> IssuedCertificate | None:
-    """Install the best available certificate for the edge, and return it. Raises Failed."""
+    """Install the best available certificate for the edge, and return it. Raises HostError."""
     with locks.hold_lock(settings.state / LOCK, TIMEOUT_S):
         certificate = find_best_certificate(settings, offered)
         if certificate and (

@@ -126,7 +126,7 @@ def retry(selected: list[SpoolEntry]) -> None:
 
 
 def drop(selected: list[SpoolEntry]) -> None:
-    """Delete messages. Raises Failed if any remains."""
+    """Delete messages. Raises HostError if any remains."""
     run_exim_on(("-Mrm",), selected)
     if remaining_ids := [entry.id for entry in selected if entry.header.exists()]:
         raise HostError(f"not deleted, because delivery is in progress: {', '.join(remaining_ids[:3])}")
@@ -145,7 +145,7 @@ def shorten_logs() -> None:
 
 
 def run_queues() -> None:
-    """Try to deliver waiting mail, and delete expired mail. Raises Failed if Exim cannot start."""
+    """Try to deliver waiting mail, and delete expired mail. Raises HostError if Exim cannot start."""
     shorten_logs()
     messages = list_entries()
     for queue in sorted({entry.queue for entry in messages if entry.state is MailState.WAITING}):
@@ -177,7 +177,7 @@ def check_relay() -> str:
 
 
 def submit_test(address: str) -> str:
-    """Submit a test mail to the relay as an application would, and return its ID. Raises OSError, Failed."""
+    """Submit a test mail to the relay as an application would, and return its ID. Raises OSError, HostError."""
     host = socket.gethostname()
     text = (
         f"To: {address}\nSubject: Test from {host}\n\nholdfast mail test sent this. Outgoing mail works on {host}.\n"
@@ -191,7 +191,7 @@ def submit_test(address: str) -> str:
 
 
 def deliver_test(message_id: str) -> None:
-    """Deliver a message now. If the mail service does not accept it, delete it and raise Failed with the reason."""
+    """Deliver a message now. If the mail service does not accept it, delete it and raise HostError with the reason."""
     entry = SpoolEntry(SPOOL / f"send.{HOST_ITSELF}" / "input" / f"{message_id}-H", 0.0, MailState.WAITING)
     run_exim_on(("-M",), [entry])
     # The queue runner may have started on the message first, and still be delivering it.
@@ -211,7 +211,7 @@ def show(selected: list[SpoolEntry]) -> None:
 
 
 def main(verb: str, *args: str) -> None:
-    """Carry out one command. Raises Failed, OSError."""
+    """Carry out one command. Raises HostError, OSError."""
     # Do the steps that need root first.
     message_id = submit_test(*args) if verb == "test" else ""
     is_runner_active = verb == "status" and commands.systemctl("is-active", TIMER).ok

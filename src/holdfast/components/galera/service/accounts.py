@@ -61,7 +61,7 @@ def grant_patterns(name: str) -> tuple[str, ...]:
 
 
 def find_missing_accounts(session: Session, passwords: dict[str, list[str]]) -> list[str]:
-    """Return the accounts whose passwords, database or grants are missing or wrong. Raises Failed."""
+    """Return the accounts whose passwords, database or grants are missing or wrong. Raises HostError."""
     methods = "JSON_EXTRACT(Priv, '$.authentication_string', '$.auth_or')"
     rows = session.query(f"SELECT CONCAT(User, ' ', {methods}) FROM mysql.global_priv WHERE Host = '%'", TIMEOUT_S)  # noqa: S608
     databases = session.query("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA", TIMEOUT_S)
@@ -81,13 +81,13 @@ def find_missing_accounts(session: Session, passwords: dict[str, list[str]]) -> 
 
 
 def has_stale_replicator(session: Session, passwords: dict[str, list[str]]) -> bool:
-    """Return whether a restore has brought back the account of a second site that is gone. Raises Failed."""
+    """Return whether a restore has brought back the account of a second site that is gone. Raises HostError."""
     query = f"SELECT 1 FROM mysql.global_priv WHERE User = '{REPLICATION_ACCOUNT}' AND Host = '%'"  # noqa: S608
     return REPLICATION_ACCOUNT not in passwords and bool(session.query(query, TIMEOUT_S))
 
 
 def has_time_zones(session: Session) -> bool:
-    """Return whether the server has named time zones, without which CONVERT_TZ returns NULL. Raises Failed."""
+    """Return whether the server has named time zones, without which CONVERT_TZ returns NULL. Raises HostError."""
     return bool(session.query("SELECT 1 FROM mysql.time_zone_name WHERE Name = 'UTC'", TIMEOUT_S))
 
 
@@ -125,7 +125,7 @@ def main(facts: GaleraFacts, session: Session, action: str) -> None:
 
 
 def create_missing(session: Session, passwords: dict[str, list[str]]) -> None:
-    """Create missing time zones and accounts, and drop a stale replication account. Raises Failed."""
+    """Create missing time zones and accounts, and drop a stale replication account. Raises HostError."""
     if not has_time_zones(session):
         commands.pipe(
             TIME_ZONES_COMMAND, ("mariadb", "--no-defaults", f"--socket={SOCKET}", "mysql"), TIMEOUT_S

@@ -67,12 +67,12 @@ class LocalBinlog:
 
 
 def local_binlogs() -> list[LocalBinlog]:
-    """Return this host's binlog files, oldest first. Raises Failed."""
+    """Return this host's binlog files, oldest first. Raises HostError."""
     return records.load(list[LocalBinlog], query_tool("binlog_files", "files"))
 
 
 def read_last_transaction() -> int:
-    """Return the number of the last transaction in this host's binlog. Raises Failed."""
+    """Return the number of the last transaction in this host's binlog. Raises HostError."""
     if not (binlogs := local_binlogs()):
         raise HostError("the database has written no binlog on this host")
     return binlogs[-1].upto
@@ -203,7 +203,7 @@ def due_repositories(now: float, schedule: str, recorded: ArchiveProgress) -> li
 
 
 def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
-    """Make a backup in every repository, or where one is due; return the failures, by repository. Raises Failed."""
+    """Make a backup in every repository, or where one is due; return the failures, by repository. Raises HostError."""
     with locks.hold_lock(FOLDER / "backup.lock", DATA_TIMEOUT_S):
         begun, failures = time.time(), dict[str, str]()
         # Decided under the lock: a backup that has just ended may have been the one that was due.
@@ -225,7 +225,7 @@ def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
 
 
 def upload_backup(facts: GaleraFacts, repository: str, history: str) -> None:
-    """Make a full backup in one repository. Raises Failed."""
+    """Make a full backup in one repository. Raises HostError."""
     # mariadb-backup silently copies a zeroed page, and such backups would displace the clean ones.
     if damage := state_of(facts, facts.own).corrupt:
         raise HostError(f"the data is corrupt: {damage}")
@@ -234,7 +234,7 @@ def upload_backup(facts: GaleraFacts, repository: str, history: str) -> None:
 
 
 def back_up_now(facts: GaleraFacts) -> None:
-    """Make a backup in every repository, once the server serves: after a restore it needs an SST. Raises Failed."""
+    """Make a backup in every repository, once the server serves: after a restore it needs an SST. Raises HostError."""
     if not holds_within(lambda: state_of(facts, facts.own).role, SST_TIMEOUT_S, 1.0):
         reason = state_of(facts, facts.own).why or "it does not answer"
         raise HostError(f"the database on this host does not serve: {reason}")
@@ -297,7 +297,7 @@ def describe_repository(repository: str, catalog: Sequence[CatalogEntry], proble
 
 
 def main(facts: GaleraFacts, verb: str, *args: str) -> None:
-    """Run a verb of the command line. Raises Failed."""
+    """Run a verb of the command line. Raises HostError."""
     if verb == "upkeep":
         with locks.hold_lock(FOLDER / "log.lock", DATA_TIMEOUT_S):
             archive_and_start_due_backup(facts)

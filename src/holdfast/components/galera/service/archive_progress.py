@@ -76,6 +76,6 @@ def read_progress() -> ArchiveProgress:
 
 
 def update_progress(**changes: Any) -> None:
-    """Change fields of the state file. Raises Busy."""
+    """Change fields of the state file. Raises LockBusyError."""
     with locks.hold_lock(FOLDER / "note.lock", LOCK_TIMEOUT_S):
         records.write(FOLDER / "archive.json", replace(read_progress(), **changes))

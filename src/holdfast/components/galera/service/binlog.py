@@ -55,7 +55,7 @@ class BinlogHeader:
 
 
 def read_binlog_header(binlog: bytes, domain: int) -> BinlogHeader:
-    """Parse the header of a file. ``binlog`` may be just the start of the file. Raises Failed."""
+    """Parse the header of a file. ``binlog`` may be just the start of the file. Raises HostError."""
     created_at, after = 0, 0
     for kind, timestamp, _, _, body in _read_events(binlog, (_FORMAT, _GTID_LIST)):
         if kind == _FORMAT:
@@ -67,14 +67,14 @@ def read_binlog_header(binlog: bytes, domain: int) -> BinlogHeader:
 
 
 def read_domain(binlog: bytes) -> int:
-    """Return the domain of the site that wrote a file, which is also the id of its servers. Raises Failed."""
+    """Return the domain of the site that wrote a file, which is also the id of its servers. Raises HostError."""
     for _, _, begin, _, _ in _read_events(binlog, (_FORMAT,)):
         return int(_HEADER.unpack_from(binlog, begin)[2])
     raise HostError("the file is not a binlog")
 
 
 def read_transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
-    """Yield a file's transactions of the cluster's GTID ``domain``, in order. Raises Failed.
+    """Yield a file's transactions of the cluster's GTID ``domain``, in order. Raises HostError.
 
     The last one is left out if it is incomplete: it is still being written, or a power cut interrupted it.
     """
@@ -94,7 +94,7 @@ def read_transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
 
 
 def replay_statements(binlog: bytes, start_offset: int, end_offset: int) -> Iterator[tuple[int, str]]:
-    """Yield (offset, statement) pairs that replay the transactions between two offsets. Raises Failed.
+    """Yield (offset, statement) pairs that replay the transactions between two offsets. Raises HostError.
 
     `mariadb-binlog | mariadb` is unsafe: that client splits text by other rules than the server, so an application
     could hide a statement for the superuser inside its own. Here no event is ever sent as text.
@@ -146,7 +146,7 @@ def describe_drop(database: str, statement: bytes) -> str:
 
 
 def _read_events(binlog: bytes, kinds: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
-    """Yield kind, time, start offset, end offset and body of every complete event of ``kinds``. Raises Failed."""
+    """Yield kind, time, start offset, end offset and body of every complete event of ``kinds``. Raises HostError."""
     if binlog[: len(MAGIC)] != MAGIC:
         raise HostError("the file is not a binlog")
     begin, total_bytes = len(MAGIC), len(binlog)

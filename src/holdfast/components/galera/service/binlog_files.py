@@ -98,7 +98,7 @@ def is_user_data_drop(drops: str) -> bool:
 
 
 def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dict[str, Any]:
-    """Replay a file's transactions after ``number`` into the copy in ``folder``, up to a target. Raises Failed.
+    """Replay a file's transactions after ``number`` into the copy in ``folder``, up to a target. Raises HostError.
 
     Returns the last ``number`` replayed, and whether the target was ``reached``. If a transaction fails, returns
     its number as ``failed``, its time as ``at``, and the error as ``why``.

@@ -6,7 +6,7 @@ do that at the same time, so a failover would gain nothing, and would end every 
 
 import time
 
-from holdfast.host.activity import MIN_RATES, activity_of
+from holdfast.host.activity import MIN_RATES, measure_activity
 
 # Galera limits a transaction to 2 GB. A server that spins in a deadlock must not pass for working for ever.
 MAX_CERTIFICATION_S = 300.0
@@ -18,11 +18,11 @@ class CertificationWait:
     def __init__(self, pid: int) -> None:
         self._pid = pid
         self._begun_s = self._checked_s = time.monotonic()
-        self._processor_s = activity_of([pid]).processor_s
+        self._processor_s = measure_activity([pid]).processor_s
 
     def is_progressing(self) -> bool:
         """Return whether the server has been computing since the last call, for no longer than the limit in all."""
-        now_s, processor_s = time.monotonic(), activity_of([self._pid]).processor_s
+        now_s, processor_s = time.monotonic(), measure_activity([self._pid]).processor_s
         has_worked = processor_s - self._processor_s > MIN_RATES.processor_s * (now_s - self._checked_s)
         self._checked_s, self._processor_s = now_s, processor_s
         return has_worked and now_s - self._begun_s < MAX_CERTIFICATION_S

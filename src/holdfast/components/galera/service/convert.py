@@ -55,25 +55,25 @@ def prefixed_name(prefix: str, table: str) -> str:
 def query_schema(
     session: Session, expression: str, view: str, database: str, table: str, condition: str = ""
 ) -> list[str]:
-    """Select an expression from the rows about a table in a view of the information schema. Raises Failed."""
+    """Select an expression from the rows about a table in a view of the information schema. Raises HostError."""
     where = f"TABLE_SCHEMA = {quoted(database)} AND BINARY TABLE_NAME = {quoted(table)} {condition}"
     return session.query(f"SELECT {expression} FROM information_schema.{view} WHERE {where}", DATA_TIMEOUT_S)  # noqa: S608
 
 
 def table_exists(session: Session, database: str, table: str) -> bool:
-    """Return whether a table exists on this member. Raises Failed."""
+    """Return whether a table exists on this member. Raises HostError."""
     return bool(query_schema(session, "1", "TABLES", database, table))
 
 
 def record_old_table(session: Session, database: str, table: str, **flags: bool) -> None:
-    """Set columns of `OLD_TABLES` for a table's old version. Raises Failed."""
+    """Set columns of `OLD_TABLES` for a table's old version. Raises HostError."""
     values = ", ".join(f"{name} = {int(value)}" for name, value in flags.items())
     row = f"db = {quoted(database)}, name = {quoted(prefixed_name(OLD_PREFIX, table))}, {values}"
     session.query(f"INSERT INTO holdfast.old_tables SET {row} ON DUPLICATE KEY UPDATE {values}", DATA_TIMEOUT_S)
 
 
 def primary_key_clause(session: Session, database: str, table: str) -> str:
-    """Return the ALTER TABLE clause that adds a primary key, or "" if the table has one. Raises Failed."""
+    """Return the ALTER TABLE clause that adds a primary key, or "" if the table has one. Raises HostError."""
     if query_schema(session, "1", "COLUMNS", database, table, "AND COLUMN_KEY = 'PRI'"):
         return ""
     auto_increment_columns = query_schema(
@@ -83,12 +83,12 @@ def primary_key_clause(session: Session, database: str, table: str) -> str:
 
 
 def safe_form_clauses(session: Session, database: str, table: str) -> str:
-    """Return the ALTER TABLE clauses that make a table safe for Galera. Raises Failed."""
+    """Return the ALTER TABLE clauses that make a table safe for Galera. Raises HostError."""
     return f"{primary_key_clause(session, database, table)} ENGINE=InnoDB, ROW_FORMAT=DYNAMIC, KEY_BLOCK_SIZE=0"
 
 
 def begin_conversion(session: Session, database: str, table: str) -> None:
-    """Alter a table on every member, and rename it out of the application's reach. Raises Failed."""
+    """Alter a table on every member, and rename it out of the application's reach. Raises HostError."""
     where = f"EVENT_OBJECT_SCHEMA = {quoted(database)} AND EVENT_OBJECT_TABLE = {quoted(table)}"
     keys = f"CONSTRAINT_SCHEMA = {quoted(database)} AND {quoted(table)} IN (TABLE_NAME, REFERENCED_TABLE_NAME)"
     if session.query(
@@ -120,7 +120,7 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
 
 @contextmanager
 def confined_user(session: Session, database: str) -> Iterator[str]:
-    """Yield a user confined to one database, whose application could swap a table for code. Raises Failed."""
+    """Yield a user confined to one database, whose application could swap a table for code. Raises HostError."""
     name = f"{CONFINED_USER_PREFIX}{sha256(database.encode()).hexdigest()[:8]}"
     user = f"{name}@localhost"
     session.query(f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS {quoted(USER)}", DATA_TIMEOUT_S)
@@ -132,7 +132,7 @@ def confined_user(session: Session, database: str) -> Iterator[str]:
 
 
 def finish_conversion(session: Session, database: str, table: str) -> str:
-    """Copy this member's rows into a new table, and put that in place. Returns a message. Raises Failed."""
+    """Copy this member's rows into a new table, and put that in place. Returns a message. Raises HostError."""
     live, old, new = (
         identifier(database, name)
         for name in (table, prefixed_name(OLD_PREFIX, table), prefixed_name(NEW_PREFIX, table))
@@ -167,7 +167,7 @@ def is_unfinished(live: bool, old: bool, new: bool, *, copied: bool) -> bool:
 
 
 def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
-    """Return the tables whose conversion is unfinished, each with the member on which it began. Raises Failed."""
+    """Return the tables whose conversion is unfinished, each with the member on which it began. Raises HostError."""
     session.query(CREATE_JOURNAL, DATA_TIMEOUT_S)
     session.query(OLD_TABLES, DATA_TIMEOUT_S)
     copied = session.rows("SELECT db, name FROM holdfast.old_tables WHERE copied")
@@ -186,7 +186,7 @@ def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
 
 
 def convert(facts: GaleraFacts, session: Session) -> bool:
-    """Convert every unsafe table, print the outcome, and return whether all are safe now. Raises Failed."""
+    """Convert every unsafe table, print the outcome, and return whether all are safe now. Raises HostError."""
     session.query(SESSION_SETTINGS)
     begun, failures = find_unfinished(session), 0
     for name, state in states(facts, facts.others).items():
@@ -209,7 +209,7 @@ def convert(facts: GaleraFacts, session: Session) -> bool:
 
 
 def drop_old(session: Session, *, force: bool) -> bool:
-    """Drop the old tables on all members, unless rows may be lost. Return whether all are gone. Raises Failed."""
+    """Drop the old tables on all members, unless rows may be lost. Return whether all are gone. Raises HostError."""
     needed = {(database, prefixed_name(OLD_PREFIX, name)) for database, name in find_unfinished(session)}
     replicated = session.rows("SELECT db, name FROM holdfast.old_tables WHERE replicated")
     tables = session.rows("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES", 60.0)
@@ -225,7 +225,7 @@ def drop_old(session: Session, *, force: bool) -> bool:
 
 
 def main(facts: GaleraFacts, *args: str) -> None:
-    """Convert the tables, or drop the old ones. Raises Failed, SystemExit."""
+    """Convert the tables, or drop the old ones. Raises HostError, SystemExit."""
     if args not in ((), ("--drop-old",), ("--drop-old", "--force")):
         sys.exit(__doc__)
     if (state := state_of(facts, facts.own)).role != WRITER:

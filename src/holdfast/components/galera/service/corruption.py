@@ -71,7 +71,7 @@ def check_page(data_dir: Path, hint: str) -> str:
 
 
 def scan_indexes(session: Session, hints: str) -> str:
-    """Read all indexes, those of hinted tables first. Describe the damage, or return "". Raises Failed.
+    """Read all indexes, those of hinted tables first. Describe the damage, or return "". Raises HostError.
 
     Unlike `check_page`, this finds zeroed pages, damaged compressed pages, and truncated or missing files.
     """

@@ -56,7 +56,7 @@ _GRANTS = """SELECT REPLACE(GRANTEE, '''', ''), PRIVILEGE_TYPE FROM information_
 
 
 def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[str, str]]:
-    """Return the variables that have drifted, each with its actual and its designed value. Raises Failed, OSError."""
+    """Return the variables that have drifted, each with its actual and its designed value. Raises HostError, OSError."""
     options = _DEFAULTS | read_options(facts.parameters)
     expected = {name: options[name].strip("'") for name in (*_CONFIGURED, *_DEFAULTS)} | _QUORUM_OPTIONS
     if facts.report:
@@ -109,7 +109,7 @@ def list_logins(privileges: Mapping[str, Any]) -> set[str]:
 
 
 def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> Iterator[str]:
-    """Describe each user, role, login and grant that the design lacks. Raises Failed, ValueError."""
+    """Describe each user, role, login and grant that the design lacks. Raises HostError, ValueError."""
     logins = {account: list_logins(json.loads(privileges)) for account, privileges in session.rows(_ACCOUNTS)}
     grants = {account: set[str]() for account in logins}
     for account, grant in session.rows(_GRANTS):
@@ -130,7 +130,7 @@ def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> It
 
 
 def find_drift(facts: GaleraFacts) -> Drift:
-    """Compare this member's server with the design. Raises Failed, OSError, ValueError, LookupError."""
+    """Compare this member's server with the design. Raises HostError, OSError, ValueError, LookupError."""
     with closing(Session()) as session:
         session.query("SET wsrep_sync_wait = 0")
         changes = compare_settings(facts, session).items()
@@ -157,7 +157,7 @@ class DriftCheck:
 
 
 def main(facts: GaleraFacts, session: Session, action: str) -> None:
-    """Reset the settings that have drifted; for "check", exit with 1 if there are any. Raises Failed, OSError."""
+    """Reset the settings that have drifted; for "check", exit with 1 if there are any. Raises HostError, OSError."""
     if state_of(facts, facts.own).phase != RUNS:
         # The server reads its option files when it starts.
         return

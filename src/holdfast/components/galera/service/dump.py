@@ -19,7 +19,7 @@ from .store import AS_SERVER, read_catalog
 
 
 def dump(facts: GaleraFacts, target: RecoveryTarget, database: str) -> None:
-    """Recover a copy, and print a dump of one of its databases, without events. Raises Failed."""
+    """Recover a copy, and print a dump of one of its databases, without events. Raises HostError."""
     catalog, output = read_catalog(facts, target.folder)[0], sys.stdout
     begin_dump(COPIES, choose_base_backup(catalog, target).data_bytes)
     with redirect_stdout(sys.stderr), temporary_copy(facts, "dump", target, catalog) as (socket, _):

@@ -137,12 +137,12 @@ def read_options(parameters: Path) -> dict[str, str]:
 
 
 def read_facts_as_root(path: str) -> GaleraFacts:
-    """Read the facts and remain root, for programs that open the backup repositories. Raises OSError, Malformed."""
+    """Read the facts and remain root, for programs that open the backup repositories. Raises OSError, MalformedError."""
     return records.read(GaleraFacts, Path(path))
 
 
 def read_facts(path: str) -> GaleraFacts:
-    """Read the facts, and drop privileges to the server's user. Raises OSError, Malformed."""
+    """Read the facts, and drop privileges to the server's user. Raises OSError, MalformedError."""
     facts = read_facts_as_root(path)
     # Root must not work in folders that the server can write to.
     commands.become_user(USER)

@@ -23,7 +23,7 @@ LOCAL_ONLY = "SET SESSION wsrep_on = OFF, sql_log_bin = OFF"
 
 
 def create(session: Session, name: str, password: str) -> None:
-    """Create the login and its database, replacing the remains of an interrupted import. Raises Failed."""
+    """Create the login and its database, replacing the remains of an interrupted import. Raises HostError."""
     user, database = f"{quoted(name)}@'%'", identifier(name)
     login = f"{user} IDENTIFIED BY PASSWORD {quoted(hash_password(password))}"
     if name.endswith(TRIAL):
@@ -44,7 +44,7 @@ def create(session: Session, name: str, password: str) -> None:
 
 
 def drop(session: Session, name: str) -> None:
-    """Remove the login, its sessions and a trial's database. ``session`` stops replicating. Raises Failed."""
+    """Remove the login, its sessions and a trial's database. ``session`` stops replicating. Raises HostError."""
     user = f"{quoted(name)}@'%'"
     statements = [LOCAL_ONLY, f"ALTER USER IF EXISTS {user} ACCOUNT LOCK", f"KILL USER {quoted(name)}"]
     if name.endswith(TRIAL):
@@ -54,7 +54,7 @@ def drop(session: Session, name: str) -> None:
 
 
 def main(_facts: str, verb: str, name: str) -> None:
-    """Run a verb. Raises Failed."""
+    """Run a verb. Raises HostError."""
     with closing(Session()) as session:
         if verb == "create":
             create(session, name, sys.stdin.read())

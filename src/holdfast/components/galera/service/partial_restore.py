@@ -30,7 +30,7 @@ INCOMPLETE_MARKER = f"{LOADING_TABLE}_database"
 
 
 def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, table: str) -> None:
-    """Recover a copy, and load a table or a whole database from it. Raises Failed."""
+    """Recover a copy, and load a table or a whole database from it. Raises HostError."""
     with temporary_copy(facts, "part", target, read_catalog(facts, target.folder)[0]) as (copy_socket, _):
         names = find_matching_databases(copy_socket, database, table)
         if len(names) != 1:
@@ -43,7 +43,7 @@ def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, t
 
 
 def restore_database(copy_socket: Path, database: str) -> str:
-    """Load a database from the copy, unless the live database already has tables. Raises Failed."""
+    """Load a database from the copy, unless the live database already has tables. Raises HostError."""
     if has_tables(database, INCOMPLETE_MARKER):
         # Not dropped here: the application may have written to it since.
         remedy = "save what was written to it since, drop it, and give the recovery target with --to"
@@ -58,7 +58,7 @@ def restore_database(copy_socket: Path, database: str) -> str:
 
 
 def restore_table(copy_socket: Path, database: str, table: str) -> str:
-    """Load a table from the copy, under another name if its own is taken. Raises Failed."""
+    """Load a table from the copy, under another name if its own is taken. Raises HostError."""
     name = f"restored_{table}" if has_tables(database, table) else table
     if name != table and has_tables(database, name):
         raise HostError(f"there is a table {database}.{name} already: rename or drop it")
@@ -86,7 +86,7 @@ def drop_foreign_keys(copy_socket: Path, database: str, table: str) -> None:
 
 
 def load(copy_socket: Path, database: str, table: str = "") -> None:
-    """Load a table, or all of a database, from a copy into the running server. Raises Failed."""
+    """Load a table, or all of a database, from a copy into the running server. Raises HostError."""
     with closing(Session(str(copy_socket))) as source:
         make_safe(source, database, table)
         objects = [] if table else list(stored_objects(source, database))
@@ -122,7 +122,7 @@ def make_safe(copy: Session, database: str, table: str) -> None:
 
 
 def has_tables(database: str, table: str = "") -> bool:
-    """Return whether the running server has ``table``, or without one any table, in a database. Raises Failed."""
+    """Return whether the running server has ``table``, or without one any table, in a database. Raises HostError."""
     only = f" AND TABLE_NAME = {quoted(table)}" if table else ""
     where = f"TABLE_SCHEMA = {quoted(database)}{only}"
     return bool(run_sql(LIVE_SOCKET, f"SELECT 1 FROM information_schema.TABLES WHERE {where} LIMIT 1"))  # noqa: S608

@@ -11,13 +11,13 @@ from .store import FACTS, TOOL, as_server
 
 
 def require_donor(facts: GaleraFacts) -> None:
-    """Raise Failed unless another member serves and has no known damage."""
+    """Raise HostError unless another member serves and has no known damage."""
     if not any(state.role and not state.corrupt for state in states(facts, facts.others).values()):
         raise HostError("no other member serves an intact copy, so this member keeps its data")
 
 
 def main(facts: GaleraFacts) -> None:
-    """Restart the server without data, which makes it ask for an SST. Raises Failed."""
+    """Restart the server without data, which makes it ask for an SST. Raises HostError."""
     require_donor(facts)
     stop_server()
     try:

@@ -22,7 +22,7 @@ from .store import query_tool, read_catalog
 
 
 def list_choices(facts: GaleraFacts, wanted: str) -> list[Restore]:
-    """Return the restores that can run now for the target ``wanted``, given those already begun. Raises Failed."""
+    """Return the restores that can run now for the target ``wanted``, given those already begun. Raises HostError."""
     member_states = states(facts, facts.members)
     begun = {name: state.restore for name, state in member_states.items() if state.restore}
     if damaged := [f"on {name}, {restore.what}" for name, restore in begun.items() if restore.phase == DAMAGED]:
@@ -52,7 +52,7 @@ def list_choices(facts: GaleraFacts, wanted: str) -> list[Restore]:
 def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) -> str:
     """Return the history that a restore must end, or else a member with its data would bootstrap the cluster.
 
-    Falls back on the backups if the members' states do not determine it. Raises Failed.
+    Falls back on the backups if the members' states do not determine it. Raises HostError.
     """
     if serving := [state.cluster for state in member_states if state.role]:
         return serving[0]
@@ -64,7 +64,7 @@ def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) 
 def plan_restore(
     facts: GaleraFacts, wanted: str, last_restore: Restore, member_states: Mapping[str, MemberState]
 ) -> Restore:
-    """Return a new restore to the target ``wanted``. Raises Failed."""
+    """Return a new restore to the target ``wanted``. Raises HostError."""
     history = current_history(facts, member_states.values())
     restore = Restore(wanted, since=str(time.time()), left=history)
     moment, _, folder = wanted.partition("@")

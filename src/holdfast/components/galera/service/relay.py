@@ -17,7 +17,7 @@ OK, ERROR = b"\x00", b"\xff"
 
 
 async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> relay.Stream:
-    """Request TLS on the client's behalf, and forward its login. Raises Failed.
+    """Request TLS on the client's behalf, and forward its login. Raises HostError.
 
     The client does not count that request, so the server's sequence numbers are one ahead until the login ends.
     """
@@ -42,7 +42,7 @@ async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> re
 
 
 async def read_packet(source: asyncio.StreamReader | relay.PlaintextUpstream) -> tuple[int, bytes]:
-    """Return the sequence number and the payload of the next packet. Raises EOFError, Failed."""
+    """Return the sequence number and the payload of the next packet. Raises EOFError, HostError."""
     header = await source.readexactly(4)
     if (size_bytes := int.from_bytes(header[:3], "little")) > LOGIN_MAX_BYTES:
         raise HostError("the login is too long")

@@ -75,12 +75,12 @@ class ReplicationSource:
         )
 
     def query(self, statement: str) -> str:
-        """Run a statement on this source, and return its result as one string. Raises Failed."""
+        """Run a statement on this source, and return its result as one string. Raises HostError."""
         with self.session() as session:
             return "".join(session.query(statement, SOURCE_TIMEOUT_S))
 
     def stored_objects(self) -> tuple[StoredObject, ...]:
-        """Return the stored objects of all copied databases. Raises Failed, also if the source has unsafe tables."""
+        """Return the stored objects of all copied databases. Raises HostError, also if the source has unsafe tables."""
         with self.session() as session:
             if unsafe := [f"{schema}.{name}" for schema, name, *_ in find_unsafe_tables(session)]:
                 raise HostError(
@@ -150,7 +150,7 @@ def connect(session: Session, source: ReplicationSource, after: int) -> None:
 
 
 def dump(file: Path, options: tuple[str, ...] = LOCAL_LOGIN, password: str = "") -> None:
-    """Dump all data of a server into a file, which appears only when it is complete. Raises Failed, OSError."""
+    """Dump all data of a server into a file, which appears only when it is complete. Raises HostError, OSError."""
     file.parent.mkdir(exist_ok=True)
     # A fixed name, so that a retry reuses the disk space of the first attempt.
     temporary_file = file.with_name(f"{file.name}.new")
@@ -166,7 +166,7 @@ def dump(file: Path, options: tuple[str, ...] = LOCAL_LOGIN, password: str = "")
 
 
 def fetch(source: ReplicationSource, file: Path) -> FetchedDump:
-    """Dump a source into a file. Raises Failed, OSError."""
+    """Dump a source into a file. Raises HostError, OSError."""
     objects = source.stored_objects()
     dump(file, (*source.login, *dump_options(objects)), source.password)
     if source.stored_objects() != objects:
@@ -178,7 +178,7 @@ def fetch(source: ReplicationSource, file: Path) -> FetchedDump:
 
 
 def load(fetched: FetchedDump) -> None:
-    """Replace this site's databases by those of a dump. Raises Failed, OSError."""
+    """Replace this site's databases by those of a dump. Raises HostError, OSError."""
     # A failed statement contains user data, which must stay out of the journal.
     client = ("mariadb", "--no-defaults", "--binary-mode", "--sandbox", "--skip-print-query-on-error")
     options = (*LOCAL_LOGIN, LARGE_PACKETS)

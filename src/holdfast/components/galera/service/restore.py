@@ -59,17 +59,17 @@ def read_phase(job: Restore) -> str:
 
 
 def stop_server() -> None:
-    """Stop this member's server, and wait until it has stopped. Raises Failed."""
+    """Stop this member's server, and wait until it has stopped. Raises HostError."""
     commands.systemctl("stop", UNIT, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
 
 
 def start_server() -> None:
-    """Start this member's server without waiting; `run.py` then waits for its turn. Raises Failed."""
+    """Start this member's server without waiting; `run.py` then waits for its turn. Raises HostError."""
     commands.systemctl("start", "--no-block", UNIT).stdout_or_raise()
 
 
 def prepare(facts: GaleraFacts, job: Restore) -> None:
-    """Restore the backup beside the database. Raises Failed, in which case nothing has changed."""
+    """Restore the backup beside the database. Raises HostError, in which case nothing has changed."""
     if serves := state_of(facts, facts.own).role:
         # The recovery target may lie in the last half minute, whose binlog is not archived yet.
         archive_binlogs(facts, job.left, relist=True)
@@ -115,7 +115,7 @@ def recover_beside_database(
 
 
 def put_in_place(facts: GaleraFacts, job: Restore) -> None:
-    """Stop this member, and replace its data with the restored data. Raises Failed."""
+    """Stop this member, and replace its data with the restored data. Raises HostError."""
     stop_server()
     run_in_copies_folder(PUT_IN_PLACE_SCRIPT)
     # Only data of an ended history gets a new UUID (`run.py`), and no restore here has ended the other site's.
@@ -123,7 +123,7 @@ def put_in_place(facts: GaleraFacts, job: Restore) -> None:
 
 
 def hold(facts: GaleraFacts, job: Restore) -> None:
-    """Stop this member, and restart it to wait for the restore. The last one archives its binlog. Raises Failed."""
+    """Stop this member, and restart it to wait for the restore. The last one archives its binlog. Raises HostError."""
     if job.host == facts.own:
         record_phase(job, RESTORES)
     stop_server()
@@ -148,7 +148,7 @@ def describe_running_members(facts: GaleraFacts) -> str:
 
 
 def finish(facts: GaleraFacts, job: Restore) -> None:
-    """Put the data in place, and bootstrap the cluster with it; roll back if it does not start. Raises Failed."""
+    """Put the data in place, and bootstrap the cluster with it; roll back if it does not start. Raises HostError."""
     if read_phase(job) == RESTORES:
         if serving := describe_running_members(facts):
             raise HostError(f"{serving} still serves: run the same command again")
@@ -204,7 +204,7 @@ def run_in_copies_folder(script: str) -> None:
 
 
 def undo(facts: GaleraFacts, job: Restore) -> None:
-    """Roll a restore back, unless it has finished. Raises Failed."""
+    """Roll a restore back, unless it has finished. Raises HostError."""
     if read_phase(job) == RESTORED and (serving := describe_running_members(facts)):
         # This member would join them again, and lose the former data in the state transfer.
         remedy = "finish the restore by running its command again, and then give --undo"
@@ -214,7 +214,7 @@ def undo(facts: GaleraFacts, job: Restore) -> None:
 
 
 def roll_back(facts: GaleraFacts, job: Restore) -> str:
-    """Start the cluster with the data that it had, and return a message for the operator. Raises Failed."""
+    """Start the cluster with the data that it had, and return a message for the operator. Raises HostError."""
     journal = read_last_restore()
     stopped = journal.phase in (RESTORES, RESTORED)
     if stopped:

@@ -22,13 +22,13 @@ ENDED = Path("/var/lib/galera-archive/ended.json")
 
 
 def read_last_restore() -> Restore:
-    """Return the last restore that began on this host. Raises Failed."""
+    """Return the last restore that began on this host. Raises HostError."""
     phases = (PREPARED, RESTORES, RESTORED, DONE)
     return _read(Restore, RESTORE, lambda restore: restore.since and restore.phase in phases) or Restore()
 
 
 def read_ended_histories(facts: GaleraFacts) -> frozenset[str]:
-    """Return the histories that this host has recorded as ended by a restore. Raises Failed."""
+    """Return the histories that this host has recorded as ended by a restore. Raises HostError."""
     by_local_restores = _read(dict[str, frozenset[str]], ENDED, lambda record: "ended" in record) or {}
     # This file may be lost or damaged: the other members report its contents again.
     by_other_hosts = records.read_or(dict[str, frozenset[str]], facts.ended, {})
@@ -41,7 +41,7 @@ def write_ended_histories(path: Path, histories: frozenset[str]) -> None:
 
 
 def _read(kind: type[T], path: Path, is_complete: Callable[[T], object]) -> T | None:
-    """Read a record, or return None if its file is missing. Raises Failed if it is damaged.
+    """Read a record, or return None if its file is missing. Raises HostError if it is damaged.
 
     Damage must not count as "none", because then the server starts and the former data is removed.
     """

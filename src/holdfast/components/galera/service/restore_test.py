@@ -56,7 +56,7 @@ def run_restore_test(facts: GaleraFacts) -> None:
 
 
 def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
-    """Restore a repository's newest state, read all of it, and return a summary. Raises Failed."""
+    """Restore a repository's newest state, read all of it, and return a summary. Raises HostError."""
     if not history:
         raise HostError("the database does not run on this host")
     committed = read_last_transaction()
@@ -84,14 +84,14 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
 
 
 def record_test_result(facts: GaleraFacts, backup: CatalogEntry, passed: bool) -> None:
-    """Store the result of a test beside the backup. Raises Failed."""
+    """Store the result of a test beside the backup. Raises HostError."""
     # Version 1.0.0 takes every stream for binlog, and needs the first two tags.
     tags = (f"history={backup.history}", "after=0", f"passed={'yes' if passed else 'no'}")
     upload(facts, backup.repository, "test", backup.id, tags, "echo")
 
 
 def wait_for_catalog(facts: GaleraFacts, history: str, repository: str) -> list[CatalogEntry]:
-    """Return a repository's catalog, once a gap after its newest backup has had time to close. Raises Failed.
+    """Return a repository's catalog, once a gap after its newest backup has had time to close. Raises HostError.
 
     After an SST this member lacks the earlier binlog. The archivist has it, and uploads it in its next run.
     """
@@ -107,7 +107,7 @@ def wait_for_catalog(facts: GaleraFacts, history: str, repository: str) -> list[
 
 
 def query_as_reader(socket: Path, database: str, query: str) -> str:
-    """Query a copy as a user who may read only one database, since its views are untrusted code. Raises Failed."""
+    """Query a copy as a user who may read only one database, since its views are untrusted code. Raises HostError."""
     user = f"{READER}@localhost"
     grant = f"GRANT SELECT, EXECUTE, SHOW VIEW ON {identifier(grant_patterns(database)[0])}.* TO {user}"
     run_sql(socket, f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS '{USER}'; {grant}")
@@ -115,7 +115,7 @@ def query_as_reader(socket: Path, database: str, query: str) -> str:
 
 
 def check_tables(socket: Path) -> int:
-    """Check all rows and indexes of every table, and return the number of tables. Raises Failed."""
+    """Check all rows and indexes of every table, and return the number of tables. Raises HostError."""
     stdout = as_server("mariadb-check", "--no-defaults", f"--socket={socket}", "--all-databases", "--extended")
     lines = [line for line in stdout.splitlines() if "." in line.partition(" ")[0]]
     if failures := [line for line in lines if not line.endswith(("OK", "support check"))]:

@@ -74,7 +74,7 @@ def copy_in(folder: Path) -> RestoredCopy:
 
 
 def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: Sequence[CatalogEntry]) -> int:
-    """Recover into an empty folder, and leave a server running there; return its last transaction. Raises Failed."""
+    """Recover into an empty folder, and leave a server running there; return its last transaction. Raises HostError."""
     base = choose_base_backup(catalog, target)
     if base.fault:
         print(f"backup {base.id} {base.fault}, but no clean one leads to the recovery target", flush=True)
@@ -102,7 +102,7 @@ def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: S
 
 
 def read_position(facts: GaleraFacts, folder: Path) -> int:
-    """Return the last transaction in the files of a copy. Raises Failed."""
+    """Return the last transaction in the files of a copy. Raises HostError."""
     output = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER_COMMAND, *facts.copy_options, *path_options(folder))
     match = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", output)
     if not match:
@@ -116,7 +116,7 @@ def path_options(folder: Path) -> tuple[str, ...]:
 
 
 def start(facts: GaleraFacts, folder: Path) -> None:
-    """Start a server on a copy, reachable only through its socket. Raises Failed."""
+    """Start a server on a copy, reachable only through its socket. Raises HostError."""
     log = f"--log-error={folder / 'server.log'}"
     # Detached, so that it leaves no zombie and `stop` sees it exit.
     as_server(
@@ -130,7 +130,7 @@ def start(facts: GaleraFacts, folder: Path) -> None:
 
 
 def stop(folder: Path) -> None:
-    """Stop the server of a copy, if it runs, and wait until it exits. Raises Failed."""
+    """Stop the server of a copy, if it runs, and wait until it exits. Raises HostError."""
     pid = as_server("sh", "-c", 'cat "$0" 2>/dev/null || true', str(folder / "pid"))
     if not is_server_of(pid, folder):
         return
@@ -148,7 +148,7 @@ def is_server_of(pid: str, folder: Path) -> bool:
 
 
 def run_sql(socket: Path, statement: str, timeout_s: float = DATA_TIMEOUT_S, user: str = USER) -> str:
-    """Run a statement on the server at ``socket``, and return the client's output. Raises Failed."""
+    """Run a statement on the server at ``socket``, and return the client's output. Raises HostError."""
     options = ("--no-defaults", f"--socket={socket}", f"--user={user}", "--skip-column-names", "--batch")
     return as_server("mariadb", *options, "--execute", statement, timeout_s=timeout_s)
 
@@ -157,13 +157,13 @@ def run_sql(socket: Path, statement: str, timeout_s: float = DATA_TIMEOUT_S, use
 def temporary_copy(
     facts: GaleraFacts, name: str, target: RecoveryTarget, catalog: Sequence[CatalogEntry]
 ) -> Iterator[tuple[Path, int]]:
-    """Run a copy for the duration of the block; yield its socket and its last transaction. Raises Failed."""
+    """Run a copy for the duration of the block; yield its socket and its last transaction. Raises HostError."""
     with copy_in(COPIES / name).temporary(choose_base_backup(catalog, target).data_bytes) as folder:
         yield folder / "socket", recover(facts, folder, target, catalog)
 
 
 def open_copy(facts: GaleraFacts, target: RecoveryTarget) -> None:
-    """Recover a copy, and leave it running. Raises Failed."""
+    """Recover a copy, and leave it running. Raises HostError."""
     copy, catalog = copy_in(COPIES / "open"), read_catalog(facts, target.folder)[0]
     server = (*SERVER_COMMAND, *facts.copy_options, *path_options(copy.folder))
     with copy.restoring_and_serving(

@@ -72,7 +72,7 @@ REMIND_S = 60.0
 
 
 def main(facts: GaleraFacts) -> None:
-    """Wait for this member's turn, and exec the server to join or bootstrap. Raises Failed, OSError."""
+    """Wait for this member's turn, and exec the server to join or bootstrap. Raises HostError, OSError."""
     failed = count_failed_starts(records.read_or(MemberState, facts.starting, MemberState()), time.monotonic())
     starting = MemberState(BUSY, why=describe_start(failed))
     publish_state(facts, starting)
@@ -158,7 +158,7 @@ def describe_start(failed: int) -> str:
 
 
 def initialize_if_incomplete(data_dir: Path, install: tuple[str, ...] = INSTALL) -> None:
-    """Install an empty database until the SST, if the data is incomplete or missing. Raises OSError, TimedOut."""
+    """Install an empty database until the SST, if the data is incomplete or missing. Raises OSError, TimedOutError."""
     marker = data_dir / INCOMPLETE_MARKER_FOLDER
     # After a boot another process may have that pid, and no transfer would begin until it has exited.
     (data_dir / "wsrep_sst.pid").unlink(missing_ok=True)
@@ -197,7 +197,7 @@ def reset_replication(data_dir: Path) -> None:
 
 
 def recover_position(*options: str) -> tuple[str, int]:
-    """Return the cluster and the position of the data on this host, after a crash too. Raises Failed."""
+    """Return the cluster and the position of the data on this host, after a crash too. Raises HostError."""
     result = commands.run((SERVER, "--wsrep-recover", "--disable-log-error", *options), DATA_STALL)
     match = re.search(r"Recovered position:\s*([0-9a-f-]{36}):(-?\d+)", result.stderr)
     if not result.ok or not match:

@@ -33,7 +33,7 @@ SKIP_UNREACHABLE = SEED_BEFORE.with_name("skip-unreachable")
 
 
 def main(facts: GaleraFacts, standby: str = "", other_folder: str = "") -> None:
-    """Take the next step of seeding this member. Raises Failed."""
+    """Take the next step of seeding this member. Raises HostError."""
     restore = read_last_restore()
     if (restore.wanted, restore.phase) == (SEED, RESTORES):
         start_with_restored_data(facts, restore)
@@ -53,12 +53,12 @@ def is_seed_wanted(facts: GaleraFacts) -> bool:
 
 
 def allow_empty() -> None:
-    """Allow the member to start empty, for this start only. Raises Failed if it has withdrawn its request."""
+    """Allow the member to start empty, for this start only. Raises HostError if it has withdrawn its request."""
     as_server("mv", "--", str(SEED_WANTED), str(EMPTY))
 
 
 def seed(facts: GaleraFacts, other_folder: str) -> None:
-    """Start the member with the data of the backups, or empty if there are none. Raises Failed."""
+    """Start the member with the data of the backups, or empty if there are none. Raises HostError."""
     catalog, errors = read_catalog(facts)
     if errors and any(entry.full for entry in catalog) and not SKIP_UNREACHABLE.exists():
         remedy = f"to use the others, run this on {facts.own}: touch {SKIP_UNREACHABLE}"

@@ -57,7 +57,7 @@ class Session:
         self._connection: Any = None
 
     def query(self, statement: str, timeout_s: float = 2.5) -> list[str]:
-        """Run one statement, and return its first column without NULLs. Raises Failed, or a subclass."""
+        """Run one statement, and return its first column without NULLs. Raises HostError, or a subclass."""
         return [row[0].decode(errors="replace") for row in self.run(statement, timeout_s) if row[0] is not None]
 
     def rows(self, statement: str, timeout_s: float = 2.5) -> list[tuple[str, ...]]:
@@ -180,7 +180,7 @@ def identifier(*names: str) -> str:
 
 
 def change_writer(session: Session, former: str, new: str) -> None:
-    """Make a member the writer, if ``former`` still is. Raises Failed."""
+    """Make a member the writer, if ``former`` still is. Raises HostError."""
     change = f"UPDATE holdfast.writer SET name = {quoted(new)} WHERE name = {quoted(former)}"  # noqa: S608
     session.query(change, timeout_s=10.0)
 

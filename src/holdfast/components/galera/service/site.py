@@ -201,7 +201,7 @@ def demote(session: Session) -> None:
 
 
 def read_membership(session: Session) -> tuple[str | None, str, list[str]]:
-    """Return the writer, the cluster's UUID and its members, after catching up. Raises Failed without a quorum."""
+    """Return the writer, the cluster's UUID and its members, after catching up. Raises HostError without a quorum."""
     session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
     try:
         (answer,) = session.query(_CLUSTER)

@@ -19,7 +19,7 @@ SETTINGS = Path("/etc/mysql/site.json")
 
 
 def main(copy: SiteMember) -> None:
-    """Raise Failed unless this site would take writes with the copy's data, and the other one would follow."""
+    """Raise HostError unless this site would take writes with the copy's data, and the other one would follow."""
     view = sites.view()
     local_reports, remote_reports = view.reports(copy.layer, copy.near), view.reports(copy.layer, copy.far)
     if refusal := check_restore(view.term, *copy.read_heartbeat_and_lineage(), local_reports, remote_reports):

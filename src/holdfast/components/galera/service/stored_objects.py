@@ -46,7 +46,7 @@ class StoredObject:
 
 
 def stored_objects(source: Session, database: str) -> Iterator[StoredObject]:
-    """Yield the stored objects of a database. Raises Failed."""
+    """Yield the stored objects of a database. Raises HostError."""
     listed = [row for query in _LIST_QUERIES for row in source.rows(query.format(quoted(database)), DATA_TIMEOUT_S)]
     for kind, name in listed:
         show = f"SET STATEMENT character_set_results = binary FOR SHOW CREATE {kind} {identifier(database, name)}"
@@ -69,7 +69,7 @@ def dump_options(objects: Sequence[StoredObject]) -> tuple[str, ...]:
 
 
 def create_all(objects: Sequence[StoredObject]) -> None:
-    """Create the objects on the local server, which must have their tables. Raises Failed.
+    """Create the objects on the local server, which must have their tables. Raises HostError.
 
     A view whose dependency no longer exists is only reported.
     """

@@ -48,7 +48,7 @@ _CHANGE = re.compile(
 
 
 def find_unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
-    """Return database, name, engine and rows of all tables that are not InnoDB, or have no key. Raises Failed."""
+    """Return database, name, engine and rows of all tables that are not InnoDB, or have no key. Raises HostError."""
     keyed = set(session.rows(_KEYED, TIMEOUT_S))
     return [
         (database, table, engine, rows)
@@ -75,7 +75,7 @@ def describe_long_change(appliers: Collection[str]) -> str:
 
 
 def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
-    """If temporary files share the data disk, give them half of its free space. Raises Failed, OSError.
+    """If temporary files share the data disk, give them half of its free space. Raises HostError, OSError.
 
     A query that needs more then fails alone, while a full disk would restart the member. ``options`` may set a limit.
     """

@@ -34,7 +34,7 @@ def format_time(unix_time: float) -> str:
 
 
 def assess(facts: GaleraFacts) -> None:
-    """Print how recent this copy and the archive are. Raises Failed for an incomplete copy."""
+    """Print how recent this copy and the archive are. Raises HostError for an incomplete copy."""
     state = state_of(facts, facts.own)
     synced_at = records.read_or(MembershipRecord, facts.seen, MembershipRecord()).last.get(facts.own)
     if (DATA / INCOMPLETE_MARKER_FOLDER).exists() or not (DATA / "grastate.dat").exists() or not synced_at:

@@ -29,7 +29,7 @@ POLL_S = 0.12
 
 
 def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
-    """Make ``target`` the writer ("" for the best replica), and return a message for the operator. Raises Failed."""
+    """Make ``target`` the writer ("" for the best replica), and return a message for the operator. Raises HostError."""
     if state_of(facts, facts.own).role != WRITER:
         return "this member is not the writer: no switchover is needed"
     new_writer = choose_successor(states(facts, facts.others), target)
@@ -51,7 +51,7 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
 
 
 def choose_successor(others: Mapping[str, MemberState], target: str) -> str:
-    """Return the next writer: ``target``, or else the most advanced replica. Raises Failed unless it is synced."""
+    """Return the next writer: ``target``, or else the most advanced replica. Raises HostError unless it is synced."""
     synced = [name for name, member in others.items() if member.role == REPLICA and member.state == SYNCED]
     if target and target not in synced:
         raise HostError(f"{target} cannot take over: it is not synced with the cluster")

@@ -44,7 +44,7 @@ from .volume import (
 
 
 def run_maintenance(unit: str) -> None:
-    """Run the maintenance that is due for this server's brick. Raises Failed, OSError."""
+    """Run the maintenance that is due for this server's brick. Raises HostError, OSError."""
     restart_crashed_brick(unit)
     require_comparison()
     if REINDEX_DUE.exists():

@@ -47,7 +47,7 @@ class StaleEntry:
 
 
 def admit() -> None:
-    """Return when this server's brick may be served. Raises Failed if no other server can vouch for it."""
+    """Return when this server's brick may be served. Raises HostError if no other server can vouch for it."""
     cluster = facts()
     hosts = (cluster.servers.keys() & (brick_hosts() or cluster.servers.keys())) - {cluster.own}
     if hosts and has_volume_id() and not is_serving():

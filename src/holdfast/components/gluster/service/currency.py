@@ -14,7 +14,7 @@ from .witness import Witness, WitnessRequest, ask_witness
 
 
 def require_current() -> None:
-    """Return if this server's brick has every change that was acknowledged so far. Raises Failed, OSError."""
+    """Return if this server's brick has every change that was acknowledged so far. Raises HostError, OSError."""
     own_host, hosts = facts().own, brick_hosts()
     if own_host not in hosts or not is_serving():
         raise HostError("this server's brick is not in service")

@@ -41,7 +41,7 @@ def facts() -> VolumeSettings:
 
 
 def gluster(*arguments: str, timeout_s: float = 60.0) -> str:
-    """Run gluster and return its stdout, retrying on `TRANSIENT_ERRORS` errors. Raises Failed with its message."""
+    """Run gluster and return its stdout, retrying on `TRANSIENT_ERRORS` errors. Raises HostError with its message."""
     for _ in polls(timeout_s, interval_s=2):
         result = commands.run(("gluster", "--mode=script", *arguments), timeout_s)
         if result.ok:

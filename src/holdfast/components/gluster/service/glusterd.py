@@ -27,7 +27,7 @@ HOOK_OPERATIONS = ("add-brick", "create", "delete", "gsync-create", "remove-bric
 
 
 def prepare() -> None:
-    """Prepare the daemon's start: restore this server's identity, and repair its state files. Raises Failed.
+    """Prepare the daemon's start: restore this server's identity, and repair its state files. Raises HostError.
 
     The daemon deletes a brick's state file before it unlists the brick, and cannot start after a crash in between.
     """
@@ -54,7 +54,7 @@ def prepare() -> None:
 
 
 def reload(pid: int) -> None:
-    """Restart glusterd, which reads its peers only once. Raises Failed."""
+    """Restart glusterd, which reads its peers only once. Raises HostError."""
     process = Path(f"/proc/{pid}")
     argv = (process / "cmdline").read_text().rstrip("\0").split("\0")
     # It sometimes crashes when asked to terminate.
@@ -82,13 +82,13 @@ def is_unserved(unit: str) -> bool:
 
 
 def stop_cleanly() -> None:
-    """Stop serving files, and record the clean stop so that no scrub follows. Raises Failed."""
+    """Stop serving files, and record the clean stop so that no scrub follows. Raises HostError."""
     stop()
     files.replace(CLEAN_STOP_MARKER, "")
 
 
 def stop() -> None:
-    """End all other processes of this unit, as systemd would with `KillMode=control-group`. Raises Failed."""
+    """End all other processes of this unit, as systemd would with `KillMode=control-group`. Raises HostError."""
     try:
         signal_and_wait(signal.SIGTERM, signal.SIGCONT)
     except HostError:
@@ -96,7 +96,7 @@ def stop() -> None:
 
 
 def signal_and_wait(*signals: signal.Signals) -> None:
-    """Send signals to all other processes of this unit, and wait until they are gone. Raises Failed."""
+    """Send signals to all other processes of this unit, and wait until they are gone. Raises HostError."""
     for pid in other_pids():
         for signal_number in signals:
             with suppress(ProcessLookupError):

@@ -44,7 +44,7 @@ class PendingCounters(NamedTuple):
 
 
 def pause() -> None:
-    """Stop self-heal until `resume`, as it drops the index entries for an unknown brick. Raises Failed.
+    """Stop self-heal until `resume`, as it drops the index entries for an unknown brick. Raises HostError.
 
     A new brick would stay empty (glusterfs#1240).
     """
@@ -53,7 +53,7 @@ def pause() -> None:
 
 
 def resume() -> None:
-    """Start the self-heal daemons. Raises Failed."""
+    """Start the self-heal daemons. Raises HostError."""
     gluster("volume", "heal", facts().volume, "enable")
 
 

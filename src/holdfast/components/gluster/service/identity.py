@@ -13,7 +13,7 @@ OPERATING_VERSION = 110000
 
 
 def write_identity() -> None:
-    """Write the engine's files for this server's UUID and its peers, unless they are current. Raises Failed."""
+    """Write the engine's files for this server's UUID and its peers, unless they are current. Raises HostError."""
     cluster = facts()
     info_file, own_uuid = STATE / "glusterd.info", cluster.servers[cluster.own]
     if not info_file.exists() or f"UUID={own_uuid}\n" not in info_file.read_text():

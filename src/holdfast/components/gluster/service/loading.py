@@ -31,7 +31,7 @@ Links = Mapping[str, ssl.SSLSocket]
 def load(source: Path, target: Path) -> None:
     """Copy a directory to a new name at the top of an application's shared folder, owned by that folder's owner.
 
-    Only root may be able to change ``source``. Prints the bytes sent so far about once a second. Raises Failed or
+    Only root may be able to change ``source``. Prints the bytes sent so far about once a second. Raises HostError or
     OSError, for example if a brick is out of service; the target does not exist then.
     """
     cluster = facts()
@@ -60,7 +60,7 @@ def load(source: Path, target: Path) -> None:
 
 
 def measure_tree(source: Path) -> int:
-    """Return the bytes that a tree needs on a brick. Raises Failed if a load could not reproduce it."""
+    """Return the bytes that a tree needs on a brick. Raises HostError if a load could not reproduce it."""
     disk_bytes = 0
     for _, path, status in _walk(source):
         is_ordinary = stat.S_IFMT(status.st_mode) in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK)
@@ -104,7 +104,7 @@ def _walk(source: Path) -> Iterator[tuple[int, Path, os.stat_result]]:
 
 
 def _read(path: Path, status: os.stat_result) -> Iterator[bytes]:
-    """Yield an entry's contents, in at least one chunk. Raises Failed if their length has changed."""
+    """Yield an entry's contents, in at least one chunk. Raises HostError if their length has changed."""
     if not stat.S_ISREG(status.st_mode):
         # Path.readlink() would normalise the target.
         yield os.readlink(os.fsencode(path)) if stat.S_ISLNK(status.st_mode) else b""  # noqa: PTH115
@@ -153,7 +153,7 @@ def _await_replies(links: Links) -> None:
 
 @contextmanager
 def _errors_for_host(host: str) -> Iterator[None]:
-    """Convert connection errors into Failed, with the host's name in the message."""
+    """Convert connection errors into HostError, with the host's name in the message."""
     try:
         yield
     except peers.PEER_ERRORS as error:

@@ -19,7 +19,7 @@ HEAL_POLL_S = 5.0
 
 
 def rebuild(unit: str) -> None:
-    """Quarantine the brick, and wait until a new one has all files. Raises Failed, OSError.
+    """Quarantine the brick, and wait until a new one has all files. Raises HostError, OSError.
 
     ``unit``: the systemd unit of glusterd.
     """

@@ -90,7 +90,7 @@ def receive(link: socket.socket, load: LoadAnnouncement) -> None:
 def store(brick: Path, load: LoadAnnouncement, stream: IO[bytes], reserve_percent: int) -> Iterator[None]:
     """Run the phases of a load, and yield after each. Unless all succeed, nothing of the tree stays.
 
-    Raises Failed, OSError, and ValueError for a malformed item.
+    Raises HostError, OSError, and ValueError for a malformed item.
     """
     workspace = brick / WORKSPACE
     # Left by a process that was killed.

@@ -18,7 +18,7 @@ KEEPALIVE = "keepalive,keepidle=3,keepintvl=1,keepcnt=3"
 
 
 def relay(port: int) -> None:
-    """Connect stdin and stdout to the first server that answers, trying the local one first. Raises Failed."""
+    """Connect stdin and stdout to the first server that answers, trying the local one first. Raises HostError."""
     cluster = facts()
     for host in sorted(cluster.servers, key=lambda name: name != cluster.own):
         if accepts_connections(host, port):

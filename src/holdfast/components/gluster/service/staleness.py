@@ -25,7 +25,7 @@ def unmarked_changes(own_entry: Entry, other: Entry, asker: str) -> PendingCount
 def choose_sources(own_entry: Entry, others: Mapping[Witness, Entry]) -> dict[Witness, PendingCounters]:
     """Return the bricks whose version must replace the local one, with the mark that each must set; none if it stays.
 
-    Raises Failed if self-heal would copy the local version over a newer one.
+    Raises HostError if self-heal would copy the local version over a newer one.
     """
     changes = {peer: unmarked_changes(own_entry, entry, peer.asker) for peer, entry in others.items()}
     incomplete = {brick for entry in (own_entry, *others.values()) for brick in entry.marks}

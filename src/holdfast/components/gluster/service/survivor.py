@@ -26,7 +26,7 @@ def find_last_write(brick: Path) -> float:
 
 
 def assess() -> None:
-    """Print the time of this brick's last write. Raises Failed if there is no brick."""
+    """Print the time of this brick's last write. Raises HostError if there is no brick."""
     brick = Path(facts().copy).resolve()
     if not has_brick():
         raise HostError(f"{brick} is not a copy of the shared files: is its disk mounted?")

@@ -28,7 +28,7 @@ SETTLE_TIMEOUT_S, INFO_TIMEOUT_S = 30.0, 5.0
 
 
 def wait_for_peers(description: str, condition: Callable[[], bool]) -> None:
-    """Wait for a condition that depends on the other servers. Raises TimedOut."""
+    """Wait for a condition that depends on the other servers. Raises TimedOutError."""
     wait_until(description, condition, PEERS_TIMEOUT_S, POLL_S)
 
 
@@ -49,13 +49,13 @@ def missing_options() -> list[tuple[str, str]]:
 
 
 def set_options() -> None:
-    """Set the missing options. Raises Failed."""
+    """Set the missing options. Raises HostError."""
     if missing := missing_options():
         gluster("volume", "set", facts().volume, *(argument for option in missing for argument in option))
 
 
 def make_volume() -> None:
-    """Create the volume if necessary, set its options, and start it. Raises Failed."""
+    """Create the volume if necessary, set its options, and start it. Raises HostError."""
     cluster = facts()
     # A server that joins gets the volume from the others.
     wait_for_peers(
@@ -69,7 +69,7 @@ def make_volume() -> None:
 
 
 def create_volume() -> None:
-    """Create the volume, or wait for an existing one, which peers send a while after connecting. Raises Failed."""
+    """Create the volume, or wait for an existing one, which peers send a while after connecting. Raises HostError."""
     cluster = facts()
     bricks = [f"{host}:{cluster.copy}" for host in cluster.servers]
     replicas = ("replica", str(len(bricks))) if len(bricks) > 1 else ()
@@ -124,7 +124,7 @@ def is_brick_ready() -> bool:
 
 
 def make_brick() -> None:
-    """Wait for the volume, add this server's brick if it is missing, and let self-heal fill it. Raises Failed."""
+    """Wait for the volume, add this server's brick if it is missing, and let self-heal fill it. Raises HostError."""
     wait_for_peers("the volume of shared files to start", is_started)
     if not has_brick():
         add_brick()
@@ -138,7 +138,7 @@ def make_brick() -> None:
 
 
 def add_brick() -> None:
-    """Add a brick on this server, also in the place of a lost one. Self-heal fills it. Raises Failed.
+    """Add a brick on this server, also in the place of a lost one. Self-heal fills it. Raises HostError.
 
     The other bricks mark all files as missing only for a new brick. `heal full` would walk the empty brick.
     """
@@ -167,7 +167,7 @@ def add_brick() -> None:
 
 
 def wait_for_consistent_bricks() -> None:
-    """Wait until no daemon has a brick in memory that the volume does not have. Raises Failed.
+    """Wait until no daemon has a brick in memory that the volume does not have. Raises HostError.
 
     Adding a brick may have failed half way. The next change would persist that brick on some servers only, and from
     then on the two groups of servers would reject each other.
@@ -193,7 +193,7 @@ def query_brick_hosts(host: str) -> set[str]:
 
 
 def expel(host: str) -> None:
-    """Remove a host's brick from the volume, if it is still there. Raises Failed."""
+    """Remove a host's brick from the volume, if it is still there. Raises HostError."""
     cluster, staying = facts(), brick_hosts() - {host}
     if host not in brick_hosts():
         return
@@ -235,7 +235,7 @@ def is_mounted() -> bool:
 
 
 def mount(unit: str) -> None:
-    """Restart the client until the folder is mounted. Raises Failed.
+    """Restart the client until the folder is mounted. Raises HostError.
 
     A client that fetched the volume before its options were set keeps connecting without TLS, which servers refuse.
     """

@@ -19,7 +19,7 @@ QUERY_ERRORS = (OSError, ValueError, LookupError, HostError)
 
 
 def read_stdout(*argv: str) -> str:
-    """Return a command's stdout. Raises Failed only if it is empty: smartctl's exit code reflects disk health."""
+    """Return a command's stdout. Raises HostError only if it is empty: smartctl's exit code reflects disk health."""
     result = commands.run(argv, TIMEOUT_S)
     return result.stdout or result.stdout_or_raise()
 

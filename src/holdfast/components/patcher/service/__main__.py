@@ -45,7 +45,7 @@ class Selection(NamedTuple):
 
 
 def begin(order: Order) -> None:
-    """Save an order and start the unit that carries it out. Raises Failed."""
+    """Save an order and start the unit that carries it out. Raises HostError."""
     _refuse_if_patching()
     # The previous order's unit may still be exiting, and then "start" would do nothing.
     commands.output(("systemctl", "stop", UNIT), COMMAND_TIMEOUT_S)
@@ -108,7 +108,7 @@ def _print_json(record: object) -> None:
 
 
 def main(verb: str = "", offset: str = "0") -> None:
-    """Run a verb. ``offset`` is the argument of ``follow``. Raises Failed."""
+    """Run a verb. ``offset`` is the argument of ``follow``. Raises HostError."""
     os.environ.update(apt.ENVIRONMENT)
     verbs: dict[str, Callable[[], object]] = {
         "order": lambda: _print_json(load_state(SavedOrder, "order") or {}),

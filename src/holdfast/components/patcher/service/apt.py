@@ -44,7 +44,7 @@ class InstalledPackage(NamedTuple):
 
 
 def list_installed() -> list[InstalledPackage]:
-    """Return every installed package. Raises Failed."""
+    """Return every installed package. Raises HostError."""
     lines = commands.output(("dpkg-query", "-W", "-f", _QUERY), COMMAND_TIMEOUT_S).splitlines()
     rows = (line.split("\t") for line in lines)
     return [InstalledPackage(*fields) for status, *fields in rows if status not in ("config-files", "not-installed")]
@@ -53,7 +53,7 @@ def list_installed() -> list[InstalledPackage]:
 def fetch_lists() -> tuple[str, ...]:
     """Update apt's lists; return the third-party sources that failed, which do not block patching.
 
-    Raises Failed if a Debian mirror is unreachable: stale lists would look like "no updates".
+    Raises HostError if a Debian mirror is unreachable: stale lists would look like "no updates".
     """
     with flush_afterwards("fetching") as was_interrupted:
         # A power cut may leave empty lists, and apt does not refetch them while their index matches the mirror's.
@@ -85,7 +85,7 @@ def failed_third_party_sources(stdout: str, debian: Sequence[str]) -> tuple[str,
 
 
 def find_upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
-    """Return the newer versions of installed packages, and the names of those that apt keeps back. Raises Failed."""
+    """Return the newer versions of installed packages, and the names of those that apt keeps back. Raises HostError."""
     text = commands.output(("apt-get", "--simulate", "dist-upgrade", "--fix-broken", *options), COMMAND_TIMEOUT_S)
     held = re.search(r"kept back:\n((?: .*\n)+)", text)
     newer = tuple(update for update in read_updates(text.splitlines()) if update.old and update.new)
@@ -93,13 +93,13 @@ def find_upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
 
 
 def resolve(pinned: Sequence[str]) -> tuple[Update, ...]:
-    """Return all package changes that installing the ``pinned`` versions would cause. Raises Failed."""
+    """Return all package changes that installing the ``pinned`` versions would cause. Raises HostError."""
     text = commands.output((*INSTALL, "--simulate", "--", *pinned), COMMAND_TIMEOUT_S) if pinned else ""
     return read_updates(text.splitlines())
 
 
 def filter_feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
-    """Drop the updates that would remove a package, or add a kernel that does not fit. Raises Failed."""
+    """Drop the updates that would remove a package, or add a kernel that does not fit. Raises HostError."""
     with suppress(HostError):
         _require_feasible(updates)
         return updates
@@ -122,7 +122,7 @@ def _require_feasible(updates: Sequence[Update]) -> None:
 
 
 def prepare(updates: Sequence[Update]) -> None:
-    """Download the new versions and save the installed ones, while the host still serves. Raises Failed."""
+    """Download the new versions and save the installed ones, while the host still serves. Raises HostError."""
     _require_feasible(updates)
     recover_dpkg()
     if updates:
@@ -136,7 +136,7 @@ def prepare(updates: Sequence[Update]) -> None:
 
 
 def free_space_for_kernel() -> None:
-    """Remove old kernels, as unattended-upgrades would. Raises Failed if a new kernel still does not fit."""
+    """Remove old kernels, as unattended-upgrades would. Raises HostError if a new kernel still does not fit."""
     automatic = commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
     names = [package.name for package in list_installed()]
     if removable := [name for name in old_kernels(names, os.uname().release) if name in automatic]:
@@ -203,7 +203,7 @@ def recover_dpkg() -> None:
 
 
 def install(updates: Sequence[Update], is_rollback: bool, silence_timeout_s: float) -> None:
-    """Install the new versions, or with ``is_rollback`` the former ones; safe to repeat. Raises Failed."""
+    """Install the new versions, or with ``is_rollback`` the former ones; safe to repeat. Raises HostError."""
     recover_dpkg()
     # apt marks every package named on its command line as manually installed, so save the "automatic" marks.
     saved = load_state(dict[str, list[str]], "automatic") or {}
@@ -223,7 +223,7 @@ def install(updates: Sequence[Update], is_rollback: bool, silence_timeout_s: flo
 
 
 def _run_install(arguments: Sequence[str], silence_s: float) -> None:
-    """Run ``apt-get install``. Reinstall after a power cut, which can leave empty files. Raises Failed."""
+    """Run ``apt-get install``. Reinstall after a power cut, which can leave empty files. Raises HostError."""
     with flush_afterwards("installing") as was_interrupted:
         if was_interrupted:
             log_progress("the installation was interrupted: repeating it")
@@ -234,7 +234,7 @@ def _run_install(arguments: Sequence[str], silence_s: float) -> None:
 
 
 def _watch(argv: Sequence[str], silence_s: float) -> None:
-    """Run apt, and kill it if it prints nothing for ``silence_s``. Raises Failed."""
+    """Run apt, and kill it if it prints nothing for ``silence_s``. Raises HostError."""
     output, reason = b"", "the installation failed"
     with commands.spawn(("nice", *argv), FOREVER, stderr=commands.STDOUT, process_group=0) as process:
         assert process.stdout

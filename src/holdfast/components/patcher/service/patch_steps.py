@@ -157,7 +157,7 @@ def _begin_turn(facts: PatcherSettings, given_order: SavedOrder, previous_turn: 
 
 
 def _select_updates(order: Order) -> tuple[Update, ...]:
-    """Return the new updates that an order installs; none for a rollback. Raises Failed."""
+    """Return the new updates that an order installs; none for a rollback. Raises HostError."""
     if order.back:
         return ()
     if order.scheduled:
@@ -173,7 +173,7 @@ def merge_updates(earlier_updates: Iterable[Update], new_updates: Iterable[Updat
 
 
 def _acquire_lock(facts: PatcherSettings, ordered_at: float) -> None:
-    """Wait for the dcs lock. Raises Failed if the holder's turn has failed, or the maintenance window is over."""
+    """Wait for the dcs lock. Raises HostError if the holder's turn has failed, or the maintenance window is over."""
     logged_reason = ""
     # Wall-clock time, because the host may have been off since the order.
     for _ in polls(FOREVER, LOCK_PAUSE_S):
@@ -263,7 +263,7 @@ def _start_members(facts: PatcherSettings) -> None:
 
 
 def _return_to_service(facts: PatcherSettings, order: Order, turn: Turn) -> None:
-    """Return the host to service, and wait until it is healthy. Raises Failed with the last journal lines."""
+    """Return the host to service, and wait until it is healthy. Raises HostError with the last journal lines."""
 
     def objections(view: ClusterHealth) -> list[str]:
         required_services = [
@@ -306,7 +306,7 @@ def _sshd(facts: PatcherSettings) -> list[str]:
 def _wait_for_gate(
     facts: PatcherSettings, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]
 ) -> ClusterHealth:
-    """Poll the cluster's health until no objection is left. Progress restarts the timeout. Raises Failed."""
+    """Poll the cluster's health until no objection is left. Progress restarts the timeout. Raises HostError."""
     gate_clock, logged, logged_s = GateClock(timeout_s, time.monotonic()), "", 0.0
 
     def poll() -> ClusterHealth | None:

@@ -56,7 +56,7 @@ def health(facts: PatcherSettings) -> ClusterHealth:
 
 
 def query_dcs(facts: PatcherSettings, question: str) -> dict[str, str]:
-    """Query the hosts of the dcs, this one first, and return the first answer. Raises Failed."""
+    """Query the hosts of the dcs, this one first, and return the first answer. Raises HostError."""
     reasons = []
     for host in sorted(facts.dcs, key=lambda name: name != facts.host):
         try:
@@ -67,7 +67,7 @@ def query_dcs(facts: PatcherSettings, question: str) -> dict[str, str]:
 
 
 def query_host(record_type: type[T], facts: PatcherSettings, host: str, question: str) -> T:
-    """Query a host, and return its answer as ``record_type``. Raises Failed."""
+    """Query a host, and return its answer as ``record_type``. Raises HostError."""
     try:
         response = (
             records.dump(_compute_answer(facts, host, question))

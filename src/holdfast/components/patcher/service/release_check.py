@@ -21,7 +21,7 @@ STOP_TIMEOUT_S = 3600.0
 
 
 def check_releases(facts: PatcherSettings) -> None:
-    """Compare releases until each one is confirmed or disabled. Raises Failed."""
+    """Compare releases until each one is confirmed or disabled. Raises HostError."""
     # The other hosts may be down indefinitely.
     for _ in polls(FOREVER, RETRY_S):
         is_settled = _compare_releases(facts)

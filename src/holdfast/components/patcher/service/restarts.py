@@ -49,7 +49,7 @@ def reboot_reason() -> str:
 
 
 def restart_outdated() -> str:
-    """Restart the services that run old files; return a reason to reboot nevertheless, or "". Raises Failed."""
+    """Restart the services that run old files; return a reason to reboot nevertheless, or "". Raises HostError."""
     if _DELETED_MAPPING.search(Path("/proc/1/maps").read_text(errors="replace")):
         commands.output(("systemctl", "daemon-reexec"), COMMAND_TIMEOUT_S)
     if names := find_outdated_services():

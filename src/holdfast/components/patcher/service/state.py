@@ -88,7 +88,7 @@ class Outcome(NamedTuple):
 
 
 def load_state(record_type: type[T], name: str) -> T | None:
-    """Read a state file; None if it does not exist. Raises Malformed."""
+    """Read a state file; None if it does not exist. Raises MalformedError."""
     with suppress(FileNotFoundError):
         return records.read(record_type, STATE / f"{name}.json")
     return None

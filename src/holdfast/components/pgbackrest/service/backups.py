@@ -96,7 +96,7 @@ class LastRun:
 
 
 def back_up_now() -> None:
-    """Wait for a running backup, then make a full backup of every database in every repository. Raises Failed."""
+    """Wait for a running backup, then make a full backup of every database in every repository. Raises HostError."""
     with locks.hold_lock(LOCK, DATA_TIMEOUT_S):
         previous = records.read_or(LastRun, LAST_RUN_FILE, LastRun()).kept
         # A new backup does not repair older ones, so their damage stays on record.
@@ -268,7 +268,7 @@ def try_backup(stanza: str, number: int, kind: str, progress: BackupState) -> Ba
 
 
 def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
-    """Remove the backups and WAL before the clean full backup that the retention needs. Raises Failed."""
+    """Remove the backups and WAL before the clean full backup that the retention needs. Raises HostError."""
     backups = [backup for answer in info(OWN, stanza, number) for backup in answer["backup"]]
     tests = read_test_results(OWN, stanza, number)
     if newest_fault(backups, tests):
@@ -288,7 +288,7 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
 
 
 def run_within_disk_limit(config_path: Path, stanza: str, number: int, *arguments: str) -> str:
-    """Run a backup, and return its warnings. One that would fill this host's disk is removed. Raises Failed."""
+    """Run a backup, and return its warnings. One that would fill this host's disk is removed. Raises HostError."""
     folder = local_folders().get(number)
     argv, limit = (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments), BACKUPS_REFUSED_PERCENT
     if folder and disks.find_backup_obstacle(folder):
@@ -318,7 +318,7 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
 
 
 def back_up(stanza: str, number: int, kind: str) -> None:
-    """Make one backup, and first the stanza if the repository has none. Raises Failed."""
+    """Make one backup, and first the stanza if the repository has none. Raises HostError."""
     if not any(answer["archive"] for answer in info(OWN, stanza, number)):
         pgbackrest(OWN, stanza, "stanza-create", timeout_s=STANZA_TIMEOUT_S)
     started = time.monotonic()
@@ -349,7 +349,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
 
 
 def run_backup(config_path: Path, stanza: str, number: int, argv: tuple[str, ...]) -> str:
-    """Run a backup and return its warnings; retry once after errors that have a known remedy. Raises Failed."""
+    """Run a backup and return its warnings; retry once after errors that have a known remedy. Raises HostError."""
     try:
         return run_within_disk_limit(config_path, stanza, number, *argv)
     except HostError as error:

@@ -69,7 +69,7 @@ def upload(number: int, uploaded: UploadResult) -> UploadResult:
 
 
 def claim_repository(number: int) -> bool:
-    """Return whether this vault owns a repository, claiming it if it has no foreign backups. Raises Failed."""
+    """Return whether this vault owns a repository, claiming it if it has no foreign backups. Raises HostError."""
     if OWNER_FILE in list_entries(number):
         return can_decrypt(number, OWNER_FILE)
     for folder in (f"backup/{stanza}" for stanza in list_entries(number, "backup")):
@@ -81,7 +81,7 @@ def claim_repository(number: int) -> bool:
 
 
 def can_decrypt(number: int, path: str) -> bool:
-    """Return whether the backup key decrypts a file. Raises Failed if that cannot be determined."""
+    """Return whether the backup key decrypts a file. Raises HostError if that cannot be determined."""
     try:
         return run_repo_command(number, "repo-get", path).startswith(HEADER)
     except WrongKeyError:
@@ -89,7 +89,7 @@ def can_decrypt(number: int, path: str) -> bool:
 
 
 def sync_state_files(number: int) -> None:
-    """Upload the state files that a repository lacks, and remove the obsolete ones. Raises Failed."""
+    """Upload the state files that a repository lacks, and remove the obsolete ones. Raises HostError."""
     # Files that are still being written are hidden.
     local_names, remote_names = {path.name for path in STATE.glob("[!.]*")}, list_entries(number, REMOTE_FOLDER)
     # `current` refers to the other files, so it goes last: an interrupted upload leaves the previous state valid.
@@ -108,12 +108,12 @@ def sync_state_files(number: int) -> None:
 
 
 def list_entries(number: int, *folder: str) -> set[str]:
-    """Return the names in a repository or in one of its folders. A missing folder is empty. Raises Failed."""
+    """Return the names in a repository or in one of its folders. A missing folder is empty. Raises HostError."""
     return set(run_repo_command(number, "repo-ls", *folder).splitlines())
 
 
 def run_repo_command(number: int, *arguments: str, content: bytes = b"", timeout_s: float = QUERY_TIMEOUT_S) -> str:
-    """Run one of pgBackRest's `repo-*` commands and return its stdout. Raises Failed."""
+    """Run one of pgBackRest's `repo-*` commands and return its stdout. Raises HostError."""
     argv = (PGBACKREST, f"--config={OWN}", f"--repo={number}", "--log-level-stderr=error", *arguments)
     # pgBackRest looks up the key automatically only for its own files.
     env = os.environ | {"PGBACKREST_CIPHER_PASS": read_config(OWN)["global"][f"repo{number}-cipher-pass"]}

@@ -86,12 +86,12 @@ def leads(stanza: str) -> bool:
 
 
 def pgbackrest(path: Path, stanza: str, *arguments: str, timeout_s: commands.Limit = QUERY_TIMEOUT_S) -> str:
-    """Run pgBackRest with the configuration file ``path`` and return its stdout. Raises Failed."""
+    """Run pgBackRest with the configuration file ``path`` and return its stdout. Raises HostError."""
     return checked_stdout(commands.run((PGBACKREST, f"--config={path}", f"--stanza={stanza}", *arguments), timeout_s))
 
 
 def checked_stdout(result: commands.Result) -> str:
-    """Return pgBackRest's stdout. Raises Failed with pgBackRest's error message, or TimedOut."""
+    """Return pgBackRest's stdout. Raises HostError with pgBackRest's error message, or TimedOutError."""
     if result.timed_out:
         raise TimedOutError(result.stderr)
     if not result.ok:
@@ -107,7 +107,7 @@ def extract_error(text: str) -> str:
 
 
 def info(path: Path, stanza: str, number: int) -> list[Info]:
-    """Return a repository's `pgbackrest info` for a database. Raises Failed if the repository does not answer."""
+    """Return a repository's `pgbackrest info` for a database. Raises HostError if the repository does not answer."""
     stanza_infos: list[Info] = json.loads(pgbackrest(path, stanza, f"--repo={number}", "--output=json", "info"))
     return stanza_infos
 

@@ -16,7 +16,7 @@ TEST_RESULTS_FOLDER = "restore-tests"
 
 
 def flag_backup(stanza: str, number: int, label: str, fault: str) -> None:
-    """Annotate a backup with its fault. ``fault`` completes the sentence "backup LABEL …". Raises Failed."""
+    """Annotate a backup with its fault. ``fault`` completes the sentence "backup LABEL …". Raises HostError."""
     options = (f"--repo={number}", f"--set={label}", f"--annotation=fault={fault}")
     pgbackrest(OWN, stanza, *options, "annotate", timeout_s=STANZA_TIMEOUT_S)
 
@@ -42,7 +42,7 @@ def newest_fault(backups: Sequence[Info], tests: Mapping[str, bool]) -> str:
 
 
 def read_test_results(path: Path, stanza: str, number: int) -> dict[str, bool]:
-    """Return whether the last test of each full backup has passed, by label, oldest backup first. Raises Failed."""
+    """Return whether the last test of each full backup has passed, by label, oldest backup first. Raises HostError."""
     times = list_folders(path, stanza, number, [f"{TEST_RESULTS_FOLDER}/{stanza}"])
     results = (name.partition(".") for name in sorted(times, key=lambda name: (times[name], name)))
     passed = {label: result == "passed" for label, _, result in results if result in ("passed", "failed")}
@@ -50,7 +50,7 @@ def read_test_results(path: Path, stanza: str, number: int) -> dict[str, bool]:
 
 
 def record_test_result(stanza: str, number: int, label: str, passed: bool) -> None:
-    """Record a restore test's result, which applies to a full backup and all backups based on it. Raises Failed."""
+    """Record a restore test's result, which applies to a full backup and all backups based on it. Raises HostError."""
     name = f"{TEST_RESULTS_FOLDER}/{stanza}/{_full_label(label)}.{'passed' if passed else 'failed'}"
     pgbackrest(DATABASES, stanza, f"--repo={number}", "--raw", "repo-put", name)
 

@@ -103,7 +103,7 @@ def no_backup_reason(stanza_infos: list[Info]) -> str:
 
 
 def archived_until(path: Path, stanza: str, backups: list[Info], arrival_times: dict[str, float]) -> float:
-    """Return the time up to which a repository has every commit. Raises Failed if it has no WAL at all.
+    """Return the time up to which a repository has every commit. Raises HostError if it has no WAL at all.
 
     That is when its last segment was closed, which is the mtime of the database's own copy. On a host without the
     database, or at the other site, the segment's arrival time is used, which is a second later.

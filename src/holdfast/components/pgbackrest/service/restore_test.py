@@ -66,7 +66,7 @@ def testable_repositories(listings: list[Listing]) -> list[int]:
 
 
 def restore_and_read(stanza: str, number: int) -> str:
-    """Restore a repository's newest state, read all tables, and return a summary. Raises Failed."""
+    """Restore a repository's newest state, read all tables, and return a summary. Raises HostError."""
     committed = last_commit_time(stanza)
     backups = wait_for_wal(stanza, number, committed).backups
     database = databases()[stanza]
@@ -90,7 +90,7 @@ def restored_until(last_replayed: float, backups: list[Info]) -> float:
 
 
 def last_commit_time(stanza: str) -> float:
-    """Return the time of the last commit that this replica has replayed; 0 if unknown. Raises Failed."""
+    """Return the time of the last commit that this replica has replayed; 0 if unknown. Raises HostError."""
     options = read_config(DATABASES)[stanza]
     connection_options = ("-h", options["pg1-socket-path"], "-p", options["pg1-port"], "-d", "template1")
     query = "SELECT coalesce(extract(epoch FROM pg_last_xact_replay_timestamp()), 0)"
@@ -98,7 +98,7 @@ def last_commit_time(stanza: str) -> float:
 
 
 def wait_for_wal(stanza: str, number: int, committed_at: float) -> Listing:
-    """Return a repository's listing once it has a backup and WAL up to the time ``committed_at``. Raises Failed."""
+    """Return a repository's listing once it has a backup and WAL up to the time ``committed_at``. Raises HostError."""
     for _ in polls(ARCHIVE_TIMEOUT_S, 5.0):
         listing = list_repository(DATABASES, stanza, number)
         if listing.backups and listing.newest >= committed_at:

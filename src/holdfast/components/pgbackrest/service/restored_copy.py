@@ -43,12 +43,12 @@ def copy_of(stanza: str, purpose: str) -> RestoredCopy:
 
 
 def run_as_owner(*argv: str) -> str:
-    """Run a command as the databases' system user. Raises Failed."""
+    """Run a command as the databases' system user. Raises HostError."""
     return run(*(() if os.getuid() else ("runuser", "-u", (CONFIG_FOLDER / "tls").owner(), "--")), *argv)
 
 
 def restore_into(folder: Path, stanza: str, *target: str) -> None:
-    """Restore a backup into ``folder``, in a process that switches to the databases' user. Raises Failed."""
+    """Restore a backup into ``folder``, in a process that switches to the databases' user. Raises HostError."""
     run(TOOL, "restore", str(folder), *target, "--database", stanza)
 
 
@@ -61,7 +61,7 @@ def backup_bytes(stanza: str) -> int:
 
 
 def open_copy(stanza: str, target: tuple[str, ...]) -> None:
-    """Restore a copy, and leave it running. Raises Failed."""
+    """Restore a copy, and leave it running. Raises HostError."""
     copy = copy_of(stanza, "copy")
     server_argv = (databases()[stanza].program, "start", str(copy.folder))
     properties = ("Type=forking", "TimeoutStartSec=infinity", "KillSignal=SIGINT")
@@ -72,7 +72,7 @@ def open_copy(stanza: str, target: tuple[str, ...]) -> None:
 
 
 def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...]) -> None:
-    """Load part of a copy into the running database. ``part`` is passed to `Database.program`. Raises Failed."""
+    """Load part of a copy into the running database. ``part`` is passed to `Database.program`. Raises HostError."""
     with copy_of(stanza, "part").temporary(backup_bytes(stanza)) as folder:
         restore_into(folder, stanza, *target)
         print(run(databases()[stanza].program, "give", str(folder), *part))
@@ -80,7 +80,7 @@ def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...])
 
 
 def print_dump(stanza: str, target: tuple[str, ...], name: str) -> None:
-    """Restore a copy and write a dump of its database ``name`` to stdout. Raises Failed."""
+    """Restore a copy and write a dump of its database ``name`` to stdout. Raises HostError."""
     copy, size_bytes = copy_of(stanza, "dump"), backup_bytes(stanza)
     begin_dump(copy.folder, size_bytes)
     with copy.temporary(size_bytes) as folder:

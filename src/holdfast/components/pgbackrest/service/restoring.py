@@ -124,7 +124,7 @@ def order_clean_first(
     """Return (repository, backup) in the order to try. ``choose`` is `candidate_backups` for the target.
 
     An older clean backup comes before a flagged one, unless WAL is missing between them: that would lose commits.
-    Raises Failed.
+    Raises HostError.
     """
     faults, unflagged = {}, {}
     for number, stanza_info in infos.items():
@@ -150,7 +150,7 @@ def restore_first(
     timeline: int | None,
     path: Path,
 ) -> Info:
-    """Try the backups in order and return the first one that restores. Raises Failed with the errors of all."""
+    """Try the backups in order and return the first one that restores. Raises HostError with the errors of all."""
     reasons = []
     for number, backup in backups:
         arguments: tuple[str, ...] = (
@@ -248,7 +248,7 @@ def history_of(stanza: str, number: int, stanza_info: Info, timeline: int | None
 
 
 def newest_segment(stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path = DATABASES) -> str:
-    """Return a repository's newest segment on a timeline (None: the latest); "" if it has none. Raises Failed."""
+    """Return a repository's newest segment on a timeline (None: the latest); "" if it has none. Raises HostError."""
     archive = archive_of(stanza_info)
     if not archive or not archive["max"]:
         return ""
@@ -300,7 +300,7 @@ def query_repositories(
 def is_backed_up(data_dir: str, other_folder: str = "", *, require_all: bool = False) -> bool:
     """Return whether any repository has a backup of the database whose data directory is ``data_dir``.
 
-    Raises Failed if some repositories did not answer, and either no other has a backup or ``require_all`` is set:
+    Raises HostError if some repositories did not answer, and either no other has a backup or ``require_all`` is set:
     they may have the newest. Raises OutdatedError if the other site may have a newer backup in ``other_folder``.
     """
     infos, reasons = repositories_with_backups(stanza_of(data_dir), DATABASES)
@@ -346,7 +346,7 @@ def archive_end(data_dir: str) -> dict[str, object]:
 
 
 def timelines_in(data_dir: str, folder: str) -> list[int]:
-    """Return the timelines that have WAL in another site's folder. Raises Failed if no storage can be read."""
+    """Return the timelines that have WAL in another site's folder. Raises HostError if no storage can be read."""
     stanza, path = stanza_of(data_dir), config_for_site_folder(folder)
     infos, reasons = repositories_with_backups(stanza, path)
     if reasons and not infos:
@@ -377,7 +377,7 @@ def location_of(number: int) -> str:
 
 
 def stanza_of(data_dir: str) -> str:
-    """Return the stanza whose data directory is ``data_dir``, or else the only stanza. Raises Failed."""
+    """Return the stanza whose data directory is ``data_dir``, or else the only stanza. Raises HostError."""
     config = read_config(DATABASES)
     names = stanzas(DATABASES)
     matching = [name for name in names if config[name]["pg1-path"] == data_dir.rstrip("/")]

@@ -32,7 +32,7 @@ SSH_OPTIONS = (
 
 
 def list_folders(options: Mapping[str, str], folders: Sequence[str], timeout_s: float) -> dict[str, float]:
-    """Return the modification time of every entry in folders of a repository, by name. Raises Failed.
+    """Return the modification time of every entry in folders of a repository, by name. Raises HostError.
 
     ``options`` are the repository's settings without the "repoN-" prefix. A missing folder counts as empty.
     """
@@ -60,7 +60,7 @@ class SftpSession:
         self._requests, self._answers = requests, answers
 
     def request(self, kind: int, argument: bytes | None = None, number: int = 0) -> BytesIO | None:
-        """Send a request; return the reply's body, or None for OK, EOF or no such file. Raises Failed if refused."""
+        """Send a request; return the reply's body, or None for OK, EOF or no such file. Raises HostError if refused."""
         packet = struct.pack(">BI", kind, number) + (b"" if argument is None else _frame(argument))
         self._requests.write(_frame(packet))
         self._requests.flush()

@@ -53,7 +53,7 @@ def refill_repositories() -> None:
 
 
 def archive_again(marker: Path, stanza: str, number: int) -> None:
-    """Queue the WAL that a repository lacks for archiving again. Raises Failed while the repository rejects WAL."""
+    """Queue the WAL that a repository lacks for archiving again. Raises HostError while the repository rejects WAL."""
     if not leads(stanza):
         # Only the leader archives.
         marker.unlink()
@@ -95,7 +95,7 @@ def history_status_files(wal_folder: Path) -> list[Path]:
 
 
 def current_archive(path: Path, stanza: str, number: int) -> list[str]:
-    """Return the folder of a database's current WAL archive, as a list of at most one. Raises Failed."""
+    """Return the folder of a database's current WAL archive, as a list of at most one. Raises HostError."""
     names = filter(ARCHIVE_ID.fullmatch, list_folders(path, stanza, number, [f"archive/{stanza}"]))
     # A recreated database starts a new folder: 17-2 after 17-1.
     return [f"archive/{stanza}/{name}" for name in sorted(names, key=archive_sort_key)[-1:]]
@@ -104,7 +104,7 @@ def current_archive(path: Path, stanza: str, number: int) -> list[str]:
 def segments(path: Path, stanza: str, number: int, since: str = "") -> dict[str, float]:
     """Return the arrival time of each of a database's segments in a repository, by name and in WAL order.
 
-    ``since`` is the first segment of interest; folders of older segments are not read. Raises Failed.
+    ``since`` is the first segment of interest; folders of older segments are not read. Raises HostError.
     """
     read = partial(list_folders, path, stanza, number)
     folders = [
@@ -122,7 +122,7 @@ def segments(path: Path, stanza: str, number: int, since: str = "") -> dict[str,
 
 
 def list_folders(path: Path, stanza: str, number: int, folders: Sequence[str]) -> dict[str, float]:
-    """Return the modification time of every entry in folders of a repository, by name. Raises Failed.
+    """Return the modification time of every entry in folders of a repository, by name. Raises HostError.
 
     The timeout applies per folder: an archive grows with the retention, but a folder holds at most 4 GB of WAL.
     """

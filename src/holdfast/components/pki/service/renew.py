@@ -63,7 +63,7 @@ def expires_soon(certificate: Path) -> bool:
 
 
 def renew(certificate: Path) -> None:
-    """Renew a certificate with the same names and a new key. Raises Failed, leaving the old one in place."""
+    """Renew a certificate with the same names and a new key. Raises HostError, leaving the old one in place."""
     issuer, now = certificate.with_suffix(".issuer.pem"), datetime.now(UTC)
     with files.scratch(certificates.FOLDER) as folder:
         settings, key, request, renewed = (folder / name for name in ("settings", "key", "request", "certificate"))
@@ -82,7 +82,7 @@ def renew(certificate: Path) -> None:
 
 
 def render_content(part: Part) -> str:
-    """Return a file's content with the current certificates filled in. Raises Failed."""
+    """Return a file's content with the current certificates filled in. Raises HostError."""
     text = str(part["content"])
     for name in part["certificates"]:
         text = text.replace(f"@@{name}@@", certificates.read_mark_value(name))
@@ -124,7 +124,7 @@ def update_file(ledger: Ledger, part: Part) -> None:
 
 
 def reload(ledger: Ledger, unit: str) -> None:
-    """Reload a unit if it is active; otherwise, as during boot, it reads its files at startup. Raises Failed."""
+    """Reload a unit if it is active; otherwise, as during boot, it reads its files at startup. Raises HostError."""
     state = commands.systemctl("show", "--property=ActiveState", "--value", "--", unit, timeout_s=TIMEOUT_S)
     if state.stdout_or_raise().strip() in ("active", "reloading"):
         result = commands.systemctl("reload-or-restart", "--", unit, timeout_s=TIMEOUT_S)

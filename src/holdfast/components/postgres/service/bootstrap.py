@@ -46,7 +46,7 @@ def partial_marker(facts: MemberFacts) -> Path:
 
 
 def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
-    """Restore the data directory, or create it. Raises Failed."""
+    """Restore the data directory, or create it. Raises HostError."""
     require_all = () if partial_marker(facts).exists() else ("--require-all",)
     has_backup = not empty_marker(facts).exists() and is_backed_up(facts, *require_all)
     # `start.py` finds this after a power cut.
@@ -75,7 +75,7 @@ def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
 
 
 def is_backed_up(facts: MemberFacts, *options: str) -> bool:
-    """Return whether there is a backup. Raises Failed while that is unknown."""
+    """Return whether there is a backup. Raises HostError while that is unknown."""
     result = commands.run((facts.archive, "has-backup", facts.data, *options), TIMEOUT_S)
     if not result.ok:
         reason = (result.stderr or result.stdout).strip()

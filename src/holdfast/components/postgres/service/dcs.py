@@ -58,12 +58,12 @@ class Dcs:
         self._txn([{"request_delete_range": {"key": key}}], compare=[comparison])
 
     def pending_restore(self) -> RestoreRecord | None:
-        """Return the restore in progress, if there is one. Raises DcsError, Malformed."""
+        """Return the restore in progress, if there is one. Raises DcsError, MalformedError."""
         text = self.read_keys(RESTORE).get(RESTORE)
         return records.parse(RestoreRecord, text) if text else None
 
     def past_restores(self) -> list[RestoreRecord]:
-        """Return the restores whose data the cluster has accepted, the oldest first. Raises DcsError, Malformed."""
+        """Return the restores whose data the cluster has accepted, the oldest first. Raises DcsError, MalformedError."""
         return records.parse(list[RestoreRecord], self.read_keys(RESTORES).get(RESTORES, "[]"))
 
     def leader(self) -> str:

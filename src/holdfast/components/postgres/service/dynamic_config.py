@@ -165,7 +165,7 @@ def list_changed_parameters(desired: Config, former: Config) -> list[str]:
 
 
 def restart_in_order(api: PatroniApi) -> None:
-    """Restart this member, and the leader before it if necessary. Raises Failed, OSError."""
+    """Restart this member, and the leader before it if necessary. Raises HostError, OSError."""
     restart_member(api)
     if not has_no_pending_restart(api):
         # A replica cannot have less of a resource (max_connections, …) than its leader: when a value went down,
@@ -183,7 +183,7 @@ def restart_in_order(api: PatroniApi) -> None:
 
 
 def restart_member(api: PatroniApi) -> None:
-    """Restart a member if a restart is pending, and wait until it runs. Raises Failed, OSError."""
+    """Restart a member if a restart is pending, and wait until it runs. Raises HostError, OSError."""
     try:
         api.request("/restart", "POST", {"restart_pending": True}, timeout=90)
     except urllib.error.HTTPError as error:

@@ -90,14 +90,14 @@ class Change(NamedTuple):
 
 
 def query_as_superuser(facts: MemberFacts, database: str, text: str, **values: str) -> str:
-    """Run SQL as the superuser and return the output. Raises Failed."""
+    """Run SQL as the superuser and return the output. Raises HostError."""
     # Not as -d, which would read a name with = in it as options.
     env = {"PGDATABASE": database, "PGOPTIONS": SAFE_SESSION}
     return psql(facts.programs, ("-p", str(facts.port), "-U", SUPERUSER), text, SQL_TIMEOUT_S, env, **values)
 
 
 def apply_change(facts: MemberFacts, database: str, change: Change) -> None:
-    """Run the statements of a change in a database. Raises Failed."""
+    """Run the statements of a change in a database. Raises HostError."""
     # Extensions go into public unless they name a schema. A change that waits for a lock blocks other sessions.
     env = {"PGDATABASE": database, "PGOPTIONS": f"{SAFE_SESSION} -c search_path=public -c lock_timeout=10s"}
     try:
@@ -136,7 +136,7 @@ def plan_next_change(extension: RequiredExtension, status: ExtensionStatus, owne
 def plan_changes(
     facts: MemberFacts, server: ServerState, extensions: Sequence[RequiredExtension]
 ) -> Iterator[tuple[str, Change]]:
-    """Yield (database, next change) for each extension that needs a change. Raises Failed."""
+    """Yield (database, next change) for each extension that needs a change. Raises HostError."""
     # With a restart pending, this step runs again after `apply` has restarted the members.
     if server.replica or (server.restarts and any(extension.is_preloaded for extension in extensions)):
         return
@@ -161,12 +161,12 @@ def plan_changes(
 
 
 def read_server(facts: MemberFacts) -> ServerState:
-    """Return the state of this member. Raises Failed."""
+    """Return the state of this member. Raises HostError."""
     return records.parse(ServerState, query_as_superuser(facts, "postgres", SERVER_STATE_SQL))
 
 
 def list_unavailable_extensions(facts: MemberFacts) -> list[str]:
-    """Return the extensions that are installed in a database but have no package on this host. Raises Failed."""
+    """Return the extensions that are installed in a database but have no package on this host. Raises HostError."""
     return sorted(
         {
             extension
@@ -177,7 +177,7 @@ def list_unavailable_extensions(facts: MemberFacts) -> list[str]:
 
 
 def apply(facts: MemberFacts, extensions: Sequence[RequiredExtension]) -> None:
-    """Create and update the extensions, and grant the missing privileges. Raises Failed."""
+    """Create and update the extensions, and grant the missing privileges. Raises HostError."""
     server = retry_call(lambda: read_server(facts), (HostError,), SERVER_START_TIMEOUT_S, 0.5)
     # Two passes: the missing privileges can be determined only after the extension exists.
     for _ in range(2):

@@ -70,5 +70,5 @@ class MemberFacts:
 
 
 def read_facts(path: str) -> MemberFacts:
-    """Read the facts file. Raises OSError, Malformed."""
+    """Read the facts file. Raises OSError, MalformedError."""
     return records.read(MemberFacts, Path(path))

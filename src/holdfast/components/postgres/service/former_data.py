@@ -26,7 +26,7 @@ def list_former_data(data: Path) -> list[Path]:
 
 
 def set_aside(data: Path, restore: RestoreRecord) -> None:
-    """Move a stopped server's data aside, if there is free space for a second copy. Raises Failed, OSError."""
+    """Move a stopped server's data aside, if there is free space for a second copy. Raises HostError, OSError."""
     du_output = run("du", "--summarize", "--bytes", "--exclude=pg_wal", data, timeout_s=FOREVER).stdout_or_raise()
     require_room(data, int(du_output.split()[0]))
     files.move(data, former_data_path(data, restore))

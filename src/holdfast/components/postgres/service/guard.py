@@ -130,7 +130,7 @@ def handle_fault(facts: MemberFacts, fault: str) -> str:
 
 
 def end_largest_temp_user(data: Path) -> None:
-    """Terminate the session with the largest temporary files if the disk is nearly full. Raises OSError, Failed.
+    """Terminate the session with the largest temporary files if the disk is nearly full. Raises OSError, HostError.
 
     ``temp_file_limit`` applies per process, and is adjusted to the free space only twice a minute.
     """

@@ -61,7 +61,7 @@ def save_heartbeats(path: Path, heartbeats: list[object]) -> None:
 
 
 def beat_and_report(facts: MemberFacts, term: int) -> Report:
-    """Write a heartbeat if this member leads, and return its report. Raises Failed or OSError while it is down."""
+    """Write a heartbeat if this member leads, and return its report. Raises HostError or OSError while it is down."""
     session = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
     variables = {"host": facts.name, "slot": SLOT, "timelines": str(MAX_TIMELINES)}
     row = json.loads(psql(facts.programs, session, QUERIES, TIMEOUT_S, {}, **variables))

@@ -50,7 +50,7 @@ def create(facts: MemberFacts, name: str, password: str) -> None:
 
 
 def drop(facts: MemberFacts, name: str) -> None:
-    """Remove the role and its database, if this member leads. Raises Failed."""
+    """Remove the role and its database, if this member leads. Raises HostError."""
     if not name.endswith(TRIAL_SUFFIX):
         raise HostError(f"{name} is not a trial database")
     if not extensions.read_server(facts).replica:
@@ -58,7 +58,7 @@ def drop(facts: MemberFacts, name: str) -> None:
 
 
 def main(facts_path: str, verb: str, name: str) -> None:
-    """Run a verb. Raises Failed, OSError."""
+    """Run a verb. Raises HostError, OSError."""
     if verb == "create":
         create(read_facts(facts_path), name, sys.stdin.read())
     else:

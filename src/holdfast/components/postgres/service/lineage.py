@@ -29,7 +29,7 @@ class Lineage:
 
 
 def parse_heartbeats(text: str) -> list[Heartbeat]:
-    """Parse the output of `HEARTBEATS`, oldest timeline first. Raises Malformed."""
+    """Parse the output of `HEARTBEATS`, oldest timeline first. Raises MalformedError."""
     return sorted(records.parse(list[Heartbeat], text.strip() or "[]"))
 
 
@@ -42,7 +42,7 @@ def lineage_options(heartbeats: Iterable[Heartbeat], target_s: float) -> tuple[s
 
 
 def check_lineage(expected: str, query: Callable[[str], str]) -> None:
-    """Raise Failed if a recovery has followed abandoned WAL.
+    """Raise HostError if a recovery has followed abandoned WAL.
 
     ``expected``: a `Lineage` as JSON, or "" for no check. ``query`` runs SQL in the restored database ``postgres``.
     """

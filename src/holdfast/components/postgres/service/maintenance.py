@@ -69,7 +69,7 @@ def log_and_continue() -> Iterator[None]:
 
 
 def set_limits(facts: MemberFacts) -> None:
-    """Update the limits that depend on this member's disk and memory, if they differ. Raises Failed, OSError."""
+    """Update the limits that depend on this member's disk and memory, if they differ. Raises HostError, OSError."""
     wal = Path(facts.data, "pg_wal")
     free_bytes, wal_bytes = shutil.disk_usage(wal).free, sum(path.stat().st_size for path in wal.iterdir())
     limits_mb = {
@@ -86,7 +86,7 @@ def set_limits(facts: MemberFacts) -> None:
 
 
 def leave_strict_mode(facts: MemberFacts, api: PatroniApi) -> None:
-    """Put ``synchronous_mode_strict`` back to its value from before a restore. Raises Failed, OSError."""
+    """Put ``synchronous_mode_strict`` back to its value from before a restore. Raises HostError, OSError."""
     # Read as the owner of the folder, who could make it a link to any file. A power cut may have left it empty.
     if previous := run("cat", facts.strict, timeout_s=TIMEOUT_S).stdout_or_raise():
         api.request("/config", "PATCH", json.loads(previous))
@@ -94,7 +94,7 @@ def leave_strict_mode(facts: MemberFacts, api: PatroniApi) -> None:
 
 
 def switch_to_healthy_replica(facts: MemberFacts, api: PatroniApi) -> None:
-    """Switch over to a healthy replica, unless there is none or failover is paused. Raises Failed, OSError."""
+    """Switch over to a healthy replica, unless there is none or failover is paused. Raises HostError, OSError."""
     has_successor = any(member["state"] == "streaming" and not is_corrupt(member) for member in list_members(api))
     if has_successor and not api.request("/config").get("pause"):
         print("this leader's data is corrupt: switching over")

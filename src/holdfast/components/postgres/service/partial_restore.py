@@ -144,7 +144,7 @@ def create_extensions(copy: Path, production: Path, database: str, owner: str) -
 
 
 def restore_table(copy: Path, production: Path, database: str, table: str) -> str:
-    """Restore a table with its indexes, into another schema if its name is taken. Raises Failed."""
+    """Restore a table with its indexes, into another schema if its name is taken. Raises HostError."""
     if database not in list_databases(production):
         raise HostError(f"database {database} no longer exists: restore all of it, without --table")
     original_name = find_qualified_name(copy, database, table)
@@ -176,7 +176,7 @@ def restore_table(copy: Path, production: Path, database: str, table: str) -> st
 
 
 def find_database_with_table(copy: Path, table: str) -> str:
-    """Return the database that contains a table. Raises Failed unless there is exactly one."""
+    """Return the database that contains a table. Raises HostError unless there is exactly one."""
     names = [name for name in list_databases(copy) if find_qualified_name(copy, name, table)]
     if not names:
         raise HostError(f"the backup has no table {table} in any database")
@@ -261,7 +261,7 @@ def build_dump_command(copy: Path, database: str, *options: str) -> tuple[str, .
 
 
 def load(production: Path, database: str, owner: str, dump_commands: Sequence[tuple[str, ...]]) -> None:
-    """Load the output of dump commands into production, as the owner, in one transaction. Raises Failed."""
+    """Load the output of dump commands into production, as the owner, in one transaction. Raises HostError."""
     psql = (f"{find_bin_dir(production)}/psql", *PSQL_OPTIONS, *connection_options(production, owner), "-d", database)
     env, dump_env = os.environ | session_env(owner), os.environ | session_env(SUPERUSER)
     # No timeouts: the duration depends on the size of the data.

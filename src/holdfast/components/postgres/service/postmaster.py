@@ -38,7 +38,7 @@ def is_stopping(data: Path) -> bool:
 def open_pidfd(pid: int, data: Path) -> int:
     """Open a pidfd for one of the server's processes.
 
-    Raises FileNotFoundError or ProcessLookupError if the process has exited, Failed if it is not this server's.
+    Raises FileNotFoundError or ProcessLookupError if the process has exited, HostError if it is not this server's.
     """
     descriptor = os.pidfd_open(pid)
     # The PID may date from before a reboot and have been reused; a pidfd always refers to the same process.

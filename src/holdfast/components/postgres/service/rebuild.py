@@ -47,7 +47,7 @@ def find_rebuild_obstacle(cluster: Json, name: str) -> str:
 
 
 def identify_donor(facts: MemberFacts, address: str) -> Donor:
-    """Identify a server over a replication connection, as a clone would open it. Raises Failed."""
+    """Identify a server over a replication connection, as a clone would open it. Raises HostError."""
     conninfo, env = build_login(facts, address, "replicator")
     row = psql(facts.programs, ("-d", f"{conninfo} replication=true"), "IDENTIFY_SYSTEM;", TIMEOUT_S, env)
     system, timeline, lsn, _ = row.split("|")
@@ -55,7 +55,7 @@ def identify_donor(facts: MemberFacts, address: str) -> Donor:
 
 
 def find_donor(facts: MemberFacts, api: PatroniApi) -> Donor:
-    """Return the leader that this member would be copied from. Raises Failed or OSError if there is none."""
+    """Return the leader that this member would be copied from. Raises HostError or OSError if there is none."""
     cluster = api.request("/cluster")
     if not (obstacle := find_rebuild_obstacle(cluster, facts.name)):
         return identify_donor(facts, next(filter(is_running_leader, cluster["members"]))["host"])
@@ -77,7 +77,7 @@ def is_rebuild_candidate(facts: MemberFacts, status: Json) -> bool:
 def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_s: float) -> str:
     """Observe this member, and return why it can never follow the donor; "" if it still might.
 
-    ``turn_s``: extra observation time, to detect that another member is being rebuilt. Raises Failed, OSError.
+    ``turn_s``: extra observation time, to detect that another member is being rebuilt. Raises HostError, OSError.
     """
     control = wal.read_control(facts)
     lsns, segments = set(), []
@@ -107,7 +107,7 @@ def is_stalled(segments: list[str]) -> bool:
 
 
 def rebuild_if_stuck(facts: MemberFacts, api: PatroniApi, turn_s: float) -> None:
-    """Rebuild this member if it is beyond repair. Raises Failed or OSError if that is not known to be safe."""
+    """Rebuild this member if it is beyond repair. Raises HostError or OSError if that is not known to be safe."""
     donor = find_donor(facts, api)
     reason = find_rebuild_reason(facts, api, donor, turn_s)
     # If a failover has happened in the meantime, the member gets another chance to follow.
@@ -144,7 +144,7 @@ def quarantine_data(facts: MemberFacts, reason: str, *, may_delete: bool = False
 
 
 def rebuild_on_request(facts: MemberFacts) -> None:
-    """Rebuild this member, even if its own Patroni does not answer. Raises Failed, OSError."""
+    """Rebuild this member, even if its own Patroni does not answer. Raises HostError, OSError."""
     apis = (PatroniApi(url, facts.tls) for name, url in facts.members.items() if name != facts.name)
     if not (api := next((api for api in apis if api.try_get("/cluster")), None)):
         raise HostError("this member cannot be rebuilt now: no other member answers")
@@ -154,7 +154,7 @@ def rebuild_on_request(facts: MemberFacts) -> None:
 
 
 def rebuild_after_rewind(facts: MemberFacts, conninfo: str) -> None:
-    """Rebuild this member if the source of a failed rewind still leads the same database. Raises Failed, OSError."""
+    """Rebuild this member if the source of a failed rewind still leads the same database. Raises HostError, OSError."""
     query = "SELECT system_identifier FROM pg_control_system() WHERE NOT pg_is_in_recovery();"
     control = wal.read_control(facts)
     if control and control.system == psql(facts.programs, ("-d", conninfo), query, TIMEOUT_S, {}):

@@ -58,7 +58,7 @@ def read_newest_timeline(data: Path) -> int:
 
 
 def refuse_used_timeline(new: int, last_archived: str) -> None:
-    """Raise Failed unless a recovery's new timeline comes after that of the archive's newest segment.
+    """Raise HostError unless a recovery's new timeline comes after that of the archive's newest segment.
 
     Without an explicit target timeline, PostgreSQL stops counting at the first timeline of the other site.
     """
@@ -99,7 +99,7 @@ class Recovery:
 
         ``target``: arguments for the archive program. ``up_to_gap``: accept that missing WAL ends the replay.
         ``record``: the record of the restore, when a running cluster is restored.
-        Returns what the server logged about the last transaction that it replayed. Raises Failed.
+        Returns what the server logged about the last transaction that it replayed. Raises HostError.
         """
         result = commands.run((self.archive, "restore", self.data, *target), FOREVER)
         if not result.ok:
@@ -129,13 +129,13 @@ class Recovery:
         return reached + (", where the archive has a gap" if gap else "")
 
     def promote(self, timelines: tuple[str, ...]) -> None:
-        """Replay the first of ``timelines`` that the data can follow, and begin a new timeline. Raises Failed."""
+        """Replay the first of ``timelines`` that the data can follow, and begin a new timeline. Raises HostError."""
         if not any(self._replay("", recovery_target_timeline=timeline) for timeline in timelines):
             raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(self._read_log())}")
         self._fetch_histories()
 
     def archive_wal(self) -> None:
-        """Have a stopped primary archive the WAL that a crash or a recovery has left behind. Raises Failed."""
+        """Have a stopped primary archive the WAL that a crash or a recovery has left behind. Raises HostError."""
         if (
             any((self.data / name).exists() for name in RECOVERY_MARKER_FILES)
             or not (self.data / "global/pg_control").exists()
@@ -151,7 +151,7 @@ class Recovery:
             raise HostError(f"no repository has accepted {min(unarchived).stem} and the WAL after it")
 
     def _reserve_timeline_numbers(self, record: RestoreRecord) -> None:
-        """Ensure that no timeline number is reused in this cluster. Raises Failed.
+        """Ensure that no timeline number is reused in this cluster. Raises HostError.
 
         PostgreSQL takes the first number after the target's that has no history file, in the archive or in pg_wal.
         The archive lacks the other site's history files, so empty ones stand in. They stay: replicas request them.

@@ -33,7 +33,7 @@ LAST_SEGMENT_S = 60.0
 
 
 def main(facts_path: str, requested: str, *hosts: str) -> None:
-    """Print the candidate restores as JSON. Raises Failed, DcsError."""
+    """Print the candidate restores as JSON. Raises HostError, DcsError."""
     facts = read_facts(facts_path)
     if not facts.archive:
         raise HostError("this database has no backups: add backup: {} under layers, and apply")
@@ -49,7 +49,7 @@ def list_restore_choices(
     past: Sequence[RestoreRecord],
     hosts: Sequence[str] = (),
 ) -> list[RestoreRecord]:
-    """Return the restores that the operator may mean, given the unfinished one and the past ones. Raises Failed."""
+    """Return the restores that the operator may mean, given the unfinished one and the past ones. Raises HostError."""
     if pending and not pending.leads:
         if requested == "undo":
             return [replace(pending, given_up=True)]
@@ -82,7 +82,7 @@ def list_restore_choices(
 def plan_restore(
     facts: MemberFacts, requested: str, past: Sequence[RestoreRecord], hosts: Sequence[str] = ()
 ) -> RestoreRecord:
-    """Return the record of a new restore. Raises Failed if the recovery target does not exist."""
+    """Return the record of a new restore. Raises HostError if the recovery target does not exist."""
     record = RestoreRecord(requested, since=datetime.now(UTC).isoformat())
     if "@" in requested:
         return with_other_site_target(facts, record, hosts)
@@ -124,7 +124,7 @@ def plan_restore(
 
 
 def have_sites_switched() -> bool:
-    """Return whether the cluster has two sites and has switched between them. Raises Malformed."""
+    """Return whether the cluster has two sites and has switched between them. Raises MalformedError."""
     return Path(KEPT).exists() and records.read(Term, Path(KEPT)).number > 1
 
 
@@ -140,7 +140,7 @@ def with_time_target(record: RestoreRecord, target_time: datetime) -> RestoreRec
 
 
 def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Sequence[str]) -> RestoreRecord:
-    """Return a copy of ``record`` with its recovery target in another site's backups. Raises Failed.
+    """Return a copy of ``record`` with its recovery target in another site's backups. Raises HostError.
 
     Only an ancestor timeline of the current data is followed. A site that was given up may have begun others, under
     numbers that mean another history here: pg_rewind would then leave replicas with a mixture of both.

@@ -14,7 +14,7 @@ SASL = struct.pack("!I", 10)
 
 
 async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> relay.Stream:
-    """Negotiate TLS on the client's behalf, and forward its startup message. Raises Failed."""
+    """Negotiate TLS on the client's behalf, and forward its startup message. Raises HostError."""
     while (startup := await read_startup_message(client)) in (SSL_REQUEST, GSSENC_REQUEST):
         client.writer.write(b"N")
     await server.send(SSL_REQUEST)
@@ -35,7 +35,7 @@ async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> re
 
 
 async def read_startup_message(client: relay.Stream) -> bytes:
-    """Read a message without a type byte, as sent at the start of a session. Raises Failed."""
+    """Read a message without a type byte, as sent at the start of a session. Raises HostError."""
     length_field = await client.reader.readexactly(4)
     if not 8 <= (size_bytes := int.from_bytes(length_field, "big")) <= STARTUP_MAX_BYTES:
         raise HostError("the client speaks another protocol")

@@ -36,7 +36,7 @@ class ArchiveEnd:
 
 
 def take_archive_end(data: Path) -> ArchiveEnd:
-    """Read and remove the `ARCHIVE_END` file, which is valid for one recovery only. Raises Failed."""
+    """Read and remove the `ARCHIVE_END` file, which is valid for one recovery only. Raises HostError."""
     path = data / ARCHIVE_END
     if not path.exists():
         return ArchiveEnd()
@@ -62,7 +62,7 @@ def describe_missing_wal(log: str, end: ArchiveEnd) -> str:
 
 
 def stop_at_last_record(log: str) -> dict[str, str]:
-    """Return the settings that end a second replay where the first ran out of WAL. Raises Failed.
+    """Return the settings that end a second replay where the first ran out of WAL. Raises HostError.
 
     Without a target, the replay would continue into WAL that has arrived since, or end early.
     """

@@ -57,7 +57,7 @@ def main(facts_path: str, verb: str, record_json: str) -> None:
 
 
 def on_sigterm(_signal: int, _frame: FrameType | None) -> None:
-    """Raise Failed, so that SIGTERM is handled like any other failure."""
+    """Raise HostError, so that SIGTERM is handled like any other failure."""
     raise HostError("the restore was terminated")
 
 
@@ -100,7 +100,7 @@ def prepare_recovery(facts: MemberFacts) -> Recovery:
 
 
 def stop_server(facts: MemberFacts) -> None:
-    """Stop PostgreSQL if it runs, and wait until its WAL is archived. Raises Failed."""
+    """Stop PostgreSQL if it runs, and wait until its WAL is archived. Raises HostError."""
     pg_ctl = (f"{facts.programs}/pg_ctl", "-D", facts.data)
     # No timeouts here: `stop` has its own, and an interrupted `status` would be mistaken for "not running".
     if run(*pg_ctl, "status", timeout_s=FOREVER).ok:
@@ -113,7 +113,7 @@ def stop_server(facts: MemberFacts) -> None:
 
 
 def restore(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
-    """Restore the data here, unless that is done already, and make this member the leader. Raises Failed."""
+    """Restore the data here, unless that is done already, and make this member the leader. Raises HostError."""
     if not is_accepted(dcs, record):
         dcs.change({RESTORE: record.as_text()})
         refuse_running_leader(dcs)
@@ -139,7 +139,7 @@ def restore(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
 
 
 def refuse_running_leader(dcs: Dcs) -> None:
-    """Cancel the restore if a leader could not be stopped and still renews its lease. Raises Failed."""
+    """Cancel the restore if a leader could not be stopped and still renews its lease. Raises HostError."""
     holds_within(lambda: not dcs.read_keys(LEADER), LEASE_TIMEOUT_S)
     if leader := dcs.read_keys(LEADER).get(LEADER):
         dcs.change({}, delete=[RESTORE])
@@ -157,7 +157,7 @@ def is_accepted(dcs: Dcs, record: RestoreRecord) -> bool:
 
 
 def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> RestoreRecord:
-    """Set this member's data aside unless another member led; return the updated record. Raises Failed."""
+    """Set this member's data aside unless another member led; return the updated record. Raises HostError."""
     if record.former not in (facts.name, ""):
         return record
     stop_server(facts)
@@ -184,7 +184,7 @@ def read_current_limits(dcs: Dcs) -> dict[str, str]:
 
 
 def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str]) -> None:
-    """Bring this member's data to the recovery target. Raises Failed, OSError."""
+    """Bring this member's data to the recovery target. Raises HostError, OSError."""
     stop_server(facts)
     print("restoring the backup and replaying WAL", flush=True)
     timeline = ("--timeline", str(record.timeline)) if record.timeline else ()
@@ -232,7 +232,7 @@ def build_acceptance_keys(
 
 
 def set_passwords(facts: MemberFacts) -> None:
-    """Set the current passwords: data from before a rotation would reject replicas and clients. Raises Failed."""
+    """Set the current passwords: data from before a rotation would reject replicas and clients. Raises HostError."""
     try:
         roles.apply(facts, roles.read_roles(facts.roles), local_commit=True)
     except HostError as error:

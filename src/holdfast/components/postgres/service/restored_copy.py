@@ -132,7 +132,7 @@ def socket_folder(data: Path) -> Path:
 
 @contextmanager
 def running_copy(data: Path) -> Iterator[None]:
-    """Run the copy for the duration of the block, accessible only to this program. Raises Failed."""
+    """Run the copy for the duration of the block, accessible only to this program. Raises HostError."""
     start(data, HBA_PRIVATE)
     try:
         sql(data, "postgres", REOPEN)
@@ -142,7 +142,7 @@ def running_copy(data: Path) -> Iterator[None]:
 
 
 def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
-    """Start the copy, and wait until it has replayed its WAL. Raises Failed."""
+    """Start the copy, and wait until it has replayed its WAL. Raises HostError."""
     folder = socket_folder(data)
     folder.mkdir(mode=0o755, exist_ok=True)
     hba_file, ident_file, log = folder / "entry.conf", folder / "names.conf", folder / "log"
@@ -186,7 +186,7 @@ def try_start(data: Path, settings: dict[str, str], log: Path) -> bool:
 
 
 def stop(data: Path) -> None:
-    """Stop the copy cleanly, if it runs. Raises Failed."""
+    """Stop the copy cleanly, if it runs. Raises HostError."""
     # After a power cut, the PID in that file may belong to a production process.
     remove_stale_pid_file(data)
     if (data / "postmaster.pid").exists():
@@ -197,7 +197,7 @@ def stop(data: Path) -> None:
 
 
 def verify(data: Path, queries: dict[str, str]) -> VerificationResult:
-    """Read every row, index and page, and run the user's queries. Raises Failed if any check fails."""
+    """Read every row, index and page, and run the user's queries. Raises HostError if any check fails."""
     with running_copy(data):
         names = sql(data, "postgres", f"SELECT datname FROM pg_database WHERE {CONNECTABLE} ORDER BY datname")  # noqa: S608
         tables = sum(read_tables(data, name) for name in names.split("\n"))
@@ -230,7 +230,7 @@ def read_tables(data: Path, database: str) -> int:
 
 
 def print_dump(data: Path, database: str) -> None:
-    """Print a dump of a database, without references to production's other roles and servers. Raises Failed."""
+    """Print a dump of a database, without references to production's other roles and servers. Raises HostError."""
     with running_copy(data):
         argv = build_dump_command(
             data, database, "--no-privileges", "--no-subscriptions", "--no-publications", NO_JOBS
@@ -242,7 +242,7 @@ def print_dump(data: Path, database: str) -> None:
 
 
 def restore_into_production(copy: Path, database: str, table: str = "") -> str:
-    """Restore a table or a database into production; return a message with its location. Raises Failed."""
+    """Restore a table or a database into production; return a message with its location. Raises HostError."""
     production = copy.with_name(copy.name.rpartition("-")[0])
     is_running = (production / "postmaster.pid").exists()
     if not is_running or sql(production, "postgres", "SELECT pg_is_in_recovery()") == "t":

@@ -76,7 +76,7 @@ class Catalogue:
 
 
 def read_roles(path: str) -> list[Role]:
-    """Return the roles in a file. Raises OSError, Malformed."""
+    """Return the roles in a file. Raises OSError, MalformedError."""
     return records.read(dict[str, list[Role]], Path(path))["roles"]
 
 
@@ -91,7 +91,7 @@ def build_login(facts: MemberFacts, address: str, role: str) -> tuple[str, dict[
 
 
 def run_sql(facts: MemberFacts, text: str, options: str = "") -> str:
-    """Run statements as the superuser and return the output. Raises Failed."""
+    """Run statements as the superuser and return the output. Raises HostError."""
     return member_sql(facts, text, SQL_TIMEOUT_S, f"-c statement_timeout=20s {options}")
 
 
@@ -124,7 +124,7 @@ def quote_identifier(text: str) -> str:
 
 
 def read_catalogue(facts: MemberFacts) -> Catalogue:
-    """Return this member's roles and databases. Raises Failed."""
+    """Return this member's roles and databases. Raises HostError."""
     return records.parse(Catalogue, run_sql(facts, CATALOGUE_SQL))
 
 
@@ -228,7 +228,7 @@ def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str,
 
 
 def apply(facts: MemberFacts, roles: Sequence[Role], local_commit: bool = False) -> None:
-    """Apply all pending changes on a leader. ``local_commit``: commits do not wait for a replica. Raises Failed."""
+    """Apply all pending changes on a leader. ``local_commit``: commits do not wait for a replica. Raises HostError."""
     catalogue = retry_call(lambda: read_catalogue(facts), (HostError,), SERVER_START_TIMEOUT_S, 0.5)
     if not catalogue.replica:
         for text, is_local in plan_changes(roles, catalogue):

@@ -47,7 +47,7 @@ def psql(
     env: Mapping[str, str],
     **values: str,
 ) -> str:
-    """Run statements with psql and return the output. Raises Failed.
+    """Run statements with psql and return the output. Raises HostError.
 
     ``values`` become psql variables, which the statements use as :'literal', :"identifier" or :verbatim.
     """
@@ -58,7 +58,7 @@ def psql(
 
 
 def member_sql(facts: MemberFacts, text: str, timeout_s: float, options: str = "", **values: str) -> str:
-    """Run statements as the superuser on this member; ``options`` as in PGOPTIONS. Raises Failed."""
+    """Run statements as the superuser on this member; ``options`` as in PGOPTIONS. Raises HostError."""
     env = {"PGOPTIONS": f"{SAFE_SESSION} {options}"}
     return psql(facts.programs, ("-d", facts.conninfo), text, timeout_s, env, **values)
 
@@ -72,7 +72,7 @@ def find_bin_dir(data: Path) -> str:
 
 
 def run_pg_tool(data: Path, name: str, *args: str) -> str:
-    """Run one of PostgreSQL's programs and return its stdout. Raises Failed."""
+    """Run one of PostgreSQL's programs and return its stdout. Raises HostError."""
     # The duration of dumps and checks grows with the data, so only the enclosing systemd unit can end them.
     return (
         run(f"{find_bin_dir(data)}/{name}", *args, timeout_s=FOREVER, env=session_env(SUPERUSER))
@@ -82,7 +82,7 @@ def run_pg_tool(data: Path, name: str, *args: str) -> str:
 
 
 def sql(data: Path, database: str, text: str, role: str = SUPERUSER, **values: str) -> str:
-    """Run statements as a role, without a timeout, like `run_pg_tool`; see also `psql`. Raises Failed."""
+    """Run statements as a role, without a timeout, like `run_pg_tool`; see also `psql`. Raises HostError."""
     connection_args = (*connection_options(data, role), "-d", database)
     return psql(find_bin_dir(data), connection_args, text, FOREVER, session_env(role), **values)
 

@@ -134,7 +134,7 @@ def stop_cleanly(facts: MemberFacts) -> None:
 
 
 def stop_server(facts: MemberFacts, wait_option: str) -> None:
-    """Begin a fast shutdown. ``wait_option``: pg_ctl's option for how long to wait. Raises Failed."""
+    """Begin a fast shutdown. ``wait_option``: pg_ctl's option for how long to wait. Raises HostError."""
     run(f"{facts.programs}/pg_ctl", "stop", "--mode=fast", wait_option, "-D", facts.data).stdout_or_raise()
 
 

@@ -27,7 +27,7 @@ class History:
 
 
 def parse_history(report: Report) -> History:
-    """Return the history in a report. Raises Malformed."""
+    """Return the history in a report. Raises MalformedError."""
     return records.load(History, report.details)
 
 

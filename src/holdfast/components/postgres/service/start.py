@@ -96,7 +96,7 @@ def find_written_lsn(facts: MemberFacts, dcs: Dcs, control: wal.ControlData) -> 
 
 
 def disable_reverted_leader(facts: MemberFacts, dcs: Dcs) -> None:
-    """Disable data that has lost WAL it once had; exit while no other member leads. Raises DcsError, Failed.
+    """Disable data that has lost WAL it once had; exit while no other member leads. Raises DcsError, HostError.
 
     Crash recovery would write different WAL in place of the lost part. The member could then win an election with it,
     or follow the next leader without the rows in between.

@@ -33,14 +33,14 @@ class ArchiveEnd:
 
 
 def read_archive_end(facts: MemberFacts) -> ArchiveEnd:
-    """Query the repositories for the end of the archive. Raises Failed."""
+    """Query the repositories for the end of the archive. Raises HostError."""
     if not facts.archive:
         return ArchiveEnd()
     return records.parse(ArchiveEnd, commands.output((facts.archive, "archive-end", facts.data), FETCH_TIMEOUT_S))
 
 
 def list_written_segments(facts: MemberFacts) -> list[Path]:
-    """Return the WAL segments, newest first, without those that are only recycled. Raises Failed if there is none."""
+    """Return the WAL segments, newest first, without those that are only recycled. Raises HostError if there is none."""
     segments = []
     for path in Path(facts.data, "pg_wal").iterdir():
         if SEGMENT.fullmatch(path.name):
@@ -63,7 +63,7 @@ def find_last_commit_time(facts: MemberFacts, segments: list[Path]) -> str:
 
 
 def require_complete_copy(facts: MemberFacts) -> ControlData:
-    """Return the control file. Raises Failed if no server may start with this data."""
+    """Return the control file. Raises HostError if no server may start with this data."""
     unfinished = (Path(facts.data, "backup_label"), Path(f"{facts.data}.rewinding"), Path(facts.unfinished))
     if not (control := read_control(facts)) or any(path.exists() for path in unfinished):
         raise HostError(f"{facts.data} is incomplete: it was being copied, rewound or restored")
@@ -71,7 +71,7 @@ def require_complete_copy(facts: MemberFacts) -> ControlData:
 
 
 def assess(facts: MemberFacts) -> None:
-    """Print how far this copy and the archive reach. Raises Failed for an incomplete copy."""
+    """Print how far this copy and the archive reach. Raises HostError for an incomplete copy."""
     control = require_complete_copy(facts)
     segments, archive = list_written_segments(facts), read_archive_end(facts)
     last_commit_time = find_last_commit_time(facts, segments) or f"{control.checkpoint_time} UTC"
@@ -98,7 +98,7 @@ def compare_with_archive(local: str, archived: str) -> str:
 
 
 def detach(facts: MemberFacts) -> None:
-    """Replay the archive's newer WAL, and begin a timeline that is not in the archive yet. Raises Failed."""
+    """Replay the archive's newer WAL, and begin a timeline that is not in the archive yet. Raises HostError."""
     data, archive = Path(facts.data), read_archive_end(facts)
     remove_stale_pid_file(data)
     own_timeline = str(int(list_written_segments(facts)[0].name[:8], 16))

@@ -79,7 +79,7 @@ def switchover(facts: MemberFacts, api: PatroniApi, candidate: str | None = None
 
 
 def try_sql(facts: MemberFacts, text: str, **values: str) -> str:
-    """Run statements and return the output. An error only lengthens the pause, so it is printed. Raises TimedOut."""
+    """Run statements and return the output. An error only lengthens the pause, so it is printed. Raises TimedOutError."""
     try:
         return member_sql(facts, text, SQL_TIMEOUT_S, **values)
     except TimedOutError:
@@ -146,7 +146,7 @@ def leave_to_election(facts: MemberFacts, api: PatroniApi, candidate: str | None
 
 
 def stop(data: Path, senders: Sequence[int] = ()) -> float:
-    """Stop PostgreSQL, ending the WAL ``senders`` first; return the duration in seconds. Raises Failed."""
+    """Stop PostgreSQL, ending the WAL ``senders`` first; return the duration in seconds. Raises HostError."""
     started_s = time.monotonic()
     # If the server has died meanwhile, the election proceeds the same way.
     with suppress(FileNotFoundError, ProcessLookupError):
@@ -195,7 +195,7 @@ def end_senders(data: Path, senders: Sequence[int]) -> None:
 def choose_candidate(api: PatroniApi, own_name: str) -> str:
     """Return the streaming replica with the least lag, preferring synchronous ones, as Patroni accepts no other.
 
-    Raises Failed if none streams.
+    Raises HostError if none streams.
     """
     streaming = [
         member

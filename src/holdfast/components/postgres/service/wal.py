@@ -41,7 +41,7 @@ def format_lsn(lsn: int) -> str:
 
 
 def read_control(facts: MemberFacts) -> ControlData | None:
-    """Return the control file; None if it is missing or damaged. Raises Failed or OSError if that is unknown."""
+    """Return the control file; None if it is missing or damaged. Raises HostError or OSError if that is unknown."""
     path = Path(facts.data, "global/pg_control")
     if not path.exists() or path.stat().st_size < CONTROL_BYTES:
         return None
@@ -67,7 +67,7 @@ def find_segments(facts: MemberFacts, lsn: int) -> list[Path]:
 
 
 def dump_wal(facts: MemberFacts, segment: Path, *options: str) -> str:
-    """Return the records and errors that pg_waldump prints. Raises Failed if it did not run to its end."""
+    """Return the records and errors that pg_waldump prints. Raises HostError if it did not run to its end."""
     result = run(f"{facts.programs}/pg_waldump", *options, segment, env=C_LOCALE_ENV)
     if result.exit_code not in (0, 1):
         raise HostError(result.failure)
@@ -75,7 +75,7 @@ def dump_wal(facts: MemberFacts, segment: Path, *options: str) -> str:
 
 
 def ends_before(facts: MemberFacts, control: ControlData, lsn: int) -> bool:
-    """Return whether a stopped member's WAL ends before an LSN. Raises Failed, OSError."""
+    """Return whether a stopped member's WAL ends before an LSN. Raises HostError, OSError."""
     if control.checkpoint_lsn >= lsn:
         return False
     options = ("--quiet", f"--end={format_lsn(lsn)}")
@@ -83,7 +83,7 @@ def ends_before(facts: MemberFacts, control: ControlData, lsn: int) -> bool:
 
 
 def has_checkpoint(facts: MemberFacts, control: ControlData) -> bool:
-    """Return whether the WAL has the checkpoint that recovery starts from, and its redo point. Raises Failed."""
+    """Return whether the WAL has the checkpoint that recovery starts from, and its redo point. Raises HostError."""
     lsn, label = control.checkpoint_lsn, Path(facts.data, "backup_label")
     if label.exists():
         if not (location := re.search(r"CHECKPOINT LOCATION: (\w+/\w+)\n", label.read_text(errors="replace"))):

@@ -70,7 +70,7 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
 
 
 def main(args: argparse.Namespace) -> None:
-    """Run the subcommand. Raises Failed."""
+    """Run the subcommand. Raises HostError."""
     if args.verb == "keep":
         upload(args.repository, args.owner, args.what, args.name, args.words, args.command)
     elif args.verb == "kept":

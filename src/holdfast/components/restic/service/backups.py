@@ -91,7 +91,7 @@ def back_up_to(
 def back_up_one(
     application: Application, host: str, repository: Repository, lock_wait: str, tags: Sequence[str]
 ) -> None:
-    """Back up the existing folders of an application. The first tag is the application's name. Raises Failed."""
+    """Back up the existing folders of an application. The first tag is the application's name. Raises HostError."""
     folders = [folder for folder in application.folders if Path(folder).is_dir()]
     if not folders:
         return
@@ -136,7 +136,7 @@ def current_copy(application: Application) -> LocalCopy | None:
 def make_snapshot(
     repository: Repository, arguments: Sequence[str], wrapper: tuple[str, ...], parent_id_file: Path
 ) -> tuple[commands.Result, str]:
-    """Run a backup; return its result and snapshot id (or ""). Updates ``parent_id_file``. Raises Failed."""
+    """Run a backup; return its result and snapshot id (or ""). Updates ``parent_id_file``. Raises HostError."""
     backup = partial(run, repository, *arguments, by=wrapper)
     # restic copies unchanged files from a parent snapshot, and by itself might choose a forged one.
     parent = records.read_or(str, parent_id_file, "")
@@ -156,7 +156,7 @@ def make_snapshot(
 def sign_snapshot(
     repository: Repository, lock_wait: str, name: str, result: commands.Result, snapshot_id: str
 ) -> None:
-    """Add a receipt for the snapshot, if one was made. Raises Failed unless the snapshot is complete."""
+    """Add a receipt for the snapshot, if one was made. Raises HostError unless the snapshot is complete."""
     is_complete = False
     try:
         check_result(repository, result)
@@ -167,7 +167,7 @@ def sign_snapshot(
 
 
 def add_receipt(repository: Repository, lock_wait: str, tags: Mapping[str, str]) -> None:
-    """Store a receipt. Its fixed time keeps it from being restic's "latest" snapshot. Raises Failed."""
+    """Store a receipt. Its fixed time keeps it from being restic's "latest" snapshot. Raises HostError."""
     tag_list = ",".join(f"{name}={value}" for name, value in tags.items())
     options = ("--quiet", "--force", "--host=receipts", "--time=2000-01-01 00:00:00", f"--tag={tag_list}")
     restic(repository, lock_wait, "backup", *options, "--stdin-from-command", "--", "echo")
@@ -176,7 +176,7 @@ def add_receipt(repository: Repository, lock_wait: str, tags: Mapping[str, str])
 def largest_disk_bytes(folders: Sequence[str]) -> int:
     """Return the size of the folders' largest disk. A file that is larger is sparse, and may take days to read.
 
-    Raises Failed.
+    Raises HostError.
     """
     try:
         return max(shutil.disk_usage(folder).total for folder in folders)
@@ -207,7 +207,7 @@ def no_symlinks_wrapper(application: Application) -> tuple[str, ...]:
 
 
 def back_up_as_standby(name: str, repository: Repository, lock_wait: str, late_s: float) -> None:
-    """Back up an application's shared folders if their usual host has not done so for ``late_s``. Raises Failed.
+    """Back up an application's shared folders if their usual host has not done so for ``late_s``. Raises HostError.
 
     That host must have backed up these same folders before: until then, new ones are empty or half restored.
     """
@@ -282,7 +282,7 @@ def verify_if_due() -> None:
 
 
 def verify(repository: Repository, sample: int) -> str:
-    """Check the data of a repository and return "verified". Raises Failed if it is damaged."""
+    """Check the data of a repository and return "verified". Raises HostError if it is damaged."""
     try:
         check_data(repository, sample)
     except HostError as error:

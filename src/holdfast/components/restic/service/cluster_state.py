@@ -58,7 +58,7 @@ def upload_state() -> None:
 def upload(repository: Repository) -> None:
     """Upload the state, then remove all older snapshots, which a stolen recovery key may open.
 
-    Raises Failed.
+    Raises HostError.
     """
     with suppress(NoRepositoryError):
         # No other host writes here, so every lock is stale.

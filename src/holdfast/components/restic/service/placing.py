@@ -55,7 +55,7 @@ def restore_via_staging(
     and the application's user moves them. ``bulk_load`` is the command that copies a whole directory into a shared
     folder. ``snapshot_bytes`` is the size of all folders in the snapshot, if known.
 
-    Raises Failed; NoSpaceError is raised before any file is changed.
+    Raises HostError; NoSpaceError is raised before any file is changed.
     """
     if bulk_load:
         # Left by a restore that was killed.
@@ -127,7 +127,7 @@ def space_shortage(size_bytes: int, *folders: Path) -> str:
 
 
 def list_differences(repository: Repository, *arguments: str) -> list[Difference]:
-    """Return what restic would do to each file. Raises Failed."""
+    """Return what restic would do to each file. Raises HostError."""
     read_fd, write_fd = os.pipe()
     with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, encoding="utf-8", errors="replace") as output:
         parser = pool.submit(parse_differences, output)
@@ -174,7 +174,7 @@ def include_patterns(entries: list[Difference]) -> list[str]:
 
 
 def run_as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) -> None:
-    """Run ``work`` in a child process, as ``owner`` and inside ``folder``. Raises Failed with the child's error."""
+    """Run ``work`` in a child process, as ``owner`` and inside ``folder``. Raises HostError with the child's error."""
     reader, writer = os.pipe()
     if not (child := os.fork()):
         try:

@@ -75,5 +75,5 @@ def application_lock(name: str) -> Path:
 
 
 def host_lock() -> AbstractContextManager[object]:
-    """Return the lock that serialises backup rounds and restores of files on this host. Raises Busy."""
+    """Return the lock that serialises backup rounds and restores of files on this host. Raises LockBusyError."""
     return locks.hold_lock(LOCK, DATA_TIMEOUT_S)

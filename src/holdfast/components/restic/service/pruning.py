@@ -17,7 +17,7 @@ from .settings import Repository
 
 
 def prune(repository: Repository, *options: str) -> None:
-    """Delete data that no snapshot needs. Raises Failed, also after restoring packs because of damage."""
+    """Delete data that no snapshot needs. Raises HostError, also after restoring packs because of damage."""
     arguments = (RETENTION_LOCK_WAIT, "prune", "--verbose", *options)
     if not repository.here:
         restic(repository, *arguments)

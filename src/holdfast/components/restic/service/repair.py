@@ -45,7 +45,7 @@ def remove_unused_caches() -> None:
 
 
 def repair_one(repository: Repository, root: Path) -> None:
-    """Repair one repository. Raises Failed."""
+    """Repair one repository. Raises HostError."""
     rebuild_marker, spare = (
         path.with_name(f"{path.name}-databases") if repository.is_store else path for path in (OWED, SPARE)
     )

@@ -110,7 +110,7 @@ def run(
     by: tuple[str, ...] = (),
     stdout: commands.Stream = commands.PIPE,
 ) -> commands.Result:
-    """Run restic behind the command prefix ``by``. Raises Failed if unreachable, NoRepositoryError, LockedError."""
+    """Run restic behind the command prefix ``by``. Raises HostError if unreachable, NoRepositoryError, LockedError."""
     check_reachable(repository)
     key = f"--password-file={STORE_KEY if repository.is_store else KEY}"
     key = "--insecure-no-password" if repository.sealed else key
@@ -146,12 +146,12 @@ def run(
 def restic(
     repository: Repository, *arguments: str, timeout_s: commands.Limit = DATA_STALL, by: tuple[str, ...] = ()
 ) -> str:
-    """Run restic and return its stdout. Raises Failed, NoRepositoryError, LockedError."""
+    """Run restic and return its stdout. Raises HostError, NoRepositoryError, LockedError."""
     return check_result(repository, run(repository, *arguments, timeout_s=timeout_s, by=by))
 
 
 def check_result(repository: Repository, result: commands.Result) -> str:
-    """Return the stdout of a restic run. Raises Failed with the last error if the run failed."""
+    """Return the stdout of a restic run. Raises HostError with the last error if the run failed."""
     lines = extract_error_lines(result.stderr)
     errors = [line for line in lines if line.startswith("error: ") and not is_harmless(line)]
     if not result.ok and (result.exit_code != INCOMPLETE or errors):
@@ -196,7 +196,7 @@ def parent_file(repository: Repository, application: str, host: str) -> Path:
 
 
 def check_reachable(repository: Repository) -> None:
-    """Raise Failed if the repository's address accepts no connection: restic would retry for 15 minutes."""
+    """Raise HostError if the repository's address accepts no connection: restic would retry for 15 minutes."""
     if repository.address:
         try:
             socket.create_connection(repository.address, CONNECT_TIMEOUT_S).close()
@@ -205,7 +205,7 @@ def check_reachable(repository: Repository) -> None:
 
 
 def exists(repository: Repository) -> bool:
-    """Return whether a repository is initialised. Raises Failed if it is unreachable or our key does not open it."""
+    """Return whether a repository is initialised. Raises HostError if it is unreachable or our key does not open it."""
     try:
         restic(repository, "cat", "config", "--no-lock", timeout_s=QUERY_TIMEOUT_S)
     except NoRepositoryError:
@@ -214,7 +214,7 @@ def exists(repository: Repository) -> bool:
 
 
 def check_data(repository: Repository, sample: int = 0) -> None:
-    """Compare the data with their checksums; off-site only one sample, as reading may cost money. Raises Failed."""
+    """Compare the data with their checksums; off-site only one sample, as reading may cost money. Raises HostError."""
     subset = f"--read-data-subset={sample % SAMPLES + 1}/{SAMPLES}"
     # Without a lock, so that backups can continue.
     restic(repository, "check", "--no-lock", "--read-data" if repository.here else subset)
@@ -233,7 +233,7 @@ def lock_option(repository: Repository) -> str:
 
 
 def remove_stale_locks(repository: Repository) -> None:
-    """Remove the locks of this host's dead processes, and other locks that are half an hour old. Raises Failed.
+    """Remove the locks of this host's dead processes, and other locks that are half an hour old. Raises HostError.
 
     restic tests a local lock by signalling its PID, which could kill an unrelated process that has reused the PID.
     So it runs in a new PID namespace, unless another restic is running on this host.
@@ -253,7 +253,7 @@ def read_process_name(comm_file: Path) -> str:
 
 
 def prepare(repository: Repository) -> None:
-    """Wait until a repository can take a backup. The host that maintains it initialises it. Raises Failed."""
+    """Wait until a repository can take a backup. The host that maintains it initialises it. Raises HostError."""
     for _ in polls(INIT_TIMEOUT_S, 1.0):
         try:
             remove_stale_locks(repository)
@@ -266,7 +266,7 @@ def prepare(repository: Repository) -> None:
 
 
 def list_snapshots(repository: Repository) -> list[Snapshot]:
-    """Return the snapshots in a repository, oldest first. Raises Failed when it does not answer."""
+    """Return the snapshots in a repository, oldest first. Raises HostError when it does not answer."""
     try:
         entries = json.loads(fetch_snapshots_json(repository)) or []
     except NoRepositoryError:
@@ -308,7 +308,7 @@ def with_tests(backup: Snapshot, tests: Sequence[Snapshot]) -> Snapshot:
 
 
 def fetch_snapshots_json(repository: Repository) -> str:
-    """Return restic's JSON list of snapshots, retrying after a timeout while the cache grows. Raises Failed.
+    """Return restic's JSON list of snapshots, retrying after a timeout while the cache grows. Raises HostError.
 
     Every uncached snapshot takes several round trips, and a binlog adds two a minute. A longer timeout would let
     one hung repository delay the archiving to all others.

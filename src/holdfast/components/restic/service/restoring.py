@@ -44,7 +44,7 @@ RestoreSource = tuple[Repository, Snapshot, Application]
 def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
     """On a new server, restore the empty folders of an application.
 
-    Raises Failed while it is unknown whether backups exist: an empty folder must not be served or backed up then.
+    Raises HostError while it is unknown whether backups exist: an empty folder must not be served or backed up then.
     """
     application = read_settings().applications[name]
     empty_folders = tuple(
@@ -66,7 +66,7 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
 
 
 def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | None:
-    """Return an application's newest backup, or None if it has none or that one was rejected. Raises Failed."""
+    """Return an application's newest backup, or None if it has none or that one was rejected. Raises HostError."""
     for _ in polls(UNREACHABLE_TIMEOUT_S, 1.0):
         repository_listings = list_repositories(read_settings().places)
         errors = [listing.error for listing in repository_listings if listing.error]
@@ -93,7 +93,7 @@ def is_unverified(backup: Snapshot) -> bool:
 
 
 def refuse_unverified(parts: Iterable[RestoreSource]) -> None:
-    """Raise Failed if a restore would use a backup that `is_unverified`."""
+    """Raise HostError if a restore would use a backup that `is_unverified`."""
     for repository, backup, _ in parts:
         if is_unverified(backup):
             raise HostError(
@@ -104,7 +104,7 @@ def refuse_unverified(parts: Iterable[RestoreSource]) -> None:
 
 
 def add_newer_files(name: str, parts: Iterable[RestoreSource], before: float, only_missing: bool) -> Iterator[str]:
-    """Restore the newest later incomplete backup on top of the restored one; yield notes. Raises Failed."""
+    """Restore the newest later incomplete backup on top of the restored one; yield notes. Raises HostError."""
     for repository, restored, application in parts:
         later = (backup for backup in list_snapshots(repository) if restored.begun < backup.begun <= before)
         expected_key = (name, restored.host, False, INCOMPLETE)
@@ -154,7 +154,7 @@ def split_by_source(
 
 
 def restore(name: str, target: str, only_missing: bool) -> None:
-    """Back up an application's current files, then restore those of ``target``. Raises Failed."""
+    """Back up an application's current files, then restore those of ``target``. Raises HostError."""
     application = read_settings().applications.get(name)
     if application is None:
         raise HostError(f"no files of {name} on this host")
@@ -197,7 +197,7 @@ def restore(name: str, target: str, only_missing: bool) -> None:
 
 
 def resolve_target(name: str, target: str, until: float, folder: str) -> tuple[Repository, Snapshot]:
-    """Return the backup for a target. A time may also select a backup made before a restore. Raises Failed."""
+    """Return the backup for a target. A time may also select a backup made before a restore. Raises HostError."""
     repository_listings = list_repositories(repositories_in_folder(read_settings().places, folder))
     kinds = {"latest": (False,), UNDO: (True,)}.get(target, (False, True))
     if choices := [choice for undo in kinds if (choice := find_best_backup(name, repository_listings, until, undo))]:
@@ -209,7 +209,7 @@ def resolve_target(name: str, target: str, until: float, folder: str) -> tuple[R
 def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> Snapshot | None:
     """Back up the current files to every repository; return the snapshot in ``repository``, if it was made.
 
-    Raises Failed if all repositories fail, unless only ``only_missing`` files are restored, which overwrites nothing.
+    Raises HostError if all repositories fail, unless only ``only_missing`` files are restored, which overwrites nothing.
     """
     repositories = read_settings().places
     failures = back_up(name, repositories, UNDO, lock_wait=SHORT_LOCK_WAIT)
@@ -222,7 +222,7 @@ def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> S
 
 
 def is_in_place(repository: Repository, backup: Snapshot, application: Application) -> bool:
-    """Return whether a restore would add, change and delete no file. Raises Failed."""
+    """Return whether a restore would add, change and delete no file. Raises HostError."""
     arguments = (lock_option(repository), "restore", "--overwrite=always", "--delete")
     return all(
         # Directories and links are always "restored".
@@ -260,7 +260,7 @@ def restore_folders(
     was_empty: bool = False,
     delete: bool = True,
 ) -> list[str]:
-    """Restore the files of a backup, or only the ``only_missing`` ones; return notes for the operator. Raises Failed.
+    """Restore the files of a backup, or only the ``only_missing`` ones; return notes for the operator. Raises HostError.
 
     ``was_empty``: any files in the folders come from an interrupted restore, and may be half written.
     ``delete``: remove the files that the backup lacks.

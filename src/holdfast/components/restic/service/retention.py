@@ -24,7 +24,7 @@ KEEP_ALL_S = 2 * DAY_S
 
 
 def expire(repository: Repository) -> None:
-    """Forget expired snapshots; prune once a day, and whenever disk space is short. Raises Failed."""
+    """Forget expired snapshots; prune once a day, and whenever disk space is short. Raises HostError."""
     now, all_snapshots, prune_times = time.time(), list_snapshots(repository), read_progress().thinned
     # On a full disk, time without backups must count towards the retention: only expiry lets backups resume.
     clean_times = (

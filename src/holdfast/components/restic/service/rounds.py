@@ -119,7 +119,7 @@ def back_up_all(repositories: Sequence[Repository], late_s: float = LATE_S) -> d
 
 
 def run_maintenance() -> bool:
-    """Run due work until no backup is running; return whether the last round succeeded. Raises Failed."""
+    """Run due work until no backup is running; return whether the last round succeeded. Raises HostError."""
     running = dict[str, RunningBackup]()
     while True:
         with host_lock():
@@ -150,7 +150,7 @@ def due_repositories() -> list[Repository]:
 
 
 def run_due_work(running: dict[str, RunningBackup]) -> bool:
-    """Make the hourly backups that are due and apply the retention; return whether all succeeded. Raises Failed."""
+    """Make the hourly backups that are due and apply the retention; return whether all succeeded. Raises HostError."""
     if not running:
         repair()
         remove_unused_caches()

@@ -90,5 +90,5 @@ def repositories_in_folder(repositories: tuple[Repository, ...], folder: str) ->
 
 
 def read_settings() -> ResticSettings:
-    """Read the settings. Raises OSError, Malformed."""
+    """Read the settings. Raises OSError, MalformedError."""
     return records.read(ResticSettings, SETTINGS)

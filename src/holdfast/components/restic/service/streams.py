@@ -21,7 +21,7 @@ FULL = "full"
 
 
 def upload(place: str, owner: str, kind: str, name: str, extra_tags: Iterable[str], command: Iterable[str]) -> None:
-    """Store a command's output, unless the command fails. ``extra_tags`` are KEY=VALUE pairs. Raises Failed."""
+    """Store a command's output, unless the command fails. ``extra_tags`` are KEY=VALUE pairs. Raises HostError."""
     repository = find_store(place)
     tags = ",".join((f"of={owner}", f"what={kind}", *extra_tags))
     source = ("--stdin-filename", name, "--stdin-from-command", "--", *command)
@@ -38,7 +38,7 @@ def upload(place: str, owner: str, kind: str, name: str, extra_tags: Iterable[st
 
 
 def download(place: str, snapshot: str, name: str, folder: str = "") -> None:
-    """Print a stream. Raises Failed."""
+    """Print a stream. Raises HostError."""
     repository = find_store(place, folder)
     check_result(repository, run(repository, "dump", "--quiet", "--no-lock", snapshot, f"/{name}", stdout=None))
 
@@ -55,7 +55,7 @@ def list_streams(owner: str, folder: str = "") -> list[dict[str, object]]:
 
 
 def find_store(name: str, folder: str = "") -> Repository:
-    """Return the database repository with this name. Raises Failed."""
+    """Return the database repository with this name. Raises HostError."""
     for repository in repositories_in_folder(read_settings().stores, folder):
         if repository.place == name:
             return repository

@@ -36,7 +36,7 @@ def save_state(state: FolderState) -> None:
 
 
 def report_and_read_view(settings: MirrorSettings) -> tuple[FolderState, SiteView]:
-    """Report the folder's state; return that state and this host's view of both sites. Raises Failed, OSError."""
+    """Report the folder's state; return that state and this host's view of both sites. Raises HostError, OSError."""
     state = records.parse(FolderState, STATE.read_text())
     sites.report(settings.layer, state.report())
     return state, sites.view()
@@ -58,7 +58,7 @@ def take_step(
     term: Term,
     passes: dict[str, PassHistory],
 ) -> FolderState:
-    """Perform a step and return the new state. For ``passes`` see `copy`. Raises Failed, OSError."""
+    """Perform a step and return the new state. For ``passes`` see `copy`. Raises HostError, OSError."""
     # Force a full pass. This matters most for the last pass of a switch.
     if step is not Step.COPY or not state.follows:
         passes.clear()
@@ -97,7 +97,7 @@ def take_step(
 def find_due_step(
     settings: MirrorSettings, last_step_at: float
 ) -> tuple[Step, Mapping[str, Report], FolderState, Term] | None:
-    """Report, update the folder's mode and generation, and return the step that is due. Raises Failed, OSError."""
+    """Report, update the folder's mode and generation, and return the step that is due. Raises HostError, OSError."""
     state, view = report_and_read_view(settings)
     far_reports = view.reports(settings.layer, settings.far)
     step, sources = next_step(settings.site, view.term, state, far_reports)
@@ -115,7 +115,7 @@ def find_due_step(
 
 
 def run_steps(settings: MirrorSettings) -> None:
-    """Perform steps as they become due, until one fails. Raises Failed, OSError."""
+    """Perform steps as they become due, until one fails. Raises HostError, OSError."""
     last_step_at, passes = -PAUSE_S, dict[str, PassHistory]()
     while True:
         step, sources, state, term = wait_until(
@@ -131,7 +131,7 @@ def run_steps(settings: MirrorSettings) -> None:
 
 
 def reconcile(settings: MirrorSettings) -> None:
-    """Perform the steps if the lock is free; otherwise report the state once. Raises Failed, OSError."""
+    """Perform the steps if the lock is free; otherwise report the state once. Raises HostError, OSError."""
     # Relative paths fail when the mount disappears. Absolute ones would lead to the empty mount point.
     os.chdir(settings.root)
     if Path().stat().st_dev == Path("..").stat().st_dev:

@@ -127,7 +127,7 @@ def copy(
     lost_term: int = 0,
     may_empty: bool = False,
 ) -> None:
-    """Mirror every folder from ``source``, a host of the other site. Raises Failed, OSError.
+    """Mirror every folder from ``source``, a host of the other site. Raises HostError, OSError.
 
     ``on_tick`` is called every `TICK_S`, and aborts the copy by raising. ``passes`` is the history by folder, and is
     updated; a folder without an entry gets a full pass. ``lost_term`` is the term in which this site was declared
@@ -176,7 +176,7 @@ def copy(
 
 
 def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory | None:
-    """Make a quick pass, or else a full one. Returns None if the next must be full. Raises Failed, OSError."""
+    """Make a quick pass, or else a full one. Returns None if the next must be full. Raises HostError, OSError."""
     if history and history.allows_quick_pass() and (changes := _find_changes(transfer)):
         # A list of files can fail where a full pass does not, such as for a name with a backslash and a wildcard.
         with suppress(RsyncError):
@@ -229,7 +229,7 @@ def _has_many_files(folder: str) -> bool:
 
 
 def _is_empty(url: str, environment: Mapping[str, str]) -> bool:
-    """Return whether a source contains only directories. Raises Failed if it cannot be listed."""
+    """Return whether a source contains only directories. Raises HostError if it cannot be listed."""
     argv = ("rsync", "--recursive", "--list-only", url)
     with commands.spawn(argv, LIST_TIMEOUT_S, env=environment, stderr=commands.DEVNULL) as process:
         assert process.stdout

@@ -52,7 +52,7 @@ class FolderState:
 
 
 def latest_generation(reports: Iterable[Report]) -> Generation:
-    """Return the `FolderState.generation` of a site, some of whose hosts may report late. Raises Malformed."""
+    """Return the `FolderState.generation` of a site, some of whose hosts may report late. Raises MalformedError."""
     return max(records.load(FolderState, report.details).generation for report in reports)
 
 

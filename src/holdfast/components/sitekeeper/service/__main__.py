@@ -39,7 +39,7 @@ class SitekeeperSettings(NamedTuple):
 
 
 def read_term(path: Path) -> Term | None:
-    """Return the term in a file, None without the file. Raises Malformed: a guess could revive an old term."""
+    """Return the term in a file, None without the file. Raises MalformedError: a guess could revive an old term."""
     return records.read(Term, path) if path.exists() else None
 
 

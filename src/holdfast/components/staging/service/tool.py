@@ -75,7 +75,7 @@ def as_user(user: str, *argv: str | Path) -> str:
 
 
 def run_shell(settings: StagingSettings, script: str) -> str:
-    """Run a shell script and return its stdout. It is stopped if the disk gets too full. Raises Failed."""
+    """Run a shell script and return its stdout. It is stopped if the disk gets too full. Raises HostError."""
     # timeout forwards the signal to all processes of the script.
     argv = ("timeout", "0", "bash", "-o", "pipefail", "-ec", script)
     result = disks.run_backup(argv, DATA_TIMEOUT_S, partial(disks.find_copy_obstacle, settings.folder), cwd="/")
@@ -85,7 +85,7 @@ def run_shell(settings: StagingSettings, script: str) -> str:
 
 
 def copy_folder(settings: StagingSettings, source: Path, target: Path) -> None:
-    """Copy a folder of production. Raises Failed."""
+    """Copy a folder of production. Raises HostError."""
     sizes = run_shell(settings, f"{as_user(settings.original, 'du', '--summarize', '--bytes', f'{source}/')} || true")
     if reason := disks.find_copy_obstacle(settings.folder, int(next(iter(sizes.split()), 0))):
         raise HostError(reason)
@@ -95,7 +95,7 @@ def copy_folder(settings: StagingSettings, source: Path, target: Path) -> None:
 
 
 def copy_files(settings: StagingSettings) -> None:
-    """Copy the uploads to where the application looks for them. Raises Failed."""
+    """Copy the uploads to where the application looks for them. Raises HostError."""
     for name, source in settings.files.items():
         print(f"copying {name}", flush=True)
         in_code = settings.files_in_code and name != "."
@@ -112,7 +112,7 @@ def copy_files(settings: StagingSettings) -> None:
 
 
 def copy_database(settings: StagingSettings, dump: Sequence[str]) -> None:
-    """Create the database from a dump, and a certificate that only the copy trusts. Raises Failed."""
+    """Create the database from a dump, and a certificate that only the copy trusts. Raises HostError."""
     print("restoring the database", flush=True)
     key, certificate = settings.folder / "tls.key", settings.folder / "tls.crt"
     create_certificate = (
@@ -135,7 +135,7 @@ def clear_copy(settings: StagingSettings) -> None:
 
 
 def copy_code_and_files(settings: StagingSettings, settings_path: str) -> str:
-    """Empty the copy, then copy code and uploads into it. Return the code's digests as JSON. Raises Failed."""
+    """Empty the copy, then copy code and uploads into it. Return the code's digests as JSON. Raises HostError."""
     clear_copy(settings)
     # Resolve the link first, because a new release may change it meanwhile.
     copy_folder(settings, settings.release.resolve(), settings.code)
@@ -145,7 +145,7 @@ def copy_code_and_files(settings: StagingSettings, settings_path: str) -> str:
 
 
 def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> None:
-    """Replace code, files and database. A failed copy is emptied to free its disk space. Raises Failed."""
+    """Replace code, files and database. A failed copy is emptied to free its disk space. Raises HostError."""
     commands.systemctl("stop", *settings.units, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
     try:
         before = retry_on_deleted_files(partial(copy_code_and_files, settings, settings_path), HostError)
@@ -206,7 +206,7 @@ def send(settings: StagingSettings, names: Sequence[str]) -> None:
 
 
 def main(settings_path: str, verb: str, *dump: str) -> None:
-    """Run a verb. Raises Failed, OSError."""
+    """Run a verb. Raises HostError, OSError."""
     settings = records.read(StagingSettings, Path(settings_path))
     before = json.loads(settings.before.read_text()) if settings.before.exists() else {}
     if verb == "fill":

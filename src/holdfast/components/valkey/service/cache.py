@@ -82,7 +82,7 @@ class Cache:
         timeout_s: float = TIMEOUT_S,
         options: Sequence[str] = (),
     ) -> str:
-        """Send a command to a server or sentinel and return the reply. Raises Failed for an error or no reply.
+        """Send a command to a server or sentinel and return the reply. Raises HostError for an error or no reply.
 
         The password is passed in the environment, to keep it out of the process list.
         """
@@ -168,7 +168,7 @@ def read_cache(path: str) -> Cache:
 
 
 def run_action(action: Callable[..., None], path: str, *arguments: str) -> None:
-    """Call ``action`` with the cache of a settings file. If it raises Failed, print the error and exit with 1."""
+    """Call ``action`` with the cache of a settings file. If it raises HostError, print the error and exit with 1."""
     try:
         action(read_cache(path), *arguments)
     except HostError as error:

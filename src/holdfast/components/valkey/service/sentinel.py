@@ -58,7 +58,7 @@ def is_still_member(facts: CacheSettings, line: str) -> bool:
 
 
 def set_timing(cache: Cache) -> None:
-    """Set the polling intervals of this host's sentinel, which it loses at each restart. Raises Failed."""
+    """Set the polling intervals of this host's sentinel, which it loses at each restart. Raises HostError."""
     address, port, group = cache.facts.own, cache.facts.sentinel_port, cache.facts.group
     cache.ask(address, port, "operator", "SENTINEL", "DEBUG", *TIMING, timeout_s=5)
     cache.ask(

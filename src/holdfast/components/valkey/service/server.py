@@ -38,7 +38,7 @@ WRITE_TOLERANCE_S = 5
 
 
 def start(cache: Cache) -> None:
-    """Write the server's start file. Raises Failed if it must not start yet; systemd then tries again."""
+    """Write the server's start file. Raises HostError if it must not start yet; systemd then tries again."""
     facts = cache.facts
     leadership, reason = cache.find_primary()
     primary = leadership.primary
@@ -74,7 +74,7 @@ def read_saved_maxmemory(cache: Cache) -> list[str]:
 
 
 def require_empty_peers(cache: Cache) -> None:
-    """Raise Failed if another server has data or leads, or if the servers known to be empty are no majority."""
+    """Raise HostError if another server has data or leads, or if the servers known to be empty are no majority."""
     others = [address for address in cache.facts.data if address != cache.facts.own]
     silent = others
     for _ in polls(PEERS_TIMEOUT_S, interval_s=0.2):
@@ -96,7 +96,7 @@ def last_write_time(cache: Cache) -> int:
 
 
 def require_current_copy(cache: Cache) -> None:
-    """Raise Failed if a replica has later writes than this server and none agrees with it, or if none answers.
+    """Raise HostError if a replica has later writes than this server and none agrees with it, or if none answers.
 
     Its disk may have been reverted while all servers were off, so that no sentinel could replace it.
     """
@@ -134,7 +134,7 @@ def _write_lead_s(replica: Mapping[str, str], written_at: int) -> float:
 
 
 def await_copy(cache: Cache) -> None:
-    """Wait until this replica has saved the primary's data, then allow its promotion. Raises Failed."""
+    """Wait until this replica has saved the primary's data, then allow its promotion. Raises HostError."""
     address, port = cache.facts.own, cache.facts.port
     for _ in polls(COPY_TIMEOUT_S, interval_s=0.3):
         fields = cache.info(address)
@@ -166,7 +166,7 @@ def is_being_replaced(cache: Cache) -> bool:
 
 
 def reload(cache: Cache) -> None:
-    """Reload certificates and passwords. Setting a file name again makes the server reread it. Raises Failed."""
+    """Reload certificates and passwords. Setting a file name again makes the server reread it. Raises HostError."""
     address, port, tls = cache.facts.own, cache.facts.port, f"{cache.facts.folder}/tls"
     tls_files = {"tls-cert-file": "host.crt", "tls-key-file": "host.key", "tls-ca-cert-file": "ca.crt"}
     arguments = [argument for option, name in tls_files.items() for argument in (option, f"{tls}/{name}")]

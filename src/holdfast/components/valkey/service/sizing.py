@@ -28,7 +28,7 @@ def common_size_mb(facts: CacheSettings, totals_mb: Mapping[str, int]) -> int:
 
 
 def configure(cache: Cache, address: str, *arguments: str) -> str:
-    """Send a CONFIG command to a server, and return its answer. Raises Failed."""
+    """Send a CONFIG command to a server, and return its answer. Raises HostError."""
     return cache.ask(address, cache.facts.port, "operator", "CONFIG", *arguments, timeout_s=TIMEOUT_S)
 
 
@@ -42,7 +42,7 @@ def published_total_mb(cache: Cache, address: str) -> int:
 
 
 def set_size(cache: Cache, address: str, size_mb: int) -> None:
-    """Set a server's ``maxmemory``. Raises Failed."""
+    """Set a server's ``maxmemory``. Raises HostError."""
     configure(cache, address, "SET", "maxmemory", f"{size_mb}mb")
     # The next start reads the size from the rewritten file, even if another host is down then.
     configure(cache, address, "REWRITE")
@@ -50,7 +50,7 @@ def set_size(cache: Cache, address: str, size_mb: int) -> None:
 
 
 def resize(cache: Cache) -> None:
-    """Wait until all servers answer, and set their ``maxmemory``. Raises Failed."""
+    """Wait until all servers answer, and set their ``maxmemory``. Raises HostError."""
     facts = cache.facts
     if not facts.claims:
         return

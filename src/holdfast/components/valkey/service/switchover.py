@@ -21,7 +21,7 @@ def read_replica_offsets(server_info: dict[str, str]) -> dict[str, int]:
 
 
 def prefer_replica(cache: Cache, target: str) -> None:
-    """Make the sentinels choose ``target`` by giving it the lowest priority number. Raises Failed."""
+    """Make the sentinels choose ``target`` by giving it the lowest priority number. Raises HostError."""
     command = ("CONFIG", "SET", "replica-priority", "1")
     cache.ask(target, cache.facts.port, "operator", *command, timeout_s=ANSWER_TIMEOUT_S)
 
@@ -45,7 +45,7 @@ def sees_preference(cache: Cache, sentinel: str, target: str) -> bool:
 
 
 def switch_over(cache: Cache, target: str = "") -> None:
-    """Pause writes, let a replica catch up, have the sentinels promote it, and follow it. Raises Failed."""
+    """Pause writes, let a replica catch up, have the sentinels promote it, and follow it. Raises HostError."""
     own_address, port = cache.facts.own, cache.facts.port
     server_info = wait_until(
         "this host's server to answer", lambda: cache.info(own_address), ANSWER_TIMEOUT_S, POLL_S
@@ -102,7 +102,7 @@ def promote(cache: Cache, target: str) -> None:
 
 
 def ask_any_sentinel(cache: Cache, *command: str) -> str:
-    """Send a command to each sentinel in turn until one accepts it. Raises the last Failed if none does."""
+    """Send a command to each sentinel in turn until one accepts it. Raises the last HostError if none does."""
     last_error = HostError("there is no sentinel")
     for address in sorted(cache.facts.sentinels, key=lambda address: address != cache.facts.own):
         try:

@@ -48,7 +48,7 @@ def save(fence: Fence, since: float) -> None:
 
 
 def enforce(address: str, database: DatabaseSettings) -> None:
-    """Load the rules, in one transaction. Raises Failed."""
+    """Load the rules, in one transaction. Raises HostError."""
     load_rules(fence_rules(address, database.port, database.api_port))
 
 
@@ -72,7 +72,7 @@ def is_enforced(address: str) -> bool:
 
 
 def lift() -> None:
-    """Remove the rules, then the state file. Raises Failed."""
+    """Remove the rules, then the state file. Raises HostError."""
     load_rules(removal_rules(TABLE))
     files.remove(FENCE_FILE)
 
@@ -83,7 +83,7 @@ def removal_rules(table: str) -> str:
 
 
 def load_rules(text: str) -> None:
-    """Load rules into the kernel in one transaction. Raises Failed."""
+    """Load rules into the kernel in one transaction. Raises HostError."""
     commands.output((NFT, "-f", "-"), COMMAND_TIMEOUT_S, feed=text)
 
 

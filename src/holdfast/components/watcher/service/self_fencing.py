@@ -39,7 +39,7 @@ class SelfFencing:
     ``leading``: the database was the leader when last seen. ``acts``: early failover is enabled.
     ``confirmed``: the start of the last dcs read that showed this host as the leader.
     ``stop_at``: when to stop a deposed database if it is still writable; 0.0 for never.
-    ``since``: when clients were blocked; 0.0 while they are not. ``near_at``: when a majority of the hosts was last
+    ``since``: when clients were blocked; 0.0 while they are not. ``majority_at``: when a majority of the hosts was last
     reached, or this program was last paused.
     """
 

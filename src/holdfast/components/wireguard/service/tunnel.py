@@ -152,7 +152,7 @@ def start() -> None:
 
 
 def describe_difference(settings: TunnelSettings) -> str:
-    """Describe how the interface differs from its settings, or return "". Raises Failed if it does not exist."""
+    """Describe how the interface differs from its settings, or return "". Raises HostError if it does not exist."""
     name, address = settings.interface, settings.host.address
     if _run("wg", "show", name, "public-key") != _public_key(KEY):
         return f"{name} does not have the host's key"
@@ -173,7 +173,7 @@ def describe_difference(settings: TunnelSettings) -> str:
 
 
 def check() -> None:
-    """Raise Failed if the interface differs from its settings."""
+    """Raise HostError if the interface differs from its settings."""
     if problem := describe_difference(_read_settings()):
         raise HostError(problem)
 
@@ -190,7 +190,7 @@ def status() -> None:
 
 
 def wait_for_peers(left_out: Sequence[str] = ()) -> None:
-    """Wait until every peer outside ``left_out`` has answered a full-size ping. Raises Failed."""
+    """Wait until every peer outside ``left_out`` has answered a full-size ping. Raises HostError."""
     settings = _read_settings()
     ping = ("ping", "-c", "1", "-W", "1", "-M", "do", "-s", str(settings.mtu_bytes - PING_HEADERS_BYTES))
     silent = [peer for peer in settings.peers if peer.keys and peer.name not in left_out]
