@@ -21,7 +21,7 @@ MARIADB_BACKUP = "mariadb-backup --backup --user=root --socket=/run/mysqld/mysql
 PLAIN_COPY = "/var/tmp/plain-copy"
 # No command takes one, and the timer only once a day.
 INCREMENTAL_BACKUP = f"""from {PACKAGE} import backups
-for stanza, number in backups.served().values():
+for stanza, number in backups.backup_targets().values():
     backups.back_up(stanza, number, 'incr')"""
 
 

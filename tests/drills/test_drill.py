@@ -50,7 +50,7 @@ def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_s: float = 0.0) -
     monkeypatch.setattr(drill, "applications", lambda *_: visited)
     monkeypatch.setattr(drill, "Monitor", partial(monitor.Monitor, status_period_s=0.3))
     monkeypatch.setattr(monitor, "PAUSE_S", 0.5)
-    for name, value_s in {"CALM_S": 1.0, "COOLDOWN_S": 0.1, "EVIDENCE_DELAY_S": 0.1}.items():
+    for name, value_s in {"WARMUP_S": 1.0, "COOLDOWN_S": 0.1, "EVIDENCE_DELAY_S": 0.1}.items():
         monkeypatch.setattr(drill, name, value_s)
     machines = Machines(tmp_path)
     machines.say("a", "leader 1")
