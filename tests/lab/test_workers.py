@@ -82,7 +82,7 @@ def test_a_worker_and_a_job_survive_their_host_and_never_run_twice(cluster: LabC
     assert float(gap_s) < TAKEN_OVER_S
     # `status` tells it until the next run.
     told = cluster.inside(after, "journalctl", "--unit=app-single", "--output=cat")
-    assert f"job job was cut off on {first}" in told
+    assert f"job job was interrupted on {first}" in told
     cluster.power("on", first)
     cluster.ready()
     # Nobody else works when the host comes back.
