@@ -8,8 +8,9 @@ import pytest
 
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.clients.customers import EDGE, READ, WRITE
-from holdfast.drills.drill import DrillError, DrillRun
+from holdfast.drills.drill import DrillError
 from holdfast.drills.history import Outcome, Request, RequestKind
+from holdfast.drills.raw_data import DrillRun
 from holdfast.drills.record import InjectedFault
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.views.report.story import DemoResult, describe_demo, describe_verdict, measure_demo

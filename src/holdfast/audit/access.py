@@ -131,7 +131,7 @@ def list_logins(facts: Mapping[str, AuditFacts]) -> tuple[Login, ...]:
 
 
 def summarize_checks(facts: Mapping[str, AuditFacts]) -> Iterator[Check | IncompleteCheck]:
-    """Yield the scope of each check, and an `IncompleteCheck` for each host whose search for private keys timed out."""
+    """Yield the scope of each check, and an `IncompleteCheck` for each host whose private key search timed out."""
     file_count = sum(len(host_facts.secrets) for host_facts in facts.values())
     accounts = {account.user for host_facts in facts.values() for account in host_facts.accounts}
     keys = {

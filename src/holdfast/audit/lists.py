@@ -27,7 +27,8 @@ T = TypeVar("T")
 class VulnerabilityLists:
     """Vulnerabilities by source package, and the names of those that are known to be exploited.
 
-    ``dates`` has the modification time of each file that could be read. ``errors`` has the error of each file that failed.
+    ``dates`` has the modification time of each file that could be read. ``errors`` has the error of each file that
+    failed.
     """
 
     vulnerabilities: Mapping[str, tuple[Vulnerability, ...]] = field(default_factory=dict)

@@ -112,7 +112,8 @@ def summarize_checks(
         if now - lists.dates.get(name, _NEVER) > MAX_LIST_AGE:
             yield IncompleteCheck(
                 VULNERABILITIES,
-                f"{label}: {_format_unknown_since(lists.dates.get(name))}{_format_reason(lists.errors.get(name, ''))}",
+                f"{label}: {_format_unknown_since(lists.dates.get(name))}"
+                f"{_format_reason(lists.errors.get(name, ''))}",
             )
     for host, host_facts in facts.items():
         lists_date = datetime.fromtimestamp(host_facts.lists_s, UTC) if host_facts.lists_s else None

@@ -39,8 +39,8 @@ class Endpoint:
 class Handshake:
     """The result of probing an endpoint. ``error`` is set if no handshake succeeded.
 
-    ``trust_error``: the reason why browsers reject the certificate, or "". ``signed_by_cluster``: the cluster's CA signed it.
-    ``deprecated_versions``: the deprecated TLS versions that the endpoint accepts.
+    ``trust_error``: the reason why browsers reject the certificate, or "". ``signed_by_cluster``: the cluster's CA
+    signed it. ``deprecated_versions``: the deprecated TLS versions that the endpoint accepts.
     """
 
     endpoint: Endpoint

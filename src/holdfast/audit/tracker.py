@@ -16,7 +16,9 @@ _RELEASE = re.compile(r"deb\d+")
 
 @dataclass(frozen=True, slots=True)
 class Vulnerability:
-    """A vulnerability of a source package, fixed since version ``fixed_version`` ("" if unfixed) and in versions ``other_fixed_versions``.
+    """A vulnerability of a source package.
+
+    It is fixed since version ``fixed_version`` ("" if unfixed) and in versions ``other_fixed_versions``.
 
     ``remote``: it can be exploited over the network. ``has_update``: Debian has an update for this release.
     """
@@ -39,7 +41,10 @@ class Vulnerability:
 
 
 def _is_later_in_same_release(version: str, fixed: str) -> bool:
-    """Return whether ``version`` is ``fixed_version`` or later in the same Debian release. The list may predate it."""
+    """Return whether ``version`` is ``fixed_version`` or later in the same Debian release.
+
+    The list may predate it.
+    """
     release = _RELEASE.findall(version)
     return (
         bool(release) and release == _RELEASE.findall(fixed) and version_sort_key(version) >= version_sort_key(fixed)

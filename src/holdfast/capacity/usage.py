@@ -13,9 +13,9 @@ class HostUsage:
     """The resource usage of a host. Shares range from 0 to 1.
 
     ``processors``: their number. ``busy``: the share of their time spent on any work. ``stolen``: the share stolen by
-    the hypervisor. ``used_processors``: the number of processors used by the host's own processes. ``waiting`` and ``disk``: the
-    share of the time in which some process waited for a processor, or for the disk.
-    ``units``: the processors used, by unit. ``process``: the name, unit and processors used of the busiest process.
+    the hypervisor. ``used_processors``: the number of processors used by the host's own processes. ``waiting`` and
+    ``disk``: the share of the time in which some process waited for a processor, or for the disk. ``units``: the
+    processors used, by unit. ``process``: the name, unit and processors used of the busiest process.
     ``activities``: the work of its engines' sessions.
     """
 

@@ -3,8 +3,6 @@
 import asyncio
 import random
 import time
-from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import cached_property
 
 from holdfast.design.cluster_status import HEALTHY, Status, derive_status, summarize_problems
@@ -15,8 +13,9 @@ from holdfast.drills.environment import Environment, find_obstacle
 from holdfast.drills.faults.injector import InjectionError, Injector
 from holdfast.drills.faults.targets import TargetError, resolve_target
 from holdfast.drills.history import History, RequestKind, without_application
-from holdfast.drills.maintenance import MaintenanceResult, MaintenanceRun
-from holdfast.drills.monitoring.monitor import Monitor, Observations
+from holdfast.drills.maintenance import MaintenanceRun
+from holdfast.drills.monitoring.monitor import Monitor
+from holdfast.drills.raw_data import DrillRun
 from holdfast.drills.record import InjectedFault
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.drills.statistics import is_keeping_up, is_steady, success_times
@@ -41,29 +40,6 @@ POLL_S = 0.25
 
 class DrillError(Exception):
     """A drill cannot start or cannot be judged. No fault remains active."""
-
-
-@dataclass(frozen=True, slots=True)
-class DrillRun:
-    """The raw data of a drill, from which its verdict is derived. Times are on the drill's clock.
-
-    ``recovery_s``: the time from healing to recovery. ``site_lost_s``: when the operator abandoned a site, if at all.
-    """
-
-    scenario: Scenario
-    seed: int
-    length_s: float
-    fault_s: float
-    healed_s: float
-    faults: tuple[InjectedFault, ...]
-    diagnoses: tuple[str, ...]
-    recovery_s: float | None
-    stop_reason: str
-    maintenance: MaintenanceResult
-    read_errors: Mapping[str, str]
-    loads: Loads
-    observations: Observations
-    site_lost_s: float | None
 
 
 async def run_drill(environment: Environment, scenario: Scenario, seed: int, *, shop_only: bool = False) -> DrillRun:

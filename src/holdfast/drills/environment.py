@@ -15,10 +15,10 @@ from holdfast.runner.fleet import Connect
 class Environment:
     """A cluster and the means to inject faults. ``hypervisor`` is None unless Holdfast controls the machines.
 
-    ``connect`` opens a connection to a host. ``secrets``: the vault's secrets; ``secret_names`` maps each secret to the
-    name that replaces it in journals. ``maintenance``: operations that can run during a drill, by name. ``say``
-    prints a permanent line, ``show_status`` a status line that the next one replaces. ``max_outage_s``: all faults are healed at
-    once if no order and no SQL write has been acknowledged for this long.
+    ``connect`` opens a connection to a host. ``secrets``: the vault's secrets; ``secret_names`` maps each secret to
+    the name that replaces it in journals. ``maintenance``: operations that can run during a drill, by name. ``say``
+    prints a permanent line, ``show_status`` a status line that the next one replaces. ``max_outage_s``: all faults
+    are healed at once if no order and no SQL write has been acknowledged for this long.
     """
 
     design: Design

@@ -13,9 +13,10 @@ from holdfast.drills.check.lost_tail import lost_tail, recovery_point_s, without
 from holdfast.drills.check.register import check_register
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.check.verdict import overall_verdict
-from holdfast.drills.drill import READ_PATHS, WRITE_PATHS, DrillRun
+from holdfast.drills.drill import READ_PATHS, WRITE_PATHS
 from holdfast.drills.history import History, Outcome, RequestKind, qualify_path, without_application
 from holdfast.drills.maintenance import MaintenanceResult
+from holdfast.drills.raw_data import DrillRun
 from holdfast.drills.record import (
     CheckResult,
     DrillRecord,

@@ -37,7 +37,10 @@ def least_recently_tested(repositories: Iterable[str], last_tests: Mapping[str, 
 
 
 def record_attempt(test: Callable[[], str], previous: RestoreTest) -> RestoreTest:
-    """Run a test and return its record. ``test`` returns a summary of the data read, or raises HostError or OSError."""
+    """Run a test and return its record.
+
+    ``test`` returns a summary of the data read, or raises HostError or OSError.
+    """
     started_at = time.time()
     try:
         summary = test()
@@ -95,7 +98,10 @@ def print_results(results: Iterable[tuple[str, RestoreTest]], since: float) -> b
 
 
 def run_now(unit: str, read_results: Callable[[], Iterable[tuple[str, RestoreTest]]]) -> bool:
-    """Run the weekly unit now, within its resource limits, and `print_results`. Raises HostError if it tested nothing."""
+    """Run the weekly unit now, within its resource limits, and `print_results`.
+
+    Raises HostError if it tested nothing.
+    """
     started_at = time.time()
     commands.systemctl("start", unit, timeout_s=DATA_TIMEOUT_S)
     results = list(read_results())

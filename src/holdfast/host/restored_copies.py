@@ -25,7 +25,10 @@ STOP_TIMEOUT_S = 3600.0
 
 
 def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
-    """Return a command's stdout. Raises HostError with only its last lines, where Holdfast's programs put the error."""
+    """Return a command's stdout.
+
+    Raises HostError with only its last lines, where Holdfast's programs put the error.
+    """
     # Another user may have no access to the current working directory.
     result = commands.run(argv, timeout_s, cwd="/")
     if not result.ok:

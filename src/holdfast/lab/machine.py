@@ -239,7 +239,10 @@ def _launch_prefix(lab: str, host: str, image_name: str) -> list[str]:
 
 
 def nspawn_argv(lab: str, host: str, has_interfaces: bool = False) -> list[str]:
-    """Return the command that runs a machine. ``has_interfaces``: its network namespace already has its interfaces."""
+    """Return the command that runs a machine.
+
+    ``has_interfaces``: its network namespace already has its interfaces.
+    """
     return [
         "systemd-nspawn",
         f"--directory={machine_directory(lab, host) / 'root'}",

@@ -34,8 +34,8 @@ PUBLIC_BRIDGE = "public"
 class NetworkInterface:
     """A network interface of a machine; ``link`` and ``bridge`` are the provider's end of it.
 
-    ``addresses`` have prefix lengths, and the primary one is first. ``destination`` is the network behind ``gateway``.
-    ``routers`` are the provider's own addresses on this link.
+    ``addresses`` have prefix lengths, and the primary one is first. ``destination`` is the network behind
+    ``gateway``. ``routers`` are the provider's own addresses on this link.
     """
 
     name: str

@@ -51,7 +51,10 @@ def read_helper_source(name: str) -> str:
 
 
 def encode_request(helper: str, request: Data, keep_running: bool = False) -> bytes:
-    """Encode a request as one line for the server's stdin. With ``keep_running``, the helper then waits for another one."""
+    """Encode a request as one line for the server's stdin.
+
+    With ``keep_running``, the helper then waits for another one.
+    """
     data = json.dumps(
         {"modules": _required_modules(helper), "request": {"ask": helper} | request, "stay": keep_running}
     )

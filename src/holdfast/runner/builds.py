@@ -29,8 +29,9 @@ COMPROMISE_WARNING = "the build was discarded. Check that server for a compromis
 class Build:
     """The inputs of a release's build.
 
-    ``source``: the application's files. ``secret_variables``: secret variables for the build commands, such as the password of
-    a registry. ``known_pieces``: the pieces of the application's earlier releases, which the server need not send back.
+    ``source``: the application's files. ``secret_variables``: secret variables for the build commands, such as the
+    password of a registry. ``known_pieces``: the pieces of the application's earlier releases, which the server need
+    not send back.
     """
 
     release: str

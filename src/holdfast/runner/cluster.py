@@ -67,7 +67,8 @@ class StaleError(KnownError):
 class Cluster:
     """A cluster file with its design, its vault and the means to reach its hosts.
 
-    ``without``: hosts excluded on purpose. ``render_local_values``: returns the design's values that are rendered locally.
+    ``without``: hosts excluded on purpose. ``render_local_values``: returns the design's values that are rendered
+    locally.
     """
 
     file: Path

@@ -13,9 +13,10 @@ from holdfast.runner.fleet import Fleet
 class RunContext:
     """The context of one run on a cluster.
 
-    ``archive_path``: returns the archive file for a digest in the release store. ``gate_timeout_s``: how long a changed
-    member may take to become healthy. ``secret_names``: maps secret values, which must never be printed, to their names.
-    ``successors``: by component, the candidate hosts for its leader, best first; by default the engine chooses.
+    ``archive_path``: returns the archive file for a digest in the release store. ``gate_timeout_s``: how long a
+    changed member may take to become healthy. ``secret_names``: maps secret values, which must never be printed, to
+    their names. ``successors``: by component, the candidate hosts for its leader, best first; by default the engine
+    chooses.
     """
 
     design: Design

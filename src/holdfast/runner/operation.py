@@ -37,8 +37,8 @@ class Restart:
 class MatchRelease:
     """A step that matches an application's release to its restored data; a no-op if they match already.
 
-    ``release`` is the live release. ``roll_back_to`` selects the release that fits the data and returns the design with
-    it. If that is unwanted or the release is gone, it returns None and the live release migrates the data again.
+    ``release`` is the live release. ``roll_back_to`` selects the release that fits the data and returns the design
+    with it. If that is unwanted or the release is gone, it returns None and the live release migrates the data again.
     """
 
     component: str

@@ -47,7 +47,10 @@ class SplitTree:
 
 @dataclass(frozen=True, slots=True)
 class Releases:
-    """The release store of one cluster file. The stored key ``history`` is a layer's release history, oldest first."""
+    """The release store of one cluster file.
+
+    The stored key ``history`` is a layer's release history, oldest first.
+    """
 
     folder: Path
 

@@ -65,8 +65,8 @@ class JoinResult:
 class _Copy:
     """The sealed files on one server, in one storage or in one folder.
 
-    ``current`` is None if the key does not decrypt it. ``claimed_stamp`` is the unverified stamp from a server's ledger.
-    ``is_obsolete``: Holdfast 0.1.0 sealed it.
+    ``current`` is None if the key does not decrypt it. ``claimed_stamp`` is the unverified stamp from a server's
+    ledger. ``is_obsolete``: Holdfast 0.1.0 sealed it.
     """
 
     location: str

@@ -16,7 +16,8 @@ from holdfast.views.text import unique
 class Link:
     """All bindings of one kind between two members.
 
-    ``same_host``: the need is limited to the client's host. ``connects``: the client connects, rather than only reading terms.
+    ``same_host``: the need is limited to the client's host. ``connects``: the client connects, rather than only
+    reading terms.
     """
 
     client: Member

@@ -72,7 +72,8 @@ class Label:
 class PictureLayout:
     """The picture's size and the positions of its elements.
 
-    ``host_boxes`` are hosts, ``boxes`` members, ``chips`` system members, and ``entry_point`` is the visitors' entry point.
+    ``host_boxes`` are hosts, ``boxes`` members, ``chips`` system members, and ``entry_point`` is the visitors' entry
+    point.
     """
 
     width: float

@@ -68,7 +68,8 @@ def _suggest_hosting(proposal: Proposal) -> Iterator[str]:
     caveat = f" The catch: {'; '.join(reason for _, reason in best.misses)}." if best.misses else ""
     yield (
         f"You may not need Holdfast: {best.name} meets the goals that you gave, for about "
-        f"{prices.format_price(best.monthly)} a month, or {prices.format_price(best.monthly_with_wages(prices))} with wages.{caveat}"
+        f"{prices.format_price(best.monthly)} a month, "
+        f"or {prices.format_price(best.monthly_with_wages(prices))} with wages.{caveat}"
     )
 
 

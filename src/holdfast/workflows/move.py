@@ -44,7 +44,10 @@ _URL = re.compile(r"(?:https://)?([a-z0-9][a-z0-9.-]*)/?")
 
 
 def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replace_data: bool, yes: bool) -> None:
-    """Move in the site in ``folder`` with its ``dump``. With ``replace_data``, replace the data of a site that is open."""
+    """Move in the site in ``folder`` with its ``dump``.
+
+    With ``replace_data``, replace the data of a site that is open.
+    """
     site = _read_old_site(folder, file)
     # A draft design for reading the dump: nothing is written until the dump has been checked.
     draft = make_design(spec_of(wordpress.render_cluster_file(cluster_name(file), site, MoveOptions())))
@@ -59,7 +62,8 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
     summarize_file(file, design)
     if _waits_for_lab(file, design):
         say(
-            f"Next: sudo holdfast lab up, and {RERUN_HINT}. Or name your servers: holdfast app move FOLDER DUMP ADDRESS..."
+            f"Next: sudo holdfast lab up, and {RERUN_HINT}. "
+            "Or name your servers: holdfast app move FOLDER DUMP ADDRESS..."
         )
         return
     cluster = open_cluster(file)

@@ -199,7 +199,7 @@ def _find_recovery_engine(design: Design, layer: str) -> str:
 
 
 def refuse_target_outside_backups(target: str, repositories: list[Backups], hint: str = "") -> None:
-    """Raise RunError if no repository (``repositories``) has a backup, or the target ``target`` predates the oldest."""
+    """Raise RunError if no repository (``repositories``) has a backup, or ``target`` predates the oldest."""
     if not repositories:
         raise RunError(NO_BACKUPS)
     oldest = [repo.oldest for repo in repositories if repo.oldest]

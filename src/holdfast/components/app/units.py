@@ -150,9 +150,10 @@ def _mounts(context: Context, release: str) -> tuple[tuple[str, str], ...]:
 def _pins(context: Context) -> dict[str, str]:
     """Map each mounted folder inside the application's state folder to the path at which root pins it."""
     layer = context.layer
-    inner_folders = (folder for folder, _ in _mounts(context, "") if folder.startswith(f"{app_data_dir(layer)}/"))
+    data_prefix = f"{app_data_dir(layer)}/"
+    inner_folders = (folder for folder, _ in _mounts(context, "") if folder.startswith(data_prefix))
     return {
-        folder: f"{PINNED_ROOT}/{app_name(layer)}/{folder.removeprefix(f'{app_data_dir(layer)}/').replace('/', '+')}.d"
+        folder: f"{PINNED_ROOT}/{app_name(layer)}/{folder.removeprefix(data_prefix).replace('/', '+')}.d"
         for folder in inner_folders
     }
 

@@ -32,7 +32,7 @@ PACKAGE = "pgbackrest_tool"
 # For each database, the settings for restoring a copy beside production.
 COPY_SETTINGS = f"{CONFIG_FOLDER}/copies.json"
 RESTORE_TEST_UNIT, RESTORE_TEST_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
-KEY_SECRET = "backup/key"
+KEY_SECRET = "backup/key"  # noqa: S105 (its name)
 # Records for each repository which WAL it has received and which it has missed.
 SPOOL = "/var/spool/pgbackrest"
 # Holds the settings for another site's folder, which contain keys.

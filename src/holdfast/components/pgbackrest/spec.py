@@ -25,7 +25,8 @@ _KEY_FILE_FORMATS = {
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that have a database with WAL, or a repository; none without a layer of this kind.
 
-    The layer always has a member, even one that runs nothing: only then does the layout record its `repository_locations`.
+    The layer always has a member, even one that runs nothing: only then does the layout record its
+    `repository_locations`.
     """
     if not layer.hosts:
         return ()

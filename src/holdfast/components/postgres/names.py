@@ -28,8 +28,9 @@ class PostgresNames:
     """The names of one database cluster, the same on all of its hosts.
 
     ``scope`` is its name in Patroni. ``config`` is Patroni's file; ``folder`` holds the rest of the configuration.
-    ``runtime`` is its folder below /run, ``library`` the folder of its scripts, and ``maintenance_name`` its maintenance unit.
-    ``evidence`` keeps a deposed leader's last writes from before the rewind. ``secrets`` prefixes its password names.
+    ``runtime`` is its folder below /run, ``library`` the folder of its scripts, and ``maintenance_name`` its
+    maintenance unit. ``evidence`` keeps a deposed leader's last writes from before the rewind. ``secrets`` prefixes
+    its password names.
     """
 
     scope: str

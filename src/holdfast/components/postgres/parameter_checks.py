@@ -39,7 +39,10 @@ _PATRONI_MINIMUMS = {
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """One entry of the catalogue. ``unit`` applies to the limits ``minimum`` and ``maximum``, and to a bare number."""
+    """One entry of the catalogue.
+
+    ``unit`` applies to the limits ``minimum`` and ``maximum``, and to a bare number.
+    """
 
     name: str
     kind: str

@@ -16,8 +16,9 @@ class CacheNames:
     """The names of one cache, the same on all of its hosts.
 
     ``group``: the cache's name in the sentinels. ``folder``: its configuration. ``state``: the engines' data.
-    ``settings_file``: the settings file of its programs. That holds the operator's password, so it is outside ``folder``,
-    which the engine's user may write to. ``library``: its scripts' folder. ``secret_prefix``: its secret names' prefix.
+    ``settings_file``: the settings file of its programs. That holds the operator's password, so it is outside
+    ``folder``, which the engine's user may write to. ``library``: its scripts' folder. ``secret_prefix``: its secret
+    names' prefix.
     """
 
     group: str
@@ -94,5 +95,5 @@ DEFAULT_NAMES = CacheNames(
     settings_file="/etc/holdfast/cache.json",
     probe_password="/etc/holdfast/cache-probe.env",  # noqa: S106 (its file)
     library=LIBRARY,
-    secret_prefix="cache",
+    secret_prefix="cache",  # noqa: S106 (part of a name)
 )

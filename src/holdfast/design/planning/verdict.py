@@ -34,8 +34,9 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     )
     if answers.fits_web_host:
         hosting_advice = (
-            f"Use a web host with daily backups: shared hosting, at about {prices.format_price(prices.shared)} a month for "
-            "a small site, or managed hosting for a shop or a busy site. Keep a copy of the backups yourself."
+            f"Use a web host with daily backups: shared hosting, at about {prices.format_price(prices.shared)} "
+            "a month for a small site, or managed hosting for a shop or a busy site. "
+            "Keep a copy of the backups yourself."
         )
     if answers.shares_mysql and answers.trust == "no":
         separation_advice = "Plan a separate server or cluster for each owner. Or give each an account at a web host."

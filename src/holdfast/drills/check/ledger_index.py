@@ -20,7 +20,10 @@ ASCII_ONE = ord("1")
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """A multiset of keys: ``bits`` for written keys, ``duplicates`` for duplicates, ``unexpected`` if never written."""
+    """A multiset of keys.
+
+    ``bits`` holds the written keys, ``duplicates`` the duplicates, and ``unexpected`` the keys never written.
+    """
 
     bits: int
     duplicates: tuple[str, ...] = ()

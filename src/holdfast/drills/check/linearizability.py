@@ -54,7 +54,10 @@ class SearchProblem:
 
 @dataclass(frozen=True, slots=True)
 class SearchResult:
-    """``linearizable`` is None if the search gave up. ``ordered_calls`` counts the calls in the longest valid order."""
+    """The result of the search.
+
+    ``linearizable`` is None if the search gave up. ``ordered_calls`` counts the calls in the longest valid order.
+    """
 
     linearizable: bool | None
     ordered_calls: int

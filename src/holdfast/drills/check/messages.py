@@ -9,7 +9,10 @@ MAX_EXAMPLES = 5
 
 
 def make_result(rule: str, violations: Iterable[str], kept_text: str, broken_text: str) -> CheckResult:
-    """Return a rule's result with the message ``kept_text``, or on violations ``broken_text``, which may use ``{count}``."""
+    """Return a rule's result.
+
+    Its message is ``kept_text``, or on violations ``broken_text``, which may use ``{count}``.
+    """
     all_violations = tuple(violations)
     if not all_violations:
         return CheckResult(rule, Verdict.KEPT, kept_text)

@@ -67,8 +67,8 @@ class Rule:
 def check_register(history: RegisterHistory, max_operations: int = MAX_SEARCH_OPERATIONS) -> tuple[CheckResult, ...]:
     """Check a register history and return one result per rule, in a fixed order.
 
-    Registers with more than ``max_operations`` operations skip the linearizability search. Raises ValueError if a register
-    has no initial value, an acknowledged write has no version, or an operation ended before it began.
+    Registers with more than ``max_operations`` operations skip the linearizability search. Raises ValueError if a
+    register has no initial value, an acknowledged write has no version, or an operation ended before it began.
     """
     registers = split_by_register(history)
     return (*(_apply_rule(rule, registers) for rule in RULES), _check_linearizable(registers, max_operations))
@@ -209,7 +209,9 @@ RULES = (
         count_items=lambda register: len(register.acked),
         violations=_find_duplicate_versions,
         kept_text="Each of {total} acknowledged versions has one writer.",
-        broken_text="{count} versions were acknowledged to two writers ({total} acknowledgements): an update is lost.",
+        broken_text=(
+            "{count} versions were acknowledged to two writers ({total} acknowledgements): an update is lost."
+        ),
         unknown_text="No write to a register was acknowledged.",
     ),
     Rule(

@@ -48,8 +48,9 @@ class LoadPace:
     """The request rates and timeouts of all loads. A rate of zero disables that kind of request.
 
     ``sessions_per_host``: ledger sessions opened on every host at the start (other SQL loads open one).
-    ``max_sessions_per_host``: the limit per load and host when existing sessions are busy. ``give_up_s``: the statement
-    timeout, after which the outcome is indeterminate. ``grace_s``: how long running requests may take at the stop.
+    ``max_sessions_per_host``: the limit per load and host when existing sessions are busy. ``give_up_s``: the
+    statement timeout, after which the outcome is indeterminate. ``grace_s``: how long running requests may take at
+    the stop.
     """
 
     customers: CustomerPace = field(default_factory=CustomerPace)

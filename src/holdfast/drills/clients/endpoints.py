@@ -78,7 +78,7 @@ class MemberEndpoint:
 
 @dataclass(frozen=True, slots=True)
 class Endpoints:
-    """How applications reach a data layer: from the hosts in ``clients``, through a local ``forward_port``, as ``user``.
+    """How applications reach a data layer: from the ``clients`` hosts, via a local ``forward_port``, as ``user``.
 
     ``secret`` names the password in the vault. ``servers`` are the layer's members.
     """
@@ -172,7 +172,10 @@ class Tunnels:
         self._wires: dict[str, asyncio.Future[Wire]] = {}
 
     async def forward_port(self, host: str, port: int, address: str = "127.0.0.1") -> int:
-        """Return a local port that is forwarded to ``address`` and ``forward_port`` through a host. Raises WireError."""
+        """Return a local port that is forwarded to ``address`` and ``forward_port`` through a host.
+
+        Raises WireError.
+        """
         wire = await self._wire(host)
         try:
             return await wire.forward(port, address)

@@ -84,7 +84,10 @@ class LoginQueue:
 
 @dataclass(slots=True, eq=False)
 class Slot(Generic[L]):
-    """A pool slot, used by successive sessions. ``session`` names the current one; ``write_count`` counts its writes."""
+    """A pool slot, used by successive sessions.
+
+    ``session`` names the current one; ``write_count`` counts its writes.
+    """
 
     host: str
     session: str

@@ -20,8 +20,8 @@ MIN_VACANCY_S = 0.6
 class Role:
     """A role that at most one host may hold. ``activity``: what the holder does ("leads the database").
 
-    ``self_reported``: each member reports only on itself, so all samples are combined. Otherwise each observer sees all
-    holders and is evaluated separately, because each side of a network partition may have a holder.
+    ``self_reported``: each member reports only on itself, so all samples are combined. Otherwise each observer sees
+    all holders and is evaluated separately, because each side of a network partition may have a holder.
     ``observers``: the hosts that must answer before the role counts as vacant. ``grace_s``: how long two holders are
     tolerated, where an isolated host cannot detect a takeover immediately.
     """
@@ -35,7 +35,7 @@ class Role:
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """The holders of a role as observer ``observer`` saw them, between ``asked_s`` and ``answered_s`` (drill's clock)."""
+    """The holders of a role as ``observer`` saw them, between ``asked_s`` and ``answered_s`` (drill's clock)."""
 
     role: str
     observer: str

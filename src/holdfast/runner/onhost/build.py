@@ -220,7 +220,10 @@ def build_release(root: Path, dependencies_dir: Path | None, request: Data, sour
 
 
 def unpack_source(source: IO[bytes], names: dict[str, str], pieces_dir: Path, release_dir: Path) -> None:
-    """Unpack a source with copies of its pieces, which stay in ``pieces_dir`` for the next build. Raises HostError."""
+    """Unpack a source with copies of its pieces, which stay in ``pieces_dir`` for the next build.
+
+    Raises HostError.
+    """
     with tarfile.open(fileobj=source) as tar:
         extract_with_bundles(tar, release_dir, names, pieces_dir)
     for name, piece in names.items():
@@ -270,7 +273,10 @@ def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
 
 
 def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
-    """Return the files that untrusted commands left in a directory. Raises HostError if they cannot form a release."""
+    """Return the files that untrusted commands left in a directory.
+
+    Raises HostError if they cannot form a release.
+    """
     if os.path.lexists(folder / PIECES):
         raise HostError(
             f"the build created {PIECES} in {folder}. That name is reserved for Holdfast's index of large files, "

@@ -67,7 +67,10 @@ def folder_of(fault: str) -> Path:
 
 
 def arm(folder: Path, request: Data) -> None:
-    """Start the switch and wait until it is ready. Raises HostError on a timeout, or if the fault is already armed."""
+    """Start the switch and wait until it is ready.
+
+    Raises HostError on a timeout, or if the fault is already armed.
+    """
     if is_abandoned(folder):
         heal({"id": folder.name, "heal": []})
     if is_folder(folder):

@@ -44,7 +44,8 @@ def lower_priority(pid: int) -> None:
 def run(argv: Argv, timeout_s: commands.Limit = 60.0, low_priority: bool = False) -> Result:
     """Run a command; see `commands.run`. Output has Unix line endings, and failures quote the start of ``argv``.
 
-    ``low_priority`` runs it at low priority with a timeout that does not stretch, because a drill polls in fixed rounds.
+    ``low_priority`` runs it at low priority with a timeout that does not stretch, because a drill polls in fixed
+    rounds.
     """
     env = os.environ | NO_BUS_TIMEOUT
     if low_priority:

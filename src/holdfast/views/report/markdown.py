@@ -71,7 +71,10 @@ def code_block(text: str) -> str:
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]], first_numeric: int = 99) -> str:
-    """Return an aligned table, or "" if there are no rows. Columns from index ``first_numeric`` on are right-aligned."""
+    """Return an aligned table, or "" if there are no rows.
+
+    Columns from index ``first_numeric`` on are right-aligned.
+    """
     lines = [[escape_markdown(cell) for cell in row] for row in rows]
     if not lines:
         return ""

@@ -4,8 +4,9 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from holdfast.drills.check.ledger import check_ledger
-from holdfast.drills.drill import PAUSE_MAX_S, DrillError, DrillRun
+from holdfast.drills.drill import PAUSE_MAX_S, DrillError
 from holdfast.drills.history import History, RequestKind, requests_of_kind
+from holdfast.drills.raw_data import DrillRun
 from holdfast.drills.record import CheckResult, PathStatistics, Verdict
 from holdfast.drills.statistics import format_seconds, is_steady, longest_gap, path_statistics, success_times
 
@@ -117,7 +118,8 @@ def describe_demo(result: DemoResult) -> tuple[str, ...]:
     """Return the result in plain words, one sentence a line."""
     return (
         f"{result.host}, the machine that led the database, lost its power; {result.leader or 'nobody'} leads now.",
-        f"Reading: the longest gap between two successful reads was {format_seconds(result.gap_s(RequestKind.READ))}; "
+        "Reading: the longest gap between two successful reads was "
+        f"{format_seconds(result.gap_s(RequestKind.READ))}; "
         f"{_describe_failures(result, RequestKind.READ)} ({_describe_latency(result.reads)}).",
         *_describe_writes(result),
         *_describe_order_loss(result),
@@ -131,7 +133,8 @@ def _describe_writes(result: DemoResult) -> tuple[str, ...]:
     total = writes.acknowledged + writes.failed + writes.indeterminate
     return (
         f"Ordering: the longest gap between two acknowledged orders was {format_seconds(gap_s)} "
-        f"(promised: at most {format_seconds(result.promised_rto_s)}); {_describe_failures(result, RequestKind.WRITE)} "
+        f"(promised: at most {format_seconds(result.promised_rto_s)}); "
+        f"{_describe_failures(result, RequestKind.WRITE)} "
         f"and were repeated by their customers ({_describe_latency(writes)}).",
         f"In the end {writes.acknowledged} of {total} orders were acknowledged, {writes.failed} were certainly not "
         f"placed, and {writes.indeterminate} stayed in doubt ({writes.took_effect} of these took effect).",
@@ -158,8 +161,8 @@ def _describe_recovery(result: DemoResult) -> str:
         return f"{result.host} did not become a healthy member again in time: holdfast status says why."
     return (
         f"{result.host} was a healthy replica {format_seconds(result.healthy_after_s)} after its power came back; "
-        f"meanwhile the longest gap was {format_seconds(result.gap_s(RequestKind.READ, result.recovery))} between reads and "
-        f"{format_seconds(result.gap_s(RequestKind.WRITE, result.recovery))} between orders."
+        f"meanwhile the longest gap was {format_seconds(result.gap_s(RequestKind.READ, result.recovery))} "
+        f"between reads and {format_seconds(result.gap_s(RequestKind.WRITE, result.recovery))} between orders."
     )
 
 

@@ -38,7 +38,10 @@ LANES: Mapping[str, str] = {
 
 @dataclass(frozen=True, slots=True)
 class PlacedMoment:
-    """A moment placed in a row. ``label`` is its label, empty if none fits; ``label_on_left`` puts it left of the mark."""
+    """A moment placed in a row.
+
+    ``label`` is its label, empty if none fits; ``label_on_left`` puts it left of the mark.
+    """
 
     moment: Moment
     row: int

@@ -32,7 +32,10 @@ def find_mentioned(lines: list[str], entries: list[str]) -> list[str]:
 
 
 def fails_test(test: str, path: Path) -> bool:
-    """Return whether a path fails the test. Raises TimedOutError, or OSError if it cannot start: neither means damage."""
+    """Return whether a path fails the test.
+
+    Raises TimedOutError, or OSError if it cannot start: neither means damage.
+    """
     with commands.spawn((test, path), DATA_STALL, stdout=commands.DEVNULL, stderr=commands.DEVNULL) as process:
         return process.wait() != 0
 

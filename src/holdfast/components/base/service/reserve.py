@@ -2,8 +2,8 @@
 """base-reserve check|settle|usage: reserve space on every disk with data, in a file that nothing needs.
 
 When a disk is full, the file is deleted: engines start again, and there is time to remove something. When there is
-enough free space again, the file is recreated. ``describe_due_actions`` prints the action that is due and what fills the disk; it
-exits 0 if none is due. ``describe_disks`` prints at any time what fills each disk.
+enough free space again, the file is recreated. ``describe_due_actions`` prints the action that is due and what fills
+the disk; it exits 0 if none is due. ``describe_disks`` prints at any time what fills each disk.
 """
 
 import os
@@ -58,7 +58,10 @@ def reserve_size_mib(total_mib: int) -> int:
 
 
 def due_action(total_mib: int, free_mib: int, has_reserve: bool) -> str:
-    """Return the action that is due on a disk: ``release``, ``make`` or "". ``has_reserve``: the reserve exists now."""
+    """Return the action that is due on a disk: ``release``, ``make`` or "".
+
+    ``has_reserve``: the reserve exists now.
+    """
     size = reserve_size_mib(total_mib)
     if has_reserve:
         return "release" if free_mib < size // FULL_DIVISOR else ""

@@ -191,7 +191,10 @@ def submit_test(address: str) -> str:
 
 
 def deliver_test(message_id: str) -> None:
-    """Deliver a message now. If the mail service does not accept it, delete it and raise HostError with the reason."""
+    """Deliver a message now.
+
+    If the mail service does not accept it, delete it and raise HostError with the reason.
+    """
     entry = SpoolEntry(SPOOL / f"send.{HOST_ITSELF}" / "input" / f"{message_id}-H", 0.0, MailState.WAITING)
     run_exim_on(("-M",), [entry])
     # The queue runner may have started on the message first, and still be delivering it.

@@ -203,7 +203,10 @@ def due_repositories(now: float, schedule: str, recorded: ArchiveProgress) -> li
 
 
 def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
-    """Make a backup in every repository, or where one is due; return the failures, by repository. Raises HostError."""
+    """Make a backup in every repository, or where one is due; return the failures, by repository.
+
+    Raises HostError.
+    """
     with locks.hold_lock(FOLDER / "backup.lock", DATA_TIMEOUT_S):
         begun, failures = time.time(), dict[str, str]()
         # Decided under the lock: a backup that has just ended may have been the one that was due.
@@ -234,7 +237,10 @@ def upload_backup(facts: GaleraFacts, repository: str, history: str) -> None:
 
 
 def back_up_now(facts: GaleraFacts) -> None:
-    """Make a backup in every repository, once the server serves: after a restore it needs an SST. Raises HostError."""
+    """Make a backup in every repository, once the server serves: after a restore it needs an SST.
+
+    Raises HostError.
+    """
     if not holds_within(lambda: state_of(facts, facts.own).role, SST_TIMEOUT_S, 1.0):
         reason = state_of(facts, facts.own).why or "it does not answer"
         raise HostError(f"the database on this host does not serve: {reason}")

@@ -56,7 +56,10 @@ _GRANTS = """SELECT REPLACE(GRANTEE, '''', ''), PRIVILEGE_TYPE FROM information_
 
 
 def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[str, str]]:
-    """Return the variables that have drifted, each with its actual and its designed value. Raises HostError, OSError."""
+    """Return the variables that have drifted, each with its actual and its designed value.
+
+    Raises HostError, OSError.
+    """
     options = _DEFAULTS | read_options(facts.parameters)
     expected = {name: options[name].strip("'") for name in (*_CONFIGURED, *_DEFAULTS)} | _QUORUM_OPTIONS
     if facts.report:

@@ -137,7 +137,10 @@ def read_options(parameters: Path) -> dict[str, str]:
 
 
 def read_facts_as_root(path: str) -> GaleraFacts:
-    """Read the facts and remain root, for programs that open the backup repositories. Raises OSError, MalformedError."""
+    """Read the facts and remain root, for programs that open the backup repositories.
+
+    Raises OSError, MalformedError.
+    """
     return records.read(GaleraFacts, Path(path))
 
 

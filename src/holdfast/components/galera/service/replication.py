@@ -80,7 +80,10 @@ class ReplicationSource:
             return "".join(session.query(statement, SOURCE_TIMEOUT_S))
 
     def stored_objects(self) -> tuple[StoredObject, ...]:
-        """Return the stored objects of all copied databases. Raises HostError, also if the source has unsafe tables."""
+        """Return the stored objects of all copied databases.
+
+        Raises HostError, also if the source has unsafe tables.
+        """
         with self.session() as session:
             if unsafe := [f"{schema}.{name}" for schema, name, *_ in find_unsafe_tables(session)]:
                 raise HostError(

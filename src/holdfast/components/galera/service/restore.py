@@ -123,7 +123,10 @@ def put_in_place(facts: GaleraFacts, job: Restore) -> None:
 
 
 def hold(facts: GaleraFacts, job: Restore) -> None:
-    """Stop this member, and restart it to wait for the restore. The last one archives its binlog. Raises HostError."""
+    """Stop this member, and restart it to wait for the restore.
+
+    The last one archives its binlog. Raises HostError.
+    """
     if job.host == facts.own:
         record_phase(job, RESTORES)
     stop_server()

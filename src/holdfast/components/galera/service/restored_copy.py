@@ -74,7 +74,10 @@ def copy_in(folder: Path) -> RestoredCopy:
 
 
 def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: Sequence[CatalogEntry]) -> int:
-    """Recover into an empty folder, and leave a server running there; return its last transaction. Raises HostError."""
+    """Recover into an empty folder, and leave a server running there; return its last transaction.
+
+    Raises HostError.
+    """
     base = choose_base_backup(catalog, target)
     if base.fault:
         print(f"backup {base.id} {base.fault}, but no clean one leads to the recovery target", flush=True)

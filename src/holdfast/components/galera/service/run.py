@@ -158,7 +158,10 @@ def describe_start(failed: int) -> str:
 
 
 def initialize_if_incomplete(data_dir: Path, install: tuple[str, ...] = INSTALL) -> None:
-    """Install an empty database until the SST, if the data is incomplete or missing. Raises OSError, TimedOutError."""
+    """Install an empty database until the SST, if the data is incomplete or missing.
+
+    Raises OSError, TimedOutError.
+    """
     marker = data_dir / INCOMPLETE_MARKER_FOLDER
     # After a boot another process may have that pid, and no transfer would begin until it has exited.
     (data_dir / "wsrep_sst.pid").unlink(missing_ok=True)

@@ -29,7 +29,10 @@ POLL_S = 0.12
 
 
 def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
-    """Make ``target`` the writer ("" for the best replica), and return a message for the operator. Raises HostError."""
+    """Make ``target`` the writer ("" for the best replica), and return a message for the operator.
+
+    Raises HostError.
+    """
     if state_of(facts, facts.own).role != WRITER:
         return "this member is not the writer: no switchover is needed"
     new_writer = choose_successor(states(facts, facts.others), target)

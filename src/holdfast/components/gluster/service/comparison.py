@@ -68,8 +68,8 @@ Versions = Mapping[str, Version]
 class Mounts:
     """The mounts of a scrub: each brick alone, by the engine's name for it, and the volume through a healing client.
 
-    ``local_brick``: the name of this server's brick, which is mounted without the engine; ``folder``: its path on the disk.
-    None of these mounts may follow links, because applications create them.
+    ``local_brick``: the name of this server's brick, which is mounted without the engine; ``folder``: its path on the
+    disk. None of these mounts may follow links, because applications create them.
     """
 
     bricks: Mapping[str, Path]

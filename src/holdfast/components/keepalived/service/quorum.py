@@ -34,7 +34,10 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
     While adverts arrive, keepalived decides correctly by itself, unless the uplink is dead but still has a carrier.
     """
     if view.peers_with_uplink:
-        return f"the gateway does not answer this host, but it answers {view.peers_with_uplink[0]}: visitors cannot get here"
+        return (
+            f"the gateway does not answer this host, but it answers {view.peers_with_uplink[0]}: "
+            "visitors cannot get here"
+        )
     if view.held_s is None and view.receives_adverts:
         return ""
     if reason := _isolation_reason(view):

@@ -85,7 +85,10 @@ def failed_third_party_sources(stdout: str, debian: Sequence[str]) -> tuple[str,
 
 
 def find_upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
-    """Return the newer versions of installed packages, and the names of those that apt keeps back. Raises HostError."""
+    """Return the newer versions of installed packages, and the names of those that apt keeps back.
+
+    Raises HostError.
+    """
     text = commands.output(("apt-get", "--simulate", "dist-upgrade", "--fix-broken", *options), COMMAND_TIMEOUT_S)
     held = re.search(r"kept back:\n((?: .*\n)+)", text)
     newer = tuple(update for update in read_updates(text.splitlines()) if update.old and update.new)

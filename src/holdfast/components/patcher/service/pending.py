@@ -34,7 +34,10 @@ def _load_open_updates() -> OpenUpdates:
 
 
 def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
-    """Return what patching would do for ``names``, for ``everything``, or by default for security. Raises HostError."""
+    """Return what patching would do for ``names``, for ``everything``, or by default for security.
+
+    Raises HostError.
+    """
     # If the lists were never fetched, their age counts from the first attempt.
     save_state("open", _load_open_updates())
     try:

@@ -42,7 +42,10 @@ def newest_fault(backups: Sequence[Info], tests: Mapping[str, bool]) -> str:
 
 
 def read_test_results(path: Path, stanza: str, number: int) -> dict[str, bool]:
-    """Return whether the last test of each full backup has passed, by label, oldest backup first. Raises HostError."""
+    """Return whether the last test of each full backup has passed, by label, oldest backup first.
+
+    Raises HostError.
+    """
     times = list_folders(path, stanza, number, [f"{TEST_RESULTS_FOLDER}/{stanza}"])
     results = (name.partition(".") for name in sorted(times, key=lambda name: (times[name], name)))
     passed = {label: result == "passed" for label, _, result in results if result in ("passed", "failed")}
@@ -50,7 +53,10 @@ def read_test_results(path: Path, stanza: str, number: int) -> dict[str, bool]:
 
 
 def record_test_result(stanza: str, number: int, label: str, passed: bool) -> None:
-    """Record a restore test's result, which applies to a full backup and all backups based on it. Raises HostError."""
+    """Record a restore test's result, which applies to a full backup and all backups based on it.
+
+    Raises HostError.
+    """
     name = f"{TEST_RESULTS_FOLDER}/{stanza}/{_full_label(label)}.{'passed' if passed else 'failed'}"
     pgbackrest(DATABASES, stanza, f"--repo={number}", "--raw", "repo-put", name)
 

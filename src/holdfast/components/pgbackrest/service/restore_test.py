@@ -79,7 +79,8 @@ def restore_and_read(stanza: str, number: int) -> str:
     until = restored_until(report["until"], backups)
     if until < committed:
         raise HostError(
-            f"the restored data end at {format_utc_second(until)}, but there was a commit at {format_utc_second(committed)}"
+            f"the restored data end at {format_utc_second(until)}, "
+            f"but there was a commit at {format_utc_second(committed)}"
         )
     return f"{report['tables']} tables read, up to {format_utc_second(until)}"
 
@@ -98,13 +99,17 @@ def last_commit_time(stanza: str) -> float:
 
 
 def wait_for_wal(stanza: str, number: int, committed_at: float) -> Listing:
-    """Return a repository's listing once it has a backup and WAL up to the time ``committed_at``. Raises HostError."""
+    """Return a repository's listing once it has a backup and WAL up to the time ``committed_at``.
+
+    Raises HostError.
+    """
     for _ in polls(ARCHIVE_TIMEOUT_S, 5.0):
         listing = list_repository(DATABASES, stanza, number)
         if listing.backups and listing.newest >= committed_at:
             return listing
     reason = (
         listing.error
-        or f"it ends at {format_utc_second(listing.newest)}, but there was a commit at {format_utc_second(committed_at)}"
+        or f"it ends at {format_utc_second(listing.newest)}, "
+        f"but there was a commit at {format_utc_second(committed_at)}"
     )
     raise HostError(f"WAL does not reach the repository: {reason}")

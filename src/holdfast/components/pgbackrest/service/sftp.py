@@ -60,7 +60,10 @@ class SftpSession:
         self._requests, self._answers = requests, answers
 
     def request(self, kind: int, argument: bytes | None = None, number: int = 0) -> BytesIO | None:
-        """Send a request; return the reply's body, or None for OK, EOF or no such file. Raises HostError if refused."""
+        """Send a request; return the reply's body, or None for OK, EOF or no such file.
+
+        Raises HostError if refused.
+        """
         packet = struct.pack(">BI", kind, number) + (b"" if argument is None else _frame(argument))
         self._requests.write(_frame(packet))
         self._requests.flush()

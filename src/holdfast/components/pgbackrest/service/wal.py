@@ -53,7 +53,10 @@ def refill_repositories() -> None:
 
 
 def archive_again(marker: Path, stanza: str, number: int) -> None:
-    """Queue the WAL that a repository lacks for archiving again. Raises HostError while the repository rejects WAL."""
+    """Queue the WAL that a repository lacks for archiving again.
+
+    Raises HostError while the repository rejects WAL.
+    """
     if not leads(stanza):
         # Only the leader archives.
         marker.unlink()

@@ -63,7 +63,10 @@ class Dcs:
         return records.parse(RestoreRecord, text) if text else None
 
     def past_restores(self) -> list[RestoreRecord]:
-        """Return the restores whose data the cluster has accepted, the oldest first. Raises DcsError, MalformedError."""
+        """Return the restores whose data the cluster has accepted, the oldest first.
+
+        Raises DcsError, MalformedError.
+        """
         return records.parse(list[RestoreRecord], self.read_keys(RESTORES).get(RESTORES, "[]"))
 
     def leader(self) -> str:

@@ -36,7 +36,10 @@ TRIAL_SUFFIX = "-trial"
 
 @dataclass(frozen=True)
 class Drop:
-    """A drop or truncation: ``description`` describes it, ``at`` is its UTC time, ``previous_lsn`` the previous record's LSN."""
+    """A drop or truncation.
+
+    ``description`` describes it, ``at`` is its UTC time, and ``previous_lsn`` is the previous record's LSN.
+    """
 
     description: str
     at: str

@@ -51,7 +51,8 @@ PROBE_INTERVAL_S, PROBE_TIMEOUT_S, TRIES = 5.0, 2.0, 5
 def find_failover_obstacle(cluster: Json, config: Json, faulty_members: Collection[str]) -> str:
     """Return the reason why the other members could not continue without the leader, or "".
 
-    ``cluster``, ``config``: responses of Patroni's API. ``faulty_members``: the members whose own disks are full or stalled.
+    ``cluster``, ``config``: responses of Patroni's API. ``faulty_members``: the members whose own disks are full or
+    stalled.
     """
     if not config:
         return "Patroni does not report how many standbys a leader needs"

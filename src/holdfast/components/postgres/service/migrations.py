@@ -151,11 +151,14 @@ class Session:
 
 
 def watch(session: Session, since: str, longest_lock_s: float) -> int:
-    """Watch the locks of a migration from this host until stdin closes; return `QUIET`, `CANCELLED_FOR_LOCK` or `BLOCKED_TOO_LONG`.
+    """Watch the locks of a migration from this host until stdin closes.
 
-    - `CANCELLED_FOR_LOCK`: the migration waited for a table lock, which blocks all later clients. Its statement was cancelled
-      after `LOCK_WAIT_S`, and the blocking sessions were printed.
-    - `BLOCKED_TOO_LONG`: clients waited ``longest_lock_s`` for a lock that the migration held, so it was cancelled too.
+    Returns `QUIET`, `CANCELLED_FOR_LOCK` or `BLOCKED_TOO_LONG`.
+
+    - `CANCELLED_FOR_LOCK`: the migration waited for a table lock, which blocks all later clients. Its statement
+      was cancelled after `LOCK_WAIT_S`, and the blocking sessions were printed.
+    - `BLOCKED_TOO_LONG`: clients waited ``longest_lock_s`` for a lock that the migration held, so it was
+      cancelled too.
 
     `lock_timeout` would cover the first case only for clients that accept external settings. It also cancels harmless
     waits, such as that of CREATE INDEX CONCURRENTLY, which then leaves an invalid index.

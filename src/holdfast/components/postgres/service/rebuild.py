@@ -154,7 +154,10 @@ def rebuild_on_request(facts: MemberFacts) -> None:
 
 
 def rebuild_after_rewind(facts: MemberFacts, conninfo: str) -> None:
-    """Rebuild this member if the source of a failed rewind still leads the same database. Raises HostError, OSError."""
+    """Rebuild this member if the source of a failed rewind still leads the same database.
+
+    Raises HostError, OSError.
+    """
     query = "SELECT system_identifier FROM pg_control_system() WHERE NOT pg_is_in_recovery();"
     control = wal.read_control(facts)
     if control and control.system == psql(facts.programs, ("-d", conninfo), query, TIMEOUT_S, {}):

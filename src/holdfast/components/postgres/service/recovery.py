@@ -84,8 +84,8 @@ def read_fork_line(history: Path) -> str:
 class Recovery:
     """The recovery of one data directory.
 
-    ``programs``: the folder of PostgreSQL's binaries. ``private_dir``: a folder of the server's user, for its socket and
-    log. ``archive``: the program that restores backups. ``parameters``: override those in the data directory.
+    ``programs``: the folder of PostgreSQL's binaries. ``private_dir``: a folder of the server's user, for its socket
+    and log. ``archive``: the program that restores backups. ``parameters``: override those in the data directory.
     """
 
     programs: str

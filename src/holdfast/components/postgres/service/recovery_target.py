@@ -49,7 +49,10 @@ def list_restore_choices(
     past: Sequence[RestoreRecord],
     hosts: Sequence[str] = (),
 ) -> list[RestoreRecord]:
-    """Return the restores that the operator may mean, given the unfinished one and the past ones. Raises HostError."""
+    """Return the restores that the operator may mean, given the unfinished one and the past ones.
+
+    Raises HostError.
+    """
     if pending and not pending.leads:
         if requested == "undo":
             return [replace(pending, given_up=True)]

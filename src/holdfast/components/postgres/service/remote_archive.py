@@ -64,7 +64,10 @@ def has_complete_segment(facts: MemberFacts, name: str) -> bool:
 
 
 def fetch(facts: MemberFacts, address: str, name: str, path: Path) -> None:
-    """Fetch a segment from the archive of the leader at ``address`` into ``path``. Raises HostError if it has none."""
+    """Fetch a segment from the archive of the leader at ``address`` into ``path``.
+
+    Raises HostError if it has none.
+    """
     conninfo, env = build_login(facts, address, "rewinder")
     query = "SELECT public.holdfast_segment(:'name');"
     if not (text := psql(facts.programs, ("-d", conninfo), query, FETCH_TIMEOUT_S, env, name=name)):

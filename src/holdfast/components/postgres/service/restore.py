@@ -4,8 +4,8 @@ hold NOTE     stops this member; none starts again before one has the restored d
 restore NOTE  restores the data on this member, which then leads; the others follow it
 undo NOTE     cancels an unfinished restore: the former leader leads again, with all its data
 
-NOTE is a `RestoreRecord` as JSON. It stays in the dcs until the restore has ended, and every member reads it before it
-starts. So any host may be cut off, lose power or come back in the middle.
+NOTE is a `RestoreRecord` as JSON. It stays in the dcs until the restore has ended, and every member reads it before
+it starts. So any host may be cut off, lose power or come back in the middle.
 """
 
 import json

@@ -228,7 +228,10 @@ def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str,
 
 
 def apply(facts: MemberFacts, roles: Sequence[Role], local_commit: bool = False) -> None:
-    """Apply all pending changes on a leader. ``local_commit``: commits do not wait for a replica. Raises HostError."""
+    """Apply all pending changes on a leader.
+
+    ``local_commit``: commits do not wait for a replica. Raises HostError.
+    """
     catalogue = retry_call(lambda: read_catalogue(facts), (HostError,), SERVER_START_TIMEOUT_S, 0.5)
     if not catalogue.replica:
         for text, is_local in plan_changes(roles, catalogue):

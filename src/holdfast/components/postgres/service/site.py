@@ -34,7 +34,8 @@ from .switchover import FAST_STOP_TIMEOUT_S
 
 # A standby cluster without an upstream. It never reads this site's archive, which may have another history.
 FENCE = {"restore_command": "/bin/false", "create_replica_methods": ["other_site"]}
-# The loop runs every `IDLE_INTERVAL_S`; in a new term every `FAST_INTERVAL_S`, until the site in charge writes or `FAST_PERIOD_S` is over.
+# The loop runs every `IDLE_INTERVAL_S`; in a new term every `FAST_INTERVAL_S`, until the site in charge writes
+# or `FAST_PERIOD_S` is over.
 IDLE_INTERVAL_S, FAST_INTERVAL_S, FAST_PERIOD_S = 1.0, 0.2, 60.0
 # How long replicas let their leader stop cleanly. Then they set the fence, and Patroni stops it as in a crash.
 CLEAN_STOP_TIMEOUT_S = 30.0

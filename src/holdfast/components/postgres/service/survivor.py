@@ -40,7 +40,10 @@ def read_archive_end(facts: MemberFacts) -> ArchiveEnd:
 
 
 def list_written_segments(facts: MemberFacts) -> list[Path]:
-    """Return the WAL segments, newest first, without those that are only recycled. Raises HostError if there is none."""
+    """Return the WAL segments, newest first, without those that are only recycled.
+
+    Raises HostError if there is none.
+    """
     segments = []
     for path in Path(facts.data, "pg_wal").iterdir():
         if SEGMENT.fullmatch(path.name):

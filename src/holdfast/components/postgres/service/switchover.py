@@ -79,7 +79,10 @@ def switchover(facts: MemberFacts, api: PatroniApi, candidate: str | None = None
 
 
 def try_sql(facts: MemberFacts, text: str, **values: str) -> str:
-    """Run statements and return the output. An error only lengthens the pause, so it is printed. Raises TimedOutError."""
+    """Run statements and return the output.
+
+    An error only lengthens the pause, so it is printed. Raises TimedOutError.
+    """
     try:
         return member_sql(facts, text, SQL_TIMEOUT_S, **values)
     except TimedOutError:

@@ -49,7 +49,10 @@ def is_mount_due(parent_file: Path) -> bool:
 
 
 def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, started_at: float) -> bool:
-    """Return whether a snapshot of the copy is reliable. ``started_at`` is its start in Unix time. Raises HostError."""
+    """Return whether a snapshot of the copy is reliable.
+
+    ``started_at`` is its start in Unix time. Raises HostError.
+    """
     read_fd, write_fd = os.pipe()
     with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, "rb") as listing:
         is_reused = pool.submit(has_reused_inode, listing, copy.mounted, started_at - CLOCK_TOLERANCE_S)

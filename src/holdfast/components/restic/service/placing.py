@@ -174,7 +174,10 @@ def include_patterns(entries: list[Difference]) -> list[str]:
 
 
 def run_as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) -> None:
-    """Run ``work`` in a child process, as ``owner`` and inside ``folder``. Raises HostError with the child's error."""
+    """Run ``work`` in a child process, as ``owner`` and inside ``folder``.
+
+    Raises HostError with the child's error.
+    """
     reader, writer = os.pipe()
     if not (child := os.fork()):
         try:

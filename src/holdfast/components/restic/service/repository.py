@@ -110,7 +110,10 @@ def run(
     by: tuple[str, ...] = (),
     stdout: commands.Stream = commands.PIPE,
 ) -> commands.Result:
-    """Run restic behind the command prefix ``by``. Raises HostError if unreachable, NoRepositoryError, LockedError."""
+    """Run restic behind the command prefix ``by``.
+
+    Raises HostError if unreachable, NoRepositoryError, LockedError.
+    """
     check_reachable(repository)
     key = f"--password-file={STORE_KEY if repository.is_store else KEY}"
     key = "--insecure-no-password" if repository.sealed else key
@@ -205,7 +208,10 @@ def check_reachable(repository: Repository) -> None:
 
 
 def exists(repository: Repository) -> bool:
-    """Return whether a repository is initialised. Raises HostError if it is unreachable or our key does not open it."""
+    """Return whether a repository is initialised.
+
+    Raises HostError if it is unreachable or our key does not open it.
+    """
     try:
         restic(repository, "cat", "config", "--no-lock", timeout_s=QUERY_TIMEOUT_S)
     except NoRepositoryError:
@@ -214,7 +220,10 @@ def exists(repository: Repository) -> bool:
 
 
 def check_data(repository: Repository, sample: int = 0) -> None:
-    """Compare the data with their checksums; off-site only one sample, as reading may cost money. Raises HostError."""
+    """Compare the data with their checksums; off-site only one sample, as reading may cost money.
+
+    Raises HostError.
+    """
     subset = f"--read-data-subset={sample % SAMPLES + 1}/{SAMPLES}"
     # Without a lock, so that backups can continue.
     restic(repository, "check", "--no-lock", "--read-data" if repository.here else subset)

@@ -97,9 +97,9 @@ def refuse_unverified(parts: Iterable[RestoreSource]) -> None:
     for repository, backup, _ in parts:
         if is_unverified(backup):
             raise HostError(
-                f"backup {backup.id} of {format_utc_second(backup.begun)} on {repository.place} {backup.fault}. If you trust it "
-                f"(version 1.0.0 signed none), run this on {read_settings().host}, and try again: touch "
-                f"{ROOT}/accept-{backup.id}; a new server starts empty after: touch {ROOT}/reject-{backup.id}"
+                f"backup {backup.id} of {format_utc_second(backup.begun)} on {repository.place} {backup.fault}. "
+                f"If you trust it (version 1.0.0 signed none), run this on {read_settings().host}, and try again: "
+                f"touch {ROOT}/accept-{backup.id}; a new server starts empty after: touch {ROOT}/reject-{backup.id}"
             )
 
 
@@ -209,7 +209,8 @@ def resolve_target(name: str, target: str, until: float, folder: str) -> tuple[R
 def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> Snapshot | None:
     """Back up the current files to every repository; return the snapshot in ``repository``, if it was made.
 
-    Raises HostError if all repositories fail, unless only ``only_missing`` files are restored, which overwrites nothing.
+    Raises HostError if all repositories fail, unless only ``only_missing`` files are restored, which overwrites
+    nothing.
     """
     repositories = read_settings().places
     failures = back_up(name, repositories, UNDO, lock_wait=SHORT_LOCK_WAIT)
@@ -260,10 +261,10 @@ def restore_folders(
     was_empty: bool = False,
     delete: bool = True,
 ) -> list[str]:
-    """Restore the files of a backup, or only the ``only_missing`` ones; return notes for the operator. Raises HostError.
+    """Restore the files of a backup, or only the ``only_missing`` ones; return notes for the operator.
 
     ``was_empty``: any files in the folders come from an interrupted restore, and may be half written.
-    ``delete``: remove the files that the backup lacks.
+    ``delete``: remove the files that the backup lacks. Raises HostError.
     """
     state_dir, notes = Path("/var/lib", application.user), list[str]()
     for folder in application.folders:

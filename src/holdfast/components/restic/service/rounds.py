@@ -150,7 +150,10 @@ def due_repositories() -> list[Repository]:
 
 
 def run_due_work(running: dict[str, RunningBackup]) -> bool:
-    """Make the hourly backups that are due and apply the retention; return whether all succeeded. Raises HostError."""
+    """Make the hourly backups that are due and apply the retention; return whether all succeeded.
+
+    Raises HostError.
+    """
     if not running:
         repair()
         remove_unused_caches()

@@ -39,8 +39,8 @@ class SelfFencing:
     ``leading``: the database was the leader when last seen. ``acts``: early failover is enabled.
     ``confirmed``: the start of the last dcs read that showed this host as the leader.
     ``stop_at``: when to stop a deposed database if it is still writable; 0.0 for never.
-    ``since``: when clients were blocked; 0.0 while they are not. ``majority_at``: when a majority of the hosts was last
-    reached, or this program was last paused.
+    ``since``: when clients were blocked; 0.0 while they are not. ``majority_at``: when a majority of the hosts was
+    last reached, or this program was last paused.
     """
 
     def __init__(
@@ -97,7 +97,10 @@ class SelfFencing:
             self._block_clients(now)
 
     def _stop_delay_s(self) -> float:
-        """Return the wait before stopping. A host that can only receive notices its isolation `LISTED_WITHIN_S` later."""
+        """Return the wait before stopping.
+
+        A host that can only receive notices its isolation `LISTED_WITHIN_S` later.
+        """
         is_mute = any(received_at > self.blocked_since for received_at in self.heartbeats.received_at.values())
         return STOP_AFTER_S - LISTED_WITHIN_S if is_mute else STOP_AFTER_S
 

@@ -42,7 +42,10 @@ class MemberKey:
 
 @dataclass(frozen=True, slots=True)
 class WatcherKey:
-    """A doubt, answer or promise. ``about``: the leader ("" for none). ``leader_revision``: the leader key's revision."""
+    """A doubt, answer or promise.
+
+    ``about``: the leader ("" for none). ``leader_revision``: the leader key's revision.
+    """
 
     about: str
     leader_revision: int

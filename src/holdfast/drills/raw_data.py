@@ -1,0 +1,33 @@
+"""The raw data that a drill hands over to be judged."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from holdfast.drills.clients.loads import Loads
+from holdfast.drills.maintenance import MaintenanceResult
+from holdfast.drills.monitoring.monitor import Observations
+from holdfast.drills.record import InjectedFault
+from holdfast.drills.scenario import Scenario
+
+
+@dataclass(frozen=True, slots=True)
+class DrillRun:
+    """The raw data of a drill, from which its verdict is derived. Times are on the drill's clock.
+
+    ``recovery_s``: the time from healing to recovery. ``site_lost_s``: when the operator abandoned a site, if at all.
+    """
+
+    scenario: Scenario
+    seed: int
+    length_s: float
+    fault_s: float
+    healed_s: float
+    faults: tuple[InjectedFault, ...]
+    diagnoses: tuple[str, ...]
+    recovery_s: float | None
+    stop_reason: str
+    maintenance: MaintenanceResult
+    read_errors: Mapping[str, str]
+    loads: Loads
+    observations: Observations
+    site_lost_s: float | None
