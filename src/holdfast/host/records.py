@@ -15,6 +15,7 @@ from typing import Any, Literal, TypeVar, Union, cast, get_args, get_origin, get
 
 from holdfast.host import files
 from holdfast.host.errors import HostError
+from holdfast.model.stored_keys import find_stored_key
 
 T = TypeVar("T")
 
@@ -57,7 +58,7 @@ def read_or(kind: type[T], path: Path, default: T) -> T:
 def dump(value: object) -> Any:
     """Return a value as JSON data; the inverse of `load`."""
     if dataclasses.is_dataclass(value) or hasattr(value, "_fields"):
-        return {name: dump(getattr(value, name)) for name in _fields(cast(type, type(value)))}
+        return {key: dump(getattr(value, name)) for name, key, _ in _fields(cast(type, type(value)))}
     if isinstance(value, Mapping):
         return {key: dump(item) for key, item in value.items()}
     if isinstance(value, list | tuple | frozenset):
@@ -78,10 +79,11 @@ def write(path: Path, value: object, mode: int = 0o644, owner: int = -1, group: 
 
 
 @cache
-def _fields(kind: type) -> dict[str, Any]:
+def _fields(kind: type) -> list[tuple[str, str, Any]]:
+    """Return the name, the JSON key and the type of each field of a record."""
     names = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else kind._fields  # type: ignore[attr-defined]
     hints = get_type_hints(kind)
-    return {name: hints[name] for name in names}
+    return [(name, find_stored_key(kind, name), hints[name]) for name in names]
 
 
 def _load(kind: Any, data: Any, location: str) -> Any:
@@ -135,9 +137,7 @@ def _load_union(kinds: tuple[Any, ...], data: Any, location: str) -> Any:
 def _load_record(kind: Any, data: Any, location: str) -> Any:
     if not isinstance(data, dict):
         raise MalformedError(f"{location}: expected an object, found {type(data).__name__}")
-    values = {
-        name: _load(hint, data[name], f"{location}.{name}") for name, hint in _fields(kind).items() if name in data
-    }
+    values = {name: _load(hint, data[key], f"{location}.{key}") for name, key, hint in _fields(kind) if key in data}
     try:
         return kind(**values)
     except TypeError as error:

@@ -1,0 +1,28 @@
+"""Give a record's fields other names than its keys in JSON, which other versions of Holdfast read and write."""
+
+from collections.abc import Callable, Mapping
+from typing import TypeVar
+
+T = TypeVar("T")
+_KEYS_BY_CLASS: dict[type, Mapping[str, str]] = {}
+
+
+def stored_keys(**keys_by_field: str) -> Callable[[type[T]], type[T]]:
+    """Return a class decorator that declares the JSON key of each named field.
+
+    Only `host/records.py` uses these keys; `dataclasses.asdict` does not.
+    """
+
+    def register(record_class: type[T]) -> type[T]:
+        _KEYS_BY_CLASS[record_class] = keys_by_field
+        return record_class
+
+    return register
+
+
+def find_stored_key(record_class: type, field_name: str) -> str:
+    """Return the JSON key of a field, which may be inherited. By default it is the field's name."""
+    for base in record_class.__mro__:
+        if key := _KEYS_BY_CLASS.get(base, {}).get(field_name):
+            return key
+    return field_name
