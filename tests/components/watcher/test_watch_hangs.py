@@ -95,7 +95,7 @@ def test_what_a_database_is_to_the_cluster(
 
 def local_at(path: Path, pid: int = 1) -> LocalDatabase:
     made = LocalDatabase.__new__(LocalDatabase)
-    made.settings = settings_of(socket=str(path), knock=KNOCK.hex())
+    made.settings = settings_of(socket=str(path), greeting_hex=KNOCK.hex())
     made.pid = pid
     return made
 
@@ -147,8 +147,8 @@ class Bench:
     def __init__(self, folder: Path) -> None:
         self.settings = settings_of(pid_file=str(folder / "pid"))
         self.role = replace(LEADER, at=time.monotonic())
-        self.unanswered: dict[str, tuple[float, str]] = {}
-        self.kills = 0
+        self.failing_checks: dict[str, tuple[float, str]] = {}
+        self.kill_count = 0
         self.said: list[str] = []
         self.log = self.said.append
 
@@ -169,7 +169,7 @@ def test_a_database_that_is_left_alone_is_spoken_of_once_and_shown(bench: Bench)
     assert sentence.endswith("but is left alone: an operator has paused automatic failover")
     assert hangs.hang_status(local)["hang"]["why"] == sentence
     hangs.record_success(local, "login")
-    assert bench.unanswered, "it serves logins, but greets nobody"
+    assert bench.failing_checks, "it serves logins, but greets nobody"
     hangs.record_success(local, "greeting")
     assert hangs.hang_status(local) == {"hang": None, "killed": None}
 
@@ -178,7 +178,7 @@ def test_a_slow_host_is_no_reason_to_kill(bench: Bench, monkeypatch: pytest.Monk
     monkeypatch.setattr(hangs, "SLOW_S", 0.0)
     hangs.kill_database(cast(LocalDatabase, bench), 1, "greeting", "has greeted nobody for 6 s")
     assert "CPU is overloaded" in bench.said[0]
-    assert bench.kills == 0
+    assert bench.kill_count == 0
 
 
 # The end
@@ -213,7 +213,7 @@ def test_nothing_of_a_stopped_database_survives(
         f"the database (process {chief.pid}) has greeted nobody for 6 s: killing it, so that a replica takes over",
         f"process {chief.pid} and 3 of its children were killed",
     ]
-    assert bench.kills == 1
+    assert bench.kill_count == 1
     assert hangs.hang_status(cast(LocalDatabase, bench))["killed"]["why"] == bench.said[0]
 
 

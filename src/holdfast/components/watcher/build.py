@@ -20,7 +20,10 @@ FIRST_PORT, PORT_COUNT = 7400, 200
 
 @dataclass(frozen=True, slots=True)
 class WatcherNames:
-    """The names of one database's watcher. ``suffix`` is their suffix: "" for the default layer, else "-NAME"."""
+    """The names of one database's watcher.
+
+    ``suffix`` ends each of these names. It is "" for the layer named database, and "-NAME" for any other layer.
+    """
 
     suffix: str
     port: int
@@ -65,7 +68,10 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Need the dcs and the database's failover terms. The database's API is already open to its peers."""
+    """Declare the watcher's ports, and its needs: the dcs, and the database's `FailoverTerms`.
+
+    The second need opens no port, because the database's API is already open to the database's other hosts.
+    """
     port = names_of(layer).port
     return Declaration(
         needs=(Need("dcs"), Need("failover", layer.name, flow=False)),
@@ -102,22 +108,25 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def lift_fence_command(context: Context, host: Host) -> tuple[str, ...]:
-    """Return the command that lifts a fence only if it targets ``host``. It works without the watcher's files."""
+    """Return the command that lifts this host's fence if it is directed against ``host``.
+
+    The command works even if the watcher's files are gone.
+    """
     script = 'if "$1" list table inet "$2" | grep -qF "ip daddr $3 "; then "$1" delete table inet "$2"; fi'
     return ("sh", "-c", script, "-", "/usr/sbin/nft", names_of(context.layer).tables["fence"], host.address)
 
 
 def _certificates(names: WatcherNames, host: str) -> Iterable[File]:
     """Yield the client certificates, keys and trusted CAs for the dcs and for the database's API."""
-    for use, purpose, ca_certificate in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
+    for peer, purpose, ca_certificate in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
         # A reload only adds trusted CAs. Removing one takes a restart.
-        yield _restarting_file(names, f"{names.tls}/{use}-ca.crt", value(ca_certificate))
-        yield _certificate(names, f"{use}.crt", f"pki/{purpose}/{host}.crt")
-        yield _certificate(names, f"{use}.key", f"pki/{purpose}/{host}.key", mode=0o600)
+        yield _restarting_file(names, f"{names.tls}/{peer}-ca.crt", value(ca_certificate))
+        yield _certificate(names, f"{peer}.crt", f"pki/{purpose}/{host}.crt")
+        yield _certificate(names, f"{peer}.key", f"pki/{purpose}/{host}.key", mode=0o600)
 
 
-def _certificate(names: WatcherNames, name: str, content: str, mode: int = 0o644) -> File:
-    path, text = f"{names.tls}/{name}", value(content)
+def _certificate(names: WatcherNames, name: str, secret_name: str, mode: int = 0o644) -> File:
+    path, text = f"{names.tls}/{name}", value(secret_name)
     return File(path, text, mode=mode, unit=names.unit, effect=Effect.RELOAD, sensitive=mode == 0o600)
 
 
@@ -127,39 +136,43 @@ def _restarting_file(names: WatcherNames, path: str, content: str) -> File:
 
 
 def watcher_settings(context: Context) -> dict[str, object]:
-    """Return the fields of `WatcherSettings` in `service/settings.py`."""
+    """Return the contents of the settings file: the stored keys of `WatcherSettings` in `service/settings.py`."""
     databases, names = context.bound(FailoverTerms), names_of(context.layer)
-    near, far = ([f"https://{endpoint}" for endpoint in group] for group in context.endpoints(DcsTerms))
+    local_urls, remote_urls = ([f"https://{endpoint}" for endpoint in group] for group in context.endpoints(DcsTerms))
     return {
         "name": context.host.name,
         "hosts": {binding.host.name: binding.host.address for binding in databases},
         "port": names.port,
         # A code change alters this digest, which restarts the service.
         "program": digest(package(__package__, PACKAGE)),
-        # With asynchronous replication, the replicas' promises cannot stop the leader from committing.
+        # With asynchronous replication, the leader needs no replica to commit, so the replicas cannot stop it by
+        # fencing.
         "synchronous": context.spec.promises.durability is not Durability.PERFORMANCE,
         "ours": f"/holdfast-watch/{context.spec.name}{names.suffix}/",
         "tls": {
-            use: {
-                "ca": f"{names.tls}/{use}-ca.crt",
-                "cert": f"{names.tls}/{use}.crt",
-                "key": f"{names.tls}/{use}.key",
+            peer: {
+                "ca": f"{names.tls}/{peer}-ca.crt",
+                "cert": f"{names.tls}/{peer}.crt",
+                "key": f"{names.tls}/{peer}.key",
             }
-            for use in ("store", "database")
+            for peer in ("store", "database")
         },
         "store": {
             "gateway": context.bound(DcsTerms)[0].offer.terms.gateway,
-            "endpoints": [*near, *far],
-            # Used to move the dcs leader and keep managers on the local member. One watcher per host does that.
-            "near": near[0] if near and _is_first_watcher(context) else "",
-            "far": far,
+            "endpoints": [*local_urls, *remote_urls],
+            # The local dcs member, for the tasks in `service/local_dcs.py`. Only one watcher per host performs them.
+            "near": local_urls[0] if local_urls and _is_first_watcher(context) else "",
+            "far": remote_urls,
         },
         "database": {**asdict(databases[0].offer.terms), "port": databases[0].offer.port},
     }
 
 
 def _is_first_watcher(context: Context) -> bool:
-    """Return whether this is the host's first watched database: the default layer, then in order of name."""
+    """Return whether this is the first watcher on its host.
+
+    The layer named database comes first, and the others follow in the order of their names.
+    """
     sort_keys = (
         (layer.name != layer.kind, layer.name)
         for layer in context.spec.of_kind(context.layer.kind)

@@ -7,14 +7,17 @@ from holdfast.model.probes import Output, Reading, State
 
 # The watcher writes its status every 5 s.
 STALE_AFTER_S = 20.0
-# A dcs outage longer than this is more than an election.
+# An election in the dcs is shorter than this, so a longer silence is reported as a problem.
 DCS_SILENT_S = 10.0
 # How long the status mentions that a hung database was killed.
 REPORT_KILL_FOR_S = 3600.0
 
 
 def read_watch(output: Output) -> Reading:
-    """Read the host's time from the first line, and the watcher's status from the rest."""
+    """Interpret the probe's output: the host's time on the first line, followed by the watcher's status file.
+
+    `Watcher._status` in `service/watcher.py` explains the keys of that file.
+    """
     if output.exit_code:
         reason = "does not run: a dead leader is detected only when its lease expires"
         return Reading(State.DOWN, reason=f"{reason} ({output.stderr.strip() or 'no answer'})")
@@ -43,8 +46,12 @@ def _describe_problem(status: dict[str, Any], now: float) -> str:
 
 
 def _describe_recent_kill(status: dict[str, Any], now: float) -> str:
-    killed = status.get("killed")
-    return f"at {killed['since']}: {killed['why']}" if killed and now - killed["at"] < REPORT_KILL_FOR_S else ""
+    last_kill = status.get("killed")
+    return (
+        f"at {last_kill['since']}: {last_kill['why']}"
+        if last_kill and now - last_kill["at"] < REPORT_KILL_FOR_S
+        else ""
+    )
 
 
 def _describe_fence(fence: dict[str, Any], reason: str) -> str:

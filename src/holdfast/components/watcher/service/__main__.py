@@ -26,12 +26,12 @@ from .watcher import Watcher
 def main(path: str, verb: str = "run") -> None:
     """Start the threads and run the main loop until SIGTERM."""
     settings = records.read(WatcherSettings, Path(path))
-    contexts = {use: create_tls_context(files) for use, files in settings.tls.items()}
+    contexts = {peer: create_tls_context(files) for peer, files in settings.tls.items()}
     heartbeats = Heartbeats(settings)
     dcs = Dcs(settings, contexts["store"])
-    local = LocalDatabase(settings, contexts, lambda text: print(text, flush=True))
-    self_fencing = SelfFencing(settings, heartbeats, local, local.log)
-    watcher = Watcher(settings, dcs, heartbeats, local, self_fencing)
+    database = LocalDatabase(settings, contexts, lambda text: print(text, flush=True))
+    self_fencing = SelfFencing(settings, heartbeats, database, database.log)
+    watcher = Watcher(settings, dcs, heartbeats, database, self_fencing)
     watcher.restore()
     # Remove rules that an earlier process may have left.
     load_rules(removal_rules(SELF_FENCE) + removal_rules(LOCAL_DCS))
@@ -43,8 +43,8 @@ def main(path: str, verb: str = "run") -> None:
         watcher.changed.set()
 
     def on_sighup(_signal_number: int, _frame: FrameType | None) -> None:
-        for use, files in settings.tls.items():
-            reload_certificates(contexts[use], files)
+        for peer, files in settings.tls.items():
+            reload_certificates(contexts[peer], files)
         print("certificates reloaded", flush=True)
 
     signal.signal(signal.SIGTERM, on_sigterm)
@@ -55,11 +55,11 @@ def main(path: str, verb: str = "run") -> None:
         (check_silent_peers, heartbeats),
         (check_silent_databases, heartbeats, settings, contexts["database"]),
         (watch_changes, dcs, watcher.changed),
-        (guard_process, local),
-        (guard_greetings, local),
-        (guard_logins, local),
-        (keep_dcs_leader_away, local),
-        (keep_manager_local, local),
+        (guard_process, database),
+        (guard_greetings, database),
+        (guard_logins, database),
+        (keep_dcs_leader_away, database),
+        (keep_manager_local, database),
         (watch_self_fencing, self_fencing),
     ):
         peers.run_in_background(thread_function, *arguments)

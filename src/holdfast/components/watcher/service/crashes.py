@@ -1,4 +1,4 @@
-"""Wake the database's manager as soon as the database crashes, so that it does not wait for its next loop."""
+"""Wake the database's manager (Patroni) as soon as the database crashes, instead of waiting for its next loop."""
 
 import os
 import select
@@ -25,7 +25,7 @@ def guard_process(local: LocalDatabase) -> None:
     """Wake the manager whenever the database's process dies. Runs forever in its own thread."""
     pid_file = Path(local.settings.database.pid_file)
     known_pid = 0
-    # init reaps the dead process, and this service reports it.
+    # Both init, which reaps the dead process, and this service, which reports its death, must run promptly.
     boost_priority(1)
     boost_priority(os.getpid())
     for _ in polls(FOREVER, PID_POLL_S):
@@ -52,8 +52,10 @@ def boost_priority(pid: int, proc: Path = Path("/proc")) -> None:
 
     Linux gives every session (each service, each database process) an equal share of the processors, regardless of
     the niceness of single processes. In a crash all database processes exit at once, and the main process, init,
-    this service and the manager would have to wait for them. A kernel without autogroups has no such file. A kernel
-    with them accepts one change per 0.1 s.
+    this service and the manager would have to wait for them.
+
+    The priority is set in /proc/PID/autogroup, which a kernel without autogroups lacks. The kernel accepts only one
+    change per 0.1 s, so a refused write is retried.
     """
     for _ in polls(BOOST_TIMEOUT_S, PID_POLL_S):
         try:
@@ -108,7 +110,10 @@ def _manager_pid(unit: str) -> int:
 
 
 def _has_exited(pidfd: int, connection: ApiConnection | None) -> bool:
-    """Return True once the process exits; False if the connection gets readable or it is time to reconnect."""
+    """Wait for the process to exit, and return whether it did.
+
+    The wait also ends when the connection becomes readable or, without a connection, after `RECONNECT_S`.
+    """
     poll = select.poll()
     poll.register(pidfd, select.POLLIN)
     if connection:

@@ -15,9 +15,11 @@ from .values import Snapshot, Txn
 
 # The dcs answers in milliseconds, so a slower request goes to another member.
 TIMEOUT_S = 0.7
-# A doubt must expire soon if the host that wrote it goes silent too.
+# The lifetime of a doubt, the key by which a host reports a silent leader. It must expire soon if that host goes
+# silent too.
 DOUBT_TTL_S = 5
-# A watch stream that is idle for this long is reopened. The engine's own client also tolerates such a silence.
+# A watch stream that is idle for this long is reopened. The database manager's own client tolerates such a silence
+# too.
 STREAM_TIMEOUT_S = 3600.0
 
 
@@ -61,7 +63,10 @@ class Dcs(DcsGateway):
         return bool(response.get("succeeded"))
 
     def leave_nearest(self) -> None:
-        """Switch away from the local member after a host pause: it was paused too, and must find its leader."""
+        """Switch away from the dcs member on this host, after the host was paused.
+
+        That member was paused too, and cannot answer until it has found the dcs leader again.
+        """
         if self.endpoints[0] == self.nearest:
             self.switch_member()
 

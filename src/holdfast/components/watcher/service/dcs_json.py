@@ -70,19 +70,25 @@ def _parse_member(pair: Json) -> MemberKey:
     return MemberKey(str(value.get("role")), str(value.get("state")), timeline, int(pair["mod_revision"]))
 
 
-def _parse_records(pairs_by_name: Mapping[str, Json], kind: str) -> dict[str, WatcherKey]:
+def _parse_records(pairs_by_name: Mapping[str, Json], folder: str) -> dict[str, WatcherKey]:
     return {
-        name.removeprefix(kind): _parse_record(pair) for name, pair in pairs_by_name.items() if name.startswith(kind)
+        name.removeprefix(folder): _parse_record(pair)
+        for name, pair in pairs_by_name.items()
+        if name.startswith(folder)
     }
 
 
 def _parse_record(pair: Json) -> WatcherKey:
     value = _parse_object(pair)
+    # In the dcs, "about" is the leader's name, and "under" is the revision of the leader key.
     return WatcherKey(str(value["about"]), int(value["under"]), int(pair["mod_revision"]))
 
 
 def txn_request(txn: Txn, prefix: str, watcher_prefix: str, lease: str = "") -> Json:
-    """Return the gateway's request for a transaction. The puts of a leased one are attached to ``lease``."""
+    """Return the gateway's request for a transaction.
+
+    If the transaction uses a lease, the keys that it writes are attached to the lease with the ID ``lease``.
+    """
     folders = {"db": prefix, "our": watcher_prefix}
 
     def encode_key(key: str) -> str:

@@ -25,7 +25,7 @@ STOP_TIMEOUT_S = 0.4
 
 
 class SavedFence(NamedTuple):
-    """A `Fence` on disk. ``since``: Unix time."""
+    """A `Fence` as it is stored on disk, with the Unix time at which it was raised."""
 
     target: str
     under: int
@@ -36,10 +36,13 @@ class SavedFence(NamedTuple):
 def load() -> tuple[Fence, float] | None:
     """Return the saved fence and the Unix time at which it was raised, or None.
 
-    An unreadable file counts as no fence, because the promise in the dcs restores the fence.
+    An unreadable file counts as no fence. That is safe: if this host has promised the fence in the dcs, the watcher
+    raises it again.
     """
-    saved = records.read_or(SavedFence, FENCE_FILE, None)
-    return (Fence(saved.target, saved.under, saved.asked), saved.since) if saved else None
+    saved_fence = records.read_or(SavedFence, FENCE_FILE, None)
+    return (
+        (Fence(saved_fence.target, saved_fence.under, saved_fence.asked), saved_fence.since) if saved_fence else None
+    )
 
 
 def save(fence: Fence, since: float) -> None:

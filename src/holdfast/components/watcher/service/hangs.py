@@ -21,8 +21,8 @@ from .local import LocalDatabase
 from .settings import COMMAND_TIMEOUT_S, STATE
 from .values import DatabaseRole
 
-# A process that answers no greeting for HUNG_S is hung. That is more than twice the 2 s stall that a starved host is
-# allowed. A fresh connection then gets one more second.
+# A process that answers no greeting for HUNG_S is suspected to hang. That is more than twice the stall of 2 s that an
+# overloaded host is allowed. A second greeting, on a new connection, then has GREETING_RETRY_S to succeed.
 GREETING_EVERY_S, HUNG_S, GREETING_RETRY_S = 1.0, 5.0, 1.0
 # The timeout is counted in slices, so that a pause of this program (a paused machine) uses up only one slice.
 SLICE_S = 0.25
@@ -30,9 +30,10 @@ SLICE_S = 0.25
 LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, MAX_LOGIN_FAILURES = 10.0, 0.5, 5.0, 3
 # The host itself is slow if an empty low-priority program, or a tiny disk write, takes longer than this.
 SLOW_S, SLOW_DISK_S = 0.5, 1.0
-# An older dcs snapshot is not acted upon, because no replica could take over without the dcs.
+# If the last dcs snapshot is older than this, the database is not killed, because no replica could take over without
+# the dcs.
 ROLE_MAX_AGE_S = 6.0
-# If the database hangs again so soon, killing it does not help.
+# If the database hangs again within this time of being killed, another kill would not help.
 KILL_EVERY_S = 300.0
 KILL_FILE = STATE / "killed.json"
 
@@ -93,14 +94,14 @@ def answers_greeting(local: LocalDatabase, pid: int, timeout_s: float) -> bool:
     database, remaining_s = local.settings.database, timeout_s
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(SLICE_S)
-        sent = False
+        is_sent = False
         while remaining_s > 0 and local.pid == pid:
             started_at = time.monotonic()
             try:
-                if not sent:
+                if not is_sent:
                     connection.connect(database.socket)
                     connection.sendall(bytes.fromhex(database.knock))
-                    sent = True
+                    is_sent = True
                 connection.recv(1)
             except (BlockingIOError, TimeoutError):
                 # The listen queue is full, or there is no reply yet.
@@ -159,8 +160,8 @@ def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> b
         or describe_slow_host()
     )
     if reason:
-        since, previous_message = local.unanswered.get(check, (time.time(), ""))
-        local.unanswered[check] = (since, f"the database {symptom}, but is left alone: {reason}")
+        failing_since, previous_message = local.unanswered.get(check, (time.time(), ""))
+        local.unanswered[check] = (failing_since, f"the database {symptom}, but is left alone: {reason}")
         if previous_message != local.unanswered[check][1]:
             local.log(local.unanswered[check][1])
         return False

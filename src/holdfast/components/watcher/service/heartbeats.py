@@ -13,26 +13,32 @@ from .settings import WatcherSettings
 
 # Ten datagrams a second: with 30 % of them lost, ten in a row are lost once in 170,000 times.
 HEARTBEAT_S = 0.1
-# The silence after which a peer is checked, is doubted in the dcs, and is acted upon. A pause of 0.8 s (a stalled
-# disk, a snapshot) must not trigger action. Peers see it last one heartbeat longer, plus the time until the resumed
-# host schedules its next heartbeat (1.05 to 1.15 s of silence were measured).
+# After SUSPECT_S of silence a peer is checked over TCP, after DOUBT_S it is reported in the dcs as doubted, and after
+# GONE_S it may be fenced. A pause of 0.8 s (a stalled disk, a snapshot) must not cause fencing. To its peers such a
+# pause looks longer, by one heartbeat and the time until the resumed host sends again: 1.05 to 1.15 s of silence were
+# measured.
 SUSPECT_S, DOUBT_S, GONE_S = 0.3, 0.6, 1.2
-# If the loop is later than this, this host was paused, and the peers' silence proves nothing.
+# If the heartbeat loop runs this much too late, this host was paused, and the peers' silence proves nothing.
 PAUSE_THRESHOLD_S = 0.3
 CHECK_TIMEOUT_S = 0.3
-# A datagram lists the peers received from within this time, a little over two heartbeats.
+# A datagram lists the peers from which its sender has received one within this time, a little over two heartbeats.
 LISTED_WITHIN_S = 0.25
 GREETING = "holdfast-watch"
 ALONE, CONNECTED = "alone", "well"
 
 
 class Heartbeats:
-    """The time of each peer's last sign of life, on this host's monotonic clock. Shared between threads.
+    """What this host knows about its peers' liveness. Shared between threads. Times are monotonic.
 
-    Per peer, ``heard`` is the last sign of life, ``named`` the last datagram of any content, and ``reached`` the last
-    proof that the peer also receives from this host. ``alone``: this host is isolated, and asks to be treated as
-    dead. ``stops``: how often this host was paused. ``woken``: the end of its last pause long enough to be doubted.
-    ``odd``: an event that is set while a peer is silent or no majority is reached, for other threads to wait on.
+    - ``alive_at``: for each peer, the time of its last sign of life.
+    - ``received_at``: for each peer, the time of its last datagram, whatever that said.
+    - ``reached_at``: for each peer, the time of the last proof that it also receives from this host.
+    - ``is_isolated``: this host has blocked its clients, and asks its peers to treat it as dead.
+    - ``pause_count``: how often this host was paused.
+    - ``resumed_at``: the end of this host's last pause that was long enough for its peers to doubt it.
+    - ``fenced_peer``: the peer that this host has fenced; "" for none.
+    - ``peer_trouble``: an event that is set while a peer is silent or no majority is reached. Other threads wait on
+      it.
     """
 
     def __init__(self, settings: WatcherSettings) -> None:
@@ -111,21 +117,21 @@ def exchange_heartbeats(heartbeats: Heartbeats) -> None:
         selector.register(listener, selectors.EVENT_READ)
         next_beat = previous_loop = time.monotonic()
         while True:
-            ready = selector.select(max(0.0, next_beat - time.monotonic()))
+            events = selector.select(max(0.0, next_beat - time.monotonic()))
             now = time.monotonic()
-            if late := now - previous_loop > HEARTBEAT_S + PAUSE_THRESHOLD_S:
+            if is_late := now - previous_loop > HEARTBEAT_S + PAUSE_THRESHOLD_S:
                 heartbeats.discount_pause(now - previous_loop)
-            for key, _ in ready:
+            for key, _ in events:
                 if key.fileobj is datagrams:
-                    _receive(datagrams, names, heartbeats, late)
+                    _receive(datagrams, names, heartbeats, is_late)
                 else:
                     _answer_check(listener, heartbeats.is_isolated)
             previous_loop = heartbeats.last_loop_at = now
             if now >= next_beat:
                 next_beat = now + HEARTBEAT_S
                 _send(datagrams, heartbeats)
-                healthy = heartbeats.reaches_majority(SUSPECT_S) and not heartbeats.silent_peers(SUSPECT_S)
-                if healthy:
+                is_healthy = heartbeats.reaches_majority(SUSPECT_S) and not heartbeats.silent_peers(SUSPECT_S)
+                if is_healthy:
                     heartbeats.peer_trouble.clear()
                 else:
                     heartbeats.peer_trouble.set()
@@ -149,24 +155,24 @@ def _send(datagrams: socket.socket, heartbeats: Heartbeats) -> None:
             continue
 
 
-def _receive(datagrams: socket.socket, names: dict[str, str], heartbeats: Heartbeats, late: bool) -> None:
+def _receive(datagrams: socket.socket, names: dict[str, str], heartbeats: Heartbeats, is_late: bool) -> None:
     """Receive one datagram or, after a pause of this host, all queued ones, since they are all late."""
     try:
         while True:
             text, (address, _) = datagrams.recvfrom(4096)
             if address in names:
-                heartbeats.record_datagram(names[address], text.decode("ascii", "replace"), late)
-            if not late:
+                heartbeats.record_datagram(names[address], text.decode("ascii", "replace"), is_late)
+            if not is_late:
                 return
     except OSError:
         return
 
 
-def _answer_check(listener: socket.socket, alone: bool) -> None:
+def _answer_check(listener: socket.socket, is_isolated: bool) -> None:
     try:
         connection, _ = listener.accept()
         with connection:
-            connection.send(b"alone\n" if alone else b"alive\n")
+            connection.send(b"alone\n" if is_isolated else b"alive\n")
     except OSError:
         return
 
@@ -197,7 +203,7 @@ def _is_alive(address: str, port: int) -> bool:
 def check_silent_databases(heartbeats: Heartbeats, settings: WatcherSettings, context: ssl.SSLContext) -> None:
     """Check the database API of silent peers forever, since a host may be alive while its watcher hangs.
 
-    The fenced host (``unasked``) is skipped, because the local fence refuses these connections.
+    The fenced host is skipped, because the local fence refuses these connections.
     """
     database = settings.database
     while heartbeats.peer_trouble.wait():

@@ -17,9 +17,11 @@ API_TIMEOUT_S = 2.0
 
 
 class LocalDatabase:
-    """The state of this host's database, shared between threads. ``pid`` is 0 while no process is known to run.
+    """The state of this host's database, shared between threads.
 
-    ``unanswered``: for each failing check, the Unix time since which it fails and why the database is spared.
+    - ``pid``: the database's main process; 0 while none is known to run.
+    - ``failing_checks``: for each check that fails, the Unix time of its first failure, and a message that says why
+      the database has not been killed.
     """
 
     def __init__(self, settings: WatcherSettings, contexts: Mapping[str, ssl.SSLContext], log: LogFunction) -> None:
@@ -35,6 +37,6 @@ class LocalDatabase:
         return connect(url, self.contexts["database"], API_TIMEOUT_S)
 
     def request(self, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
-        """Send a request to the local database's API. Raises one of `peers.TROUBLE`."""
+        """Send a request to the local database's API. Raises one of `PEER_ERRORS`."""
         with closing(self.create_connection()) as connection:
             return request_json(connection, method, path, body)

@@ -28,18 +28,21 @@ CONNECTIONS = Path("/proc/net/tcp")
 ESTABLISHED = "01"
 STATUS_PATH = "/maintenance/status"
 SS_COMMAND = ("ss", "-HtnieO", "state", "established")
-# The manager sends a request once a second.
+# A connection is in use if it has sent data within this time. The manager sends a request once a second.
 RECENT_MS = 1800
-# The manager must be remote in several consecutive checks, as a brief switch may correct itself. A check costs 20 ms
-# because the kernel scans its whole connection table, so checks are rare unless the last one found something.
+# The manager must use a remote member in several consecutive checks, because a brief switch may correct itself. A
+# check costs 20 ms, as the kernel scans its whole connection table. So checks are rare, unless the last one found a
+# remote connection.
 CHECK_EVERY_S, RECHECK_S, CONSECUTIVE_CHECKS = 10.0, 2.0, 2
-# Longer than the manager's request interval. The kernel expires the block even if this service dies.
+# How long the manager's connections are refused, which must exceed the interval between its requests. The kernel ends
+# the refusal even if this service dies.
 REFUSED_S = 2
 # The local member is healthy if it completes a quorum read within this time.
 HEALTH_TIMEOUT_S = 0.5
 # The pause after an attempt that had no effect.
 BACKOFF_S = 30.0
-# The dcs leader is moved only after both leaders have been here for a while, to let a failover settle first.
+# How often to check whether this host has both the dcs leader and the database leader, and the pause after moving the
+# dcs leader. It is moved only after several consecutive checks, to let a failover settle first.
 LEADER_EVERY_S, MOVE_EVERY_S = 4.0, 60.0
 
 
@@ -78,7 +81,7 @@ def _has_leader(local: LocalDatabase) -> bool:
 
 
 def find_members_in_use(uid: int, remote_members: frozenset[tuple[str, int]]) -> frozenset[tuple[str, int]]:
-    """Return the remote members to which a user has just sent data."""
+    """Return the remote dcs members to which a process of the user ``uid`` has just sent data."""
     if not find_connected_members(CONNECTIONS, uid, remote_members):
         return frozenset()
     # Abandoned connections stay open for a while. Only the detailed list from ss shows when data was last sent.
@@ -156,13 +159,13 @@ def keep_dcs_leader_away(local: LocalDatabase) -> None:
     while True:
         time.sleep(LEADER_EVERY_S)
         try:
-            leader = _local_dcs_leader_id(local) if local.role.leads else ""
-            streak = streak + 1 if leader else 0
-            moved = streak >= CONSECUTIVE_CHECKS and _move_dcs_leader(local, leader)
+            leader_id = _local_dcs_leader_id(local) if local.role.leads else ""
+            streak = streak + 1 if leader_id else 0
+            has_moved = streak >= CONSECUTIVE_CHECKS and _move_dcs_leader(local, leader_id)
         except (*PEER_ERRORS, KeyError):
             # The main loop already reports dcs failures, and the next attempt follows soon.
-            moved = False
-        if moved:
+            has_moved = False
+        if has_moved:
             streak = 0
             time.sleep(MOVE_EVERY_S)
 
@@ -176,16 +179,16 @@ def _local_dcs_leader_id(local: LocalDatabase) -> str:
     return str(status["leader"]) if status["leader"] == status["header"]["member_id"] else ""
 
 
-def _move_dcs_leader(local: LocalDatabase, leader: str) -> bool:
-    store = local.settings.store
-    for endpoint in store.far:
+def _move_dcs_leader(local: LocalDatabase, leader_id: str) -> bool:
+    dcs_settings = local.settings.store
+    for endpoint in dcs_settings.far:
         try:
             status = ask_dcs(local, endpoint, STATUS_PATH, {})
         except PEER_ERRORS:
             continue
-        if status["leader"] == leader and not status.get("isLearner"):
+        if status["leader"] == leader_id and not status.get("isLearner"):
             target = status["header"]["member_id"]
-            ask_dcs(local, store.near, "/maintenance/transfer-leadership", {"targetID": target})
+            ask_dcs(local, dcs_settings.near, "/maintenance/transfer-leadership", {"targetID": target})
             local.dcs_leader_moves += 1
             local.log(f"moved the dcs leader to {endpoint}, because this host leads the database")
             return True

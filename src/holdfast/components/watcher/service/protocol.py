@@ -3,10 +3,12 @@
 This module does no input or output. The service and the model checker (test_watch_model.py) run the same
 functions. docs/explanation/early-failover.md explains why the protocol is safe. In short:
 
-- A voter first cuts its own database off from the leader's host (*fence*), then records a *promise* in the dcs.
+- A host that no longer hears the leader records a *doubt* in the dcs. A leader that is alive writes an *answer*.
+- A *voter* is a synchronous replica. If a majority of the hosts doubts the leader and it does not answer, each voter
+  first cuts its own database off from the leader's host (*fence*), and then records a *promise* in the dcs.
 - The leader is deposed only when so many voters have promised that the others are too few to acknowledge a commit.
 - Deposing is one transaction. It is guarded by the revisions of the leader key, of the sync key and of every promise
-  it counts, and it leaves the counted voters as the only ones whose votes count.
+  that it counts. It also removes the voters without such a promise from the sync key.
 - A fence is lifted only after its promise was retracted. A promise that helped to depose a leader is retracted only
   when the deposed host is known to be harmless.
 """
@@ -34,14 +36,14 @@ from .values import (
 REPLICA, RUNNING_STATES = "replica", ("running", "streaming")
 
 
-def decide(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observations) -> Decision:
+def decide(this_host: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observations) -> Decision:
     """Return this host's next step. Call it again after every step, with a fresh snapshot."""
     if fence:
-        return _decide_with_fence(me, view, fence, observed)
-    if (promise := view.promises.get(me.name, MISSING_KEY)).about:
-        if promise.about not in me.hosts:
+        return _decide_with_fence(this_host, view, fence, observed)
+    if (promise := view.promises.get(this_host.name, MISSING_KEY)).about:
+        if promise.about not in this_host.hosts:
             return _retract_or_unfence(
-                me,
+                this_host,
                 Fence(promise.about, promise.leader_revision),
                 promise,
                 f"{promise.about} has left the database",
@@ -57,92 +59,95 @@ def decide(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Obse
         )
     if view.lead is None:
         return Decision("rest", "there is no leader: the database runs its own election")
-    if view.lead.name == me.name:
-        return _decide_as_leader(me, view, observed)
-    return _decide_as_replica(me, view, observed)
+    if view.lead.name == this_host.name:
+        return _decide_as_leader(this_host, view, observed)
+    return _decide_as_replica(this_host, view, observed)
 
 
 # The leader's own host
 
 
-def _decide_as_leader(me: HostIdentity, view: Snapshot, observed: Observations) -> Decision:
+def _decide_as_leader(this_host: HostIdentity, view: Snapshot, observations: Observations) -> Decision:
     """Answer the peers' doubts through the dcs to prove that this host is alive. Resign if it stays isolated."""
-    lead, answer = view.lead, view.answers.get(me.name, MISSING_KEY)
-    doubts = _current_doubts(me, view)
-    if lead is None or not doubts:
+    leader, answer = view.lead, view.answers.get(this_host.name, MISSING_KEY)
+    doubts = _current_doubts(this_host, view)
+    if leader is None or not doubts:
         return Decision("rest", "this host leads and nobody doubts it")
-    if observed.isolated and _is_stuck(me, view, doubts):
-        return _resign(me, view, f"reaches the dcs, but not {_join_names(doubts)}, without which no commit completes")
+    if observations.isolated and _is_stuck(this_host, view, doubts):
+        return _resign(
+            this_host, view, f"reaches the dcs, but not {_join_names(doubts)}, without which no commit completes"
+        )
     if answer.revision > max(doubt.revision for doubt in doubts.values()):
         return Decision("rest", "this host leads and has answered all doubts")
     txn = Txn(
-        (Compare("db:leader", lead.revision),), ((f"our:{ANSWERS}{me.name}", _encode_record(me.name, lead.revision)),)
+        (Compare("db:leader", leader.revision),),
+        ((f"our:{ANSWERS}{this_host.name}", _encode_record(this_host.name, leader.revision)),),
     )
     return Decision(
         "answer", f"{_join_names(doubts)} cannot reach this host, but it is alive and reaches the dcs", txn
     )
 
 
-def _resign(me: HostIdentity, view: Snapshot, reason: str) -> Decision:
+def _resign(this_host: HostIdentity, view: Snapshot, reason: str) -> Decision:
     """Decide to kill the database and withdraw the answer, so that the peers depose this leader like a dead one."""
-    answer = view.answers.get(me.name, MISSING_KEY)
+    answer = view.answers.get(this_host.name, MISSING_KEY)
     if answer.revision <= 0:
         return Decision("rest", f"the leader here {reason}: it is to be deposed")
-    key = f"our:{ANSWERS}{me.name}"
+    key = f"our:{ANSWERS}{this_host.name}"
     return Decision("resign", reason, Txn((Compare(key, answer.revision),), (), (key,)))
 
 
-def _is_stuck(me: HostIdentity, view: Snapshot, doubts: dict[str, WatcherKey]) -> bool:
+def _is_stuck(this_host: HostIdentity, view: Snapshot, doubts: dict[str, WatcherKey]) -> bool:
     """Return whether a majority doubts the leader, and no commit can be acknowledged without the doubters."""
     sync = view.sync
-    if sync is None or _reason_to_await_lease(me, view):
+    if sync is None or _reason_to_await_lease(this_host, view):
         return False
     doubting_voters = sum(name in doubts for name in sync.voters)
-    return doubting_voters >= fences_needed(sync) and len(doubts) > len(me.hosts) // 2
+    return doubting_voters >= fences_needed(sync) and len(doubts) > len(this_host.hosts) // 2
 
 
 # The other hosts, while they stream or follow
 
 
-def _decide_as_replica(me: HostIdentity, view: Snapshot, observed: Observations) -> Decision:
-    lead = view.lead
-    assert lead is not None
-    doubt = view.doubts.get(me.name, MISSING_KEY)
-    doubted = doubt.about == lead.name and doubt.leader_revision == lead.revision
-    if lead.name not in observed.silent:
+def _decide_as_replica(this_host: HostIdentity, view: Snapshot, observations: Observations) -> Decision:
+    leader = view.lead
+    assert leader is not None
+    doubt = view.doubts.get(this_host.name, MISSING_KEY)
+    has_doubted = doubt.about == leader.name and doubt.leader_revision == leader.revision
+    if leader.name not in observations.silent:
         if doubt.about:
-            key = f"our:{DOUBTS}{me.name}"
+            key = f"our:{DOUBTS}{this_host.name}"
             return Decision(
                 "withdraw", f"{doubt.about} is reachable again", Txn((Compare(key, doubt.revision),), (), (key,))
             )
-        return Decision("rest", f"{lead.name} leads and is reachable")
-    if reason := _reason_to_await_lease(me, view):
+        return Decision("rest", f"{leader.name} leads and is reachable")
+    if reason := _reason_to_await_lease(this_host, view):
         return Decision("rest", reason)
-    if not doubted:
+    if not has_doubted:
         txn = Txn(
-            (Compare("db:leader", lead.revision),),
-            ((f"our:{DOUBTS}{me.name}", _encode_record(lead.name, lead.revision)),),
+            (Compare("db:leader", leader.revision),),
+            ((f"our:{DOUBTS}{this_host.name}", _encode_record(leader.name, leader.revision)),),
             leased=True,
         )
-        return Decision("doubt", f"{lead.name}, which leads, gives no sign of life here", txn)
-    if reason := _reason_to_wait(me, view, observed):
+        return Decision("doubt", f"{leader.name}, which leads, gives no sign of life here", txn)
+    if reason := _reason_to_wait(this_host, view, observations):
         return Decision("rest", reason)
-    if me.name in _voters(view):
+    if this_host.name in _voters(view):
         reason = (
-            f"{_join_names(_current_doubts(me, view))} agree that {lead.name} is gone: "
+            f"{_join_names(_current_doubts(this_host, view))} agree that {leader.name} is gone: "
             "fencing it before it is deposed"
         )
-        return Decision("fence", reason, None, lead.name, lead.revision)
-    return _depose(me, view)
+        return Decision("fence", reason, None, leader.name, leader.revision)
+    return _depose(this_host, view)
 
 
-def _reason_to_await_lease(me: HostIdentity, view: Snapshot) -> str:
+def _reason_to_await_lease(this_host: HostIdentity, view: Snapshot) -> str:
     """Return why failover must wait for the leader's lease to expire, or "" if early failover is possible."""
-    lead, sync = view.lead, view.sync
-    name = lead.name if lead else ""
+    leader, sync = view.lead, view.sync
+    name = leader.name if leader else ""
     if view.paused:
         return f"{name} is silent, but an operator has paused automatic failover"
-    if not me.synchronous:
+    if not this_host.synchronous:
         return f"{name} is silent, but commits wait for no replica: failover is safe only after its lease expires"
     if sync is None or not sync.voters:
         return f"{name} is silent, but it wrote alone: no other host has all of its commits"
@@ -151,29 +156,31 @@ def _reason_to_await_lease(me: HostIdentity, view: Snapshot) -> str:
     return ""
 
 
-def _reason_to_wait(me: HostIdentity, view: Snapshot, observed: Observations) -> str:
+def _reason_to_wait(this_host: HostIdentity, view: Snapshot, observations: Observations) -> str:
     """Return why the leader's silence is not yet enough to act on, or "" if it is."""
-    lead = view.lead
-    assert lead is not None
-    doubts = _current_doubts(me, view)
-    answer = view.answers.get(lead.name, MISSING_KEY)
-    if lead.name not in observed.gone or not observed.waited:
-        return f"{lead.name} is doubted: it may still answer"
-    if len(doubts) <= len(me.hosts) // 2:
-        return f"only {_join_names(doubts)} of {len(me.hosts)} hosts cannot reach {lead.name}: no majority"
-    if answer.leader_revision == lead.revision and answer.revision > min(doubt.revision for doubt in doubts.values()):
-        return f"{lead.name} answers through the dcs: it is alive, only cut off from here"
+    leader = view.lead
+    assert leader is not None
+    doubts = _current_doubts(this_host, view)
+    answer = view.answers.get(leader.name, MISSING_KEY)
+    if leader.name not in observations.gone or not observations.waited:
+        return f"{leader.name} is doubted: it may still answer"
+    if len(doubts) <= len(this_host.hosts) // 2:
+        return f"only {_join_names(doubts)} of {len(this_host.hosts)} hosts cannot reach {leader.name}: no majority"
+    if answer.leader_revision == leader.revision and answer.revision > min(
+        doubt.revision for doubt in doubts.values()
+    ):
+        return f"{leader.name} answers through the dcs: it is alive, only cut off from here"
     return ""
 
 
-def _current_doubts(me: HostIdentity, view: Snapshot) -> dict[str, WatcherKey]:
+def _current_doubts(this_host: HostIdentity, view: Snapshot) -> dict[str, WatcherKey]:
     """Return the doubts about the current leader at the current revision of its key, by host."""
-    lead = view.lead
-    host_doubts = {name: doubt for name, doubt in sorted(view.doubts.items()) if name in me.hosts}
+    leader = view.lead
+    host_doubts = {name: doubt for name, doubt in sorted(view.doubts.items()) if name in this_host.hosts}
     return {
         name: doubt
         for name, doubt in host_doubts.items()
-        if lead and (doubt.about, doubt.leader_revision) == (lead.name, lead.revision)
+        if leader and (doubt.about, doubt.leader_revision) == (leader.name, leader.revision)
     }
 
 
@@ -184,32 +191,34 @@ def _voters(view: Snapshot) -> tuple[str, ...]:
 # Hosts that have fenced
 
 
-def _decide_with_fence(me: HostIdentity, view: Snapshot, fence: Fence, observed: Observations) -> Decision:
+def _decide_with_fence(this_host: HostIdentity, view: Snapshot, fence: Fence, observations: Observations) -> Decision:
     """Return the next step while a fence stands: promise it, depose the leader, or lift it."""
-    promise = view.promises.get(me.name, MISSING_KEY)
-    lead = view.lead
-    if lead is not None and (lead.name, lead.revision) == (fence.target, fence.leader_revision):
-        return _decide_before_deposing(me, view, fence, observed, promise)
-    if lead is None:
+    promise = view.promises.get(this_host.name, MISSING_KEY)
+    leader = view.lead
+    if leader is not None and (leader.name, leader.revision) == (fence.target, fence.leader_revision):
+        return _decide_before_deposing(this_host, view, fence, observations, promise)
+    if leader is None:
         return Decision("rest", f"the fence against {fence.target} stands: nobody leads yet")
-    if reason := _reason_to_unfence(me, view, fence):
-        return _retract_or_unfence(me, fence, promise, reason, ())
-    return Decision("rest", f"the fence against {fence.target} stands until it is back as a replica of {lead.name}")
+    if reason := _reason_to_unfence(this_host, view, fence):
+        return _retract_or_unfence(this_host, fence, promise, reason, ())
+    return Decision("rest", f"the fence against {fence.target} stands until it is back as a replica of {leader.name}")
 
 
 def _decide_before_deposing(
-    me: HostIdentity, view: Snapshot, fence: Fence, observed: Observations, promise: WatcherKey
+    this_host: HostIdentity, view: Snapshot, fence: Fence, observations: Observations, promise: WatcherKey
 ) -> Decision:
-    lead = Compare("db:leader", fence.leader_revision)
-    if fence.target not in observed.silent:
-        return _retract_or_unfence(me, fence, promise, f"{fence.target} is reachable again", (lead,))
-    if observed.expired:
-        return _retract_or_unfence(me, fence, promise, f"{fence.target} could not be deposed in time", (lead,))
-    if reason := _reason_to_await_lease(me, view) or _reason_to_wait(me, view, observed):
+    leader_guard = Compare("db:leader", fence.leader_revision)
+    if fence.target not in observations.silent:
+        return _retract_or_unfence(this_host, fence, promise, f"{fence.target} is reachable again", (leader_guard,))
+    if observations.expired:
+        return _retract_or_unfence(
+            this_host, fence, promise, f"{fence.target} could not be deposed in time", (leader_guard,)
+        )
+    if reason := _reason_to_await_lease(this_host, view) or _reason_to_wait(this_host, view, observations):
         return Decision("rest", reason)
     if (promise.about, promise.leader_revision) == (fence.target, fence.leader_revision):
-        return _depose(me, view)
-    if not observed.secured:
+        return _depose(this_host, view)
+    if not observations.secured:
         return Decision(
             "fence",
             f"the fence against {fence.target} is not verified yet",
@@ -217,36 +226,38 @@ def _decide_before_deposing(
             fence.target,
             fence.leader_revision,
         )
-    key = f"our:{PROMISES}{me.name}"
+    key = f"our:{PROMISES}{this_host.name}"
     promise_json = _encode_record(fence.target, fence.leader_revision)
-    txn = Txn((lead, Compare(key, promise.revision)), ((key, promise_json),))
+    txn = Txn((leader_guard, Compare(key, promise.revision)), ((key, promise_json),))
     return Decision("promise", f"this host's database can no longer reach {fence.target}", txn)
 
 
-def _depose(me: HostIdentity, view: Snapshot) -> Decision:
+def _depose(this_host: HostIdentity, view: Snapshot) -> Decision:
     """Depose the leader when so many voters have promised that the others cannot acknowledge a commit."""
-    lead, sync = view.lead, view.sync
-    assert lead is not None
+    leader, sync = view.lead, view.sync
+    assert leader is not None
     assert sync is not None
-    promised = {
+    promises = {
         name: promise
         for name, promise in sorted(view.promises.items())
-        if name in sync.voters and (promise.about, promise.leader_revision) == (lead.name, lead.revision)
+        if name in sync.voters and (promise.about, promise.leader_revision) == (leader.name, leader.revision)
     }
-    if len(promised) < fences_needed(sync):
-        return Decision("rest", f"{len(promised)} of {fences_needed(sync)} needed voters have fenced {lead.name}")
+    if len(promises) < fences_needed(sync):
+        return Decision("rest", f"{len(promises)} of {fences_needed(sync)} needed voters have fenced {leader.name}")
     guards = (
-        Compare("db:leader", lead.revision),
+        Compare("db:leader", leader.revision),
         Compare("db:sync", sync.revision),
-        *(Compare(f"our:{PROMISES}{name}", promise.revision) for name, promise in promised.items()),
+        *(Compare(f"our:{PROMISES}{name}", promise.revision) for name, promise in promises.items()),
     )
     # Writing the sync key makes any in-flight update of it by the old leader fail.
     puts = (
-        ("db:sync", narrow_sync_key(sync, tuple(promised))),
-        (f"our:{VERDICT}", _encode_record(lead.name, lead.revision)),
+        ("db:sync", narrow_sync_key(sync, tuple(promises))),
+        (f"our:{VERDICT}", _encode_record(leader.name, leader.revision)),
     )
-    reason = f"{_join_names(promised)} have fenced {lead.name}, which can no longer acknowledge commits: deposing it"
-    return Decision("depose", reason, Txn(guards, puts, ("db:leader",)), lead.name, lead.revision)
+    reason = (
+        f"{_join_names(promises)} have fenced {leader.name}, which can no longer acknowledge commits: deposing it"
+    )
+    return Decision("depose", reason, Txn(guards, puts, ("db:leader",)), leader.name, leader.revision)
 
 
 def fences_needed(sync: SyncKey) -> int:
@@ -255,9 +266,9 @@ def fences_needed(sync: SyncKey) -> int:
 
 
 def narrow_sync_key(sync: SyncKey, fenced: tuple[str, ...]) -> str:
-    """Return the value of the sync key with the fenced voters as the only voters.
+    """Return a value for the sync key whose only voters are those that have fenced the leader.
 
-    The vote of an unfenced voter proves nothing, because it may receive and acknowledge more commits right after
+    The vote of any other voter proves nothing, because it may receive and acknowledge more commits right after
     voting. (If commits wait for one replica, all voters must fence anyway, and the value is unchanged.)
     """
     if set(fenced) == set(sync.voters):
@@ -266,55 +277,59 @@ def narrow_sync_key(sync: SyncKey, fenced: tuple[str, ...]) -> str:
     return json.dumps(sync_value | {"sync_standby": ",".join(sorted(fenced))}, separators=(",", ":"))
 
 
-def _reason_to_unfence(me: HostIdentity, view: Snapshot, fence: Fence) -> str:
+def _reason_to_unfence(this_host: HostIdentity, view: Snapshot, fence: Fence) -> str:
     """Return why the fenced host is now harmless, or "" if it may still be a leader on the old timeline."""
-    lead = view.lead
-    assert lead is not None
-    target_state, own_state = view.members.get(fence.target), view.members.get(me.name)
+    leader = view.lead
+    assert leader is not None
+    target_state, own_state = view.members.get(fence.target), view.members.get(this_host.name)
     if target_state is None or own_state is None:
         return ""
-    if lead.name == fence.target:
+    if leader.name == fence.target:
         # The fenced host has retaken the leader key. If this host had followed another leader in between, it would
         # be on a later timeline.
         return f"{fence.target} leads again" if target_state.timeline >= own_state.timeline else ""
-    leader_state = view.members.get(lead.name)
+    leader_state = view.members.get(leader.name)
     # The member key must be newer than the new leader key, and so newer than any promise under the old one.
-    fresh = target_state.revision > lead.revision
+    is_fresh = target_state.revision > leader.revision
     if (
         leader_state
-        and fresh
+        and is_fresh
         and target_state.role == REPLICA
         and target_state.state in RUNNING_STATES
         and target_state.timeline >= leader_state.timeline
     ):
-        return f"{fence.target} is back as a replica of {lead.name}"
+        return f"{fence.target} is back as a replica of {leader.name}"
     return ""
 
 
 def _retract_or_unfence(
-    me: HostIdentity, fence: Fence, promise: WatcherKey, reason: str, guards: tuple[Compare, ...]
+    this_host: HostIdentity, fence: Fence, promise: WatcherKey, reason: str, guards: tuple[Compare, ...]
 ) -> Decision:
     """Retract the promise, then lift the fence. Retracting also makes any in-flight promise request fail."""
-    # Revisions only grow, so a lower one comes from a dcs that has since lost its data.
+    # If the key still has the revision at which a promise was requested, that request may yet arrive. The test is for
+    # equality: revisions only grow, so a lower one means that the dcs has since lost its data.
     if promise.about or promise.revision == fence.asked:
-        key = f"our:{PROMISES}{me.name}"
+        key = f"our:{PROMISES}{this_host.name}"
         txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_record("", 0)),))
         return Decision("retract", f"{reason}: retracting the promise", txn)
     return Decision("unfence", f"{reason}: lifting the fence", None, fence.target, fence.leader_revision)
 
 
-def _encode_record(about: str, under: int) -> str:
-    return json.dumps({"about": about, "under": under}, separators=(",", ":"))
+def _encode_record(leader_name: str, leader_revision: int) -> str:
+    return json.dumps({"about": leader_name, "under": leader_revision}, separators=(",", ":"))
 
 
-def determine_role(me: HostIdentity, view: Snapshot, at: float) -> DatabaseRole:
+def determine_role(this_host: HostIdentity, view: Snapshot, at: float) -> DatabaseRole:
     """Return the role of this host's database in a snapshot taken at monotonic time ``at``."""
-    lead, sync = view.lead, view.sync
-    leads = lead is not None and lead.name == me.name
+    leader, sync = view.lead, view.sync
+    is_leader = leader is not None and leader.name == this_host.name
     voters = _voters(view)
-    # A commit waits for all but ``quorum`` voters, so with a quorum of 0 it waits for this one.
-    spare = bool(voters) if leads else me.name not in voters or (sync is not None and sync.quorum > 0)
-    return DatabaseRole(lead.name if lead else "", leads, spare, view.paused, at)
+    # A commit waits for all voters except ``quorum`` of them. So with a quorum of 0, every voter is needed for
+    # commits.
+    is_dispensable = (
+        bool(voters) if is_leader else this_host.name not in voters or (sync is not None and sync.quorum > 0)
+    )
+    return DatabaseRole(leader.name if leader else "", is_leader, is_dispensable, view.paused, at)
 
 
 def _join_names(records: dict[str, WatcherKey]) -> str:

@@ -17,7 +17,8 @@ from .local import LocalDatabase, LogFunction
 from .settings import WatcherSettings, table_name
 
 TABLE = table_name("self_fence")
-# Shorter than the time after which peers may act (heartbeats.GONE_S), but longer than a few lost datagrams.
+# A leader blocks its clients after this long without a majority. That is shorter than the time after which its peers
+# may fence it (heartbeats.GONE_S), but longer than a few lost datagrams.
 ALONE_S = 0.8
 STEP_S, ROLE_POLL_S = 0.05, 0.5
 # The slower interval, used while all peers are reachable.
@@ -25,22 +26,28 @@ IDLE_STEP_S = 0.2
 # A working manager stops its database within this time of losing the leader key, and an election takes longer. A host
 # that was paused meanwhile gets no such grace: another host already leads, so its database must stop at once.
 DEPOSED_S = 1.0
-# After this long self-fenced without reaching any peer, and without a local pause, the peers are electing a leader.
+# If clients have been blocked for this long, no peer was reached and this host was not paused, the peers are electing
+# a new leader. The database is then stopped.
 STOP_AFTER_S = 0.5
 # A leader that reaches the dcs but no majority resigns after 3 s in total, which is more than a transient fault.
 ISOLATED_S = 3.0 - ALONE_S
-# A streaming replica has rolled back the commits that only it had, and its reads are not stale for long.
+# The role and state in which a former leader may serve clients again: it has rolled back the commits that only it
+# had, and its reads are not stale for long.
 STREAMING_REPLICA = ("replica", "streaming")
 
 
 class SelfFencing:
     """The state that decides whether clients are blocked from this host's database. Times are monotonic.
 
-    ``leading``: the database was the leader when last seen. ``acts``: early failover is enabled.
-    ``confirmed``: the start of the last dcs read that showed this host as the leader.
-    ``stop_at``: when to stop a deposed database if it is still writable; 0.0 for never.
-    ``since``: when clients were blocked; 0.0 while they are not. ``majority_at``: when a majority of the hosts was
-    last reached, or this program was last paused.
+    - ``is_leading``: the database has been the leader, and has not been seen as a streaming replica since.
+    - ``is_deposed``: the dcs no longer names this host as the leader.
+    - ``is_enabled``: early failover is enabled.
+    - ``confirmed_at``: the start of the last dcs read that showed this host as the leader.
+    - ``blocked_since``: when clients were blocked; 0.0 while they are not.
+    - ``stop_at``: when to stop a deposed database if it is still writable; 0.0 for never.
+    - ``majority_at``: when a majority of the hosts was last reached, or this host was last paused.
+    - ``pauses_at_block``: this host's pause count when clients were blocked; -1 once stopping the database has been
+      considered.
     """
 
     def __init__(
@@ -58,12 +65,15 @@ class SelfFencing:
         if leader == self.heartbeats.name:
             self.leading, self.deposed, self.confirmed_at = True, False, started_at
         elif self.leading and not self.deposed:
-            replaced = leader != "" and self.heartbeats.was_paused_since(self.confirmed_at)
+            was_replaced_in_pause = leader != "" and self.heartbeats.was_paused_since(self.confirmed_at)
             self.deposed, self.confirmed_at = True, 0.0
-            self.stop_at = started_at if replaced else started_at + DEPOSED_S
+            self.stop_at = started_at if was_replaced_in_pause else started_at + DEPOSED_S
 
     def is_sole_leader(self, now: float) -> bool:
-        """Return whether no other host can lead yet. Deposing requires a majority that lost contact a while ago."""
+        """Return whether it is certain that no other host leads yet.
+
+        Deposing this host takes a majority that has had no contact with it for longer than `NO_MAJORITY_S`.
+        """
         return self.heartbeats.reaches_majority(ALONE_S) or now - self.confirmed_at < ALONE_S
 
     def is_isolated(self, now: float) -> bool:
@@ -97,12 +107,15 @@ class SelfFencing:
             self._block_clients(now)
 
     def _stop_delay_s(self) -> float:
-        """Return the wait before stopping.
+        """Return how long after blocking the clients the database is stopped.
 
-        A host that can only receive notices its isolation `LISTED_WITHIN_S` later.
+        A host that receives datagrams but cannot send them notices its isolation `LISTED_WITHIN_S` later, so its
+        delay is shorter by that time.
         """
-        is_mute = any(received_at > self.blocked_since for received_at in self.heartbeats.received_at.values())
-        return STOP_AFTER_S - LISTED_WITHIN_S if is_mute else STOP_AFTER_S
+        can_only_receive = any(
+            received_at > self.blocked_since for received_at in self.heartbeats.received_at.values()
+        )
+        return STOP_AFTER_S - LISTED_WITHIN_S if can_only_receive else STOP_AFTER_S
 
     def _block_clients(self, now: float) -> None:
         load_rules(self_fence_rules(self.settings.database.port))

@@ -10,7 +10,7 @@ from typing import NamedTuple
 DEFAULT_SERVICE = "holdfast-watch"
 STATE = Path(os.environ.get("STATE_DIRECTORY", f"/var/lib/{DEFAULT_SERVICE}"))
 RUN = Path(os.environ.get("RUNTIME_DIRECTORY", f"/run/{DEFAULT_SERVICE}"))
-# For nft, ss and other commands that end within milliseconds.
+# The timeout for nft, ss and other commands that normally end within milliseconds.
 COMMAND_TIMEOUT_S = 5.0
 
 
@@ -23,7 +23,14 @@ class Certificates(NamedTuple):
 
 
 class DcsSettings(NamedTuple):
-    """``near``: this host's member; "" if it has none or another watcher here handles it. ``far``: the others."""
+    """How the watcher reaches the dcs.
+
+    - ``gateway``: the URL path of the dcs's JSON gateway.
+    - ``endpoints``: the URLs of all dcs members, the nearest first.
+    - ``local_endpoint``: the member on this host; "" if there is none, or if another watcher on this host performs
+      the tasks of `local_dcs.py`.
+    - ``remote_endpoints``: the members on other hosts.
+    """
 
     gateway: str
     endpoints: list[str]
@@ -32,7 +39,13 @@ class DcsSettings(NamedTuple):
 
 
 class DatabaseSettings(NamedTuple):
-    """The database's port, and the `FailoverTerms` of Holdfast's model."""
+    """The database's port, and its `FailoverTerms`, which `model/sql.py` explains.
+
+    - ``receiver_title``: part of the title of the process that receives WAL from the leader.
+    - ``recovery_title``: part of the title of the process that replays WAL, which only a replica has.
+    - ``login_program``: a program that logs in and makes a tiny write.
+    - ``greeting_hex``: the first message of the database's protocol, in hexadecimal.
+    """
 
     port: int
     prefix: str
@@ -49,7 +62,13 @@ class DatabaseSettings(NamedTuple):
 
 
 class WatcherSettings(NamedTuple):
-    """``hosts``: the address of each host of the database. ``ours``: the prefix of the watchers' keys in the dcs."""
+    """The settings of the watcher on the host ``name``.
+
+    - ``hosts``: the address of each host of the database.
+    - ``is_synchronous``: commits wait for a replica.
+    - ``watcher_prefix``: the prefix of the watchers' keys in the dcs.
+    - ``tls``: the client certificates for the dcs (key "store") and for the manager's API (key "database").
+    """
 
     name: str
     hosts: dict[str, str]

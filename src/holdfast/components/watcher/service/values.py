@@ -1,4 +1,7 @@
-"""The protocol's immutable values: the contents of the dcs, a host's observations, and its decisions."""
+"""The protocol's immutable values: the contents of the dcs, a host's observations, and its decisions.
+
+`protocol.py` explains the terms doubt, answer, voter, fence and promise.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -17,10 +20,11 @@ class LeaderKey:
 
 @dataclass(frozen=True, slots=True)
 class SyncKey:
-    """The sync key: the replicas that acknowledge commits, and the key's revision.
+    """The sync key: the replicas that acknowledge commits (``voters``), and the key's revision.
 
-    ``quorum``: how many voters a candidate must see besides itself in an election. Together they have every
-    acknowledged commit. ``text``: the raw value, kept so that it can be written back.
+    - ``quorum``: how many other voters a candidate must reach in an election. The candidate and those voters together
+      have every acknowledged commit.
+    - ``text``: the key's raw value, kept so that it can be written back.
     """
 
     leader: str
@@ -42,9 +46,11 @@ class MemberKey:
 
 @dataclass(frozen=True, slots=True)
 class WatcherKey:
-    """A doubt, answer or promise.
+    """A key that a watcher has written: a doubt, an answer or a promise.
 
-    ``about``: the leader ("" for none). ``leader_revision``: the leader key's revision.
+    - ``leader_name``: the leader that the key refers to; "" for a retracted promise or a missing key.
+    - ``leader_revision``: the revision of the leader key when this key was written.
+    - ``revision``: the revision of this key.
     """
 
     about: str
@@ -57,7 +63,10 @@ MISSING_KEY = WatcherKey("", 0, 0)
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A linearizable read of the dcs at a single revision. ``paused``: failover is switched off."""
+    """A linearizable read of the dcs at a single revision.
+
+    The mappings are keyed by host. ``is_paused`` means that an operator has paused automatic failover.
+    """
 
     lead: LeaderKey | None = None
     sync: SyncKey | None = None
@@ -70,10 +79,10 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class Fence:
-    """A fence that this host holds against ``target``, who led at revision ``leader_revision`` of the leader key.
+    """A fence that this host holds against ``target``, which led at revision ``leader_revision`` of the leader key.
 
-    ``asked``: the highest revision of this host's promise key at which a promise was requested; -1 for never. That
-    request may still be in flight.
+    ``promise_revision`` is the revision that this host's promise key had when the host last sent a request to write a
+    promise; -1 if it has sent none. That request may still be in flight.
     """
 
     target: str
@@ -85,11 +94,13 @@ class Fence:
 class Observations:
     """This host's own observations.
 
-    ``silent``: hosts without a sign of life for long enough to be doubted. ``gone``: for long enough to act.
-    ``waited``: this host's doubt has been in the dcs long enough for the leader to answer.
-    ``expired``: this host's fence has exceeded its time limit. ``secured``: the fence was verified, and the local
-    database can receive no more WAL from the fenced host. ``isolated``: this host leads, but has long been unable to
-    reach a majority of the hosts.
+    - ``silent_hosts``: the hosts that have given no sign of life for long enough to be doubted.
+    - ``gone_hosts``: the hosts that have been silent for long enough to be fenced.
+    - ``is_answer_overdue``: this host's doubt has been in the dcs long enough for the leader to answer.
+    - ``is_fence_expired``: this host's fence has exceeded its time limit.
+    - ``is_fence_verified``: the fence is in force, and the local database can receive no more WAL from the fenced
+      host.
+    - ``is_isolated``: this host leads, but has long been unable to reach a majority of the hosts.
     """
 
     silent: frozenset[str] = frozenset()
@@ -113,9 +124,11 @@ class HostIdentity:
 class DatabaseRole:
     """The role of this host's database, according to the last dcs snapshot.
 
-    ``spare``: the cluster can do without it, because as a leader it has a replica that may take over, or as a replica
-    it is not needed for commits. ``paused``: its manager does not react to a crash. ``at``: the monotonic time of the
-    snapshot; 0 for never.
+    - ``leader``: the host that leads; "" for none.
+    - ``is_dispensable``: the cluster can do without this database. Either it leads and has a replica that may take
+      over, or it is a replica that commits do not depend on.
+    - ``is_paused``: automatic failover is paused, so the manager does not react to a crash.
+    - ``observed_at``: the monotonic time of the snapshot; 0 if there has been none.
     """
 
     leader: str = ""
@@ -137,7 +150,8 @@ class Compare:
 class Txn:
     """A transaction: all puts and deletes are applied if all guards hold, and none otherwise.
 
-    The database's keys begin with ``db:``, the watchers' with ``our:``. ``leased``: the puts expire with a lease.
+    The database's keys begin with ``db:``, and the watchers' keys with ``our:``. With ``uses_lease``, the keys that
+    are written expire after a few seconds.
     """
 
     guards: tuple[Compare, ...] = ()
@@ -148,10 +162,10 @@ class Txn:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """A host's next step, with its reason in ``reason``.
+    """A host's next step, and the reason for it.
 
-    ``action``: ``rest``, ``fence``, ``unfence``, or the name of a transaction (``doubt``, ``withdraw``, ``answer``,
-    ``resign``, ``promise``, ``retract``, ``depose``).
+    ``action`` is ``rest`` (do nothing), ``fence``, ``unfence``, or the name of a transaction (``doubt``,
+    ``withdraw``, ``answer``, ``resign``, ``promise``, ``retract``, ``depose``).
     """
 
     action: str

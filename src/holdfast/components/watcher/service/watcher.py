@@ -72,18 +72,18 @@ class Watcher:
 
     def restore(self) -> None:
         """Enforce a saved fence at startup, or lift it if its target has left the database."""
-        saved = fencing.load()
-        if saved and saved[0].target in self.settings.hosts:
-            self.fence, self.fenced_since = saved
+        saved_fence = fencing.load()
+        if saved_fence and saved_fence[0].target in self.settings.hosts:
+            self.fence, self.fenced_since = saved_fence
             self.heartbeats.fenced_peer = self.fence.target
             fencing.enforce(self.settings.hosts[self.fence.target], self.settings.database)
             self.log(f"the fence against {self.fence.target} is in force again")
-        elif saved:
+        elif saved_fence:
             fencing.lift()
-            self.log(f"the fence against {saved[0].target} is lifted: it is no longer a host of the database")
+            self.log(f"the fence against {saved_fence[0].target} is lifted: it is no longer a host of the database")
 
     def run(self) -> None:
-        """Run the loop until ``leaving`` is set, then lift a fence that deposed no leader."""
+        """Run the loop until ``is_stopping`` is set, then lift a fence that deposed no leader."""
         while not self.is_stopping:
             self.changed.wait(BUSY_POLL_S if self._is_busy() else TICK_S)
             self._run_once()
@@ -96,13 +96,13 @@ class Watcher:
             self.log(f"this service stops; the fence against {self.fence.target} stays, because it deposed a leader")
 
     def _is_busy(self) -> bool:
-        lead = self.view.lead
-        silent = self.heartbeats.silent_peers(SUSPECT_S)
-        recent_fence = self.fence is not None and time.time() - self.fenced_since < FENCE_TIMEOUT_S + BACKOFF_S
+        leader = self.view.lead
+        silent_hosts = self.heartbeats.silent_peers(SUSPECT_S)
+        has_recent_fence = self.fence is not None and time.time() - self.fenced_since < FENCE_TIMEOUT_S + BACKOFF_S
         # A leader without a majority needs the dcs to keep confirming that it leads.
         leads_without_majority = self.self_fencing.leading and not self.heartbeats.reaches_majority(SUSPECT_S)
-        leader_silent = lead is not None and lead.name in silent and lead.name != self.me.name
-        return recent_fence or leads_without_majority or (leader_silent and not self.dcs_silent_since)
+        is_leader_silent = leader is not None and leader.name in silent_hosts and leader.name != self.me.name
+        return has_recent_fence or leads_without_majority or (is_leader_silent and not self.dcs_silent_since)
 
     def _run_once(self) -> None:
         interval_s = IDLE_POLL_S if not self.fence else FENCED_POLL_S
@@ -121,12 +121,12 @@ class Watcher:
     def _observe(self) -> Observations:
         now = time.monotonic()
         self._verify_fence_rules(now)
-        silent, gone = self.heartbeats.silent_peers(DOUBT_S), self.heartbeats.silent_peers(GONE_S)
+        silent_hosts, gone_hosts = self.heartbeats.silent_peers(DOUBT_S), self.heartbeats.silent_peers(GONE_S)
         if now < self.backoff_until:
-            gone = frozenset()
+            gone_hosts = frozenset()
         return Observations(
-            silent,
-            gone,
+            silent_hosts,
+            gone_hosts,
             waited=bool(self.doubted[0]) and now - self.doubted_at >= ANSWER_TIMEOUT_S,
             expired=self._is_fence_expired(),
             secured=self.secured,
@@ -136,7 +136,7 @@ class Watcher:
     def _is_fence_expired(self) -> bool:
         return self.fence is not None and time.time() - self.fenced_since > FENCE_TIMEOUT_S
 
-    def _step(self, observed: Observations) -> Decision:
+    def _step(self, observations: Observations) -> Decision:
         """Read the dcs, decide and act. A failed step is retried in the next round, from a fresh snapshot."""
         started_at = time.monotonic()
         try:
@@ -144,11 +144,11 @@ class Watcher:
             self.dcs_silent_since = 0.0
             self._track_own_doubt()
             self.local.role = determine_role(self.me, self.view, time.monotonic())
-            acts = not self.view.paused and self.me.synchronous
-            self.self_fencing.record_dcs_read(started_at, self.local.role.leader, acts)
-            if not observed.isolated:
+            is_enabled = not self.view.paused and self.me.synchronous
+            self.self_fencing.record_dcs_read(started_at, self.local.role.leader, is_enabled)
+            if not observations.isolated:
                 record_success(self.local, PEERS_CHECK)
-            decision = decide(self.me, self.view, self.fence, observed)
+            decision = decide(self.me, self.view, self.fence, observations)
             self._act(decision)
         except DcsError as error:
             self.dcs_silent_since = self.dcs_silent_since or time.monotonic()
@@ -165,9 +165,9 @@ class Watcher:
 
     def _track_own_doubt(self) -> None:
         doubt = self.view.doubts.get(self.me.name)
-        doubted = (doubt.about, doubt.leader_revision) if doubt else ("", 0)
-        if doubted != self.doubted:
-            self.doubted, self.doubted_at = doubted, time.monotonic()
+        doubted_leader = (doubt.about, doubt.leader_revision) if doubt else ("", 0)
+        if doubted_leader != self.doubted:
+            self.doubted, self.doubted_at = doubted_leader, time.monotonic()
 
     def _verify_fence_rules(self, now: float) -> None:
         """Reload the fence's rules if they are gone, for example because all tables were flushed."""
@@ -232,8 +232,8 @@ class Watcher:
         if decision.action == "promise" and self.fence:
             # Save before sending, because the request may reach the dcs arbitrarily late.
             promise = self.view.promises.get(self.me.name)
-            asked_revision = max(self.fence.asked, promise.revision if promise else 0)
-            self.fence = replace(self.fence, asked=asked_revision)
+            promise_revision = max(self.fence.asked, promise.revision if promise else 0)
+            self.fence = replace(self.fence, asked=promise_revision)
             fencing.save(self.fence, self.fenced_since)
         succeeded = self.dcs.run(decision.txn)
         self.log(f"{decision.reason}{'' if succeeded else ' (lost to a concurrent change)'}")
@@ -249,6 +249,13 @@ class Watcher:
             files.replace(RUN / "metrics.prom", format_metrics(self._metrics()))
 
     def _status(self) -> dict[str, Any]:
+        """Return the contents of the status file, which `readings.py` interprets.
+
+        - ``acts``: whether early failover is enabled.
+        - ``why``: the reason for the last decision.
+        - ``fence.under``: the revision of the leader key when the fence was raised.
+        - ``fence.used``: whether the fenced host has lost the leader key since then.
+        """
         fence = self.fence
         return {
             "at": time.time(),
