@@ -21,7 +21,7 @@ REPORT = Report(1, True, False, False, [1, 2], 0.0, {"system": "7"})
 
 @pytest.fixture(autouse=True)
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("ORDER", "KEPT", "IN_CHARGE", "STANDBY"):
+    for name in ("OPERATOR_TERM_FILE", "KEPT", "IN_CHARGE", "STANDBY"):
         monkeypatch.setattr(keeper, name, tmp_path / name)
     monkeypatch.setattr(sites, "VIEW", str(tmp_path / "view.json"))
     monkeypatch.setattr(sites, "REPORTS", str(tmp_path))

@@ -1,4 +1,7 @@
-"""The service that keeps the term on every host, and the gate for programs of applications."""
+"""Build the service that keeps the term on every host, and the host's gate.
+
+The gate is a file that exists while the host's site is in charge. Programs of applications run only while it is open.
+"""
 
 import json
 from dataclasses import asdict
@@ -15,10 +18,11 @@ UNIT, FOLDER = f"{NAME}.service", f"/etc/{NAME}"
 PACKAGE = "site_tool"
 COMMAND = (f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json")
 AS_SERVICE = ("setpriv", f"--reuid={NAME}", f"--regid={NAME}", "--clear-groups")
-# The term and the gate. A leftover term would override the terms of sites that the host joins later.
+# The folders with the term and with the gate. They are deleted when the sites are removed: if the host later joined
+# new sites, its old term would be higher than theirs, and would override them.
 STATE = (f"/var/lib/{NAME}", f"/run/{NAME}")
-# The service keeps an open gate open, unless the term names the other site.
-# A host that has not finished joining may have neither the folder nor the user.
+# The command that opens the gate. The service then leaves it open, unless the term names the other site. The command
+# does nothing on a host that has not finished joining, which may have neither the folder nor the user.
 OPEN_GATE = ("sh", "-c", f'[ -e {IN_CHARGE} ] || [ ! -d /run/{NAME} ] || "$@"', "sh", *AS_SERVICE, "touch", IN_CHARGE)
 
 
@@ -55,6 +59,7 @@ def build(context: Context) -> tuple[Part, ...]:
 def _settings(context: Context) -> str:
     spec = context.spec
     assert spec.other
+    # The stored keys of `SitekeeperSettings` in `service/__main__.py`.
     settings = {
         "host": context.host.name,
         "site": context.host.site,

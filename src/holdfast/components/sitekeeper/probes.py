@@ -1,4 +1,4 @@
-"""The probe of a host's view: which site is in charge, and how far the standby site is behind."""
+"""The probe that reports what a host knows: which site is in charge, and how far the standby site is behind."""
 
 from functools import partial
 
@@ -13,14 +13,14 @@ def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the host's clock and its view of both sites."""
     spec = context.spec
     assert spec.other
-    files = [layer.name for layer in spec.of_kind("files")]
-    read = partial(
+    file_layers = [layer.name for layer in spec.of_kind("files")]
+    reader = partial(
         read_site,
-        files=files,
+        files=file_layers,
         site=context.host.site,
         near=replicated_layers(spec),
         far=replicated_layers(spec.other),
     )
     # The service owns the folder, so root must not follow symlinks there.
     script = f"date +%s.%N && dd if={VIEW} iflag=nofollow status=none"
-    return (Probe("site", ("sh", "-c", script), read, units=(UNIT,)),)
+    return (Probe("site", ("sh", "-c", script), reader, units=(UNIT,)),)

@@ -8,17 +8,19 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.model.site_state import SiteView
 from holdfast.model.warnings import Code
 
-# A heartbeat is written, read and passed on once a second each; a longer delay is lag.
+# Writing a heartbeat, reading it at the standby and reporting it each take up to a second. Only a delay longer than
+# this counts as replication lag.
 MAX_LAG_S = 10.0
-# Files are copied in passes, and a pass may examine all of them.
+# Files may lag longer, because they are copied in passes, and a pass may have to examine every file.
 MAX_FILES_LAG_S = 600.0
 Layers = Mapping[str, Sequence[str]]
 
 
 def read_site(output: Output, site: str, near: Layers, far: Layers, files: Sequence[str] = ()) -> Reading:
-    """Interpret the probe's output: the host's clock, followed by its view.
+    """Interpret the probe's output: the host's time on the first line, followed by its `SiteView`.
 
-    ``near`` and ``far`` map layers to their hosts at this and the other site. ``files`` names the layers of folders.
+    ``near`` and ``far`` map each replicated layer to its hosts at this site and at the other site. ``files`` names
+    the layers that hold shared folders.
     """
     if output.exit_code:
         return Reading(State.DOWN, reason=f"does not run: {output.stderr.strip() or 'no answer'}")
@@ -29,22 +31,23 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
             State.DOWN, reason=f"has not updated its view for {now - view.at:.0f} s: it would miss a switch"
         )
     is_active_site = view.term.site == site
-    standby = far if is_active_site else near
-    writing = [
+    standby_layers = far if is_active_site else near
+    writing_layers = [
         name for name, hosts in near.items() if any(report.writes for report in view.reports(name, hosts).values())
     ]
     if view.term.lost and not is_active_site:
-        # A lost site returns with its folders open, and closes them within seconds. Its gate blocks uploads.
-        writing = [name for name in writing if name not in files]
-    not_ready = "; ".join(_not_ready_reasons(view, standby, files))
+        # When a site that was declared lost returns, its shared folders are still writable for a few seconds. That is
+        # not reported, because its closed gate already blocks uploads.
+        writing_layers = [name for name in writing_layers if name not in files]
+    standby_problems = "; ".join(_not_ready_reasons(view, standby_layers, files))
     facts = {
         site_state.TERM: str(view.term.number),
         site_state.SITE: view.term.site,
-        site_state.WRITING: ", ".join(writing),
-        site_state.AWAITED: ", ".join(name for name in near if name not in writing),
-        site_state.NOT_READY: not_ready,
-        "standby ready": str(int(not not_ready)),
-        **dict(_lag_facts(view, standby)),
+        site_state.WRITING: ", ".join(writing_layers),
+        site_state.AWAITED: ", ".join(name for name in near if name not in writing_layers),
+        site_state.NOT_READY: standby_problems,
+        "standby ready": str(int(not standby_problems)),
+        **dict(_lag_facts(view, standby_layers)),
         **dict(_transaction_facts(view, near)),
     }
     if is_active_site and not view.in_charge:
@@ -52,30 +55,34 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
         remedy = f"if the other site is off: holdfast site switch {site} --lost OTHER"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     # Only a warning: changes to the site in charge must remain possible without the standby.
-    warnings = {Code.STANDBY_SITE_NOT_READY: f"the standby site is not ready: {not_ready}"} if not_ready else {}
+    warnings = (
+        {Code.STANDBY_SITE_NOT_READY: f"the standby site is not ready: {standby_problems}"}
+        if standby_problems
+        else {}
+    )
     return Reading(State.OK, "active host" if is_active_site else "standby host", facts=facts, warnings=warnings)
 
 
-def _lag_facts(view: SiteView, standby: Layers) -> Iterator[tuple[str, str]]:
-    for layer, hosts in standby.items():
-        if until := max((report.until for report in view.reports(layer, hosts).values()), default=0.0):
-            yield site_state.UNTIL + layer, f"{until:.3f}"
-            yield site_state.BEHIND + layer, f"{max(view.at - until, 0.0):.1f}"
+def _lag_facts(view: SiteView, standby_layers: Layers) -> Iterator[tuple[str, str]]:
+    for layer, hosts in standby_layers.items():
+        if replayed_until := max((report.until for report in view.reports(layer, hosts).values()), default=0.0):
+            yield site_state.UNTIL + layer, f"{replayed_until:.3f}"
+            yield site_state.BEHIND + layer, f"{max(view.at - replayed_until, 0.0):.1f}"
 
 
-def _transaction_facts(view: SiteView, near: Layers) -> Iterator[tuple[str, str]]:
-    for layer, hosts in near.items():
+def _transaction_facts(view: SiteView, local_layers: Layers) -> Iterator[tuple[str, str]]:
+    for layer, hosts in local_layers.items():
         if count := max((report.transactions for report in view.reports(layer, hosts).values()), default=0):
             yield site_state.TRANSACTIONS + layer, str(count)
 
 
-def _not_ready_reasons(view: SiteView, standby: Layers, files: Sequence[str]) -> Iterator[str]:
-    for layer, hosts in standby.items():
-        reports, ready_s = view.reports(layer, hosts), MAX_FILES_LAG_S if layer in files else MAX_LAG_S
+def _not_ready_reasons(view: SiteView, standby_layers: Layers, file_layers: Sequence[str]) -> Iterator[str]:
+    for layer, hosts in standby_layers.items():
+        reports, max_lag_s = view.reports(layer, hosts), MAX_FILES_LAG_S if layer in file_layers else MAX_LAG_S
         for host in hosts:
             if host not in reports:
                 yield f"no report from {layer} on {host}"
             elif not reports[host].follows or reports[host].term != view.term.number:
                 yield f"{layer} on {host} does not follow"
-            elif view.at - reports[host].until > ready_s:
-                yield f"{layer} on {host} is more than {ready_s:.0f} s behind"
+            elif view.at - reports[host].until > max_lag_s:
+                yield f"{layer} on {host} is more than {max_lag_s:.0f} s behind"

@@ -1,4 +1,8 @@
-"""site-tool SETTINGS: maintain the term and this host's gate. site-tool SETTINGS TERM: set a new term (JSON)."""
+"""Maintain the term, and this host's gate: the flag file that exists while the host may serve.
+
+- site-tool SETTINGS runs the service.
+- site-tool SETTINGS TERM gives the service a new term, as JSON, on behalf of an operator.
+"""
 
 import sys
 import time
@@ -15,7 +19,8 @@ from holdfast.model.site_state import Message, SiteView, Term
 from .gate import may_serve
 from .gossip import REPEAT_S, Gossip
 
-# A reboot removes this file, because an operator's order then proves no more than the term on disk.
+# The term that an operator has given this host. A reboot removes the file on purpose: the other site may have taken
+# over while this host was down.
 ORDER = Path(site_state.FOLDER, "order.json")
 KEPT, VIEW = Path(site_state.KEPT), Path(site_state.VIEW)
 IN_CHARGE, STANDBY = Path(site_state.IN_CHARGE), Path(site_state.STANDBY)
@@ -23,9 +28,12 @@ TICK_S = 0.2
 
 
 class SitekeeperSettings(NamedTuple):
-    """The service's settings. ``sites`` names both sites; the first one is in charge initially.
+    """The service's settings.
 
-    ``near`` and ``far`` map the hosts of this and the other site to their addresses.
+    - ``sites``: the names of both sites; the first one is in charge initially.
+    - ``local_addresses``, ``remote_addresses``: the address of each host at this site, and at the other site.
+    - ``layers``: the layers whose data is replicated between the sites.
+    - ``tls``: the folder of the certificates.
     """
 
     host: str
@@ -39,12 +47,15 @@ class SitekeeperSettings(NamedTuple):
 
 
 def read_term(path: Path) -> Term | None:
-    """Return the term in a file, None without the file. Raises MalformedError: a guess could revive an old term."""
+    """Return the term in a file; None if the file does not exist.
+
+    Raises MalformedError for a damaged file, because guessing could revive an old term.
+    """
     return records.read(Term, path) if path.exists() else None
 
 
 def set_flag(path: Path, instead_of: Path, term: Term) -> None:
-    """Atomically replace the flag file ``instead_of`` with ``path``. Path units watch both files."""
+    """Atomically replace the flag file ``instead_of`` with ``path``. systemd path units watch both."""
     if not path.exists():
         with suppress(FileNotFoundError):
             files.move(instead_of, path)
@@ -54,8 +65,8 @@ def set_flag(path: Path, instead_of: Path, term: Term) -> None:
 
 def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mapping[str, Message]) -> Message:
     """Adopt the highest known term, open or close the gate, and return this host's message for the others."""
-    order = read_term(ORDER)
-    known_terms = (order, *(message.term for message in messages.values()))
+    operator_term = read_term(ORDER)
+    known_terms = (operator_term, *(message.term for message in messages.values()))
     term = max(
         [previous_term, *(candidate for candidate in known_terms if candidate and candidate.site in settings.sites)]
     )
@@ -65,19 +76,21 @@ def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mappi
     if term != previous_term or not KEPT.exists():
         records.write(KEPT, term)
     all_messages = {**messages, settings.host: Message(term, IN_CHARGE.exists(), {})}
-    serves = may_serve(term, settings.site, list(settings.near), list(settings.far), all_messages, order)
-    if serves:
+    is_serving = may_serve(term, settings.site, list(settings.near), list(settings.far), all_messages, operator_term)
+    if is_serving:
         set_flag(IN_CHARGE, STANDBY, term)
     return Message(
-        term, serves, {layer: report for layer in settings.layers if (report := sites.read_fresh_report(layer))}
+        term, is_serving, {layer: report for layer in settings.layers if (report := sites.read_fresh_report(layer))}
     )
 
 
 def run(settings: SitekeeperSettings) -> None:
     """Reconcile and publish the view until the unit is stopped."""
     view = SiteView(0.0, read_term(KEPT) or Term(1, settings.sites[0]), IN_CHARGE.exists(), {})
-    others = {name: address for name, address in (settings.near | settings.far).items() if name != settings.host}
-    gossip = Gossip(others, settings.port, settings.tls, Message(view.term, view.in_charge, {}))
+    peer_addresses = {
+        name: address for name, address in (settings.near | settings.far).items() if name != settings.host
+    }
+    gossip = Gossip(peer_addresses, settings.port, settings.tls, Message(view.term, view.in_charge, {}))
     for _ in polls(FOREVER, TICK_S):
         messages = gossip.latest_messages()
         message = messages[settings.host] = reconcile(settings, view.term, messages)

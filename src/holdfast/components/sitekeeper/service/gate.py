@@ -13,20 +13,23 @@ def may_serve(
     messages: Mapping[str, Message],
     order: Term | None,
 ) -> bool:
-    """Return whether a host's ``site`` is certainly in charge. ``near`` are its hosts, ``far`` the other site's.
+    """Return whether a host's ``site`` is certainly in charge.
 
-    ``messages`` includes the host's own. ``order`` is the term that an operator gave the host since it booted.
+    - ``near``, ``far``: the hosts of that site, and those of the other site.
+    - ``messages``: the latest message of each host, including this host's own.
+    - ``order``: the term that an operator has given this host since it booted, if any.
 
-    The term on the host's disk proves nothing: the other site may have taken over while this one was down. A
-    takeover needs a majority there, so any majority there includes a host that has the new term.
+    The term on the host's disk proves nothing, because the other site may have taken over while this one was down.
+    But a takeover needs a majority of the other site's hosts, so any majority of them includes a host that would know
+    the newer term.
     """
-    agreed = {host for host, message in messages.items() if message.term == term}
+    hosts_in_term = {host for host, message in messages.items() if message.term == term}
 
     def has_majority(hosts: Sequence[str]) -> bool:
-        return 2 * len(agreed.intersection(hosts)) > len(hosts)
+        return 2 * len(hosts_in_term.intersection(hosts)) > len(hosts)
 
     if term.site != site:
         return False
-    if any(messages[host].in_charge for host in agreed.intersection(near)):
+    if any(messages[host].in_charge for host in hosts_in_term.intersection(near)):
         return True
     return has_majority(near) and (has_majority(far) or (term.lost and order == term))

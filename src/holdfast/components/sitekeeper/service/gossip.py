@@ -12,7 +12,10 @@ REPEAT_S = 1.0
 
 
 class Gossip:
-    """This host's connections to all ``others`` (name → address). ``tls`` is the folder of its certificates."""
+    """This host's connections to all other hosts.
+
+    ``peer_addresses`` maps their names to their addresses. ``tls`` is the folder of this host's certificates.
+    """
 
     def __init__(self, others: Mapping[str, str], port: int, tls: str, first_message: Message) -> None:
         self._port, self._tls, self._own_message = port, tls, first_message
@@ -35,9 +38,9 @@ class Gossip:
 
     def _send_messages(self, connection: ssl.SSLSocket) -> None:
         while True:
-            peers.send(connection, sent := self._own_message)
+            peers.send(connection, sent_message := self._own_message)
             with self._changed:
-                if sent is self._own_message:
+                if sent_message is self._own_message:
                     self._changed.wait(REPEAT_S)
 
     def _receive_messages(self, name: str, address: str) -> None:
