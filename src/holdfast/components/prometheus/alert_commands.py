@@ -12,8 +12,9 @@ from holdfast.model.component import Context
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell_argv
 
-# The test alert expires by itself, and its resolution is sent too. Alertmanager counts the notifications that
-# receivers accept, and logs their errors to the journal.
+# Sends a test alert, and waits until all receivers have accepted it. Alertmanager counts the notifications that
+# receivers accept, and logs their errors to the journal. The alert expires by itself, and its resolution is sent too.
+# Arguments: the number of receivers, Alertmanager's URL, and the curl command.
 TEST_ALERT_SCRIPT = """
 receivers=$1 address=$2; shift 2
 accepted() {

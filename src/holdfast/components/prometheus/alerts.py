@@ -11,13 +11,14 @@ _BIND_MOUNTS = (
     'node_filesystem_size_bytes{mountpoint=~"/var/lib/.+"} '
     'and on (host, device) node_filesystem_size_bytes{mountpoint=~"/|/var|/var/lib"}'
 )
-_FREE, _SIZE = _DISKS.format("avail"), f"({_DISKS.format('size')} unless ({_BIND_MOUNTS}))"
+_FREE_BYTES, _SIZE_BYTES = _DISKS.format("avail"), f"({_DISKS.format('size')} unless ({_BIND_MOUNTS}))"
 
 
 def _label_template(metric: str, label: str, keys: tuple[str, ...] = ("host", "member")) -> str:
     """Return a template that looks up a label of a member's metric.
 
-    The text is not a label of the alert itself, because every change of it would restart the alert.
+    The label's text is looked up instead of being a label of the alert, because every change of an alert's labels
+    restarts the alert.
     """
     matchers, values = ",".join(f"{key}=%q" for key in keys), " ".join(f"$labels.{key}" for key in keys)
     query = f'printf "holdfast_member_{metric}{{{matchers}}}" {values}'
@@ -29,19 +30,20 @@ _DISK_REMEDY = "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
 # Fires for an hour after a host dies, and is sent to nobody: it inhibits the alerts that follow from that death.
 DIED_RECENTLY = "HostDiedLately"
 # A host may be down for the first ten minutes of being patched.
-_PATCHED = 'holdfast_member_fact{fact="being patched"}'
-_BEING_PATCHED = f"(last_over_time({_PATCHED}[10m]) == 1 and min_over_time({_PATCHED}[10m]) == 0)"
+_PATCH_FACT = 'holdfast_member_fact{fact="being patched"}'
+_BEING_PATCHED = f"(last_over_time({_PATCH_FACT}[10m]) == 1 and min_over_time({_PATCH_FACT}[10m]) == 0)"
 _PATCH_REMEDY = "holdfast host patch; holdfast status names the packages"
-# Warnings that do not raise the general alert, with the alert that each has instead.
+# Warnings that do not raise the general alert MemberWarning. Each maps to the alert that covers it instead, or to ""
+# if it raises no alert.
 DEDICATED_ALERTS = {
     Code.DISK_NEARLY_FULL: "DiskNearlyFull",
     Code.SECURITY_UPDATES_PENDING: "SecurityUpdatesOverdue",
     Code.VULNERABILITY_EXPLOITED: "VulnerabilityExploited",
     Code.VULNERABILITY_REMOTE: "VulnerabilityRemote",
-    # It is the owner's choice and does not get worse.
+    # Allowing password logins is the owner's choice, and the situation does not get worse over time.
     Code.SSH_PASSWORD_LOGIN: "",
 }
-_EXEMPT = "|".join(code.name for code in DEDICATED_ALERTS)
+_DEDICATED_CODES = "|".join(code.name for code in DEDICATED_ALERTS)
 
 HOST_ALERTS = (
     Alert(
@@ -80,7 +82,7 @@ HOST_ALERTS = (
     ),
     Alert(
         "MemberWarning",
-        f'max by (host, member, code) (holdfast_member_warning{{code!~"{_EXEMPT}"}}) == 1',
+        f'max by (host, member, code) (holdfast_member_warning{{code!~"{_DEDICATED_CODES}"}}) == 1',
         f"{_MEMBER_ON_HOST}: {_label_template('warning', 'warning', ('host', 'member', 'code'))}",
         "nothing is broken yet; holdfast status shows it too",
         for_s=900,
@@ -122,8 +124,8 @@ HOST_ALERTS = (
     Alert(
         "DiskFillsNow",
         # The short window confirms that the disk is still filling, so a finished large copy raises no alert.
-        f"predict_linear({_FREE}[10m], 3600) < 0 and predict_linear({_FREE}[2m], 3600) < 0 "
-        f"and {_FREE} / {_SIZE} < 0.5",
+        f"predict_linear({_FREE_BYTES}[10m], 3600) < 0 and predict_linear({_FREE_BYTES}[2m], 3600) < 0 "
+        f"and {_FREE_BYTES} / {_SIZE_BYTES} < 0.5",
         "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within the hour",
         _DISK_REMEDY,
         for_s=30,
@@ -131,13 +133,13 @@ HOST_ALERTS = (
     ),
     Alert(
         "DiskNearlyFull",
-        f"{_FREE} / {_SIZE} < {(100 - DISK_NEARLY_FULL_PERCENT) / 100}",
+        f"{_FREE_BYTES} / {_SIZE_BYTES} < {(100 - DISK_NEARLY_FULL_PERCENT) / 100}",
         "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} has {{ $value | humanizePercentage }} left",
         _DISK_REMEDY,
     ),
     Alert(
         "DiskFillsSoon",
-        f"predict_linear({_FREE}[6h], 3 * 86400) < 0 and {_FREE} / {_SIZE} < 0.4",
+        f"predict_linear({_FREE_BYTES}[6h], 3 * 86400) < 0 and {_FREE_BYTES} / {_SIZE_BYTES} < 0.4",
         "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within three days",
         _DISK_REMEDY,
         for_s=3600,
@@ -167,13 +169,13 @@ MONITORING_ALERTS = (
 CHARTS = (
     Chart("Processors", "%", '100 * (1 - avg by (host) (rate(node_cpu_seconds_total{mode="idle"}[$range])))'),
     Chart("Memory", "%", "100 * (1 - node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes)"),
-    Chart("Disk", "%", f"100 * max by (host) (1 - {_FREE} / {_SIZE})"),
+    Chart("Disk", "%", f"100 * max by (host) (1 - {_FREE_BYTES} / {_SIZE_BYTES})"),
     Chart("Network", "MB/s", 'sum by (host) (rate(node_network_transmit_bytes_total{device!="lo"}[$range])) / 1e6'),
 )
 # Usage ratios that members report as facts, such as "share of store".
-_SHARES = 'label_replace(holdfast_member_fact{fact=~"share of .+"}, "thing", "$1", "fact", "share of (.+)")'
+_USAGE_RATIOS = 'label_replace(holdfast_member_fact{fact=~"share of .+"}, "thing", "$1", "fact", "share of (.+)")'
 LIMITS = (
-    Limit("{thing} of {member} on {host}", _SHARES),
-    Limit("disk at {mountpoint} of {host}", f"max by (host, mountpoint) (1 - {_FREE} / {_SIZE})"),
+    Limit("{thing} of {member} on {host}", _USAGE_RATIOS),
+    Limit("disk at {mountpoint} of {host}", f"max by (host, mountpoint) (1 - {_FREE_BYTES} / {_SIZE_BYTES})"),
     Limit("memory of {host}", "1 - node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes"),
 )

@@ -31,7 +31,10 @@ TSDB, ALERTMANAGER_DATA = "/var/lib/prometheus/metrics2", "/var/lib/prometheus/a
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """Every host exports metrics; a server scrapes all exporters, and sends alerts to both Alertmanagers."""
+    """Declare that every host exports metrics.
+
+    The two hosts that run Prometheus also scrape all exporters, and send alerts to both Alertmanagers.
+    """
     exporter_offer = Offer(MetricsTerms(HOST_ALERTS, job="host", charts=CHARTS, limits=LIMITS), EXPORTER_PORT)
     if host.name not in server_hosts(spec, layer):
         return Declaration((exporter_offer,))
@@ -70,19 +73,19 @@ def _certificates(host: str, is_server: bool) -> Iterable[Part]:
     # These files are reread for every connection.
     yield File(f"{TLS}/host.crt", value(f"pki/host/{host}.crt"))
     yield _secret_file(f"{TLS}/host.key", f"pki/host/{host}.key")
-    clients = File(f"{TLS}/clients.crt", value("pki/ca/metrics.crt"))
+    client_ca = File(f"{TLS}/clients.crt", value("pki/ca/metrics.crt"))
     if not is_server:
-        yield clients
+        yield client_ca
         return
     # The mesh between the Alertmanagers reads this file only at startup.
-    yield replace(clients, unit=ALERTMANAGER_UNIT, effect=Effect.RESTART)
+    yield replace(client_ca, unit=ALERTMANAGER_UNIT, effect=Effect.RESTART)
     yield File(f"{TLS}/ca.crt", value("pki/ca.crt"))
     yield File(f"{TLS}/client.crt", value(f"pki/metrics/{host}.crt"))
     yield _secret_file(f"{TLS}/client.key", f"pki/metrics/{host}.key")
 
 
-def _secret_file(path: str, name: str) -> File:
-    return File.private(path, value(name), "prometheus")
+def _secret_file(path: str, secret_name: str) -> File:
+    return File.private(path, value(secret_name), "prometheus")
 
 
 def _unit_files(name: str, arguments: str, pre_start: str = "") -> Iterable[Part]:
@@ -113,7 +116,8 @@ def _server(context: Context) -> Iterable[Part]:
         __package__, "server.j2", address=context.host.address, port=SERVER_PORT, keep=retention, folder=FOLDER
     )
     yield File(BLOCK_CHECK, render(__package__, "block.sh.j2"), mode=0o755)
-    # If all blocks are intact, the damage is in the data that has not been written to a block yet.
+    # If the server cannot open its storage, damaged blocks are moved into quarantine. If all blocks are intact, the
+    # damage must be in the newest data (wal and chunks_head), which is moved instead.
     pre_start = quarantine_setting(
         SERVER_UNIT, "prometheus", TSDB, "opening storage failed", "wal", "chunks_head", test=BLOCK_CHECK
     )
@@ -154,7 +158,8 @@ def _alertmanager(context: Context) -> Iterable[Part]:
         unit=ALERTMANAGER_UNIT,
         effect=Effect.RESTART,
     )
-    # The error does not show whether the notification log or the silences are damaged. The peer resends both.
+    # Alertmanager's error does not show whether the notification log or the silences are damaged, so both are moved
+    # into quarantine. The other Alertmanager sends them again.
     pre_start = quarantine_setting(
         ALERTMANAGER_UNIT, "prometheus", ALERTMANAGER_DATA, "proto: |unexpected EOF|snapshot", "nflog", "silences"
     )
@@ -168,6 +173,14 @@ def data(context: Context) -> tuple[str, ...]:
 
 
 def history(_context: Context) -> History:
-    """Return the blocks and the WAL. A server starts on them as after a crash, and fills `chunks_head` again."""
-    block = "[0-9]" + "?" * 25
-    return History(TSDB, "prometheus", (block, f"{block}/**/*", "chunks_head", "wal", "wal/**/*"), unit=SERVER_UNIT)
+    """Return the files that are copied when the metrics move to another host: the data blocks and the WAL.
+
+    The new server starts on them as it would after a crash, and fills `chunks_head` again.
+    """
+    block_pattern = "[0-9]" + "?" * 25
+    return History(
+        TSDB,
+        "prometheus",
+        (block_pattern, f"{block_pattern}/**/*", "chunks_head", "wal", "wal/**/*"),
+        unit=SERVER_UNIT,
+    )

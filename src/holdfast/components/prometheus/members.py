@@ -24,7 +24,10 @@ def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) ->
 
 
 def drain_host(_context: Context) -> Drain:
-    """Export at once that this host is being patched, and wait for a scrape, so that its reboot raises no alert."""
+    """Return the `Drain` that announces the patching of this host, so that its reboot raises no alert.
+
+    It exports the host's metrics at once, which include the fact "being patched", and waits for the next scrape.
+    """
     export_now = ("systemctl", "start", "--no-block", SERVICE)
     return Drain(export_now, export_now, settle_s=DEFAULT_INTERVAL_S)
 

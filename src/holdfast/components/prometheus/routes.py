@@ -15,18 +15,19 @@ def configuration(
 ) -> dict[str, Any]:
     """Return the Alertmanager configuration of the host at ``address``.
 
-    ``folder`` holds the files with URLs and passwords. ``service`` takes mail that names no server. Such mail
-    bypasses the relay, because alerts must be able to report that the relay is stuck.
+    ``folder`` holds the files with URLs and passwords. Mail for a receiver that names no server of its own goes
+    directly to ``service``. It bypasses the cluster's mail relay, because an alert must be able to report that the
+    relay is stuck.
 
-    An alert that fires on several hosts within 10 s is one message, and so is its resolution. Alerts that follow
-    from a dead host are inhibited.
+    An alert that fires on several hosts within 10 s is sent as one message, and so is its resolution. Alerts that are
+    a consequence of a dead host are inhibited.
     """
-    people: dict[str, Any] = {"name": OPERATORS_RECEIVER}
+    operators_receiver: dict[str, Any] = {"name": OPERATORS_RECEIVER}
     for index, receiver in enumerate(options.alerts):
         kind, settings = _receiver_settings(receiver, f"{folder}/alerts.{index}", address)
         if service and receiver.mail and not receiver.mail.server:
             settings |= _mail_service_settings(service, receiver.mail.sender, f"{folder}/service")
-        people.setdefault(kind, []).append({"send_resolved": True, **settings})
+        operators_receiver.setdefault(kind, []).append({"send_resolved": True, **settings})
     heartbeat_webhooks = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}] if options.heartbeat else []
     host_down = {"source_matchers": ['alertname="HostDown"']}
     return {
@@ -53,23 +54,23 @@ def configuration(
             {"source_matchers": [f'alertname="{DIED_RECENTLY}"'], "target_matchers": ['follows="true"']},
         ],
         "receivers": [
-            people,
+            operators_receiver,
             {"name": HEARTBEAT_RECEIVER, **({"webhook_configs": heartbeat_webhooks} if heartbeat_webhooks else {})},
             {"name": NULL_RECEIVER},
         ],
     }
 
 
-def _mail_service_settings(service: MailService, sender: str, path_prefix: str) -> dict[str, Any]:
+def _mail_service_settings(mail_service: MailService, sender: str, path_prefix: str) -> dict[str, Any]:
     """Return the settings that send mail through the cluster's mail service."""
-    hostname, port = service.endpoint
-    login = {"auth_username": literal(service.user), "auth_password_file": f"{path_prefix}.password"}
+    hostname, port = mail_service.endpoint
+    login = {"auth_username": literal(mail_service.user), "auth_password_file": f"{path_prefix}.password"}
     return {
-        "from": literal(sender or service.sender),
+        "from": literal(sender or mail_service.sender),
         "smarthost": f"{hostname}:{port}",
-        "require_tls": bool(service.user or service.ca) and port != IMPLICIT_TLS_PORT,
-        **(login if service.user else {}),
-        **({"tls_config": {"ca_file": f"{path_prefix}.ca"}} if service.ca else {}),
+        "require_tls": bool(mail_service.user or mail_service.ca) and port != IMPLICIT_TLS_PORT,
+        **(login if mail_service.user else {}),
+        **({"tls_config": {"ca_file": f"{path_prefix}.ca"}} if mail_service.ca else {}),
     }
 
 

@@ -25,7 +25,7 @@ def configuration(
         "cert_file": f"{tls_folder}/client.crt",
         "key_file": f"{tls_folder}/client.key",
     }
-    targets = [f"{sender.host.name}:{sender.offer.port}" for sender in alertmanagers]
+    targets = [f"{binding.host.name}:{binding.offer.port}" for binding in alertmanagers]
     return {
         "global": {"scrape_interval": f"{DEFAULT_INTERVAL_S}s", "evaluation_interval": f"{DEFAULT_INTERVAL_S}s"},
         "rule_files": [rules_path],
@@ -65,17 +65,17 @@ def _scrape_config(name: str, bindings: Metrics, tls_config: Mapping[str, str]) 
 
 def rules(metrics: Metrics, runbook_url: str) -> dict[str, Any]:
     """Return the rule groups of all engines. ``runbook_url`` is the page that alerts link to, or ""."""
-    rule = partial(_alert_rule, runbook_url=runbook_url)
+    build_rule = partial(_alert_rule, runbook_url=runbook_url)
     groups: list[dict[str, Any]] = []
     for name, bindings in _group_by_job(metrics).items():
         terms = bindings[0].offer.terms
         fast_alerts = [alert for alert in terms.alerts if alert.for_s < DEFAULT_INTERVAL_S]
         records = [{"record": record, "expr": expression} for record, expression in terms.records.items()]
         if fast_alerts or records:
-            fast_rules = [*records, *map(rule, fast_alerts)]
+            fast_rules = [*records, *map(build_rule, fast_alerts)]
             groups.append({"name": f"{name} at once", "interval": f"{FAST_INTERVAL_S}s", "rules": fast_rules})
         if slow_alerts := [alert for alert in terms.alerts if alert not in fast_alerts]:
-            groups.append({"name": name, "rules": list(map(rule, slow_alerts))})
+            groups.append({"name": name, "rules": list(map(build_rule, slow_alerts))})
     return {"groups": groups}
 
 

@@ -65,7 +65,7 @@ class MetricsOptions(MonitoringOptions):
 
 
 def files(layer: Layer) -> Mapping[str, str]:
-    """Return the user's files with URLs and passwords, keyed by the path of their option."""
+    """Return the user's files with URLs and passwords, keyed by their option, such as ``alerts.0.slack``."""
     options = MetricsOptions.of(layer)
     paths = {"heartbeat": options.heartbeat}
     for index, receiver in enumerate(options.alerts):
@@ -75,9 +75,12 @@ def files(layer: Layer) -> Mapping[str, str]:
 
 
 def service_files(spec: Spec, layer: Layer) -> Mapping[str, Secret]:
-    """Return the files of the cluster's mail service by their options, if alerts use it."""
-    used = any(receiver.mail and not receiver.mail.server for receiver in MetricsOptions.of(layer).alerts)
-    return spec.mail.secrets if spec.mail and used else {}
+    """Return the secret files of the cluster's mail service, keyed by the name of their option.
+
+    The result is empty unless a receiver sends mail through that service.
+    """
+    is_used = any(receiver.mail and not receiver.mail.server for receiver in MetricsOptions.of(layer).alerts)
+    return spec.mail.secrets if spec.mail and is_used else {}
 
 
 def server_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -113,7 +116,9 @@ def check_file_contents(
     spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime
 ) -> tuple[Problem | Finding, ...]:
     """Refuse URL files that contain no URL; otherwise report malformed files and weak URLs."""
-    forms = {option: key_files.PASSWORD if option.endswith("password") else key_files.TOKEN for option in texts}
+    expected_formats = {
+        option: key_files.PASSWORD if option.endswith("password") else key_files.TOKEN for option in texts
+    }
     problems = tuple(
         Problem(
             (
@@ -127,7 +132,10 @@ def check_file_contents(
         for option, text in texts.items()
         if not option.endswith("password") and not text.strip().startswith(("https://", "http://"))
     )
-    return problems or (*key_files.find_malformed_files(layer, texts, forms), *_weak_urls(spec, layer, texts))
+    return problems or (
+        *key_files.find_malformed_files(layer, texts, expected_formats),
+        *_weak_urls(spec, layer, texts),
+    )
 
 
 def _weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:
@@ -148,7 +156,7 @@ def _weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[F
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Yield the failures of which nobody would be notified."""
+    """Yield a finding if some failure could occur without anybody being notified."""
     options = MetricsOptions.of(layer)
     if len(layer.hosts) == 1 < len(spec.hosts) and options.alerts and not options.heartbeat:
         message = f"only {layer.hosts[0]} sends alerts: nobody is notified when it dies"

@@ -14,6 +14,7 @@ from holdfast.host import files
 from holdfast.host.probing import readings
 from holdfast.model.probes import SEVERITY, Reading, State
 
+# The value of the state metric for a member whose reading is not available.
 UNAVAILABLE = -1
 NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 
@@ -39,11 +40,11 @@ def metrics(member_readings: Mapping[str, Reading], vital: Mapping[str, bool]) -
 
 def format_sample(name: str, labels: Mapping[str, str], value: int | str = 1) -> str:
     """Return one sample in Prometheus's text format."""
-    printable = {
+    printable_labels = {
         key: "".join(character if character.isprintable() else " " for character in text)
         for key, text in labels.items()
     }
-    label_text = ",".join(f"{key}={json.dumps(text, ensure_ascii=False)}" for key, text in printable.items())
+    label_text = ",".join(f"{key}={json.dumps(text, ensure_ascii=False)}" for key, text in printable_labels.items())
     return f"holdfast_member_{name}{{{label_text}}} {value}\n"
 
 
