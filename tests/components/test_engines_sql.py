@@ -205,12 +205,12 @@ def test_a_role_is_right_only_with_its_password_and_database() -> None:
     def right(found: dict[str, Any]) -> bool:
         return bool(roles["is_up_to_date"](wanted, roles["Catalogue"](**found)))
 
-    found = {"replica": False, "roles": good, "owners": {"app": "app"}, "open": ["postgres", "template1"]}
+    found = {"is_replica": False, "verifiers": good, "database_owners": {"app": "app"}, "public_databases": ["other"]}
     assert right(found)
-    assert right({"replica": True, "roles": {}, "owners": {}, "open": []})
-    assert not right(found | {"owners": {"app": "postgres"}})
-    assert not right(found | {"roles": {}})
-    assert not right(found | {"open": ["app"]})
+    assert right({"is_replica": True, "verifiers": {}, "database_owners": {}, "public_databases": []})
+    assert not right(found | {"database_owners": {"app": "postgres"}})
+    assert not right(found | {"verifiers": {}})
+    assert not right(found | {"public_databases": ["app"]})
 
 
 # postgres: after a power cut

@@ -169,7 +169,7 @@ def test_setting_the_default_cache_size_changes_the_configuration() -> None:
 
 
 def test_postgres_starts_with_the_facts_of_the_first_version(tmp_path: Path) -> None:
-    postgres.write_local_config(cast(Any, SimpleNamespace(run=str(tmp_path), config="", layer="")))
+    postgres.write_local_config(cast(Any, SimpleNamespace(runtime_dir=str(tmp_path), patroni_file="", layer="")))
     assert not list(tmp_path.iterdir())
 
 

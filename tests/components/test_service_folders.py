@@ -52,9 +52,10 @@ def test_metrics_are_written_through_no_link(own: Path) -> None:
 @pytest.mark.parametrize("engine", ["postgres", "pgbackrest"])
 def test_a_probe_reads_a_note_through_no_link(own: Path, engine: str) -> None:
     note = own / "note"
-    paths = dict.fromkeys(("held", "unpatched", "bootstrap_note", "tls", "maintenance_name", "programs"), note)
+    fields = ("hold_file", "skipped_patches_file", "bootstrap_file", "tls", "maintenance_name", "bin_dir")
+    paths = dict.fromkeys(fields, note)
     values = dict.fromkeys(("note", "sent", "upkeep"), note) | {"standby": "", "databases": (), "own": True}
-    names = SimpleNamespace(**paths, conninfo=str, data=own, corrupt=own, dynamic=own, restart=own)
+    names = SimpleNamespace(**paths, conninfo=str, data=own, corrupt_marker=own, dynamic_file=own, restart_file=own)
     script = render(f"holdfast.components.{engine}", "probe.sh.j2", names=names, drift="", **values)
 
     def said() -> str:

@@ -56,7 +56,7 @@ def test_who_may_start_is_told_by_the_dcs(
     keys: dict[str, Any] | None, may: bool, left: set[str] | None, tmp_path: Path
 ) -> None:
     dcs, held = Keys(keys), tmp_path / "held.json"
-    assert start.may_start(facts(name="a", held=str(held)), dcs) is may
+    assert start.may_start(facts(name="a", hold_file=str(held)), dcs) is may
     assert (None if dcs.keys is None else set(dcs.keys)) == (None if left is None else set(left))
     # A probe reads why this member waits.
     assert held.exists() is (not may and keys is not None)
@@ -65,7 +65,7 @@ def test_who_may_start_is_told_by_the_dcs(
 def test_half_of_the_first_data_is_made_anew(tmp_path: Path) -> None:
     data, mark = tmp_path / "data", tmp_path / "data.unfinished"
     (data / "base").mkdir(parents=True)
-    own = facts(data=str(data), unfinished=str(mark))
+    own = facts(data=str(data), bootstrap_marker=str(mark))
     whole, begun = Keys({"initialize": "7594"}), Keys({"initialize": ""})
     start.remove_interrupted_bootstrap(own, whole)
     assert data.exists(), "no mark: the data are whole"

@@ -80,8 +80,8 @@ class Patroni:
 def own(tmp_path: Path) -> MemberFacts:
     """Member b, whose server does not run."""
     (tmp_path / "data/base").mkdir(parents=True)
-    paths = {name: str(tmp_path / name) for name in ("data", "strict", "held")}
-    return facts(name="b", **paths)
+    data, strict, held = (str(tmp_path / name) for name in ("data", "strict", "held"))
+    return facts(name="b", data=data, strict_marker=strict, hold_file=held)
 
 
 def fail(*_: object) -> None:

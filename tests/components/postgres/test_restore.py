@@ -100,7 +100,7 @@ def test_nobody_starts_before_the_restored_member_leads(
     name: str, note: dict[str, str] | None, leader: str, waits: bool, tmp_path: Path
 ) -> None:
     keys = {"leader": leader} | ({"restore": json.dumps(note)} if note else {})
-    assert start.may_start(facts(name=name, held=str(tmp_path / "held")), Keys(keys)) is not waits
+    assert start.may_start(facts(name=name, hold_file=str(tmp_path / "held")), Keys(keys)) is not waits
 
 
 # The note of a restore

@@ -152,7 +152,7 @@ BUGS = (
         "lowered-limit",
         "PostgreSQL's `max_connections` and similar limits could not be lowered with two sites.",
         (
-            Edit("components/postgres/service/dynamic_config.py", 'STANDBY in api.request("/config")', "False"),
+            Edit("components/postgres/service/dynamic_config.py", 'STANDBY_KEY in api.request("/config")', "False"),
             Edit("runner/converge.py", ", gate.recovering"),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "postgres sites"),

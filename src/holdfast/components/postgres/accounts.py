@@ -16,17 +16,20 @@ def list_accounts(context: Context) -> tuple[str, ...]:
 
 
 def list_roles(context: Context) -> list[dict[str, object]]:
-    """Return the fields of each `Role` of `service/roles.py`. During a rotation every role has a stand-in."""
+    """Return the fields of each `Role` of `service/roles.py`.
+
+    While passwords are rotated, every role also has a stand-in: a second role that accepts the new password.
+    """
     secrets, owners = own_names(context).secrets, list_accounts(context)
-    is_shared = len(set(context.accounts)) > 1
-    limit = connection_limit(max_connections(PostgresOptions.of(context.layer))) if is_shared else -1
-    options: dict[str, dict[str, object]] = {
+    has_several_applications = len(set(context.accounts)) > 1
+    limit = connection_limit(max_connections(PostgresOptions.of(context.layer))) if has_several_applications else -1
+    fields_by_role: dict[str, dict[str, object]] = {
         "replicator": {"attributes": "LOGIN REPLICATION"},
         "rewinder": {"attributes": "LOGIN"},
         **{owner: {"attributes": "LOGIN", "connection_limit": limit} for owner in owners},
     }
     roles = []
-    for name, fields in options.items():
+    for name, fields in fields_by_role.items():
         database = {"database": name} if name in owners else {}
         roles.append({"name": name, "password": value(f"{secrets}/{name}"), **database, **fields})
         if context.spec.rotation.overlaps:
@@ -36,7 +39,10 @@ def list_roles(context: Context) -> list[dict[str, object]]:
 
 
 def render_drift_query(context: Context) -> str:
-    """Return a WITH clause that defines ``drift (kind, what, fix)``, for the probe and for `apply`."""
+    """Return a WITH clause that lists the manual changes of settings and roles, for the probe and for `apply`.
+
+    It defines ``drift (kind, what, fix)``: the kind of each change, its description, and the SQL that undoes it.
+    """
     return render(
         __package__,
         "drift.sql.j2",

@@ -14,6 +14,7 @@ SAMPLE_INTERVAL_S = 0.1
 _SAMPLE_QUERY = """select json_build_object('type', wait_event_type, 'event', wait_event, \
 'statement', left(query, 1000))
 from pg_stat_activity where state = 'active' and backend_type = 'client backend' and usename <> 'postgres'"""
+# These wait events have the type LWLock, but mean that the session waits for WAL to be written.
 _DISK_EVENTS = {"WALWrite", "WALInsert"}
 _WAIT_DESCRIPTIONS = {
     "IO": "the disk",
@@ -24,7 +25,7 @@ _LITERAL = re.compile(r"'(?:[^']|'')*'|(?<![\w$])\d+(?:\.\d+)?")
 
 
 def activity(context: Context, seconds: float) -> ActivityProbe:
-    """Return a probe that samples all client sessions ten times a second."""
+    """Return a probe that samples all client sessions ten times a second, for ``seconds``."""
     names, sample_count = own_names(context), max(1, round(seconds / SAMPLE_INTERVAL_S))
     sample_arguments = ("-c", _SAMPLE_QUERY, "-c", f"select pg_sleep({SAMPLE_INTERVAL_S})")
     argv = (
@@ -49,6 +50,7 @@ def read_activity(output: Output, sample_count: int) -> tuple[Activity, ...]:
 
 
 def _describe_wait(kind: str | None, event: str | None) -> str:
+    """Return what a session waits for, as the object of "waits for"; "" if the wait is of no interest."""
     if event == "SyncRep":
         return "a replica to flush the commit"
     return _WAIT_DESCRIPTIONS["IO"] if event in _DISK_EVENTS else _WAIT_DESCRIPTIONS.get(kind or "", "")

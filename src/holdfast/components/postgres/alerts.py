@@ -4,6 +4,7 @@ from holdfast.model.alert import Alert, alerts_for_two_sites
 from holdfast.model.spec import Durability, Layer, Spec
 
 # For five minutes after its own restart, Prometheus keeps the last samples of a member that died meanwhile.
+# Multiplying by `up` turns those samples into 0.
 _ALIVE = "* on (job, host) up"
 WITHOUT_LEADER = Alert(
     "DatabaseWithoutLeader",

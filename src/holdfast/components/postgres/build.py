@@ -30,6 +30,7 @@ from holdfast.components.postgres.offers import offers
 from holdfast.components.postgres.service.pinned import SAFE_SESSION
 from holdfast.components.postgres.sites import SITE_MODULES, SLOTS, other_site_peers, site_command, site_parts
 from holdfast.components.postgres.spec import PostgresOptions
+from holdfast.components.postgres.steps import configuration_steps, step_name_suffix
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import (
     Directory,
@@ -52,7 +53,7 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program_source, render
 from holdfast.model.terms import ArchiveTerms, DcsTerms
 
-# Shared by all databases of a host: the programs and their common modules.
+# The Python package with the programs of `service/`. All databases of a host share it.
 PACKAGE = "postgres_tool"
 MODULES = (
     *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions", "extensions", "clean_schema"),
@@ -108,7 +109,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *site_parts(context, scripts, _archive_terms(context)),
         *_guard_parts(context),
         *_maintenance_parts(context),
-        *_steps(context),
+        *configuration_steps(context),
         *_extension_parts(context),
     )
 
@@ -147,7 +148,7 @@ def _rendered_file(path: str, template: str, *, early: bool = False, mode: int =
 
 
 def _script_parts(context: Context) -> tuple[Part, ...]:
-    names, drift = own_names(context), render_drift_query(context)
+    names, drift_query = own_names(context), render_drift_query(context)
     return (
         *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
         launcher("postgres-tool", f"{PACKAGE}."),
@@ -159,28 +160,26 @@ def _script_parts(context: Context) -> tuple[Part, ...]:
             for name in SCRIPTS
         ),
         _rendered_file(
-            names.script("drift"), "drift.sh.j2", mode=0o755, names=names, drift=drift, session=SAFE_SESSION
+            names.script("drift"), "drift.sh.j2", mode=0o755, names=names, drift=drift_query, session=SAFE_SESSION
         ),
         _pre_promote_script(context),
     )
 
 
 def _facts(context: Context) -> dict[str, object]:
-    """Return a member's facts for the programs on the server. `service/facts.py` documents the keys."""
+    """Return a member's settings for the programs on the server: the stored keys of `MemberFacts`."""
     names, options = own_names(context), PostgresOptions.of(context.layer)
-    copied_names = (
-        "unit",
-        "port",
-        "programs",
-        "data",
-        "tls",
-        "held",
-        "bootstrap_note",
-        "unfinished",
-        "strict",
-        "config",
-    )
-    return {name: getattr(names, name) for name in copied_names} | {
+    return {
+        "unit": names.unit,
+        "port": names.port,
+        "programs": names.programs,
+        "data": names.data,
+        "tls": names.tls,
+        "held": names.held,
+        "bootstrap_note": names.bootstrap_note,
+        "unfinished": names.unfinished,
+        "strict": names.strict,
+        "config": names.config,
         "name": context.host.name,
         "url": api_url(context),
         "members": {peer.name: f"https://{peer.address}:{names.api_port}" for peer in context.peers},
@@ -203,9 +202,10 @@ def _facts(context: Context) -> dict[str, object]:
 def _guard_parts(context: Context) -> tuple[Part, ...]:
     """Return the service that runs `service/guard.py`, if another member could take over."""
     names = own_names(context)
-    # Hash only the code: a restart makes `apply` go member by member, and the guard reads its facts on demand.
-    version = digest(package(__package__, PACKAGE, ("dcs", "facts", "guard", "patroni_api", "postmaster")))
-    variables = {"layer": context.layer.name, "command": names.program("guard"), "digest": version}
+    # The digest covers only the code. If it covered the facts too, each change of them would restart the guard, and
+    # make `apply` go member by member. The guard rereads its facts anyway.
+    code_digest = digest(package(__package__, PACKAGE, ("dcs", "facts", "guard", "patroni_api", "postmaster")))
+    variables = {"layer": context.layer.name, "command": names.program("guard"), "digest": code_digest}
     service = render(__package__, "guard.service.j2", **variables)
     return running_unit(names.guard, service) if context.peers[1:] else ()
 
@@ -215,16 +215,19 @@ def _maintenance_parts(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
     timer, schedule = f"{names.maintenance_name}.timer", render(__package__, "maintenance.timer.j2")
     service = render(__package__, "maintenance.service.j2", names=names, turn=context.peers.index(context.host))
-    is_due = render(__package__, "is_due.sh.j2", names=names)
+    is_due_script = render(__package__, "is_due.sh.j2", names=names)
     return (
-        File(names.script("is-due"), is_due, mode=0o755),
+        File(names.script("is-due"), is_due_script, mode=0o755),
         File(f"/etc/systemd/system/{names.maintenance_name}.service", service),
         *running_unit(timer, schedule),
     )
 
 
 def _pre_promote_script(context: Context) -> File:
-    """Return the script that Patroni runs before it promotes. The dcs's JSON has keys and values in base64."""
+    """Return the script that Patroni runs before it promotes this member.
+
+    The dcs gateway encodes keys and values in base64, so the script gets them in that form.
+    """
     names = own_names(context)
     return _rendered_file(
         names.script("leads"),
@@ -252,23 +255,23 @@ def _archive_terms(context: Context) -> ArchiveTerms | None:
 def _configuration_parts(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
     options, durability = PostgresOptions.of(context.layer), context.spec.promises.durability
-    # The same at both sites: a standby needs as many senders as its source.
-    hosts = len(context.peers) + len(other_site_peers(context))
-    shared = dynamic_configuration(durability, options, hosts, names.tls, _archive_terms(context))
-    shared |= SLOTS if context.spec.sites else {}
-    at_restart, at_once = split_by_restart(shared)
+    # Count the hosts of both sites: a standby needs at least as many WAL senders as the server that it follows.
+    host_count = len(context.peers) + len(other_site_peers(context))
+    shared_config = dynamic_configuration(durability, options, host_count, names.tls, _archive_terms(context))
+    shared_config |= SLOTS if context.spec.sites else {}
+    restart_config, reload_config = split_by_restart(shared_config)
     return (
         File(
             names.config,
-            _render_patroni_config(context, shared),
+            _render_patroni_config(context, shared_config),
             group="postgres",
             mode=0o640,
             unit=names.unit,
             effect=Effect.RELOAD,
             sensitive=True,
         ),
-        File(names.dynamic, _to_json(at_once)),
-        File(names.restart, _to_json(at_restart)),
+        File(names.dynamic, _to_json(reload_config)),
+        File(names.restart, _to_json(restart_config)),
         File.private(names.roles, _to_json({"roles": list_roles(context)}), "postgres"),
         _patroni_patches(),
         systemd_drop_in(names.unit, _render_drop_in(context)),
@@ -283,8 +286,8 @@ def _to_json(data: object) -> str:
     return json.dumps(data, indent=2, sort_keys=True) + "\n"
 
 
-def _render_patroni_config(context: Context, shared: dict[str, Any]) -> str:
-    names, overlaps = own_names(context), context.spec.rotation.overlaps
+def _render_patroni_config(context: Context, shared_config: dict[str, Any]) -> str:
+    names, is_rotating = own_names(context), context.spec.rotation.overlaps
     return render(
         __package__,
         "patroni.yml.j2",
@@ -298,12 +301,12 @@ def _render_patroni_config(context: Context, shared: dict[str, Any]) -> str:
         site=site_command(context),
         clients=_client_addresses(context),
         accounts={
-            account: f"{account},{stand_in_role(account)}" if overlaps else account
+            account: f"{account},{stand_in_role(account)}" if is_rotating else account
             for account in list_accounts(context)
         },
         initdb=INITDB,
         archive=_archive_terms(context),
-        first=shared | {"synchronous_mode": bool(shared["synchronous_mode"])},
+        first=shared_config | {"synchronous_mode": bool(shared_config["synchronous_mode"])},
         # While the passwords of the roles themselves change, members log in as their stand-ins.
         user=stand_in_role if context.spec.rotation is Phase.SWITCH else str,
         stand_in=stand_in_role,
@@ -334,8 +337,8 @@ def _dcs_terms(context: Context) -> DcsTerms:
 
 def _dcs_endpoints(context: Context) -> tuple[str, ...]:
     """Return host:port of every dcs member, with this host's first."""
-    near, far = context.endpoints(DcsTerms)
-    return (*near, *far)
+    local_endpoints, remote_endpoints = context.endpoints(DcsTerms)
+    return (*local_endpoints, *remote_endpoints)
 
 
 def _client_addresses(context: Context) -> list[str]:
@@ -360,38 +363,7 @@ def _extension_parts(context: Context) -> tuple[Part, ...]:
         for extension in resolve_dependencies(options.extensions)
     ]
     file, tool = f"{names.folder}/extensions.json", names.program("extensions")
-    step = Step(f"extensions{_step_suffix(context)}", (*tool, "apply", file), (*tool, "check", file), timeout_s=900.0)
-    return (File(file, _to_json(extensions)), step) if extensions else ()
-
-
-def _step_suffix(context: Context) -> str:
-    """Return the suffix that distinguishes the step names of several database layers on one host."""
-    return "" if context.layer.name == context.layer.kind else f" of {context.layer.name}"
-
-
-def _steps(context: Context) -> tuple[Part, ...]:
-    names, url = own_names(context), api_url(context)
-    check, settings, roles = names.script("check"), names.program("dynamic_config"), names.program("roles")
-    suffix, drift = _step_suffix(context), names.script("drift")
-    return (
-        Step(
-            f"shared configuration{suffix}",
-            (*settings, "configure", names.dynamic, names.restart),
-            (check, "is-configured", url, names.dynamic, names.restart),
-            timeout_s=200.0,
-        ),
-        Step(
-            f"parameters in use{suffix}",
-            (*settings, "restart", names.restart),
-            (check, "is-current", url),
-            Effect.RESTART,
-            timeout_s=300.0,
-        ),
-        Step(
-            f"roles and database{suffix}",
-            (*roles, "apply", names.roles),
-            (*roles, "check", names.roles),
-            timeout_s=90.0,
-        ),
-        Step(f"undo manual settings and privileges{suffix}", (drift, "undo"), (drift, "check")),
+    step = Step(
+        f"extensions{step_name_suffix(context)}", (*tool, "apply", file), (*tool, "check", file), timeout_s=900.0
     )
+    return (File(file, _to_json(extensions)), step) if extensions else ()

@@ -8,8 +8,8 @@ from holdfast.model.parts import Directory, Effect, File, Part, value
 
 def certificates(names: PostgresNames, host: str) -> Iterable[Part]:
     """Yield the folders and files of all three certificates."""
-    # A reload makes Patroni's API and PostgreSQL reread their certificates; its clients read them at every
-    # connection. No session ends, so rotation has no downtime.
+    # A reload makes Patroni's API and PostgreSQL reread their certificates, and Patroni's own clients read theirs for
+    # every connection. No session ends, so a rotation causes no downtime.
     for folder in (names.tls, f"{names.tls}/api", f"{names.tls}/dcs"):
         yield Directory(folder, owner="postgres", group="postgres", mode=0o700)
     # The server certificate, for both PostgreSQL and Patroni's API.
@@ -28,10 +28,10 @@ def _certificate_and_key(names: PostgresNames, folder: str, certificate: str) ->
     yield _tls_file(names, f"{folder}host.key", f"{certificate}.key", mode=0o600)
 
 
-def _tls_file(names: PostgresNames, name: str, content: str, mode: int = 0o644) -> File:
+def _tls_file(names: PostgresNames, name: str, secret_name: str, mode: int = 0o644) -> File:
     return File(
         f"{names.tls}/{name}",
-        value(content),
+        value(secret_name),
         owner="postgres",
         group="postgres",
         mode=mode,

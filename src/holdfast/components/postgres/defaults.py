@@ -16,8 +16,8 @@ from holdfast.model.terms import ArchiveTerms
 # after the cut, long before its key expires at 19 s and another member may lead.
 TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 
-# A new leader starts a new WAL segment (postgres-promoted), and the first commit waits until the rest of the
-# old segment is on a replica. With the usual 16 MB that took a second.
+# A new leader starts a new WAL segment (see templates/promoted.sh.j2), and its first commit waits until the rest of
+# the old segment has reached a replica. With the usual segments of 16 MB that took a second.
 SEGMENT_MB = 2
 # The on-disk format of a new database.
 INITDB_FORMAT = (
@@ -32,7 +32,8 @@ INITDB_FORMAT = (
 INITDB = (*INITDB_FORMAT, "auth-local=peer", "auth-host=scram-sha-256")
 
 SLOT_LIMIT = "max_slot_wal_keep_size"
-_MEASURED = (
+# Each member derives these parameters from its own disk and memory (service/sizing.py).
+_SIZED_PER_MEMBER = (
     SLOT_LIMIT,
     "temp_file_limit",
     "max_wal_size",
@@ -72,19 +73,21 @@ _PARAMETERS: Mapping[str, str] = {
     # of 30 s, a forgotten transaction stretched a failover from 1 s to 25 s.
     "max_standby_streaming_delay": "3s",
     "max_standby_archive_delay": "3s",
-    # A forgotten transaction keeps its locks, and dead rows in all tables. pg_dump switches this off for itself.
+    # A forgotten transaction keeps its locks, and prevents the removal of dead rows in all tables. pg_dump switches
+    # this timeout off for itself.
     "idle_in_transaction_session_timeout": "10min",
     # One query must not fill the disk. postgres-upkeep adapts this and max_wal_size to the free space.
     "temp_file_limit": "5GB",
-    # Short crash recovery.
+    # Frequent checkpoints keep crash recovery short.
     "checkpoint_timeout": "5min",
     "checkpoint_completion_target": "0.9",
     "max_wal_size": "2GB",
-    # For the smallest hosts. Each member overrides them from its own memory (service/sizing.py).
+    # These values suit the smallest hosts. Each member overrides them according to its memory (service/sizing.py).
     "shared_buffers": SHARED_BUFFERS,
     "effective_cache_size": "1GB",
     "random_page_cost": "1.1",
-    # To the journal of patroni.service, which adds the time. Statements are not logged: they hold user data.
+    # The log goes to the journal of patroni.service, which adds the time. Statements are not logged, because they
+    # hold user data.
     "logging_collector": "off",
     "log_destination": "stderr",
     "log_line_prefix": "[%p] %q%u@%d %h ",
@@ -104,7 +107,7 @@ def dynamic_configuration(
 ) -> dict[str, Any]:
     """Return Patroni's complete dynamic configuration for a cluster with ``host_count`` database hosts.
 
-    ``tls`` is the folder of its certificates; ``archive`` the terms of its WAL archive, if it has one.
+    ``tls`` is the folder of its certificates. ``archive`` describes its WAL archive, if it has one.
     """
     return {
         "ttl": TTL_S,
@@ -135,19 +138,28 @@ def _merge_parameters(
     options: PostgresOptions, host_count: int, tls: str, archive: ArchiveTerms | None
 ) -> dict[str, str]:
     """Merge the user's parameters over the defaults. Names are lowercased, as they are case-insensitive."""
-    host_dependent = dict.fromkeys(PER_HOST_PARAMETERS, str(max(16, 2 * host_count)))
-    configured = {name.lower(): literal(format_value(name, value)) for name, value in options.parameters.items()}
+    per_host_limits = dict.fromkeys(PER_HOST_PARAMETERS, str(max(16, 2 * host_count)))
+    user_parameters = {name.lower(): literal(format_value(name, value)) for name, value in options.parameters.items()}
     certificate = {"ssl_cert_file": f"{tls}/host.crt", "ssl_key_file": f"{tls}/host.key"}
     # A partly filled segment is archived after 30 s, which bounds the data loss if all servers are lost.
-    archiving = {"archive_mode": "on", "archive_command": archive.push, "archive_timeout": "30s"} if archive else {}
-    for_extensions = parameters_for(options.extensions, configured)
-    return {**_PARAMETERS, **certificate, **host_dependent, **archiving, **configured, **for_extensions}
+    archive_parameters = (
+        {"archive_mode": "on", "archive_command": archive.push, "archive_timeout": "30s"} if archive else {}
+    )
+    extension_parameters = parameters_for(options.extensions, user_parameters)
+    return {
+        **_PARAMETERS,
+        **certificate,
+        **per_host_limits,
+        **archive_parameters,
+        **user_parameters,
+        **extension_parameters,
+    }
 
 
 def list_measured_parameters(options: PostgresOptions) -> list[str]:
-    """Return the parameters that are sized from each member's disk and memory, as the cluster file omits them."""
+    """Return the parameters that each member sizes from its disk and memory, except those set in the cluster file."""
     configured = {name.lower() for name in options.parameters}
-    return [name for name in _MEASURED if name not in configured]
+    return [name for name in _SIZED_PER_MEMBER if name not in configured]
 
 
 def max_connections(options: PostgresOptions) -> int:
@@ -156,7 +168,10 @@ def max_connections(options: PostgresOptions) -> int:
 
 
 def staging_settings(options: PostgresOptions) -> list[str]:
-    """Return the settings that a staging copy shares: those that a dump needs, or that change what a query means."""
+    """Return the settings that a staging copy takes from production, as NAME=VALUE.
+
+    These are the settings that loading a dump needs, or that change the meaning of a query.
+    """
     names = ("timezone", "datestyle", "search_path", "default_text_search_config", "max_locks_per_transaction")
     parameters = _merge_parameters(options, 0, "", None)
     libraries = ",".join(library for library in parameters.get(PRELOAD, "").split(",") if library.strip() != CRON)
@@ -173,9 +188,11 @@ def split_by_restart(shared: Mapping[str, Any]) -> tuple[dict[str, Any], dict[st
 
 
 def _synchronous_settings(durability: Durability, options: PostgresOptions) -> dict[str, Any]:
-    """Return the replication mode. ``quorum``: a commit waits for any N replicas; only one that has it is promoted.
+    """Return Patroni's settings for synchronous replication.
 
-    With ``strict``, commits also wait when no replica is left (protection); otherwise they go on (availability).
+    In quorum mode a commit waits for any ``sync_replicas`` replicas, and only a replica that has every commit is
+    promoted. If no replica is left, commits wait with durability ``protection`` (strict mode), and continue with
+    durability ``availability``.
     """
     if durability is Durability.PERFORMANCE:
         return {"synchronous_mode": False}

@@ -6,8 +6,8 @@ _SCHEMA = "holdfast_drill"
 
 DIALECT = SqlDialect(
     driver="psycopg",
-    # Server-side timeouts, so that a client that is cut off does not hold its locks for long. None of them ends a
-    # commit's wait for its standby.
+    # Server-side timeouts, so that a client that is cut off does not hold its locks for long. None of them interrupts
+    # a commit that waits for a synchronous standby.
     settings=(
         ("search_path", _SCHEMA),
         ("statement_timeout", "20s"),
@@ -18,7 +18,8 @@ DIALECT = SqlDialect(
     drop=(f"DROP SCHEMA IF EXISTS {_SCHEMA} CASCADE",),
     position="SELECT pg_current_wal_lsn()::text",
     replayed="SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= %s::pg_lsn",
-    # Also returns the timeline being written. (The control file lags behind after a promotion.)
+    # The insert returns the timeline from the name of the current WAL file, because the control file lags behind
+    # after a promotion.
     insert="""
     INSERT INTO ledger VALUES (%s, %s, %s)
     RETURNING ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int, host(inet_server_addr())

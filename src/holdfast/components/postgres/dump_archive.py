@@ -16,17 +16,22 @@ from holdfast.model.dump import BATCH_BYTES, STATEMENT_BYTES_MAX, DumpBuffer, Du
 
 MAGIC = b"PGDMP"
 END_MARKER = b"--\n-- PostgreSQL database dump complete\n--\n"
-_DAMAGED = "the archive is damaged: make or copy it again"
-_CUSTOM = 1
-_ROWS, _LARGE_OBJECTS = 1, 3
-_NONE, _GZIP = 0, 1
+_DAMAGED_MESSAGE = "the archive is damaged: make or copy it again"
+_CUSTOM_FORMAT = 1
+_ROWS_BLOCK, _LARGE_OBJECTS_BLOCK = 1, 3
+_UNCOMPRESSED, _GZIP = 0, 1
 # Archive versions, as written by PostgreSQL 8.3 and 18.
-_OLDEST, _NEWEST = (1, 10), (1, 16)
+_OLDEST_VERSION, _NEWEST_VERSION = (1, 10), (1, 16)
 
 
 @dataclass(frozen=True, slots=True)
 class TocEntry:
-    """An entry in the table of contents. If ``has_rows``, its rows follow the COPY statement in ``copy``."""
+    """An entry in the table of contents.
+
+    - ``has_rows``: the archive has a data block for this entry.
+    - ``definition``: the SQL that creates the object.
+    - ``copy_statement``: the COPY statement that must precede the rows.
+    """
 
     number: int
     has_rows: bool
@@ -46,7 +51,7 @@ class _ArchiveReader:
 
     def read_bytes(self, size: int) -> bytes:
         if not 0 <= size <= STATEMENT_BYTES_MAX:
-            raise DumpError(_DAMAGED)
+            raise DumpError(_DAMAGED_MESSAGE)
         while len(self._text) < size:
             if not self._text.read_more():
                 raise DumpError("the dump ends in the middle: make or copy it again")
@@ -69,10 +74,10 @@ class _ArchiveReader:
         version = self.read_byte(), self.read_byte()
         self.read_byte()
         self._int_bytes, self._offset_bytes, archive_format = self.read_byte(), self.read_byte(), self.read_byte()
-        if not _OLDEST <= version <= _NEWEST or archive_format != _CUSTOM:
+        if not _OLDEST_VERSION <= version <= _NEWEST_VERSION or archive_format != _CUSTOM_FORMAT:
             raise DumpError("this archive has an unknown format: make the dump with pg_dump --format=plain")
-        compression = self.read_byte() if version >= (1, 15) else (_GZIP if self.read_int() else _NONE)
-        if compression not in (_NONE, _GZIP):
+        compression = self.read_byte() if version >= (1, 15) else (_GZIP if self.read_int() else _UNCOMPRESSED)
+        if compression not in (_UNCOMPRESSED, _GZIP):
             raise DumpError(
                 "the archive is compressed by lz4 or zstd: make the dump with pg_dump -Fc --compress=gzip"
             )
@@ -84,13 +89,14 @@ class _ArchiveReader:
         return version, compression
 
     def read_entry(self, version: tuple[int, int]) -> TocEntry:
-        number, has_rows = self.read_int(), bool(self.read_int())
+        """Read one entry of the table of contents, and skip the fields that a plain dump does not need."""
+        dump_id, has_rows = self.read_int(), bool(self.read_int())
         for _ in range(3):
             self.read_string()
         kind = (self.read_string() or b"").decode(errors="replace")
         if version >= (1, 11):
             self.read_int()
-        text, _, copy, schema, _ = (self.read_string() or b"" for _ in range(5))
+        definition, _, copy_statement, schema, _ = (self.read_string() or b"" for _ in range(5))
         if version >= (1, 14):
             self.read_string()
         if version >= (1, 16):
@@ -100,7 +106,7 @@ class _ArchiveReader:
         while self.read_string() is not None:
             pass
         self.read_bytes(1 + self._offset_bytes)
-        return TocEntry(number, has_rows, kind, text, copy, schema)
+        return TocEntry(dump_id, has_rows, kind, definition, copy_statement, schema)
 
     def read_rows(self, compression: int) -> Iterator[bytes]:
         blocks = map(self.read_bytes, iter(self.read_int, 0))
@@ -116,11 +122,11 @@ def _inflate(blocks: Iterable[bytes]) -> Iterator[bytes]:
             while inflater.unconsumed_tail and not inflater.eof:
                 yield inflater.decompress(inflater.unconsumed_tail, BATCH_BYTES)
             if inflater.unused_data:
-                raise DumpError(_DAMAGED)
+                raise DumpError(_DAMAGED_MESSAGE)
     except zlib.error as error:
-        raise DumpError(_DAMAGED) from error
+        raise DumpError(_DAMAGED_MESSAGE) from error
     if not inflater.eof:
-        raise DumpError(_DAMAGED)
+        raise DumpError(_DAMAGED_MESSAGE)
 
 
 def archive_to_text(chunks: Iterable[bytes]) -> Iterator[bytes]:
@@ -135,10 +141,10 @@ def archive_to_text(chunks: Iterable[bytes]) -> Iterator[bytes]:
         if not entry.has_rows:
             yield entry.text
             continue
-        block_type, number = archive.read_byte(), archive.read_int()
-        if block_type == _LARGE_OBJECTS or not entry.copy:
+        block_type, dump_id = archive.read_byte(), archive.read_int()
+        if block_type == _LARGE_OBJECTS_BLOCK or not entry.copy:
             raise DumpError("the archive has large objects, or rows as INSERT: make the dump with pg_dump -Fp")
-        if (block_type, number) != (_ROWS, entry.number):
+        if (block_type, dump_id) != (_ROWS_BLOCK, entry.number):
             raise DumpError("the archive's entries are out of order: make the dump with pg_dump --format=plain")
         yield entry.copy
         # The rows include their end-of-data line.

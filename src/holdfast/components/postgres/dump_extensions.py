@@ -1,4 +1,4 @@
-"""Handle extensions during an import. The application can drop and create its own, but not the superuser's."""
+"""Handle extensions during an import. The application can drop and create only the extensions that it owns."""
 
 import re
 from collections.abc import Mapping
@@ -17,7 +17,8 @@ CRON_OBJECTS = {"pg_cron", "cron.job", "cron.jobid_seq", "cron.job_run_details",
 EXTENSION_SCHEMAS_QUERY = (
     "SELECT extname, nspname FROM pg_extension JOIN pg_namespace AS place ON place.oid = extnamespace"
 )
-# The application's own extensions, except those that a superuser's extension requires and would be dropped with.
+# The application's own extensions. Those that a superuser's extension requires are left out, because dropping them
+# would drop that extension too.
 REPLACEABLE_EXTENSIONS_QUERY = """
 SELECT extname FROM pg_extension AS own WHERE pg_has_role(extowner, 'USAGE') AND extname <> 'plpgsql' AND NOT EXISTS (
     SELECT FROM pg_depend JOIN pg_extension AS other ON classid = other.tableoid AND objid = other.oid
@@ -28,7 +29,8 @@ EXTENSION_OWNED_SCHEMAS_QUERY = """
 SELECT extnamespace FROM pg_extension
 UNION SELECT objid FROM pg_depend WHERE classid = 'pg_namespace'::regclass AND deptype = 'e'
 """
-# Generates the statements that drop everything else in those schemas. Internal objects go with their parent.
+# Generates the statements that drop all objects in those schemas, except the extensions and their members. Internal
+# objects are dropped with their parent.
 CLEAR_SCHEMAS_QUERY = f"""
 SELECT format('DROP %s IF EXISTS %s CASCADE', CASE WHEN classid = 'pg_proc'::regclass THEN 'routine'
     WHEN classid = 'pg_type'::regclass THEN 'type' ELSE replace(type, ' object', '') END, identity)
@@ -61,13 +63,19 @@ def parse_filled_relation(statement: bytes) -> str:
 
 
 def must_be_listed(name: str) -> bool:
-    """Return whether an extension must be listed in the cluster file before an application can have it."""
+    """Return whether an extension must be listed in the cluster file before an application can have it.
+
+    That is the case if it needs a superuser or an additional package.
+    """
     extension = catalogue().get(name)
     return extension is None or not extension.owner_can_create or extension.package != "postgresql-17"
 
 
 def extension_advice(statement: bytes, extension_schemas: Mapping[str, str]) -> str:
-    """Return why a dump's CREATE EXTENSION cannot work as written, or the remedy; "" if there is no such problem."""
+    """Return advice for a dump's CREATE EXTENSION that cannot work as written; "" if there is none.
+
+    ``extension_schemas`` maps each extension that the database already has to its schema.
+    """
     name, schema = parse_created_extension(statement)
     if name in extension_schemas:
         if schema and schema != extension_schemas[name]:

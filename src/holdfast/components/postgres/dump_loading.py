@@ -51,8 +51,10 @@ _SCHEMAS = (
     f"WHERE {_IS_USER_SCHEMA} AND oid NOT IN ({EXTENSION_OWNED_SCHEMAS_QUERY}) ORDER BY 1"
 )
 _FORMER_SUFFIX = " before the import"
-# Without strings or comments, a semicolon can only be in a name.
+# Matches a COPY statement without strings or comments. In such a statement, a semicolon can only be part of a quoted
+# name.
 _PLAIN_COPY = re.compile(rb'(?:[\w\s.,()]|"[^"]*")*')
+# Matches the start of a dump that disables psql's meta-commands.
 _RESTRICTED = re.compile(rb"(?:(?:--.*)?\n)*\\restrict \w+\n")
 # The context that `_confine_to_transaction` adds to the server's errors; it repeats the whole statement.
 _WRAPPER_CONTEXT = re.compile(
@@ -84,13 +86,13 @@ def list_tables(_database: str) -> SqlScript[tuple[str, ...]]:
 
 
 def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, int | None]]:
-    """Return each table's row count, excluding inheriting tables; None if the count is refused."""
+    """Return the number of rows in each table, without those of its child tables; None if the server refuses."""
     counts: dict[str, int | None] = {}
     # A dump omits the rows of an extension's table that the extension itself created.
     config_tables = _rows_or_empty((yield _query(CONFIG_TABLES_QUERY)))
     conditions = {table: row_filter for table, row_filter, *_ in config_tables}
-    read_only = _read_only_tables(config_tables, database)
-    for table in (name for name in tables if name not in read_only):
+    read_only_tables = _read_only_tables(config_tables, database)
+    for table in (name for name in tables if name not in read_only_tables):
         # The name comes from the dump, but through a pattern that matches only identifiers.
         query = f"SELECT count(*) FROM ONLY {table} {conditions.get(table, '')}".rstrip()  # noqa: S608
         # A refusal must not end the transaction of the load.
@@ -117,29 +119,35 @@ def dump_command(names: PostgresNames) -> tuple[str, ...]:
 
 
 def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScript[SqlScript[tuple[str, ...]]]:
-    """Load a dump; return the script that commits it, and thereby replaces the existing contents."""
-    refused: list[str] = []
+    """Load a dump in an open transaction, and return a second script that commits it.
+
+    With ``replace``, the commit also drops the existing contents. The second script returns a message for each
+    optional statement that the server refused.
+    """
+    refusals: list[str] = []
     yield _query(_BEGIN)
     yield _query(f"DROP SCHEMA IF EXISTS {_HOLDFAST_SCHEMA} CASCADE")
-    dropped = (yield from _drop_extensions()) if replace else ()
+    dropped_extensions = (yield from _drop_extensions()) if replace else ()
     former_schemas = (yield from _set_schemas_aside()) if replace else ()
     extension_schemas: dict[str, str] = dict(_rows_or_empty((yield _query(EXTENSION_SCHEMAS_QUERY))))
-    read_only = _read_only_tables(_rows_or_empty((yield _query(CONFIG_TABLES_QUERY))), database)
+    read_only_tables = _read_only_tables(_rows_or_empty((yield _query(CONFIG_TABLES_QUERY))), database)
     try:
-        for statement in batch_inserts(_skip_tables(read_only, DumpTranslator().translate(chunks))):
+        for statement in batch_inserts(_skip_tables(read_only_tables, DumpTranslator().translate(chunks))):
             if not is_optional_statement(statement.text):
                 yield _confine_to_transaction(statement)
             elif problem := (yield from _try_statement(statement, extension_schemas)):
-                refused.append(f"line {statement.line}: {problem}")
+                refusals.append(f"line {statement.line}: {problem}")
     except DumpError as error:
         # A statement that was refused earlier often explains this failure.
         reason = _WRAPPER_CONTEXT.sub("", str(error))
-        raise DumpError("\n".join((reason, *(f"refused before: {refusal}" for refusal in refused)))) from None
-    for extension in dropped:
+        raise DumpError("\n".join((reason, *(f"refused before: {refusal}" for refusal in refusals)))) from None
+    for extension in dropped_extensions:
         # The cluster file may list an extension that the dump lacks.
-        recreate = f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {_quote_identifier(extension)} CASCADE"
-        yield from _try_statement(Statement(recreate.encode(), 0), extension_schemas)
-    return _commit_load(former_schemas, refused)
+        create_sql = (
+            f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {_quote_identifier(extension)} CASCADE"
+        )
+        yield from _try_statement(Statement(create_sql.encode(), 0), extension_schemas)
+    return _commit_load(former_schemas, refusals)
 
 
 def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Query:
@@ -148,16 +156,17 @@ def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Que
         if b";" in statement.text and not _PLAIN_COPY.fullmatch(statement.text):
             raise DumpError(f"line {statement.line} has a COPY that pg_dump does not write. Check the file's origin")
         return Query(statement.text, statement.line, statement.rows)
-    # EXECUTE refuses COMMIT and its like. No text contains its own hash, so none can close these quotes.
+    # EXECUTE refuses COMMIT and other transaction control. The dollar quotes are tagged with the statement's hash,
+    # which the statement cannot contain, so it cannot close them.
     tag = sha256(statement.text).hexdigest()[:24].encode()
     block = b"DO $a%b$BEGIN EXECUTE $b%b$%b\n$b%b$; END$a%b$" % (tag, tag, statement.text, tag, tag)
     return Query(block, statement.line, may_fail=may_fail)
 
 
-def _skip_tables(tables: Container[str], statements: Iterable[Statement]) -> Iterator[Statement]:
-    """Yield the statements, except those that fill a table or create an extension named in ``tables``."""
+def _skip_tables(skipped_names: Container[str], statements: Iterable[Statement]) -> Iterator[Statement]:
+    """Yield the statements, except those that fill a table or create an extension in ``skipped_names``."""
     for statement in statements:
-        if (parse_filled_relation(statement.text) or parse_created_extension(statement.text)[0]) not in tables:
+        if (parse_filled_relation(statement.text) or parse_created_extension(statement.text)[0]) not in skipped_names:
             yield statement
         else:
             for _ in statement.rows or ():
@@ -179,17 +188,20 @@ def _try_statement(statement: Statement, extension_schemas: Mapping[str, str]) -
     return "" if leading_keywords(statement.text).startswith(("SET", "COMMENT")) else message
 
 
-def _commit_load(former_schemas: Iterable[str], refused: Iterable[str]) -> SqlScript[tuple[str, ...]]:
+def _commit_load(former_schemas: Iterable[str], refusals: Iterable[str]) -> SqlScript[tuple[str, ...]]:
     for schema in former_schemas:
         yield _query(f"DROP SCHEMA {_quote_identifier(schema + _FORMER_SUFFIX)} CASCADE")
     yield _query("COMMIT")
     # Otherwise the first queries would be planned without statistics.
     yield _query("ANALYZE")
-    return tuple(refused)
+    return tuple(refusals)
 
 
 def _drop_extensions() -> SqlScript[tuple[str, ...]]:
-    """Drop the application's own extensions, as a database can have each only once. Sessions using them block."""
+    """Drop the application's own extensions, because a database cannot hold an old and a new copy of one.
+
+    Returns their names. Sessions that use them are blocked until the load ends.
+    """
     extensions = tuple(str(row[0]) for row in _rows_or_empty((yield _query(REPLACEABLE_EXTENSIONS_QUERY))))
     for extension in extensions:
         yield _query(f"DROP EXTENSION IF EXISTS {_quote_identifier(extension)} CASCADE")
@@ -198,7 +210,8 @@ def _drop_extensions() -> SqlScript[tuple[str, ...]]:
 
 def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
     """Rename all schemas and return their former names, which other sessions see until the commit."""
-    # The schema of a remaining extension must keep its name, so it is emptied instead. Sessions using it block.
+    # The schema of a remaining extension must keep its name, so it is emptied instead. Sessions that use it are
+    # blocked until the load ends.
     for (statement,) in _rows_or_empty((yield _query(CLEAR_SCHEMAS_QUERY))):
         yield _query(statement)
     for table, row_filter, is_writable, is_table in _rows_or_empty((yield _query(CONFIG_TABLES_QUERY))):
@@ -216,8 +229,8 @@ def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
 
 def _read_only_tables(config_tables: Rows, database: str) -> set[str]:
     """Return the tables of extensions that the application may not write to; a load leaves them out."""
-    read_only = {table for table, _, is_writable, _ in config_tables if not is_writable}
-    return read_only | CRON_OBJECTS if database.endswith(TRIAL_SUFFIX) else read_only
+    tables = {table for table, _, is_writable, _ in config_tables if not is_writable}
+    return tables | CRON_OBJECTS if database.endswith(TRIAL_SUFFIX) else tables
 
 
 def _rows_or_empty(answer: Rows | Refusal) -> Rows:

@@ -22,14 +22,15 @@ _SETTING = re.compile(rb"ALTER\s+DATABASE\s+" + _IDENTIFIER + rb"\s+SET\s+(\S+)"
 _STRING = re.compile(STRING, re.DOTALL)
 _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
 _SCHEMA = re.compile(rb"CREATE\s+SCHEMA\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _QUALIFIED_NAME, re.IGNORECASE)
-_PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _QUALIFIED_NAME, re.IGNORECASE)
+_SEARCH_PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _QUALIFIED_NAME, re.IGNORECASE)
 _CONNECT = re.compile(rb"\\c(?:onnect)?\s+(?:-\S+\s+)*(\S.*)")
 # The psql meta-commands that pg_dump writes. Any other is not part of a dump.
 _HARMLESS_COMMANDS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
 # The first and the last comment of a dump. Those of pg_dumpall enclose those of pg_dump.
 _MARKER = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
 
-# Ownership does not carry over, as the application owns everything. Nor do server-wide objects.
+# Statements that are left out, each with the description that the user sees. Privileges are not imported, because the
+# application owns everything. Server-wide objects are not imported either.
 _SKIPPED_WITH_NOTE = {
     "GRANT": "privileges of other users",
     "REVOKE": "privileges of other users",
@@ -47,12 +48,14 @@ _SKIPPED_SILENTLY = {
     "START TRANSACTION", "SET ROLE", "SET SESSION", "RESET SESSION", "SET DEFAULT_TABLESPACE",
     "CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE", "COMMENT DATABASE", "COMMENT EXTENSION", "SECURITY LABEL",
 }  # fmt: skip
-# The whole dump is loaded in one transaction, in which the server refuses these. pg_dump wraps large objects in them.
+# The whole dump is loaded in one transaction, in which the server refuses these statements. pg_dump writes them
+# around large objects.
 _TRANSACTION_CONTROL = ("BEGIN", "COMMIT", "END", "ABORT", "ROLLBACK")
 # Dumps of PostgreSQL 18 may contain statistics. They are recomputed after the load.
 _STATISTICS = re.compile(rb"SELECT \* FROM pg_catalog\.pg_restore_\w+_stats\b")
 _OWNER = re.compile(rb"\bOWNER\s+TO\s+(" + _IDENTIFIER + rb")\s*$", re.IGNORECASE)
-# Some of these need a superuser, and the rest of a dump seldom depends on them.
+# Statements that may fail without ending the load: some need a superuser, and the rest of a dump seldom depends on
+# them.
 OPTIONAL_STATEMENTS = {
     "SET", "CREATE EXTENSION", "CREATE PUBLICATION", "ALTER PUBLICATION", "CREATE EVENT", "ALTER EVENT",
     "CREATE POLICY", "CREATE SERVER", "CREATE FOREIGN", "CREATE LANGUAGE", "CREATE PROCEDURAL", "COMMENT SCHEMA",
@@ -81,28 +84,28 @@ class DumpTranslator:
 
     def translate(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
         """Yield the statements to run. Raises DumpError if the dump is truncated or has more than one database."""
-        open_dumps, at_end = 0, False
+        open_dump_count, is_complete = 0, False
         for statement in split_statements(as_text(chunks)):
             if marker := _MARKER.fullmatch(statement.text):
-                open_dumps += -1 if marker["end"] else 1
-                at_end = bool(marker["end"]) and open_dumps <= 0
+                open_dump_count += -1 if marker["end"] else 1
+                is_complete = bool(marker["end"]) and open_dump_count <= 0
             elif statement.text.startswith(b"\\"):
                 self._check_meta_command(statement)
             elif not statement.text.startswith(b"--"):
-                at_end = False
-                if translated := self._translate_statement(statement):
-                    yield translated
-        if not at_end:
+                is_complete = False
+                if translated_statement := self._translate_statement(statement):
+                    yield translated_statement
+        if not is_complete:
             raise DumpError(TRUNCATED)
 
-    def _check_meta_command(self, line: Statement) -> None:
-        if match := _CONNECT.match(line.text):
+    def _check_meta_command(self, command: Statement) -> None:
+        if match := _CONNECT.match(command.text):
             if self._database:
                 reason = f"the dump has several databases: {_decode(self._database)} and {_decode(match[1])}"
-                raise DumpError(f"{reason} (line {line.line}). Dump only the application's database: pg_dump NAME")
+                raise DumpError(f"{reason} (line {command.line}). Dump only the application's database: pg_dump NAME")
             self._database = match[1]
-        elif not line.text.startswith(_HARMLESS_COMMANDS):
-            problem = f"line {line.line} is a psql command that no dump contains: {_decode(line.text[:60])}"
+        elif not command.text.startswith(_HARMLESS_COMMANDS):
+            problem = f"line {command.line} is a psql command that no dump contains: {_decode(command.text[:60])}"
             raise DumpError(f"{problem}. It was not run. Check the file's origin")
 
     def _translate_statement(self, statement: Statement) -> Statement | None:
@@ -130,7 +133,7 @@ class DumpTranslator:
             return None
         if match := _SCHEMA.match(text):
             return Statement(b"CREATE SCHEMA IF NOT EXISTS " + match[1], statement.line)
-        if match := _PATH.match(text):
+        if match := _SEARCH_PATH.match(text):
             self._schema = match[1] + b"."
         if view := _VIEW.match(text):
             self.contents.views.add(self._qualify(view[1]))
@@ -139,8 +142,8 @@ class DumpTranslator:
         return statement
 
     def _qualify(self, name: bytes) -> str:
-        bare = re.sub(rb'"(?:[^"]|"")+"', b"", name)
-        return _decode(name if b"." in bare else (self._schema or b"public.") + name)
+        unquoted_parts = re.sub(rb'"(?:[^"]|"")+"', b"", name)
+        return _decode(name if b"." in unquoted_parts else (self._schema or b"public.") + name)
 
     def _count_statement_rows(self, statement: Statement, name: bytes) -> Statement:
         table = self._qualify(name)

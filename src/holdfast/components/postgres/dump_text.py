@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from holdfast.model.dump import DumpBuffer, DumpError, Statement
 
-# (No possessive groups, such as (…)*+: Debian 12's Python 3.11.2 matches them incorrectly.)
+# The patterns avoid possessive groups, such as (…)*+, because Debian 12's Python 3.11.2 matches them incorrectly.
 STRING = rb"[eE]'[^'\\]*+(?:\\.[^'\\]*+)*'|'[^']*+'"
 # Text that can be skipped in one step: up to the end of a statement, a comment, or a dollar-quoted string.
 _PLAIN = re.compile(
@@ -17,11 +17,15 @@ _DOLLAR_TAG = re.compile(rb"\$(?:[A-Za-z_]\w*)?\$")
 _COPY_FROM_STDIN = re.compile(rb"COPY\b.*\bFROM\s+stdin\b", re.IGNORECASE | re.DOTALL)
 _ATOMIC = re.compile(rb"\bBEGIN\s+ATOMIC\b", re.IGNORECASE)
 _RULE = re.compile(rb"CREATE\s+(?:OR\s+REPLACE\s+)?RULE\b", re.IGNORECASE)
+# The lookahead that is needed to recognise the tag of a dollar quote.
 _TAG_BYTES = 64
 
 
 def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
-    """Yield a dump's statements. The caller must consume a statement's rows before the next. Raises DumpError."""
+    """Yield a dump's statements. Raises DumpError.
+
+    The caller must consume the rows of a COPY statement before it asks for the next statement.
+    """
     text = DumpBuffer(chunks)
     while True:
         text.skip_blanks()

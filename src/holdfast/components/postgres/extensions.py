@@ -11,7 +11,7 @@ from holdfast.model.parameters import ParameterProblem, suggest_spelling
 from holdfast.model.templates import read_table
 
 PRELOAD = "shared_preload_libraries"
-# These work only if the server loads their library at startup. Control files do not record that.
+# These extensions work only if the server loads their library at startup. Their control files do not record that.
 _PRELOADED = {
     *("credcheck", "pg_cron", "pg_hint_plan", "pg_qualstats", "pg_show_plans", "pg_squeeze"),
     *("pg_stat_kcache", "pg_stat_statements", "pg_wait_sampling", "pgaudit", "pgauditlogtofile", "pgnodemx"),
@@ -40,33 +40,41 @@ class Extension:
 def catalogue() -> Mapping[str, Extension]:
     """Return every extension by the name that CREATE EXTENSION takes."""
     lines = map(str.split, read_table(__package__, "extension_catalogue"))
-    entries = {name: (package, creator == "owner", tuple(requires)) for name, package, creator, *requires in lines}
-    # An extension that requires a superuser's extension may have to own that extension's types.
+    entries = {
+        name: (package, creator == "owner", tuple(dependencies)) for name, package, creator, *dependencies in lines
+    }
+    # If an extension requires one that only the superuser can create, the superuser creates both: its script may have
+    # to own the other extension's types.
     return {
-        name: Extension(name, package, by_owner and all(entries[required][1] for required in requires), requires)
-        for name, (package, by_owner, requires) in entries.items()
+        name: Extension(
+            name,
+            package,
+            owner_can_create and all(entries[dependency][1] for dependency in dependencies),
+            dependencies,
+        )
+        for name, (package, owner_can_create, dependencies) in entries.items()
     }
 
 
 def resolve_dependencies(names: Iterable[str]) -> tuple[Extension, ...]:
     """Return the named extensions and their dependencies, in an order in which they can be created."""
     # Every database has plpgsql.
-    requested = (catalogue()[name] for name in names if name != "plpgsql")
+    extensions = (catalogue()[name] for name in names if name != "plpgsql")
     return tuple(
         dict.fromkeys(
-            entry for extension in requested for entry in (*resolve_dependencies(extension.requires), extension)
+            entry for extension in extensions for entry in (*resolve_dependencies(extension.requires), extension)
         )
     )
 
 
 def parameters_for(names: Iterable[str], configured: Mapping[str, str]) -> dict[str, str]:
     """Return the parameters that extensions need, merged with the values that the user has configured."""
-    preloaded = [extension.name for extension in resolve_dependencies(names) if extension.is_preloaded]
+    needed_libraries = [extension.name for extension in resolve_dependencies(names) if extension.is_preloaded]
     configured_libraries = [library.strip() for library in configured.get(PRELOAD, "").split(",") if library.strip()]
     parameters: dict[str, str] = {}
-    if set(preloaded) - set(configured_libraries):
-        parameters[PRELOAD] = ",".join(dict.fromkeys((*configured_libraries, *preloaded)))
-    if CRON in preloaded:
+    if set(needed_libraries) - set(configured_libraries):
+        parameters[PRELOAD] = ",".join(dict.fromkeys((*configured_libraries, *needed_libraries)))
+    if CRON in needed_libraries:
         # Otherwise pg_cron connects to localhost, where no member listens.
         parameters["cron.use_background_workers"] = configured.get("cron.use_background_workers", "on")
     return parameters

@@ -17,19 +17,19 @@ from holdfast.model.fault import Evidence, Fault, Injection, Milestone
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python_argv, shell_argv
 
-# In a database that others own, their functions must not shadow PostgreSQL's own.
+# SAFE_SESSION keeps the functions of a database's owner from shadowing PostgreSQL's built-in ones.
 _PSQL = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")
 _SESSIONS_UNIT = "holdfast-drill-sessions.service"
 _EXPECT_RECOVERY = "writes are back within the promised time, and nothing acknowledged is lost"
 _EXPECT_NO_IMPACT = "writes continue: the leader is not affected"
 
 # Signals the postmaster of a data folder. Arguments: signal, data folder, exit code if no postmaster runs.
-_SIGNAL = """
+_SIGNAL_POSTMASTER = """
 pid=$(head -n 1 "$2/postmaster.pid" 2> /dev/null)
 [ -n "$pid" ] && [ "$(cat "/proc/$pid/comm" 2> /dev/null)" = postgres ] || exit "$3"
 kill -s "$1" "$pid"
 """
-_STATE = """
+_SHOW_PROCESS_STATE = """
 pid=$(head -n 1 "$1/postmaster.pid") && sed -n 's/^State:[[:space:]]*//p' "/proc/$pid/status"
 """
 # Kills an application's oldest session, as the OOM killer would.
@@ -38,7 +38,7 @@ pid=$("$@") || exit 1
 [ -n "$pid" ] || { echo "no application is connected here" >&2; exit 1; }
 kill -s KILL "$pid"
 """
-_ONE_BACKEND = """select pid from pg_stat_activity where backend_type = 'client backend' and usename = 'app'
+_OLDEST_BACKEND = """select pid from pg_stat_activity where backend_type = 'client backend' and usename = 'app'
     order by backend_start limit 1"""
 # Opens sessions until only those reserved for administrators are left, like a connection leak in an application.
 _EXHAUST_SESSIONS = """
@@ -46,21 +46,22 @@ import sys, time, psycopg2
 connect = lambda: psycopg2.connect(sys.argv[1], dbname="postgres", application_name="holdfast-drill")
 first = connect()
 first.autocommit = True
-ask = first.cursor()
-ask.execute("select current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int"
-            " - current_setting('reserved_connections')::int")
-(limit,) = ask.fetchone()
-kept = []
+cursor = first.cursor()
+cursor.execute("select current_setting('max_connections')::int"
+               " - current_setting('superuser_reserved_connections')::int"
+               " - current_setting('reserved_connections')::int")
+(limit,) = cursor.fetchone()
+sessions = []
 while True:
-    ask.execute("select count(*) from pg_stat_activity where backend_type in ('client backend')")
-    (used,) = ask.fetchone()
+    cursor.execute("select count(*) from pg_stat_activity where backend_type in ('client backend')")
+    (used,) = cursor.fetchone()
     try:
-        kept.extend(connect() for _ in range(limit - used))
+        sessions.extend(connect() for _ in range(limit - used))
     except psycopg2.OperationalError:
         pass
     time.sleep(0.5)
 """
-_SESSIONS = """select count(*) filter (where application_name = 'holdfast-drill') || ' of '
+_COUNT_SESSIONS = """select count(*) filter (where application_name = 'holdfast-drill') || ' of '
     || current_setting('max_connections') from pg_stat_activity"""
 _MAKE_SLOT = "select pg_create_physical_replication_slot('holdfast_drill', true)"
 _DROP_SLOT = "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = 'holdfast_drill'"
@@ -70,9 +71,9 @@ _SHOW_SLOT = """select coalesce(wal_status, 'unknown') || ' ' || pg_wal_lsn_diff
 _SHOW_WITH_JOURNAL = 'unit=$1; shift; "$@"; journalctl --quiet --no-pager --output=cat --since=-20s --unit="$unit"'
 # Flips 8 bytes in the middle of the first page of the application's largest table. The original page is saved
 # beside the data for inspection. It is not put back, as the server may have written to the page since.
-_CORRUPT = """
+_CORRUPT_PAGE = """
 import os, subprocess, sys
-data, kept = sys.argv[1:3]
+data, saved_page = sys.argv[1:3]
 query = ("select pg_relation_filepath(relid) from pg_stat_user_tables where pg_relation_size(relid) >= 8192"
          " order by pg_relation_size(relid) desc limit 1")
 path = subprocess.run([*sys.argv[3:], "-c", query], capture_output=True, text=True, check=True).stdout
@@ -80,18 +81,18 @@ if not path.strip():
     sys.exit("the application has no table with data yet")
 with open(os.path.join(data, path.strip()), "r+b") as file:
     page = file.read(8192)
-    with open(kept, "wb") as copy:
+    with open(saved_page, "wb") as copy:
         copy.write(path.strip().encode() + b"\\n" + page)
     file.seek(4096)
     file.write(bytes(byte ^ 255 for byte in page[4096:4104]))
     os.fsync(file.fileno())
 """
-_COMPARE = """
+_COMPARE_PAGE = """
 import os, sys
-data, kept = sys.argv[1:3]
-name, page = open(kept, "rb").read().split(b"\\n", 1)
-now = open(os.path.join(data, name.decode()), "rb").read(8192)
-print(sum(a != b for a, b in zip(page, now)), "bytes differ in page 0 of", name.decode())
+data, saved_page = sys.argv[1:3]
+name, page = open(saved_page, "rb").read().split(b"\\n", 1)
+current = open(os.path.join(data, name.decode()), "rb").read(8192)
+print(sum(a != b for a, b in zip(page, current)), "bytes differ in page 0 of", name.decode())
 """
 # Replaces pg_rewind with a script that answers --help and --version, and otherwise fails.
 _FAILING_REWIND = """
@@ -103,27 +104,27 @@ printf 'echo "a drill: this pg_rewind fails" >&2\\nexit 1\\n' >> "$1"
 # Rebuilds the member from the leader, the usual repair of a damaged replica. Does nothing if no page was damaged.
 _REBUILD = """
 import json, os, ssl, sys, time, urllib.request
-kept, url, tls = sys.argv[1:4]
-if not os.path.exists(kept):
+saved_page, url, tls = sys.argv[1:4]
+if not os.path.exists(saved_page):
     sys.exit(0)
 context = ssl.create_default_context(cafile=f"{tls}/ca.crt")
 context.load_cert_chain(f"{tls}/api/host.crt", f"{tls}/api/host.key")
-def ask(path, data=None):
+def request(path, data=None):
     with urllib.request.urlopen(urllib.request.Request(url + path, data), timeout=10, context=context) as answer:
         return answer.read()
-if json.loads(ask("/patroni"))["role"] in ("primary", "master"):
+if json.loads(request("/patroni"))["role"] in ("primary", "master"):
     sys.exit("this member leads now: switch over, then rebuild it")
-before = json.loads(ask("/patroni")).get("postmaster_start_time")
-ask("/reinitialize", b'{"force": true}')
+old_start = json.loads(request("/patroni")).get("postmaster_start_time")
+request("/reinitialize", b'{"force": true}')
 end = time.monotonic() + 90
 while time.monotonic() < end:
     time.sleep(0.5)
     try:
-        state = json.loads(ask("/patroni"))
+        state = json.loads(request("/patroni"))
     except OSError:
         continue
-    if state.get("replication_state") == "streaming" and state.get("postmaster_start_time") != before:
-        os.unlink(kept)
+    if state.get("replication_state") == "streaming" and state.get("postmaster_start_time") != old_start:
+        os.unlink(saved_page)
         sys.exit(0)
 sys.exit("the rebuild did not end within 90 s")
 """
@@ -206,7 +207,7 @@ def _fails_over_early(by_host: dict[str, Context]) -> bool:
 
 
 def _postmaster_kill(context: Context) -> Injection:
-    inject = shell_argv(_SIGNAL, "KILL", own_names(context).data, "1")
+    inject = shell_argv(_SIGNAL_POSTMASTER, "KILL", own_names(context).data, "1")
     # Its children notice the loss, and Patroni logs it.
     return Injection(context.host.name, (inject,), (), (Evidence(_journal_command(context), read_crash),))
 
@@ -228,7 +229,7 @@ def read_crash(output: Output) -> str:
 
 
 def _backend_kill(context: Context) -> Injection:
-    inject = shell_argv(_KILL_BACKEND, *_psql_command(context, _ONE_BACKEND))
+    inject = shell_argv(_KILL_BACKEND, *_psql_command(context, _OLDEST_BACKEND))
     evidence = Evidence(
         _journal_command(context), expect_output("was terminated by signal 9", "a session was terminated by signal 9")
     )
@@ -237,8 +238,11 @@ def _backend_kill(context: Context) -> Injection:
 
 def _postmaster_hang(context: Context) -> Injection:
     data = own_names(context).data
-    evidence = Evidence(shell_argv(_STATE, data), _read_stopped)
-    inject, heal = shell_argv(_SIGNAL, "STOP", data, "1"), shell_argv(_SIGNAL, "CONT", data, "0")
+    evidence = Evidence(shell_argv(_SHOW_PROCESS_STATE, data), _read_stopped)
+    inject, heal = (
+        shell_argv(_SIGNAL_POSTMASTER, "STOP", data, "1"),
+        shell_argv(_SIGNAL_POSTMASTER, "CONT", data, "0"),
+    )
     return Injection(context.host.name, (inject,), (heal,), (evidence,))
 
 
@@ -270,7 +274,7 @@ def _session_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
 
 
 def _exhaust_sessions(context: Context) -> Injection:
-    evidence = Evidence(_psql_command(context, _SESSIONS), read_sessions)
+    evidence = Evidence(_psql_command(context, _COUNT_SESSIONS), read_sessions)
     argv = ("python3", "-c", _EXHAUST_SESSIONS, f"port={own_names(context).port}")
     return run_transient_unit(context.host.name, _SESSIONS_UNIT, ("--uid=postgres",), argv, evidence)
 
@@ -365,8 +369,8 @@ def _delete_data(context: Context) -> Injection:
 def _corrupt_page(context: Context) -> Injection:
     names = own_names(context)
     data, saved_page = names.data, f"{names.data}.page-before-drill"
-    inject = python_argv(_CORRUPT, data, saved_page, *_PSQL, "-d", names.conninfo("app"))
-    evidence = Evidence(python_argv(_COMPARE, data, saved_page), read_damage)
+    inject = python_argv(_CORRUPT_PAGE, data, saved_page, *_PSQL, "-d", names.conninfo("app"))
+    evidence = Evidence(python_argv(_COMPARE_PAGE, data, saved_page), read_damage)
     return Injection(
         context.host.name, (inject,), (python_argv(_REBUILD, saved_page, api_url(context), names.tls),), (evidence,)
     )

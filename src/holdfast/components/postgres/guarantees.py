@@ -17,9 +17,9 @@ UNSUPPORTED_FEATURES = {
 def guarantees(spec: Spec, layer: Layer) -> Guarantees:
     """Return a layer's guarantees: its copies, its failover time, and how to shorten that time."""
     options, duration_s = PostgresOptions.of(layer), failover_s(spec, layer)
-    missing = early_failover_requirement(spec, layer.hosts)
-    if missing:
-        speedup_hint = f"; early failover is faster, but needs {missing}"
+    unmet_requirement = early_failover_requirement(spec, layer.hosts)
+    if unmet_requirement:
+        speedup_hint = f"; early failover is faster, but needs {unmet_requirement}"
     else:
         speedup_hint = "" if options.early_failover else f", or remove early_failover: false from layer {layer.name}"
     return Guarantees("PostgreSQL", layer.hosts, duration_s, UNSUPPORTED_FEATURES, speedup_hint)

@@ -25,12 +25,16 @@ AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups
 
 @dataclass(frozen=True, slots=True)
 class PostgresNames:
-    """The names of one database cluster, the same on all of its hosts.
+    """The names of one database cluster, which are the same on all of its hosts.
 
-    ``scope`` is its name in Patroni. ``config`` is Patroni's file; ``folder`` holds the rest of the configuration.
-    ``runtime`` is its folder below /run, ``library`` the folder of its scripts, and ``maintenance_name`` its
-    maintenance unit. ``evidence`` keeps a deposed leader's last writes from before the rewind. ``secrets`` prefixes
-    its password names.
+    - ``scope``: the cluster's name in Patroni.
+    - ``maintenance_name``: the name of the maintenance timer and service, without a suffix.
+    - ``patroni_file``: Patroni's configuration file.
+    - ``config_dir``: the folder with the rest of the configuration.
+    - ``runtime_name``: the name of the cluster's folder below /run.
+    - ``scripts_dir``: the folder of the cluster's shell scripts.
+    - ``evidence_dir``: the folder that keeps a deposed leader's last writes, which a rewind discards.
+    - ``secret_prefix``: the prefix of the names of the cluster's passwords in the vault.
     """
 
     scope: str
@@ -48,7 +52,7 @@ class PostgresNames:
 
     @property
     def tls(self) -> str:
-        """The folder of its certificates."""
+        """The folder of the cluster's certificates."""
         return f"{self.folder}/tls"
 
     @property
@@ -83,7 +87,7 @@ class PostgresNames:
 
     @property
     def guard(self) -> str:
-        """The unit that makes its leader step down when the disk is full or stalled."""
+        """The unit that makes the leader step down when its disk is full or stalled."""
         return f"{self.runtime}-guard.service"
 
     @property
@@ -97,7 +101,7 @@ class PostgresNames:
 
     @property
     def held(self) -> str:
-        """The state file that records why this member is held during a restore."""
+        """The state file that exists while a restore keeps this member stopped. It describes that restore."""
         return f"/run/postgresql/{self.scope}-held.json"
 
     @property
@@ -107,12 +111,12 @@ class PostgresNames:
 
     @property
     def unpatched(self) -> str:
-        """The file listing the patches of `service/sitecustomize.py` that do not fit the running Patroni, if any."""
+        """The file that lists the patches of `service/sitecustomize.py` that do not fit the running Patroni."""
         return f"/run/{self.runtime}/unpatched.json"
 
     @property
     def guarded(self) -> str:
-        """A marker that exists while the running Patroni has the patch that guards an election in an empty dcs."""
+        """A marker that exists while the running Patroni has the patch `guard_first_election`."""
         return f"/run/{self.runtime}/guarded"
 
     @property
@@ -136,7 +140,7 @@ class PostgresNames:
         return f"{self.folder}/facts.json"
 
     def script(self, name: str) -> str:
-        """Return the path of one of its scripts."""
+        """Return the path of one of the cluster's shell scripts."""
         return f"{self.library}/postgres-{name}"
 
     def program(self, name: str) -> tuple[str, ...]:

@@ -18,8 +18,8 @@ from holdfast.model.terms import Terms
 def offers(
     names: PostgresNames, options: PostgresOptions, alerts: tuple[Alert, ...], *, several: bool
 ) -> tuple[Offer[Terms], ...]:
-    """Return a member's offers. ``several``: the cluster file has more than one database."""
-    all_terms = (_sql_terms(names, options), _wal_terms(names), _failover_terms(names, several=several))
+    """Return a member's offers: how applications, backups, the watcher and the monitoring use it."""
+    all_terms = (_sql_terms(names, options), _wal_terms(names), _failover_terms(names, has_several_databases=several))
     metrics = MetricsTerms(alerts, to_all=True)
     return (*(Offer(terms, names.port) for terms in all_terms), Offer(metrics, names.api_port))
 
@@ -27,10 +27,12 @@ def offers(
 def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
     return SqlTerms(
         environment=database_environment,
-        # This text shows that the database itself just answered. Patroni's status outlives a dying database by 0.5 s.
+        # Patroni still reports a dying leader as healthy for 0.5 s. But its response has a WAL position only if the
+        # database itself has just answered.
         leader=HttpCheck(names.api_port, "/primary", says='"xlog": {"location"'),
-        # A replica further behind (a second or less of an import) serves no reads. Patroni compares with the position
-        # that the leader reported within the last second. `service/sitecustomize.py` sets the tag.
+        # A replica that lags by more than 16 MB (at most a second's worth of an import) serves no reads. Patroni
+        # measures the lag against the position that the leader reported within the last second.
+        # `service/sitecustomize.py` sets the tag `readable`.
         replica=HttpCheck(names.api_port, "/replica?lag=16MB&tag_readable=true", "OPTIONS"),
         account=ACCOUNT,
         secrets=names.secrets,
@@ -76,9 +78,9 @@ def _wal_terms(names: PostgresNames) -> WalTerms:
     )
 
 
-def _failover_terms(names: PostgresNames, *, several: bool) -> FailoverTerms:
+def _failover_terms(names: PostgresNames, *, has_several_databases: bool) -> FailoverTerms:
     # PostgreSQL's process titles have the cluster's name before the type of the process.
-    title = f": {names.scope}" if several else ""
+    title = f": {names.scope}" if has_several_databases else ""
     return FailoverTerms(
         prefix=f"{NAMESPACE}{names.scope}/",
         unit=names.unit,
@@ -91,7 +93,7 @@ def _failover_terms(names: PostgresNames, *, several: bool) -> FailoverTerms:
         recovering=f"{title}: startup",
         login=names.script("login"),
         socket=names.socket,
-        # An SSLRequest. The server answers with one byte (no, on a socket) before any other check, and does not log a
-        # client that then disconnects.
+        # An SSLRequest. The server answers it with one byte before it checks anything else, and does not log a client
+        # that then disconnects.
         knock="0000000804d2162f",
     )

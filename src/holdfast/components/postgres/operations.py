@@ -1,4 +1,14 @@
-"""The operator's side of a switchover and of a point-in-time recovery: the tasks, and when each is done."""
+"""The operator's side of a switchover and of a point-in-time recovery: the tasks, and when each is done.
+
+A restore's ``record`` is a `RestoreRecord` (`service/restore_note.py`) as a dict. These keys are used here:
+
+- ``to``, ``timeline``, ``at``, ``what``: the recovery target's arguments, timeline, time and description.
+- ``since``, ``until``: when the restore was planned, and when the cluster accepted the restored data.
+- ``host``: the member on which the data is restored. ``alone``: it is the only member.
+- ``former``, ``before``: the leader before the restore, and its timeline.
+- ``leads``: the member that must start first.
+- ``given_up``: the operator cancels the restore.
+"""
 
 import json
 import re
@@ -22,7 +32,10 @@ HOLD_TIMEOUT_S = 900.0
 
 
 def switchover(context: Context, to_host: str) -> Task:
-    """Return the task that switches over to a host ("": the best replica) and waits until this member follows it."""
+    """Return the task that hands this member's leadership to ``to_host``, or to the best replica if that is "".
+
+    The task is done when this member no longer leads.
+    """
     target = (to_host,) if to_host else ()
     return Task(
         context.member,
@@ -38,15 +51,23 @@ def switchover(context: Context, to_host: str) -> Task:
 def rebuild(context: Context) -> tuple[str, ...]:
     """Return the command that has a member cloned again. It also starts Patroni, in case it was stopped."""
     names = own_names(context)
-    set_aside = (*AS_POSTGRES, *names.program("rebuild"), "requested")
-    return ("sh", "-c", '"$@" && systemctl start --no-block "$0"', names.unit, *set_aside)
+    quarantine_argv = (*AS_POSTGRES, *names.program("rebuild"), "requested")
+    return ("sh", "-c", '"$@" && systemctl start --no-block "$0"', names.unit, *quarantine_argv)
 
 
 def reason_to_restart_leader_first(diffs: str) -> str:
-    """Return why new parameters must restart the leader before its replicas (`restart_in_order`), or ""."""
-    old, new = (dict(re.findall(rf'^[{sign}] +"(\w+)": "?(\d+)', diffs, re.MULTILINE)) for sign in "-+")
-    lowered = [name for name, default in LIMITS.items() if int(new.get(name, default)) < int(old.get(name, default))]
-    return f"PostgreSQL must lower {', '.join(lowered)} on the leader first" if lowered else ""
+    """Return why changed parameters require the leader to restart before its replicas, or "".
+
+    ``diffs`` is the unified diff of the configuration files. See also `restart_in_order` in
+    `service/dynamic_config.py`.
+    """
+    old_values, new_values = (dict(re.findall(rf'^[{sign}] +"(\w+)": "?(\d+)', diffs, re.MULTILINE)) for sign in "-+")
+    lowered_names = [
+        name
+        for name, default in LIMITS.items()
+        if int(new_values.get(name, default)) < int(old_values.get(name, default))
+    ]
+    return f"PostgreSQL must lower {', '.join(lowered_names)} on the leader first" if lowered_names else ""
 
 
 def search(context: Context, target: str) -> TargetSearch:
@@ -59,46 +80,49 @@ def read_recovery_targets(output: Output) -> tuple[RecoveryTarget, ...]:
     """Parse the output of `service/recovery_target.py`. Raises NoRecoveryTargetError."""
     if output.exit_code:
         raise NoRecoveryTargetError(output.stderr.strip() or "no recovery target was found")
-    return tuple(_parse_recovery_target(state) for state in json.loads(output.stdout))
+    return tuple(_parse_recovery_target(record) for record in json.loads(output.stdout))
 
 
-def _parse_recovery_target(state: dict[str, Any]) -> RecoveryTarget:
-    at = datetime.fromisoformat(state["at"]) if state["at"] else None
-    started_at = datetime.fromisoformat(state.get("until", state["since"])) if "host" in state else None
-    timeline = ("--timeline", str(state["timeline"])) if state["timeline"] else ()
-    target = () if state.get("given_up") else (*state["to"], *timeline)
-    return RecoveryTarget(at, state["what"], started_at, json.dumps(state), target)
+def _parse_recovery_target(record: dict[str, Any]) -> RecoveryTarget:
+    target_time = datetime.fromisoformat(record["at"]) if record["at"] else None
+    started_at = datetime.fromisoformat(record.get("until", record["since"])) if "host" in record else None
+    timeline = ("--timeline", str(record["timeline"])) if record["timeline"] else ()
+    target_args = () if record.get("given_up") else (*record["to"], *timeline)
+    return RecoveryTarget(target_time, record["what"], started_at, json.dumps(record), target_args)
 
 
 def restore(
     contexts: tuple[Context, ...], readings: Mapping[Member, Reading], target: RecoveryTarget
 ) -> tuple[Task, ...]:
-    """Return a restore's tasks: stop every member, the leader last, then restore one, which the others follow.
+    """Return a restore's tasks: stop every member, the leader last, and then restore one member.
 
-    The restored member is not the former leader, if there is another. Either way, the former leader keeps its data
-    until the end.
+    The others then follow the restored member. If possible, that member is not the former leader. In any case the
+    former leader keeps its data until the restore has ended.
     """
-    state = json.loads(target.note) | ({"without_undo": True} if target.without_undo else {})
+    record = json.loads(target.note) | ({"without_undo": True} if target.without_undo else {})
     hosts = [context.host.name for context in contexts]
     leadership = _current_leadership(contexts, readings)
     # A restore that was interrupted before all members had stopped may have left a new leader, on a new timeline.
-    unfinished = not ("until" in state or state.get("leads") or state.get("given_up"))
-    resumed = "former" in state
-    if not resumed or (unfinished and leadership["former"]):
-        state |= leadership | {"host": ""}
-    if state.get("host") not in hosts:
-        state["host"] = choose_first_restore_host(contexts, readings, state["former"])
-    restored_context = next(context for context in contexts if context.host.name == state["host"])
-    if state.get("given_up"):
-        return (_undo_task(restored_context, state),)
-    state["alone"] = len(restored_context.layer.hosts) == 1
-    ordered = sorted(contexts, key=lambda context: context.host.name == state["former"])
-    holds = (_hold_task(context, state, resumed) for context in ordered)
-    return (*holds, _restore_task(restored_context, state, [context.member for context in contexts]))
+    is_unfinished = not ("until" in record or record.get("leads") or record.get("given_up"))
+    is_resumed = "former" in record
+    if not is_resumed or (is_unfinished and leadership["former"]):
+        record |= leadership | {"host": ""}
+    if record.get("host") not in hosts:
+        record["host"] = choose_first_restore_host(contexts, readings, record["former"])
+    restored_context = next(context for context in contexts if context.host.name == record["host"])
+    if record.get("given_up"):
+        return (_undo_task(restored_context, record),)
+    record["alone"] = len(restored_context.layer.hosts) == 1
+    leader_last = sorted(contexts, key=lambda context: context.host.name == record["former"])
+    hold_tasks = (_hold_task(context, record, is_resumed) for context in leader_last)
+    return (*hold_tasks, _restore_task(restored_context, record, [context.member for context in contexts]))
 
 
 def _current_leadership(contexts: Iterable[Context], readings: Mapping[Member, Reading]) -> dict[str, Any]:
-    """Return the current leader and timeline. Without a leader, no member has data to fall back to."""
+    """Return the current leader and timeline, under the record's keys ``former`` and ``before``.
+
+    The leader is "" if there is none; a rollback then has no member to return to.
+    """
     leaders = [context.host.name for context in contexts if readings[context.member].role == "leader"]
     return {"former": (*leaders, "")[0], "before": max(_timeline(reading) for reading in readings.values())}
 
@@ -112,19 +136,20 @@ def _has_restored_leader(readings: Mapping[Member, Reading], old_timeline: int) 
     return any(reading.role == "leader" and _timeline(reading) > old_timeline for reading in readings.values())
 
 
-def _hold_task(context: Context, state: Mapping[str, Any], resumed: bool) -> Task:
-    member, is_last = context.member, context.host.name == state["former"]
-    # A power cut also leaves a leader held, with its last WAL unarchived. Without a leader, any may have that WAL.
-    done_fact = "archived" if is_last or not state["former"] else "held"
+def _hold_task(context: Context, record: Mapping[str, Any], is_resumed: bool) -> Task:
+    member, is_last = context.member, context.host.name == record["former"]
+    # After a power cut, a leader is held without having archived its last WAL, so its task must wait for the
+    # archiving. If there was no leader, any member may have that WAL, so all tasks wait for it.
+    done_fact = "archived" if is_last or not record["former"] else "held"
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         # Only an earlier run can have restored the data. Otherwise a new timeline comes from a failover.
-        restored = resumed and _has_restored_leader(readings, state["before"])
-        return [] if done_fact in readings[member].facts or restored else [member]
+        is_restored = is_resumed and _has_restored_leader(readings, record["before"])
+        return [] if done_fact in readings[member].facts or is_restored else [member]
 
     return Task(
         member,
-        (*own_names(context).program("restore"), "hold", json.dumps(state)),
+        (*own_names(context).program("restore"), "hold", json.dumps(record)),
         what=f"{member.name} stops" + (", as the last one" if is_last else ""),
         why="no client may read or write data that is about to be replaced",
         interrupts="the database is unavailable until it is restored" if is_last else "",
@@ -133,26 +158,29 @@ def _hold_task(context: Context, state: Mapping[str, Any], resumed: bool) -> Tas
     )
 
 
-def _restore_task(context: Context, state: Mapping[str, Any], members: list[Member]) -> Task:
+def _restore_task(context: Context, record: Mapping[str, Any], members: list[Member]) -> Task:
     interruption = "writes wait up to a minute for a replica to receive the restored data"
     return Task(
         context.member,
-        (*own_names(context).program("restore"), "restore", json.dumps(state)),
+        (*own_names(context).program("restore"), "restore", json.dumps(record)),
         what=f"{context.member.name} is restored to the recovery target, and leads; the others follow it",
         why="only files that differ are copied, then WAL is replayed; if that fails, the former leader returns",
-        interrupts="" if state["alone"] else interruption,
-        pending=_pending_until_restored(members, state["before"]),
+        interrupts="" if record["alone"] else interruption,
+        pending=_pending_until_restored(members, record["before"]),
         timeout_s=DATA_TIMEOUT_S,
     )
 
 
 def _pending_until_restored(members: list[Member], old_timeline: int) -> Pending:
-    """Return a check for members not yet on a newer timeline. A rebuild, which can take hours, counts as done."""
+    """Return a function that lists the members that are not on a newer timeline yet.
+
+    A member that is being rebuilt counts as done, because a rebuild can take hours.
+    """
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         member_readings = {member: readings[member] for member in members}
-        rebuilding = [member for member, reading in member_readings.items() if reading.lasting]
-        restored = [
+        rebuilding_members = [member for member, reading in member_readings.items() if reading.lasting]
+        restored_members = [
             member
             for member, reading in member_readings.items()
             if reading.role and _timeline(reading) > old_timeline
@@ -160,15 +188,16 @@ def _pending_until_restored(members: list[Member], old_timeline: int) -> Pending
         return [
             member
             for member in members
-            if not _has_restored_leader(member_readings, old_timeline) or member not in (*rebuilding, *restored)
+            if not _has_restored_leader(member_readings, old_timeline)
+            or member not in (*rebuilding_members, *restored_members)
         ]
 
     return pending
 
 
-def _undo_task(context: Context, state: Mapping[str, Any]) -> Task:
+def _undo_task(context: Context, record: Mapping[str, Any]) -> Task:
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        if not state["former"]:
+        if not record["former"]:
             return [
                 member
                 for member, reading in readings.items()
@@ -178,10 +207,10 @@ def _undo_task(context: Context, state: Mapping[str, Any]) -> Task:
 
     return Task(
         context.member,
-        (*own_names(context).program("restore"), "undo", json.dumps(state)),
+        (*own_names(context).program("restore"), "undo", json.dumps(record)),
         what="the unfinished restore is cancelled",
-        why=f"{state['former']} still has all its data, and leads again"
-        if state["former"]
+        why=f"{record['former']} still has all its data, and leads again"
+        if record["former"]
         else "the members start again with the data that they had",
         interrupts="",
         pending=pending,

@@ -1,6 +1,7 @@
 """Validate a user's PostgreSQL parameters: name, type, range, and whether a change needs a restart.
 
-``parameter_catalogue.txt`` comes from PostgreSQL 17, via ``scripts/postgres-parameters``. Defaults: `defaults.py`.
+``parameter_catalogue.txt`` comes from PostgreSQL 17, via ``scripts/postgres-parameters``. Holdfast's own
+defaults are in `defaults.py`.
 """
 
 import math
@@ -12,7 +13,7 @@ from functools import cache
 from holdfast.model.parameters import ParameterProblem, Scalar, suggest_spelling
 from holdfast.model.templates import read_table
 
-# The name syntax of postgresql.conf. A dotted name belongs to an extension, and only that can validate it.
+# The syntax of a name in postgresql.conf. A name with a dot belongs to an extension, and cannot be validated here.
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*(\.[A-Za-z_][A-Za-z0-9_]*)?")
 _NUMBER = re.compile(
     r"[ \t]*(?P<number>[-+]?(?:0[xX][0-9a-fA-F]+|(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]+)?))"
@@ -23,10 +24,10 @@ _OCTAL = re.compile(r"[-+]?0[0-9]+")
 # The size of each unit, for converting a value into its parameter's unit.
 _BYTES = {"B": 1, "kB": 1024, "8kB": 8192, "MB": 1024**2, "GB": 1024**3, "TB": 1024**4}
 _SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600, "d": 86400}
-# Any unambiguous prefix is accepted.
+# The words for a boolean value. PostgreSQL also accepts any unambiguous prefix of them.
 _BOOLEANS = {"true": "on", "yes": "on", "on": "on", "1": "on", "false": "off", "no": "off", "off": "off", "0": "off"}
 _KIND_DESCRIPTIONS = {"string": "text in quotes", "integer": "a whole number", "real": "a number"}
-# Patroni discards lower values and uses its own.
+# Patroni ignores a value below these minimums, and uses its own default instead.
 _PATRONI_MINIMUMS = {
     "max_connections": 25,
     "max_locks_per_transaction": 32,
@@ -41,7 +42,9 @@ _PATRONI_MINIMUMS = {
 class Parameter:
     """One entry of the catalogue.
 
-    ``unit`` applies to the limits ``minimum`` and ``maximum``, and to a bare number.
+    - ``kind``, ``context``: the columns ``vartype`` and ``context`` of pg_settings.
+    - ``values``: the permitted values of an enum.
+    - ``unit``: the unit of ``minimum`` and ``maximum``, and of a value that is written without a unit.
     """
 
     name: str
@@ -137,8 +140,8 @@ def _parse_boolean(text: str) -> str:
 
 def _check_enum(parameter: Parameter, text: str) -> ParameterProblem | None:
     # An enum that includes on and off also accepts their synonyms.
-    accepted = {*parameter.values, *(_BOOLEANS if {"on", "off"} <= set(parameter.values) else ())}
-    if text.lower() in {word.lower() for word in accepted}:
+    accepted_words = {*parameter.values, *(_BOOLEANS if {"on", "off"} <= set(parameter.values) else ())}
+    if text.lower() in {word.lower() for word in accepted_words}:
         return None
     choices = ", ".join(choice or repr(choice) for choice in parameter.values)
     return ParameterProblem(

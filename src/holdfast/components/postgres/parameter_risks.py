@@ -1,4 +1,7 @@
-"""Parameter values that PostgreSQL accepts, but that risk data, uptime or secrets. Numbers are in its own units."""
+"""Parameter values that PostgreSQL accepts, but that put data, uptime or secrets at risk.
+
+Each number is in the base unit of its parameter, such as milliseconds, kB or pages.
+"""
 
 from collections.abc import Iterator, Mapping
 
@@ -91,13 +94,13 @@ def parameter_risks(
     packages = {
         extension.package for extension in extensions.resolve_dependencies(("pg_stat_statements", *extension_names))
     }
-    installed = _MODULES | {
+    installed_libraries = _MODULES | {
         name for name, extension in extensions.catalogue().items() if extension.package in packages
     }
     for name in (key for key in values if key.endswith("_preload_libraries")):
         for entry in values[name].replace(",", " ").split():
             library = entry.strip('"').removeprefix("$libdir/").removesuffix(".so").partition("-")[0]
-            if library not in installed:
+            if library not in installed_libraries:
                 remedy = "list it under extensions instead" if library in extensions.catalogue() else "remove it"
                 problem = f"nothing in this file installs {library}, and PostgreSQL fails without it"
                 yield Finding(problem, f"layers.{layer.name}.parameters.{name}", remedy)

@@ -11,7 +11,8 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Probe, Reading, Watch, WatchSample
 from holdfast.model.templates import render
 
-# One persistent session over the local socket. It ends with its server or, by ON_ERROR_STOP, with a failed query.
+# The watch keeps one session open over the local socket. The session ends when its server stops or, because of
+# ON_ERROR_STOP, when a query fails.
 _AS_SUPERUSER = (*AS_POSTGRES, "env", "PGAPPNAME=holdfast-watch")
 _SESSION = ("-XqAt", "-v", "ON_ERROR_STOP=1", "-d")
 # A leader commits a message, which waits for replicas like a client's write, so a deposed leader does not answer.
@@ -26,18 +27,22 @@ def probes(context: Context) -> tuple[Probe, ...]:
     names = own_names(context)
     script = render(__package__, "probe.sh.j2", names=names, drift=render_drift_query(context))
     argv = ("sh", "-c", script, "postgres-probe", api_url(context), names.data)
-    rebuild = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
-    read = partial(read_postgres, patronictl=names.patronictl, rebuild=rebuild, is_alone=len(context.peers) == 1)
-    return (Probe("postgres", argv, read, units=(names.unit, *((names.guard,) if context.peers[1:] else ()))),)
+    rebuild_command = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
+    reader = partial(
+        read_postgres, patronictl=names.patronictl, rebuild=rebuild_command, is_alone=len(context.peers) == 1
+    )
+    return (Probe("postgres", argv, reader, units=(names.unit, *((names.guard,) if context.peers[1:] else ()))),)
 
 
 def watches(context: Context) -> tuple[Watch, ...]:
     """Return the watch that tests whether this member acknowledges a commit.
 
-    Neither its own status nor Patroni's is reliable: a leader that wakes from a freeze still reports that it leads.
+    Neither PostgreSQL's status nor Patroni's is reliable: a leader that wakes from a freeze still reports that it
+    leads.
     """
     query = " ".join(_LEADER_QUERY.split())
-    # Bypass Debian's Perl wrapper: the session is reopened repeatedly while a server is down and others are starting.
+    # psql is called directly, because Debian's Perl wrapper starts slowly. The session is reopened again and again
+    # while a server is down, which would take CPU time from the servers that are starting.
     names = own_names(context)
     argv = (*_AS_SUPERUSER, f"{names.programs}/psql", *_SESSION, names.conninfo())
     layer = context.layer.name
@@ -53,7 +58,7 @@ def read_leading(answer: str) -> WatchSample | None:
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Report several members that accept writes, since one of them will lose acknowledged data."""
+    """Return a message if several members accept writes, since one of them will lose acknowledged data."""
     leaders = [(member, reading) for member, reading in sorted(readings.items()) if reading.role == "leader"]
     if len(leaders) < 2:
         return ()
@@ -64,7 +69,10 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
 
 
 def reason_not_to_replace(others: Mapping[Member, Reading]) -> str:
-    """Return why a member cannot be replaced, or "". If no other leads, it may have the only complete copy."""
+    """Return why a member must not be replaced, or "", given the readings of the other members.
+
+    If none of them leads, this member may have the only complete copy of the data.
+    """
     if any(reading.role in ("leader", "standby leader") for reading in others.values()):
         return ""
     return "no other member leads, so the newest data may exist only on its disk"

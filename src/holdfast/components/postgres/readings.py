@@ -22,8 +22,9 @@ def read_postgres(
 ) -> Reading:
     """Parse the probe's output, one JSON object per line: the member's status, the cluster's, then any details.
 
-    ``patronictl`` and ``rebuild`` are the commands to name in remedies. With ``is_alone`` the member cannot be
-    rebuilt, so corruption is only a warning and does not block a health gate.
+    ``patronictl`` and ``rebuild`` are the commands to name in remedies. The only member of a
+    cluster cannot be rebuilt, so with ``is_alone`` corruption is only a warning, and does not block a health
+    gate.
     """
     answers = [parse_json_object(line) for line in output.stdout.splitlines() if line.strip()]
     if answers and "held" in answers[0]:
@@ -48,7 +49,11 @@ def read_postgres(
 
 
 def _progress(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Progress | None:
-    """Return a member's WAL progress. Crash recovery and rewind report none, so disk traffic measures them."""
+    """Return a member's progress in receiving and replaying WAL; None if it is not far behind.
+
+    Crash recovery and a rewind report no position. Their progress is empty, so the gate measures disk traffic
+    instead.
+    """
     if not _role(status):
         return Progress()
     if (lag := _lag_bytes(status, cluster) or 0) <= _LAG_LIMIT_BYTES:
@@ -63,10 +68,13 @@ def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator
         yield Code.DATA_CORRUPT, _CORRUPT
     if folder := details.get("quarantine"):
         yield Code.DATA_QUARANTINED, f"its data from before a rebuild is in {folder}: delete that to free the space"
-    settings = [*details.get("drift of unsafe", ()), *details.get("drift of settings", ())]
-    if edited := details.get("edited"):
-        settings.append(f"Patroni's configuration differs in {', '.join(edited)}")
-    for code, changes in ((Code.SETTINGS_DRIFT, settings), (Code.ACCOUNTS_DRIFT, details.get("drift of accounts"))):
+    changed_settings = [*details.get("drift of unsafe", ()), *details.get("drift of settings", ())]
+    if edited_keys := details.get("edited"):
+        changed_settings.append(f"Patroni's configuration differs in {', '.join(edited_keys)}")
+    for code, changes in (
+        (Code.SETTINGS_DRIFT, changed_settings),
+        (Code.ACCOUNTS_DRIFT, details.get("drift of accounts")),
+    ):
         if changes:
             yield code, f"not as in the cluster file: {'; '.join(changes)}. Run {APPLY}"
     if details.get("has_unlogged") and _role(status) == "leader":
@@ -78,23 +86,25 @@ def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator
 
 def _held_reading(answer: Mapping[str, Any]) -> Reading:
     """Return the reading of a member that has stopped for a restore."""
-    hold, archive_error = answer["held"], answer.get("unarchived")
-    until = f"{hold['leads']} leads" if hold["leads"] else f"the database is restored on {hold['host']}"
+    restore, archive_error = answer["held"], answer.get("unarchived")
+    awaited_event = (
+        f"{restore['leads']} leads" if restore["leads"] else f"the database is restored on {restore['host']}"
+    )
     remedy = "if the restore was interrupted: holdfast restore resumes it, also with another --to; --undo cancels it"
     # The restore continues once archiving was attempted, even if it failed: the data itself may be damaged.
-    facts = {"held": hold["host"]}
+    facts = {"held": restore["host"]}
     if answer.get("archived"):
         facts["archived"] = "not all WAL" if archive_error else "all WAL"
     unarchived_text = f"; its last WAL is not archived: {archive_error}" if archive_error else ""
-    return Reading(State.DOWN, reason=f"stopped until {until}{unarchived_text}", facts=facts, remedy=remedy)
+    return Reading(State.DOWN, reason=f"stopped until {awaited_event}{unarchived_text}", facts=facts, remedy=remedy)
 
 
-def _remedy(status: Mapping[str, Any], details: Mapping[str, Any], patronictl: str, rebuild: str) -> str:
-    """Return the remedy for a problem that is not caused by the machine's drift from the design."""
+def _remedy(status: Mapping[str, Any], details: Mapping[str, Any], patronictl: str, rebuild_command: str) -> str:
+    """Return the remedy for the most important problem of a member; "" if there is none to suggest."""
     if status.get("pause"):
         return f"holdfast host exec HOST -- {patronictl} resume, with any database host that is up"
     if details.get("is_corrupt"):
-        return f"{rebuild} copies it from a healthy member; if there is none, holdfast restore"
+        return f"{rebuild_command} copies it from a healthy member; if there is none, holdfast restore"
     if status.get("pending_restart") or details.get("drift of unsafe"):
         return APPLY
     if details.get("lacks_safety_patch"):
@@ -121,8 +131,8 @@ def _describe_data_copy(status: Mapping[str, Any], details: Mapping[str, Any]) -
     if "restored_kb" in details:
         return f"is being restored from the backups: {details['restored_kb'] // 1024} MiB so far"
     if "copied_kb" in details and _role(status) != "leader" and status.get("replication_state") != "streaming":
-        so_far = f"{details['copied_kb'] // 1024} MiB so far"
-        return f"is being rebuilt from the leader, as {details['copied_because']}: {so_far}"
+        progress = f"{details['copied_kb'] // 1024} MiB so far"
+        return f"is being rebuilt from the leader, as {details['copied_because']}: {progress}"
     return "is being copied from the leader" if status["state"] == "creating replica" else ""
 
 
@@ -142,10 +152,10 @@ def _determine_state(
 def _list_problems(
     status: Mapping[str, Any], cluster: Mapping[str, Any], details: Mapping[str, Any]
 ) -> tuple[str, ...]:
-    unsafe = ", ".join(details.get("drift of unsafe", ()))
+    unsafe_settings = ", ".join(details.get("drift of unsafe", ()))
     return (
         _CORRUPT if details.get("is_corrupt") else "",
-        f"data is at risk: {unsafe}" if unsafe else "",
+        f"data is at risk: {unsafe_settings}" if unsafe_settings else "",
         "Patroni runs without a patch that protects data" if details.get("lacks_safety_patch") else "",
         "paused: automatic failover is switched off" if status.get("pause") else "",
         "the cluster has no leader" if status.get("cluster_unlocked") else "",

@@ -13,14 +13,15 @@ from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
 
 SITE_MODULES = ("remote_archive", "heartbeat", "site", "standby")
-# Keeps WAL for the other site on all members, so that it outlives a failover. A standby cluster has none.
+# A replication slot that keeps WAL for the other site. Patroni maintains it on all members, so that it survives a
+# failover, but not while this site is the standby.
 SLOTS: dict[str, Any] = {"slots": {"other_site": {"type": "physical", "cluster_type": "primary"}}}
 
 
 def other_site_peers(context: Context) -> tuple[Host, ...]:
     """Return the hosts of this database at the other site."""
-    other = context.spec.other
-    return tuple(map(other.host, other.layers[context.layer.name].hosts)) if other else ()
+    other_site = context.spec.other
+    return tuple(map(other_site.host, other_site.layers[context.layer.name].hosts)) if other_site else ()
 
 
 def site_command(context: Context) -> str:
@@ -30,11 +31,15 @@ def site_command(context: Context) -> str:
 
 
 def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTerms | None) -> tuple[Part, ...]:
-    """Return the service that follows the term; it restarts when its ``programs`` change."""
+    """Return the service that makes this member's site a primary or a standby, as the current term requires.
+
+    The service restarts when the files in ``programs`` change.
+    """
     if not context.spec.sites:
         return ()
     names, layer = own_names(context), context.layer.name
     unit = f"{names.runtime}-site.service"
+    # The stored keys of `SiteMember` in `service/site.py`.
     settings = {
         "layer": layer,
         "site": context.host.site,
@@ -52,10 +57,10 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
         reports=REPORTS.removeprefix("/run/"),
         digest=digest(programs),
     )
-    before_start = render(__package__, "site.conf.j2", command=site_command(context))
+    drop_in = render(__package__, "site.conf.j2", command=site_command(context))
     return (
-        # Takes effect at the next start, so adding a site restarts no database.
-        File(f"/etc/systemd/system/{names.unit}.d/site.conf", before_start),
+        # This drop-in takes effect at the next start of Patroni, so adding a site restarts no database.
+        File(f"/etc/systemd/system/{names.unit}.d/site.conf", drop_in),
         File(f"{names.folder}/site.json", json.dumps(settings, indent=2) + "\n", unit=unit, effect=Effect.RESTART),
         *running_unit(unit, service),
     )
@@ -67,6 +72,6 @@ def forget_sites(context: Context) -> tuple[str, ...]:
     Patroni drops the slot itself. The heartbeats stay: they still record who wrote each timeline, and a restore would
     mistake dropping their table for a user's DROP.
     """
-    drop = "IF NOT pg_is_in_recovery() THEN DROP FUNCTION IF EXISTS public.holdfast_segment; END IF;"
+    drop_sql = "IF NOT pg_is_in_recovery() THEN DROP FUNCTION IF EXISTS public.holdfast_segment; END IF;"
     psql = ("runuser", "-u", "postgres", "--", "psql", "-X", "-d", own_names(context).conninfo())
-    return (*psql, "-c", f"DO $$ BEGIN {drop} END $$")
+    return (*psql, "-c", f"DO $$ BEGIN {drop_sql} END $$")

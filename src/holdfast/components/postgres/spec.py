@@ -18,7 +18,8 @@ from holdfast.model.spec import Durability, Layer, Options, Problem, Spec
 
 # From the death of the leader's host to the next leader's first commit: 22 to 26 s with the timings of defaults.py.
 LEASE_FAILOVER_S = 26.0
-# The same with `early_failover`, measured at 1.6 to 2.2 s; and the hosts that it needs to outvote the leader's.
+# The failover time with `early_failover` (measured at 1.6 to 2.2 s), and the number of hosts that early failover
+# needs, so that a majority remains without the leader.
 EARLY_FAILOVER_S, EARLY_FAILOVER_MIN_HOSTS = 3.0, 3
 SHARED_BUFFERS = "256MB"
 
@@ -59,7 +60,8 @@ _HARMFUL = {
 }
 
 
-# Every replica needs one of each, and two while it is being rebuilt. The defaults grow with the number of hosts.
+# Every replica needs one replication slot and one WAL sender, and two of each while it is being rebuilt. So the
+# defaults of these parameters grow with the number of hosts.
 PER_HOST_PARAMETERS = ("max_replication_slots", "max_wal_senders")
 
 # Layer names whose files would collide with those of the layer named "database".
@@ -89,7 +91,7 @@ class PostgresOptions(Options):
         return int(numeric_value("shared_buffers", parameters.get("shared_buffers", SHARED_BUFFERS)) or 0) * 8192
 
     def memory_percent(self, _host: str) -> int:
-        """Return 25, or 0 if the cluster file sets ``shared_buffers``."""
+        """Return the share of a host's memory for the shared buffers; 0 if the cluster file sets their size."""
         return 0 if "shared_buffers" in map(str.lower, self.parameters) else 25
 
     def fails_over_early(self, spec: Spec, hosts: tuple[str, ...]) -> bool:
@@ -139,17 +141,20 @@ def failover_s(spec: Spec, layer: Layer) -> float:
 
 
 def _check_early_failover(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse an explicit ``early_failover`` if no site can support it. A small standby site alone is accepted."""
+    """Refuse an explicit ``early_failover`` if no site can support it.
+
+    It is accepted if only one of two sites has too few hosts.
+    """
     options = PostgresOptions.of(layer)
     other_layer = spec.other.layers.get(layer.name, layer) if spec.other else layer
-    missing = early_failover_requirement(spec, max(layer.hosts, other_layer.hosts, key=len))
-    if missing and options.early_failover and "early_failover" in options.model_fields_set:
+    unmet_requirement = early_failover_requirement(spec, max(layer.hosts, other_layer.hosts, key=len))
+    if unmet_requirement and options.early_failover and "early_failover" in options.model_fields_set:
         hint = "remove it: it is on by default wherever it can work"
-        yield Problem(("layers", layer.name, "early_failover"), f"early_failover needs {missing}", hint)
+        yield Problem(("layers", layer.name, "early_failover"), f"early_failover needs {unmet_requirement}", hint)
 
 
 def _check_parameters(layer: Layer) -> Iterator[Problem]:
-    seen: set[str] = set()
+    seen_names: set[str] = set()
     for name, value in PostgresOptions.of(layer).parameters.items():
         error = (
             check_parameter(name, value)
@@ -157,11 +162,11 @@ def _check_parameters(layer: Layer) -> Iterator[Problem]:
             or _check_harmful(name, value)
             or _check_per_host_limit(layer.hosts, name, value)
         )
-        if name.lower() in seen:
+        if name.lower() in seen_names:
             error = ParameterProblem(
                 f"{name} is given twice: parameter names are case-insensitive", "remove one", on_key=True
             )
-        seen.add(name.lower())
+        seen_names.add(name.lower())
         if error:
             path = ("layers", layer.name, "parameters", name)
             yield Problem(path, error.message, error.hint, error.on_key)
@@ -210,13 +215,13 @@ def _check_per_host_limit(hosts: tuple[str, ...], name: str, value: Scalar) -> P
     return ParameterProblem(f"{name} must be {len(hosts)} or more for {len(hosts)} hosts, not {value}", "remove it")
 
 
-def _outage(seconds: float, description: str, lost: str = "") -> Outage:
-    return Outage(seconds, description, lost, Impact.DATABASE)
+def _outage(seconds: float, description: str, lost_data: str = "") -> Outage:
+    return Outage(seconds, description, lost_data, Impact.DATABASE)
 
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage caused by lost members, given Patroni's election rules and the synchronous replicas."""
-    spec, options, dead = (
+    spec, options, dead_count = (
         context.spec,
         PostgresOptions.of(context.layer),
         len(context.peers) - len(loss.surviving_hosts),
@@ -225,13 +230,13 @@ def outage(context: Context, loss: Loss) -> Outage:
         return _outage(UNTIL_REPAIRED, "the database is down")
     if "dcs" in loss.missing:
         # As long as all other members confirm it, the leader continues without the dcs.
-        return _outage(UNTIL_REPAIRED, "the database has no quorum") if dead else NO_OUTAGE
-    if spec.promises.durability is not Durability.PERFORMANCE and dead > options.sync_replicas:
+        return _outage(UNTIL_REPAIRED, "the database has no quorum") if dead_count else NO_OUTAGE
+    if spec.promises.durability is not Durability.PERFORMANCE and dead_count > options.sync_replicas:
         return _outage(UNTIL_REPAIRED, "no replica is promoted, because it may lack the latest commits")
     if spec.promises.durability is Durability.PROTECTION and len(loss.surviving_hosts) <= options.sync_replicas:
         return _outage(UNTIL_REPAIRED, "commits wait for a replica")
-    lost = "the last commits" if spec.promises.durability is Durability.PERFORMANCE else ""
-    return _outage(failover_s(spec, context.layer), "the database fails over", lost)
+    lost_data = "the last commits" if spec.promises.durability is Durability.PERFORMANCE else ""
+    return _outage(failover_s(spec, context.layer), "the database fails over", lost_data)
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
@@ -248,8 +253,8 @@ def _durability_weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
         if math.isfinite(promises.rpo_s):
             message += f", and nothing keeps that within the rpo of {promises.rpo_s:g} s"
         return (Finding(message, "promises", "choose durability availability"),)
-    spare = len(layer.hosts) - 1 - PostgresOptions.of(layer).sync_replicas
-    if promises.durability is Durability.PROTECTION and spare < 1:
+    spare_replicas = len(layer.hosts) - 1 - PostgresOptions.of(layer).sync_replicas
+    if promises.durability is Durability.PROTECTION and spare_replicas < 1:
         message = "durability protection without a spare replica: losing any one database host stops all writes"
         return (Finding(message, ", ".join(layer.hosts), "add a database host, or choose durability availability"),)
     return ()

@@ -19,7 +19,7 @@ from .recovery import Recovery
 from .sessions import run
 
 RETRY_S = 10.0
-# For initdb, and for the query to the repositories, which has shorter timeouts of its own.
+# The timeout of initdb, and of the query to the repositories, which also has shorter timeouts of its own.
 TIMEOUT_S = 3600.0
 
 
@@ -36,32 +36,35 @@ def main(path: str, *options: str) -> None:
 
 
 def empty_marker(facts: MemberFacts) -> Path:
-    """Return the file by which an operator declares that there never was a backup, if a repository is lost."""
+    """Return the file by which an operator declares that there never was a backup.
+
+    It lets the bootstrap create an empty database although a repository does not answer.
+    """
     return Path(f"{facts.data}.empty")
 
 
 def partial_marker(facts: MemberFacts) -> Path:
-    """Return the file by which an operator accepts the backups of the repositories that answer."""
+    """Return the file by which an operator allows a restore although some repositories do not answer."""
     return Path(f"{facts.data}.skip-unreachable")
 
 
 def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
     """Restore the data directory, or create it. Raises HostError."""
-    require_all = () if partial_marker(facts).exists() else ("--require-all",)
-    has_backup = not empty_marker(facts).exists() and is_backed_up(facts, *require_all)
-    # `start.py` finds this after a power cut.
-    unfinished, data = Path(facts.unfinished), Path(facts.data)
-    files.replace(unfinished, "")
+    archive_options = () if partial_marker(facts).exists() else ("--require-all",)
+    has_backup = not empty_marker(facts).exists() and is_backed_up(facts, *archive_options)
+    # If a power cut interrupts the bootstrap, `start.py` finds this marker and removes the incomplete data.
+    marker, data = Path(facts.unfinished), Path(facts.data)
+    files.replace(marker, "")
     data.mkdir(mode=0o700, exist_ok=True)
     if has_backup:
         print("this database has backups: restoring its latest state", flush=True)
         write_progress(facts, restored_to="")
-        # Nothing after a gap in the WAL can be recovered, and no operator may be present to decide.
-        reached = Recovery(facts.programs, data, Path(facts.run), facts.archive).run(
-            "latest", *require_all, up_to_gap=True
+        # Accept a gap in the WAL: nothing after it can be recovered anyway, and no operator may be present to decide.
+        recovery_end = Recovery(facts.programs, data, Path(facts.run), facts.archive).run(
+            "latest", *archive_options, up_to_gap=True
         )
-        print(reached)
-        write_progress(facts, restored_to=reached.rpartition("at log time ")[2])
+        print(recovery_end)
+        write_progress(facts, restored_to=recovery_end.rpartition("at log time ")[2])
     else:
         run(
             f"{facts.programs}/initdb", "-D", data, "--username=postgres", *options, timeout_s=TIMEOUT_S
@@ -70,7 +73,7 @@ def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
         files.remove(empty_marker(facts))
     # If the marker reappeared after a power cut, the data would be removed with everything committed since.
     files.flush(data)
-    files.remove(unfinished)
+    files.remove(marker)
     files.remove(partial_marker(facts))
 
 

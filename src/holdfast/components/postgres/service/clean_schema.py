@@ -1,8 +1,9 @@
 """Run an extension's script as the superuser, out of the application's reach.
 
-A script calls the best-matching function in its schema, and a database's owner may put anything into public. So an
-empty schema takes that name for one transaction, and the extension then moves into the real one. No other session
-sees this.
+When a script calls a function, PostgreSQL picks the best match in the extension's schema, usually public. But a
+database's owner may create any function there, which would then run as the superuser. So, within one transaction,
+public is renamed, the script runs in a new and empty schema public, and the extension is moved into the original
+schema, which gets its name back. No other session sees these steps.
 """
 
 from .roles import quote_literal
@@ -14,7 +15,8 @@ SET LOCAL search_path = pg_catalog, pg_temp;
 ALTER SCHEMA public RENAME TO holdfast_aside;
 CREATE SCHEMA public;
 CREATE TEMP TABLE offered AS SELECT DISTINCT name, schema, requires FROM pg_available_extension_versions;
--- ALTER EXTENSION refuses to move many of them, but here the schema's name is the same in the end.
+-- Moves an extension object by object, because ALTER EXTENSION refuses to move many extensions. That is safe here,
+-- because the schema has the same name in the end.
 CREATE PROCEDURE pg_temp.move(extension oid, source regnamespace, target regnamespace) LANGUAGE plpgsql AS $$
 DECLARE member record;
 BEGIN
@@ -36,26 +38,26 @@ BEGIN
         AND refclassid = 'pg_namespace'::regclass AND refobjid = source;
 END $$;
 CREATE PROCEDURE pg_temp.prepare(wanted name) LANGUAGE plpgsql AS $$
-DECLARE one record; places oid[] := ARRAY['public'::regnamespace]; planted text;
+DECLARE one record; namespaces oid[] := ARRAY['public'::regnamespace]; user_object text;
 BEGIN
     FOR one IN SELECT schema FROM offered WHERE name = wanted AND schema !~ '^pg_' LOOP
         EXECUTE format('CREATE SCHEMA IF NOT EXISTS %I', one.schema);
-        places := places || quote_ident(one.schema)::regnamespace::oid;
+        namespaces := namespaces || quote_ident(one.schema)::regnamespace::oid;
     END LOOP;
     FOR one IN WITH RECURSIVE needed (name) AS (SELECT wanted UNION
         SELECT unnest(requires) FROM needed JOIN offered USING (name))
         SELECT oid FROM pg_extension JOIN needed ON name = extname
     LOOP
         CALL pg_temp.move(one.oid, 'holdfast_aside', 'public');
-        places := places || (SELECT extnamespace FROM pg_extension WHERE oid = one.oid);
+        namespaces := namespaces || (SELECT extnamespace FROM pg_extension WHERE oid = one.oid);
     END LOOP;
-    SELECT pg_describe_object(classid, objid, 0) INTO planted FROM pg_shdepend JOIN pg_roles ON oid = refobjid
+    SELECT pg_describe_object(classid, objid, 0) INTO user_object FROM pg_shdepend JOIN pg_roles ON oid = refobjid
     WHERE deptype = 'o' AND NOT rolsuper AND classid <> 'pg_extension'::regclass
         AND dbid = (SELECT oid FROM pg_database WHERE datname = current_database())
-        AND (classid, objid) IN (SELECT 'pg_namespace'::regclass::oid, unnest(places) UNION SELECT classid, objid
-            FROM pg_depend WHERE refclassid = 'pg_namespace'::regclass AND refobjid = ANY (places));
+        AND (classid, objid) IN (SELECT 'pg_namespace'::regclass::oid, unnest(namespaces) UNION SELECT classid, objid
+            FROM pg_depend WHERE refclassid = 'pg_namespace'::regclass AND refobjid = ANY (namespaces));
     IF FOUND THEN
-        RAISE '% belongs to the application, which could hijack the script: drop it, or do this by hand', planted;
+        RAISE '% belongs to the application, which could hijack the script: drop it, or do this by hand', user_object;
     END IF;
 END $$;
 """
@@ -73,7 +75,7 @@ COMMIT;
 
 
 def in_clean_schema(extension: str, statement: str) -> str:
-    """Wrap a statement that creates or updates an extension in that transaction."""
+    """Return a transaction that runs a CREATE or ALTER EXTENSION statement in an empty schema public."""
     return (
         f"{_BEFORE}CALL pg_temp.prepare({quote_literal(extension)}); "
         f"SET LOCAL search_path = public; {statement}{_AFTER}"

@@ -16,8 +16,9 @@ from .postmaster import extract_fatal_errors
 from .sessions import run
 
 INITDB = ("--no-sync", "--no-instructions", "--locale=C.UTF-8")
-# Keep everything inside the folder. The real server holds the huge pages, and without overcommit also the memory.
+# These options keep the test server inside its own folder.
 ISOLATED = "-c listen_addresses='' -c archive_mode=off -c logging_collector=off -c log_destination=stderr"
+# The real server may hold all huge pages. If the kernel does not overcommit, it may also hold most of the memory.
 NO_HUGE_PAGES, LITTLE_MEMORY = "-c huge_pages=try", "-c shared_buffers=16MB"
 
 
@@ -39,27 +40,29 @@ def isolation_options(folder: Path) -> str:
 
 def try_parameters(facts: MemberFacts, folder: Path, settings: Mapping[str, str]) -> str:
     """Return why a server does not start or accept a session with these parameters; "" if it does both."""
-    data, log, programs = folder / "data", folder / "log", facts.programs
-    # As for real members: some parameters must fit the size of a WAL segment.
-    initdb = run(f"{programs}/initdb", *INITDB, f"--wal-segsize={facts.segment_mb}", "-D", data, timeout_s=600)
+    data, log, bin_dir = folder / "data", folder / "log", facts.programs
+    # Use the WAL segment size of the real members, because the valid range of some parameters depends on it.
+    initdb = run(f"{bin_dir}/initdb", *INITDB, f"--wal-segsize={facts.segment_mb}", "-D", data, timeout_s=600)
     if not initdb.ok:
         return f"cannot test the parameters: {initdb.failure}"
-    # Write and read as the folder's owner, who could have put a link there.
+    # Write and read files as the folder's owner, not as root: the owner could have put a symbolic link there.
     run(
         "tee",
         data / "postgresql.conf",
         feed="".join(f"{name} = {quote_value(value)}\n" for name, value in settings.items()),
     )
-    started = run(f"{programs}/pg_ctl", "start", "-s", "-w", "-D", data, "-l", log, "-o", isolation_options(folder))
-    session = run(f"{programs}/psql", "-XqAt", "-h", folder, "-d", "postgres", "-c", "SELECT 1")
-    run(f"{programs}/pg_ctl", "stop", "-s", "-m", "immediate", "-D", data)
+    start_result = run(
+        f"{bin_dir}/pg_ctl", "start", "-s", "-w", "-D", data, "-l", log, "-o", isolation_options(folder)
+    )
+    session = run(f"{bin_dir}/psql", "-XqAt", "-h", folder, "-d", "postgres", "-c", "SELECT 1")
+    run(f"{bin_dir}/pg_ctl", "stop", "-s", "-m", "immediate", "-D", data)
     if session.ok:
         return ""
-    text = run("cat", log).stdout.strip()
-    action = "accept sessions" if started.ok else "start"
+    log_text = run("cat", log).stdout.strip()
+    action = "accept sessions" if start_result.ok else "start"
     return (
         f"PostgreSQL does not {action} with these parameters: "
-        f"{extract_fatal_errors(text) or text or session.stderr.strip()}"
+        f"{extract_fatal_errors(log_text) or log_text or session.stderr.strip()}"
     )
 
 

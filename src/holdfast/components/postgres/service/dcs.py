@@ -13,12 +13,13 @@ from .restore_note import RestoreRecord
 
 REQUEST_TIMEOUT_S = 2.0
 CONFIG, LEADER, INITIALIZE = "config", "leader", "initialize"
-# The restore in progress, and all finished ones, which record when each timeline was abandoned. Patroni ignores both.
+# Holdfast's keys, which Patroni ignores: the restore in progress, and the list of all finished restores. That list
+# records when each timeline was abandoned.
 RESTORE, RESTORES = "restore", "restores"
 
 
 class Dcs:
-    """A client for one database's keys. It tries the dcs members in the order of ``facts.dcs``, the nearest first."""
+    """A client for one database's keys. It tries the dcs members in their configured order, the nearest first."""
 
     def __init__(self, facts: MemberFacts) -> None:
         self.facts, self.context = facts, client_tls_context(f"{facts.tls}/dcs")
@@ -41,7 +42,10 @@ class Dcs:
         self._txn([*deletes, *puts])
 
     def swap(self, name: str, before: str, after: str) -> bool:
-        """Compare and swap a key; return whether it held ``before`` ("" means absent). Raises DcsError."""
+        """Set a key to ``after`` if it holds ``before`` ("" means that it is absent).
+
+        Returns whether the key was set. Raises DcsError.
+        """
         key = self._key(name)
         comparison = (
             {"target": "VALUE", "value": encode_base64(before)}

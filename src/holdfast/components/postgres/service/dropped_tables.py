@@ -26,7 +26,8 @@ PG_DATABASE_OID, PG_CLASS_OID, PG_TYPE_OID = 1262, 1259, 1247
 # Page layout: the page size, the offsets of pd_lower and of the line pointers, and LP_NORMAL. Row layout: the offsets
 # of t_hoff and pg_class.relkind.
 PAGE_BYTES, PD_LOWER_OFFSET, LINE_POINTERS_OFFSET, LP_NORMAL, T_HOFF_OFFSET, RELKIND_OFFSET = 8192, 12, 24, 1, 22, 115
-# The relkinds that hold data. An unrecoverable row (b"") may have been one of them.
+# The values of relkind for relations that hold data. b"" stands for a catalogue row that cannot be recovered, and may
+# have described such a relation.
 TABLE_KINDS = (b"r", b"m", b"p", b"")
 # The name of a database while a partial restore loads it. Dropping it is not a loss.
 LOADING_DATABASE = "holdfast_loading"
@@ -36,9 +37,10 @@ TRIAL_SUFFIX = "-trial"
 
 @dataclass(frozen=True)
 class Drop:
-    """A drop or truncation.
+    """A transaction that dropped or truncated a table, or dropped a database.
 
-    ``description`` describes it, ``at`` is its UTC time, and ``previous_lsn`` is the previous record's LSN.
+    - ``committed_at``: the time of its commit, in UTC.
+    - ``previous_lsn``: the LSN of the WAL record before its commit.
     """
 
     description: str
@@ -55,14 +57,16 @@ WalDump = Callable[..., Iterator[str]]
 def find_last_drop(data: Path, waldump: str, table_names: TableNameLookup) -> Drop | None:
     """Return the last drop or truncation of a table or database; None if the WAL on this server has none."""
     folder = data / "pg_wal"
-    for first, last, end in list_timeline_spans(folder):
+    for first, last, end_lsn in list_timeline_spans(folder):
 
         def dump(*options: str, span: tuple[str, str] = (first, last)) -> Iterator[str]:
             return stream_output_lines((waldump, "--path", str(folder), *options, *span))
 
-        suspects = [line for line in dump("--rmgr=Transaction") if "; rels:" in line or "; dropped stats:" in line]
-        for commit in filter(None, map(COMMIT.search, reversed(suspects))):
-            if lsn_number(commit[2]) < end and (description := describe_loss(data, commit, dump, table_names)):
+        candidate_lines = [
+            line for line in dump("--rmgr=Transaction") if "; rels:" in line or "; dropped stats:" in line
+        ]
+        for commit in filter(None, map(COMMIT.search, reversed(candidate_lines))):
+            if lsn_number(commit[2]) < end_lsn and (description := describe_loss(data, commit, dump, table_names)):
                 return Drop(description, commit[4], commit[3])
     return None
 
@@ -107,39 +111,42 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
     xids = (commit[1], *(subxacts[1].split() if subxacts else ()))
     records = [line for xid in xids for line in dump(f"--xid={xid}")]
     rows = [match.groups() for line in records if (match := ROW.search(line))]
-    deleted, inserted = (
+    deleted_rows, inserted_rows = (
         [RowLocation(*map(int, location)) for row_action, *location in rows if row_action == action]
         for action in ("DELETE", "INSERT")
     )
     oids = {int(oid) for stats in DROPPED.findall(commit[5]) for oid in re.findall(r"\d+", stats)}
 
-    def deleted_from(catalogue: int) -> list[bytes]:
-        return read_deleted_rows([row for row in deleted if row.catalogue(data) == catalogue], oids, data, dump)
+    def read_rows_deleted_from(catalogue: int) -> list[bytes]:
+        return read_deleted_rows([row for row in deleted_rows if row.catalogue(data) == catalogue], oids, data, dump)
 
-    if dropped := [parse_row_name(columns) for columns in deleted_from(PG_DATABASE_OID)]:
-        is_temporary = dropped[0] == LOADING_DATABASE or dropped[0].endswith(TRIAL_SUFFIX)
-        return "" if is_temporary else f"database {dropped[0] or '(its name is lost)'} was dropped"
+    if database_names := [parse_row_name(columns) for columns in read_rows_deleted_from(PG_DATABASE_OID)]:
+        is_temporary = database_names[0] == LOADING_DATABASE or database_names[0].endswith(TRIAL_SUFFIX)
+        return "" if is_temporary else f"database {database_names[0] or '(its name is lost)'} was dropped"
     if "; rels:" not in commit[5]:
-        # Views, and temporary tables.
+        # No permanent file was removed, so only views or temporary tables were dropped.
         return ""
     # Every table has a row in pg_type; an index has none.
-    if any(row.catalogue(data) == PG_TYPE_OID for row in deleted):
+    if any(row.catalogue(data) == PG_TYPE_OID for row in deleted_rows):
         tables = [
             parse_row_name(columns)
-            for columns in deleted_from(PG_CLASS_OID)
+            for columns in read_rows_deleted_from(PG_CLASS_OID)
             if columns[RELKIND_OFFSET : RELKIND_OFFSET + 1] in TABLE_KINDS
         ]
         # A table rewrite creates a copy (pg_temp_NUMBER) and then drops it.
-        copied = any(row.catalogue(data) == PG_TYPE_OID for row in inserted)
+        is_rewrite = any(row.catalogue(data) == PG_TYPE_OID for row in inserted_rows)
         return describe_tables(
-            [name for name in tables if not name.startswith("pg_") and (name or not copied)], "dropped"
+            [name for name in tables if not name.startswith("pg_") and (name or not is_rewrite)], "dropped"
         )
+    # Files were removed, but no object was dropped: the transaction truncated the tables that it had locked.
     if not oids:
-        locked = {match.groups() for line in records if (match := LOCKED.search(line))}
-        truncated: list[str] = []
-        for database in sorted({database for database, _ in locked}):
-            truncated += table_names(database, [oid for lock_database, oid in locked if lock_database == database])
-        return describe_tables(truncated, "emptied")
+        locked_relations = {match.groups() for line in records if (match := LOCKED.search(line))}
+        truncated_tables: list[str] = []
+        for database in sorted({database for database, _ in locked_relations}):
+            truncated_tables += table_names(
+                database, [oid for lock_database, oid in locked_relations if lock_database == database]
+            )
+        return describe_tables(truncated_tables, "emptied")
     return ""
 
 
@@ -148,12 +155,14 @@ def describe_tables(names: list[str], action: str) -> str:
     if not names:
         return ""
     # Table names are untrusted, and the message is printed on a terminal.
-    shown = ["".join(char if char.isprintable() else "?" for char in name) for name in sorted(filter(None, names))]
-    shown = shown or ["(its name is lost)"]
-    if len(shown) == 1:
-        return f"table {shown[0]} was {action}"
-    suffix = f" and {len(shown) - 3} more" if len(shown) > 3 else ""
-    return f"tables {', '.join(shown[:3])}{suffix} were {action}"
+    safe_names = [
+        "".join(char if char.isprintable() else "?" for char in name) for name in sorted(filter(None, names))
+    ]
+    safe_names = safe_names or ["(its name is lost)"]
+    if len(safe_names) == 1:
+        return f"table {safe_names[0]} was {action}"
+    suffix = f" and {len(safe_names) - 3} more" if len(safe_names) > 3 else ""
+    return f"tables {', '.join(safe_names[:3])}{suffix} were {action}"
 
 
 @dataclass(frozen=True)

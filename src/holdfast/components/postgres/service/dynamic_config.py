@@ -1,7 +1,7 @@
 """Patroni's dynamic configuration, which all members share through the dcs: postgres-tool dynamic_config FACTS VERB …
 
-configure FILES  sets it to FILES merged; an operator's pause stays
-restart FILE     restarts PostgreSQL if a parameter needs that; FILE has the parameters that can
+configure FILES  merges FILES and stores the result in the dcs; a pause that an operator has set is kept
+restart FILE     restarts PostgreSQL if a changed parameter requires it; FILE has all parameters of that kind
 """
 
 import json
@@ -21,17 +21,20 @@ from .facts import MemberFacts, read_facts
 from .patroni_api import PatroniApi, describe_error, is_running, is_up, list_members
 from .postmaster import extract_fatal_errors
 
-# Keys that are not in the files: an operator's pause, and the previous configuration, which Patroni ignores.
+# Two keys are in the dcs but not in the files: an operator's pause, and the previous configuration. Holdfast keeps
+# the latter for a rollback, and Patroni ignores it.
 PAUSE_KEY, FORMER_KEY = "pause", "former"
-# Also not in the files: a standby site's upstream, which `site.py` sets. Without it Patroni would promote.
+# A third such key names the server that a standby site follows. `site.py` sets it. If it were removed, Patroni would
+# promote the standby site.
 STANDBY = "standby_cluster"
 # The total time for `configure`.
 CONFIGURE_TIMEOUT_S = 170.0
-# After this time a member that is still being cloned or restored is left to the caller, who shows its progress.
+# If a member is still being cloned or restored after this time, this program exits with EX_TEMPFAIL. `apply` then
+# waits for the member, and shows its progress.
 DEFER_AFTER_S = 20.0
 # How long a backup repository may be unreachable during a bootstrap.
 REPOSITORY_TIMEOUT_S = 60.0
-# Every member reads a change within one loop of 1 s.
+# How long to wait for all members to read a change. Patroni's loop runs once a second.
 PROPAGATION_S = 3
 POLL_S = 0.25
 # The keys of the state file that `bootstrap.py` writes.
@@ -41,12 +44,12 @@ Config = dict[str, Any]
 
 def merge_configs(base: Config, override: Config) -> Config:
     """Merge two configurations recursively; ``override`` wins where both have a value."""
-    nested = {
+    merged_sections = {
         key: merge_configs(base[key], override[key])
         for key in base.keys() & override.keys()
         if isinstance(base[key], dict)
     }
-    return base | override | nested
+    return base | override | merged_sections
 
 
 def read_config_files(paths: Iterable[str]) -> Config:
@@ -112,13 +115,19 @@ def read_bootstrap_state(facts: MemberFacts, key: str) -> str:
 def try_store_config(api: PatroniApi, desired: Config) -> bool:
     """Store the configuration; return False while Patroni's API is unreachable or the dcs fails (HTTP 5xx)."""
     try:
-        current = api.request("/config")
-        if desired != omit_keys(current, PAUSE_KEY, STANDBY, FORMER_KEY):
+        current_config = api.request("/config")
+        if desired != omit_keys(current_config, PAUSE_KEY, STANDBY, FORMER_KEY):
             # Only a configuration that a server runs with is a safe rollback target.
-            in_use = is_running(api) and has_no_pending_restart(api)
-            former = omit_keys(current, PAUSE_KEY, STANDBY, FORMER_KEY) if in_use else current.get(FORMER_KEY)
+            is_in_use = is_running(api) and has_no_pending_restart(api)
+            former_config = (
+                omit_keys(current_config, PAUSE_KEY, STANDBY, FORMER_KEY)
+                if is_in_use
+                else current_config.get(FORMER_KEY)
+            )
             api.request(
-                "/config", "PUT", add_runtime_keys(desired, current) | ({FORMER_KEY: former} if former else {})
+                "/config",
+                "PUT",
+                add_runtime_keys(desired, current_config) | ({FORMER_KEY: former_config} if former_config else {}),
             )
     except OSError as error:
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
@@ -147,20 +156,22 @@ def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
         if is_running(api) or not errors:
             # The start is only slow; the parameters are not the cause.
             raise
-        former = roll_back(api)
-        if not former:
+        former_config = roll_back(api)
+        if not former_config:
             sys.exit(f"PostgreSQL does not come up after its restart: {errors}")
         print(f"{errors}; rolled back to the previous configuration")
         wait_until(f"PostgreSQL to start with the previous configuration, after: {errors}", lambda: is_up(api), 60)
-        changes = ", ".join(list_changed_parameters(read_config_files([path]), former)) or "its new parameters"
+        changes = ", ".join(list_changed_parameters(read_config_files([path]), former_config)) or "its new parameters"
         sys.exit(f"PostgreSQL does not start with {changes}; all members have the previous values again: {errors}")
 
 
 def list_changed_parameters(desired: Config, former: Config) -> list[str]:
     """Return the parameters that differ from the previous configuration."""
-    old = former["postgresql"]["parameters"]
+    old_parameters = former["postgresql"]["parameters"]
     return [
-        f"{name} = {value}" for name, value in desired["postgresql"]["parameters"].items() if old.get(name) != value
+        f"{name} = {value}"
+        for name, value in desired["postgresql"]["parameters"].items()
+        if old_parameters.get(name) != value
     ]
 
 
@@ -204,11 +215,11 @@ def find_leader_api(api: PatroniApi) -> PatroniApi | None:
 
 def roll_back(api: PatroniApi) -> Config | None:
     """Restore the previous configuration for all members and return it; None if none was saved."""
-    current = api.request("/config")
-    former: Config | None = current.get(FORMER_KEY)
-    if former:
-        api.request("/config", "PUT", add_runtime_keys(former, current))
-    return former
+    current_config = api.request("/config")
+    former_config: Config | None = current_config.get(FORMER_KEY)
+    if former_config:
+        api.request("/config", "PUT", add_runtime_keys(former_config, current_config))
+    return former_config
 
 
 def read_start_errors(facts: MemberFacts, since: float) -> str:

@@ -27,8 +27,9 @@ SERVER_STATE_SQL = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
     'restarts', (SELECT pending_restart FROM pg_settings WHERE name = 'shared_preload_libraries'),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database
         WHERE {CONNECTABLE} AND {NO_TEMPLATE}));"""  # noqa: S608
-# Also lists the privileges that an owner needs to use a superuser's extension and to dump its configuration tables.
-# Write access to those is safe only if no code reads them as the superuser, so only PostGIS gets it.
+# Returns an `ExtensionStatus` for each extension. The missing privileges are those that a database's owner needs to
+# use a superuser's extension, and to dump its configuration tables. Write access to those tables is safe only if no
+# code reads them as the superuser, so it is granted only for PostGIS.
 EXTENSION_STATUS_SQL = """
 WITH member AS (SELECT extname, extnamespace, classid, objid, objid = ANY (extconfig) AS is_setting FROM pg_extension
     JOIN pg_depend ON refclassid = 'pg_extension'::regclass AND refobjid = pg_extension.oid AND deptype = 'e'),
@@ -50,7 +51,11 @@ UNAVAILABLE_SQL = "SELECT extname FROM pg_extension EXCEPT SELECT name FROM pg_a
 
 @dataclass(frozen=True, slots=True)
 class RequiredExtension:
-    """An extension and the databases that must have it. ``by_owner``: the database's owner can create it."""
+    """An extension and the databases that must have it.
+
+    - ``owner_can_create``: a database's owner can create it without a superuser.
+    - ``is_preloaded``: the server must load its library at startup.
+    """
 
     name: str
     databases: Sequence[str]
@@ -60,7 +65,11 @@ class RequiredExtension:
 
 @dataclass(frozen=True, slots=True)
 class ServerState:
-    """A server's state. ``restarts``: a restart is pending to preload other libraries. ``owners``: by database."""
+    """The state of this member's server.
+
+    - ``is_restart_pending``: ``shared_preload_libraries`` has changed, and waits for a restart.
+    - ``database_owners``: the owner of each database.
+    """
 
     replica: bool
     restarts: bool
@@ -71,8 +80,10 @@ class ServerState:
 class ExtensionStatus:
     """The state of an extension in one database.
 
-    ``offered``: the package's version. ``installed``: the database's version, "" for none. ``creator``: the role that
-    owns the extension. ``lacking``: the privileges on it that the database's owner needs but does not have.
+    - ``packaged_version``: the version that the Debian package provides.
+    - ``installed_version``: the version in the database; "" if the extension has not been created there.
+    - ``creator``: the role that owns the extension.
+    - ``missing_privileges``: the privileges on the extension's objects that the database's owner still needs.
     """
 
     offered: str
@@ -82,7 +93,7 @@ class ExtensionStatus:
 
 
 class Change(NamedTuple):
-    """SQL statements (``sql``), the role that runs them, and their description (``description``)."""
+    """SQL statements, the role that must run them, and a description for the operator."""
 
     description: str
     role: str
@@ -91,14 +102,15 @@ class Change(NamedTuple):
 
 def query_as_superuser(facts: MemberFacts, database: str, text: str, **values: str) -> str:
     """Run SQL as the superuser and return the output. Raises HostError."""
-    # Not as -d, which would read a name with = in it as options.
+    # The database is not passed with -d, because psql would read a name that contains = as a connection string.
     env = {"PGDATABASE": database, "PGOPTIONS": SAFE_SESSION}
     return psql(facts.programs, ("-p", str(facts.port), "-U", SUPERUSER), text, SQL_TIMEOUT_S, env, **values)
 
 
 def apply_change(facts: MemberFacts, database: str, change: Change) -> None:
     """Run the statements of a change in a database. Raises HostError."""
-    # Extensions go into public unless they name a schema. A change that waits for a lock blocks other sessions.
+    # Extensions go into public unless they name a schema. The lock timeout is short, because a change that waits for
+    # a lock blocks other sessions.
     env = {"PGDATABASE": database, "PGOPTIONS": f"{SAFE_SESSION} -c search_path=public -c lock_timeout=10s"}
     try:
         psql(facts.programs, ("-p", str(facts.port), "-U", change.role), change.sql, CHANGE_TIMEOUT_S, env)
@@ -119,9 +131,9 @@ def build_script_change(extension: RequiredExtension, description: str, role: st
 def plan_next_change(extension: RequiredExtension, status: ExtensionStatus, owner: str) -> Change | None:
     """Return the next change that an extension needs in a database; None if it is up to date."""
     if not status.installed:
-        create = f"CREATE EXTENSION IF NOT EXISTS {quote_identifier(extension.name)};"
+        create_sql = f"CREATE EXTENSION IF NOT EXISTS {quote_identifier(extension.name)};"
         role = owner if extension.by_owner else SUPERUSER
-        return build_script_change(extension, f"create {extension.name} {status.offered}", role, create)
+        return build_script_change(extension, f"create {extension.name} {status.offered}", role, create_sql)
     if parse_version_numbers(status.offered) > parse_version_numbers(status.installed):
         description = f"update {extension.name} from {status.installed} to {status.offered}"
         return build_script_change(
@@ -194,11 +206,11 @@ def main(facts_path: str, verb: str, file: str) -> None:
     if verb == "apply":
         apply(facts, extensions)
     else:
-        pending = [
+        pending_changes = [
             f"{database}: {change.description}"
             for database, change in plan_changes(facts, read_server(facts), extensions)
         ]
-        sys.exit("; ".join(pending) or 0)
+        sys.exit("; ".join(pending_changes) or 0)
 
 
 if __name__ == "__main__":

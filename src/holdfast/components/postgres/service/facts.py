@@ -12,18 +12,24 @@ AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups
 class MemberFacts:
     """The settings of one database member on this host.
 
-    ``name``: the host's name. ``url``: its Patroni API. ``programs``: the folder of PostgreSQL's binaries.
-    ``conninfo``: the local connection string for ``psql -d``. ``tls``: the certificate folder. ``run``, ``upkeep``:
-    the runtime directories of Patroni and of `maintenance.py`. ``dcs``: host:port of the dcs members, the nearest
-    first; the database's keys are below ``prefix``. ``archive``: the program that restores backups, "" without
-    backups. ``roles``: the file with the roles and their passwords. ``members``: the API URL of each member at this
-    site. ``measured``: the parameters derived from disk and memory size. ``socket``: where `guard.py` checks that the
-    postmaster answers; "" if early failover does that. ``config``: Patroni's configuration file. ``layer``: the
-    database's name in the memory budget.
-
-    Marker files: ``held`` records why this member waits during a restore, ``bootstrap_note`` the progress of a new
-    cluster's bootstrap. ``unfinished`` exists until the bootstrap has ended. ``strict`` exists while a restore has
-    switched ``synchronous_mode_strict`` on, and holds the earlier value.
+    - ``name``, ``url``, ``unit``: the host's name, and the URL and systemd unit of its Patroni.
+    - ``bin_dir``, ``data``, ``tls``: the folders of PostgreSQL's binaries, of the data and of the certificates.
+    - ``conninfo``: the local connection string for ``psql -d``.
+    - ``runtime_dir``, ``maintenance_dir``: the folders of Patroni and of `maintenance.py` below /run.
+    - ``hold_file``: exists while a restore keeps this member stopped, and describes that restore.
+    - ``bootstrap_file``: records the progress of a new cluster's bootstrap.
+    - ``bootstrap_marker``: exists until the bootstrap has ended.
+    - ``strict_marker``: exists while a restore has switched ``synchronous_mode_strict`` on, and holds the earlier
+      value.
+    - ``dcs_endpoints``: host:port of each dcs member, the nearest first.
+    - ``dcs_gateway``, ``dcs_prefix``: the URL path of the dcs's JSON gateway, and the prefix of this database's keys.
+    - ``archive_program``: the program that restores backups; "" without backups.
+    - ``roles_file``: the file with the roles and their passwords.
+    - ``member_urls``: the URL of Patroni's API for each member at this site.
+    - ``sized_parameters``: the parameters that this member derives from its disk and memory.
+    - ``socket``: the socket on which `guard.py` checks that the postmaster answers; "" if the watcher checks that.
+    - ``patroni_file``: Patroni's configuration file.
+    - ``layer``: the name of the database's layer, which identifies its share of the host's memory.
     """
 
     name: str
@@ -65,7 +71,10 @@ class MemberFacts:
 
     @property
     def archived_marker(self) -> Path:
-        """A file written after a held member has tried to archive its last WAL: empty, or the error message."""
+        """A file that a member writes during a restore, after it has tried to archive its last WAL.
+
+        It is empty if the archiving succeeded, and holds the error message otherwise.
+        """
         return Path(self.held).with_suffix(".archived")
 
 

@@ -33,7 +33,10 @@ def set_aside(data: Path, restore: RestoreRecord) -> None:
 
 
 def settle_former_data(data: Path, dcs: Dcs) -> None:
-    """Delete the old data if the restore was accepted, otherwise move it back. Raises DcsError, OSError."""
+    """Delete the old data if the cluster has accepted the restore, and otherwise move it back into place.
+
+    Raises DcsError, OSError.
+    """
     for folder in list_former_data(data):
         if folder in (former_data_path(data, restore) for restore in dcs.past_restores()):
             files.remove(folder)

@@ -1,8 +1,8 @@
-"""Make a leader step down whose disk is full or stalled, or whose postmaster hangs: postgres-tool guard FACTS
+"""Make the leader step down if its disk is full or stalled, or its postmaster hangs: postgres-tool guard FACTS
 
-Patroni renews the leader key as long as the postmaster runs, whether or not anything commits. So this stops Patroni,
-which releases the key; systemd starts it again, and `start.py` waits for free space. A replica is left alone: commits
-wait for a stuck replica only if fewer than `sync_replicas` others are healthy.
+Patroni renews the leader key as long as the postmaster runs, whether or not anything commits. So the guard stops
+Patroni, which releases the key. systemd then starts Patroni again, and `start.py` waits for free space. A replica is
+left alone: commits wait for a stuck replica only if fewer than `sync_replicas` others are healthy.
 
 Before temporary files fill the disk, the guard terminates the session that uses the most space for them.
 """
@@ -36,15 +36,18 @@ POLL_S, RETRY_S = 0.5, 1.0
 SHUTDOWN_S = 2.0
 # The dcs key with the Unix time at which a leader last stepped down for a stalled disk.
 STEPPED_DOWN_KEY = "stepped-down"
-# If the next leader stalls as well, the load is the cause, and another failover would not help.
+# No leader steps down for a stall within this time of the previous one. If the next leader stalls as well, the load
+# is the cause, and another failover would not help.
 STALL_AGAIN_S = 300.0
 # The prefix of the per-member key with the time of its last disk fault, and how long such a report is valid.
 DISK_FAULT_PREFIX, DISK_FAULT_VALID_S = "sick-disk/", 8.0
-# A sort can write this much between two polls.
+# Temporary files are checked when the disk is this close to being full, because a sort can write this much between
+# two polls.
 TEMP_RESERVE_MIB = 256
 # A postmaster answers this request before it checks accounts, locks, limits or disks.
 SSL_REQUEST = bytes.fromhex("0000000804d2162f")
-# Several short tries, so that a pause of the whole machine fails only one.
+# The postmaster is probed several times with a short timeout, so that a pause of the whole machine fails only one
+# probe.
 PROBE_INTERVAL_S, PROBE_TIMEOUT_S, TRIES = 5.0, 2.0, 5
 
 
@@ -58,16 +61,18 @@ def find_failover_obstacle(cluster: Json, config: Json, faulty_members: Collecti
         return "Patroni does not report how many standbys a leader needs"
     if cluster.get("pause"):
         return "automatic failover is paused"
-    healthy = [
+    healthy_replicas = [
         member
         for member in cluster["members"]
         if member["state"] == "streaming" and member["name"] not in faulty_members
     ]
     max_lag_bytes = config.get("maximum_lag_on_failover", 2**20)
-    if not any(member["role"] != "replica" or member.get("lag") in range(max_lag_bytes + 1) for member in healthy):
+    if not any(
+        member["role"] != "replica" or member.get("lag") in range(max_lag_bytes + 1) for member in healthy_replicas
+    ):
         return "no replica could take over"
-    standbys = config.get("synchronous_node_count", 1) if config.get("synchronous_mode_strict") else 0
-    return "" if len(healthy) > standbys else "the next leader would lack a synchronous standby"
+    required_standbys = config.get("synchronous_node_count", 1) if config.get("synchronous_mode_strict") else 0
+    return "" if len(healthy_replicas) > required_standbys else "the next leader would lack a synchronous standby"
 
 
 def list_faulty_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
@@ -81,12 +86,12 @@ def list_faulty_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
 
 
 def claim_stall(dcs: Dcs) -> str:
-    """Record in the dcs that the leader steps down for a stall; return the reason why it must not, or "".
+    """Record in the dcs that the leader steps down because of a stall; return why it must not do so, or "".
 
-    The write also shows that the disks of a majority do not stall with this one. Raises DcsError.
+    A successful write also proves that the disks of most dcs members are not stalled too. Raises DcsError.
     """
-    last = dcs.read_keys(STEPPED_DOWN_KEY).get(STEPPED_DOWN_KEY, "")
-    if abs(time.time() - float(last or 0)) < STALL_AGAIN_S:
+    last_step_down = dcs.read_keys(STEPPED_DOWN_KEY).get(STEPPED_DOWN_KEY, "")
+    if abs(time.time() - float(last_step_down or 0)) < STALL_AGAIN_S:
         return f"a leader has stepped down for that within the last {STALL_AGAIN_S:g} s"
     dcs.change({STEPPED_DOWN_KEY: str(time.time())})
     return ""
@@ -95,15 +100,16 @@ def claim_stall(dcs: Dcs) -> str:
 def step_down(facts: MemberFacts, dcs: Dcs) -> None:
     """Stop Patroni, kill the server if it lingers, and release the leader key. Raises DcsError, OSError."""
     data = Path(facts.data)
-    patroni = commands.systemctl("show", "--property=MainPID", "--value", facts.unit, timeout_s=SHUTDOWN_S).stdout
-    if patroni.strip().isdigit() and int(patroni):
+    patroni_pid = commands.systemctl("show", "--property=MainPID", "--value", facts.unit, timeout_s=SHUTDOWN_S).stdout
+    if patroni_pid.strip().isdigit() and int(patroni_pid):
         with suppress(ProcessLookupError):
-            os.kill(int(patroni), signal.SIGTERM)
+            os.kill(int(patroni_pid), signal.SIGTERM)
     if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1):
         with suppress(FileNotFoundError, ValueError, IndexError):
             # Killed processes acknowledge no more commits, even if they wait for the disk before they exit.
             killing.kill_with_children(read_pid_file_number(data, PID_LINE), data / "postmaster.pid", wait_s=0)
-    # Patroni may wait for the disk, or lose its dcs member to it, and its lease would last 20 s.
+    # Release the key here too. Patroni may be blocked on the disk, or its dcs member may be, and the key would then
+    # stay until its lease expires after 20 s.
     dcs.remove_if(LEADER, facts.name)
 
 
@@ -120,8 +126,8 @@ def handle_fault(facts: MemberFacts, fault: str) -> str:
     if find_leader_name(cluster.get("members", ())) != facts.name:
         dcs.change({DISK_FAULT_PREFIX + facts.name: str(time.time())})
         return ""
-    sick = list_faulty_members(dcs, (member["name"] for member in cluster["members"]))
-    reason = find_failover_obstacle(cluster, api.try_get("/config"), sick)
+    faulty_members = list_faulty_members(dcs, (member["name"] for member in cluster["members"]))
+    reason = find_failover_obstacle(cluster, api.try_get("/config"), faulty_members)
     if not reason and not describe_full_disk(Path(facts.data)):
         reason = claim_stall(dcs)
     if reason:
@@ -133,7 +139,7 @@ def handle_fault(facts: MemberFacts, fault: str) -> str:
 def end_largest_temp_user(data: Path) -> None:
     """Terminate the session with the largest temporary files if the disk is nearly full. Raises OSError, HostError.
 
-    ``temp_file_limit`` applies per process, and is adjusted to the free space only twice a minute.
+    ``temp_file_limit`` is not enough: it applies per process, and follows the free space only twice a minute.
     """
     if not describe_full_disk(data, TEMP_RESERVE_MIB):
         return
@@ -180,15 +186,15 @@ def watch_postmaster(facts_path: str, hung: threading.Event) -> None:
 
 def main(facts_path: str) -> None:
     """Watch the disk until systemd stops this daemon. The facts are reread because they change with the hosts."""
-    data, hung = Path(read_facts(facts_path).data), threading.Event()
+    data, hang_event = Path(read_facts(facts_path).data), threading.Event()
     disk, last_message, retry_at_s = DiskMonitor(data), "", 0.0
-    run_in_background(watch_postmaster, facts_path, hung)
+    run_in_background(watch_postmaster, facts_path, hang_event)
     disk.start()
     for _ in polls(FOREVER, POLL_S):
         disk.tick(time.monotonic())
         with suppress(OSError, HostError):
             end_largest_temp_user(data)
-        if not (fault := disk.describe_fault() or ("its postmaster hangs" if hung.is_set() else "")):
+        if not (fault := disk.describe_fault() or ("its postmaster hangs" if hang_event.is_set() else "")):
             last_message = ""
         elif time.monotonic() >= retry_at_s:
             try:

@@ -14,7 +14,7 @@ from .sessions import psql
 from .standby import History
 
 SLOT = "other_site"
-# The origins of this many timelines are compared.
+# A report describes the history of at most this many timelines, the newest ones.
 MAX_TIMELINES = 64
 # The statements have their own timeout; this one covers a server that hangs.
 TIMEOUT_S = 30.0
@@ -23,9 +23,9 @@ SEGMENT = re.compile("[0-9A-F]{24}")
 QUERIES = r"""
 SET statement_timeout = '2s'; SET synchronous_commit = local; SET search_path = '';
 IDENTIFY_SYSTEM \gset
-SELECT NOT pg_is_in_recovery() AS writes, to_regclass('public.holdfast_heartbeat') IS NOT NULL AS made \gset
+SELECT NOT pg_is_in_recovery() AS writes, to_regclass('public.holdfast_heartbeat') IS NOT NULL AS has_table \gset
 \if :writes
-    \if :made
+    \if :has_table
     \else
         CREATE TABLE public.holdfast_heartbeat (timeline bigint PRIMARY KEY, host text, at timestamptz, beats bigint);
     \endif
@@ -54,27 +54,37 @@ def segment_start_lsn(segment: str, facts: MemberFacts) -> int:
 
 
 def save_heartbeats(path: Path, heartbeats: list[object]) -> None:
-    """Save the heartbeats when a timeline has ended. A full disk must not keep this member from reporting."""
+    """Save the heartbeats to a file if a timeline has ended since they were last saved.
+
+    Errors are ignored, because a full disk must not keep this member from reporting.
+    """
     with suppress(OSError):
         if records.read_or(list[object], path, [])[:-1] != heartbeats[:-1]:
             records.write(path, heartbeats, 0o600)
 
 
 def beat_and_report(facts: MemberFacts, term: int) -> Report:
-    """Write a heartbeat if this member leads, and return its report. Raises HostError or OSError while it is down."""
+    """Write a heartbeat if this member leads, and return its report for the given term.
+
+    Raises HostError or OSError while the server is down.
+    """
     session = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
     variables = {"host": facts.name, "slot": SLOT, "timelines": str(MAX_TIMELINES)}
     row = json.loads(psql(facts.programs, session, QUERIES, TIMEOUT_S, {}, **variables))
     save_heartbeats(Path(facts.data, SAVED_HEARTBEATS), sorted(row["heartbeats"] or []))
-    wal = Path(facts.data, "pg_wal")
-    names = sorted(path.name for path in wal.iterdir())
+    wal_dir = Path(facts.data, "pg_wal")
+    names = sorted(path.name for path in wal_dir.iterdir())
     # An empty history file only reserves its timeline number (`recovery.py`).
-    histories = [name for name in names if name.endswith(".history") and (wal / name).stat().st_size][-MAX_TIMELINES:]
+    histories = [name for name in names if name.endswith(".history") and (wal_dir / name).stat().st_size][
+        -MAX_TIMELINES:
+    ]
     # The last line of a history file has the parent timeline, and the LSN at which this one forked off.
     # After a restore, the file ends with an empty line.
-    lines = {name: (wal / name).read_text().strip().splitlines()[-1] for name in histories}
-    forks = {str(int(name[:8], 16)): line.split()[:2] for name, line in lines.items()}
-    oldest = min(segment_start_lsn(name, facts) for name in names if SEGMENT.fullmatch(name))
-    details = records.dump(History(row["system"], row["authors"] or {}, forks, oldest))
-    position, until, transactions = [row["timeline"], row["lsn"]], row["until"], row["transactions"]
-    return Report(term, row["writes"], False, row["follows"], position, until or 0.0, details, transactions or 0)
+    fork_lines = {name: (wal_dir / name).read_text().strip().splitlines()[-1] for name in histories}
+    forks = {str(int(name[:8], 16)): line.split()[:2] for name, line in fork_lines.items()}
+    oldest_lsn = min(segment_start_lsn(name, facts) for name in names if SEGMENT.fullmatch(name))
+    details = records.dump(History(row["system"], row["authors"] or {}, forks, oldest_lsn))
+    position, last_commit_s, transactions = [row["timeline"], row["lsn"]], row["until"], row["transactions"]
+    return Report(
+        term, row["writes"], False, row["follows"], position, last_commit_s or 0.0, details, transactions or 0
+    )

@@ -23,7 +23,7 @@ CREATE ROLE :"name" LOGIN PASSWORD {};
 CREATE DATABASE :"name" OWNER :"name" TEMPLATE template0;
 REVOKE ALL ON DATABASE :"name" FROM PUBLIC;
 """
-# An owner can make its database a template, which cannot be dropped.
+# The owner may have marked its database as a template. That mark is removed first, because it would prevent the drop.
 DROP = r"""
 SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = :'name';
 SELECT format('ALTER DATABASE %I IS_TEMPLATE false', datname) FROM pg_database
@@ -34,19 +34,19 @@ DROP ROLE IF EXISTS :"name";
 
 
 def create(facts: MemberFacts, name: str, password: str) -> None:
-    """Create the role and its database, with the extensions of the cluster file. Raises Failed, OSError."""
+    """Create the role and its database, with the extensions of the cluster file. Raises HostError, OSError."""
     drop(facts, name)
     member_sql(
         facts, CREATE.format(quote_literal(make_verifier(password, secrets.token_bytes(16)))), TIMEOUT_S, name=name
     )
     if (file := Path(facts.roles).with_name("extensions.json")).exists():
         # pg_cron can be in one database only.
-        required = (
+        required_extensions = (
             extension
             for extension in records.read(list[extensions.RequiredExtension], file)
             if extension.name != "pg_cron"
         )
-        extensions.apply(facts, [replace(extension, databases=[name]) for extension in required])
+        extensions.apply(facts, [replace(extension, databases=[name]) for extension in required_extensions])
 
 
 def drop(facts: MemberFacts, name: str) -> None:

@@ -1,4 +1,4 @@
-"""The parameters that pg_control records, because a hot standby must not set them lower than its primary."""
+"""The parameters that a hot standby must not set lower than its primary. pg_control records their values."""
 
 # The values are PostgreSQL's defaults.
 LIMITS = {

@@ -1,7 +1,8 @@
 """Check that restored data is an earlier state of the current data, in a cluster that has or had two sites.
 
-A site that was given up continues to archive, perhaps under the same timeline number and from the same LSN as the
-other site. PostgreSQL cannot distinguish that abandoned WAL from the real WAL, but the restored heartbeats reveal it.
+A site that was declared lost may keep running and archiving WAL, perhaps under the same timeline number and from the
+same LSN as the site that took over. PostgreSQL cannot distinguish that abandoned WAL from the real WAL. But the
+heartbeat table in the restored data shows which host wrote each timeline.
 """
 
 from collections.abc import Callable, Iterable
@@ -16,13 +17,18 @@ Heartbeat = tuple[int, str, float]
 HEARTBEATS = (
     "SELECT json_agg(json_build_array(timeline, host, extract(epoch FROM at))) FROM public.holdfast_heartbeat"
 )
-# In the data directory: the heartbeats as of the last timeline's start, for a restore while the server is down.
+# The name of a file in the data directory. It holds the heartbeats as they were when the current timeline began, for
+# a restore that starts while the server is down.
 SAVED_HEARTBEATS = "holdfast_heartbeats.json"
 
 
 @dataclass(frozen=True, slots=True)
 class Lineage:
-    """The last timeline that ``ended`` before a recovery target, and the number and host of its ``successor``."""
+    """The history that correctly restored data must have.
+
+    - ``last_heartbeat``: the final heartbeat of the last timeline that ended before the recovery target.
+    - ``successor``: the number of the next timeline, and the host that wrote it.
+    """
 
     ended: Heartbeat
     successor: tuple[int, str]
@@ -34,10 +40,13 @@ def parse_heartbeats(text: str) -> list[Heartbeat]:
 
 
 def lineage_options(heartbeats: Iterable[Heartbeat], target_s: float) -> tuple[str, ...]:
-    """Return the options that pass a `Lineage` to a restore; () if no timeline ended before the Unix time."""
-    for ended, successor in reversed(list(pairwise(sorted(heartbeats)))):
-        if ended[2] < target_s:
-            return ("--lineage", records.to_json(Lineage(ended, successor[:2])))
+    """Return the command-line options that pass a `Lineage` to a restore.
+
+    ``target_s`` is the recovery target as a Unix time. Returns () if no timeline ended before it.
+    """
+    for heartbeat, successor in reversed(list(pairwise(sorted(heartbeats)))):
+        if heartbeat[2] < target_s:
+            return ("--lineage", records.to_json(Lineage(heartbeat, successor[:2])))
     return ()
 
 
@@ -48,9 +57,9 @@ def check_lineage(expected: str, query: Callable[[str], str]) -> None:
     """
     if not expected:
         return
-    lineage, restored = records.parse(Lineage, expected), parse_heartbeats(query(HEARTBEATS))
-    successor = next((beat[:2] for beat in restored if beat[0] > lineage.ended[0]), lineage.successor)
-    if lineage.ended not in restored or successor != lineage.successor:
+    lineage, restored_beats = records.parse(Lineage, expected), parse_heartbeats(query(HEARTBEATS))
+    successor = next((beat[:2] for beat in restored_beats if beat[0] > lineage.ended[0]), lineage.successor)
+    if lineage.ended not in restored_beats or successor != lineage.successor:
         raise HostError(
             f"these backups lead to an abandoned timeline, not to what host {lineage.successor[1]} wrote at that "
             "time: use the other site's backups (see --from), or a time after this site's next full backup"

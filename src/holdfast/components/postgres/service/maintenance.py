@@ -2,7 +2,7 @@
 
 1. Sets the parameters that depend on this host's memory and free disk space (`sizing.py`).
 2. Switches strict synchronous mode off again, if an interrupted restore has left it on.
-3. Rebuilds a replica that can no longer follow, one member at a time, in the order of TURN (0, 1, …).
+3. Rebuilds a replica that can no longer follow, one member at a time, in the order of TURN, the member's index.
 4. Records for `status` which installed extensions have no package on this host.
 5. Switches over to a healthy replica if this member is a corrupt leader.
 """
@@ -26,10 +26,11 @@ from .sessions import member_sql, run
 from .sizing import memory_parameters_mb, slot_limit_mb, temp_limit_mb, wal_size_mb
 from .switchover import choose_candidate
 
-# Within this time the other members see that one is being rebuilt.
+# Each member observes itself this much longer than the one before it, which is long enough to notice that the other
+# is already being rebuilt.
 TURN_S = 4.0
 TIMEOUT_S = 30.0
-# A restore that still runs leaves strict mode by itself within this time.
+# A restore that is still running switches strict mode off by itself within this time.
 STRICT_MODE_TIMEOUT_S = 120.0
 
 
@@ -38,11 +39,11 @@ def main(facts_path: str, turn: str) -> None:
     facts = read_facts(facts_path)
     with log_and_continue():
         api = PatroniApi(facts.url, facts.tls)
-        status, strict = api.try_get("/patroni"), Path(facts.strict)
+        status, strict_marker = api.try_get("/patroni"), Path(facts.strict)
         if status.get("state") == "running":
             with log_and_continue():
                 set_limits(facts)
-            if strict.exists() and time.time() - strict.stat().st_mtime > STRICT_MODE_TIMEOUT_S:
+            if strict_marker.exists() and time.time() - strict_marker.stat().st_mtime > STRICT_MODE_TIMEOUT_S:
                 with log_and_continue():
                     leave_strict_mode(facts, api)
                     print("synchronous_mode_strict is as it was before the restore")
@@ -50,7 +51,7 @@ def main(facts_path: str, turn: str) -> None:
             switch_to_healthy_replica(facts, api)
         elif is_leading_or_streaming(status):
             facts.rebuild_reason_file.unlink(missing_ok=True)
-            # Last: it opens every database, and must not hold up a rebuild.
+            # This check runs only on a healthy member, because it opens every database and could delay a rebuild.
             files.replace(
                 Path(facts.upkeep, "extensions"),
                 json.dumps({"unavailable": list_unavailable_extensions(facts)}) + "\n",
@@ -70,8 +71,8 @@ def log_and_continue() -> Iterator[None]:
 
 def set_limits(facts: MemberFacts) -> None:
     """Update the limits that depend on this member's disk and memory, if they differ. Raises HostError, OSError."""
-    wal = Path(facts.data, "pg_wal")
-    free_bytes, wal_bytes = shutil.disk_usage(wal).free, sum(path.stat().st_size for path in wal.iterdir())
+    wal_dir = Path(facts.data, "pg_wal")
+    free_bytes, wal_bytes = shutil.disk_usage(wal_dir).free, sum(path.stat().st_size for path in wal_dir.iterdir())
     limits_mb = {
         "max_slot_wal_keep_size": slot_limit_mb(wal_bytes, free_bytes),
         "temp_file_limit": temp_limit_mb(free_bytes),
@@ -87,9 +88,10 @@ def set_limits(facts: MemberFacts) -> None:
 
 def leave_strict_mode(facts: MemberFacts, api: PatroniApi) -> None:
     """Put ``synchronous_mode_strict`` back to its value from before a restore. Raises HostError, OSError."""
-    # Read as the owner of the folder, who could make it a link to any file. A power cut may have left it empty.
-    if previous := run("cat", facts.strict, timeout_s=TIMEOUT_S).stdout_or_raise():
-        api.request("/config", "PATCH", json.loads(previous))
+    # Read the file as the owner of its folder, not as root: the owner could have replaced it with a link to any file.
+    # A power cut may have left it empty.
+    if previous_json := run("cat", facts.strict, timeout_s=TIMEOUT_S).stdout_or_raise():
+        api.request("/config", "PATCH", json.loads(previous_json))
     files.remove(Path(facts.strict))
 
 

@@ -1,10 +1,10 @@
 #!/usr/bin/python3 -Es
 """Records an application's releases in its database, and watches the locks of a migration there.
 
-migrations ENVIRONMENT USER list NAME            as JSON: the releases of an application, and when they were noted
-migrations ENVIRONMENT USER note NAME RELEASE
-migrations ENVIRONMENT USER now
-migrations ENVIRONMENT USER watch SINCE SECONDS  until standard input ends; see `watch`
+migrations ENVIRONMENT USER list NAME            prints as JSON the application's releases, and when each was recorded
+migrations ENVIRONMENT USER note NAME RELEASE    records a release of the application
+migrations ENVIRONMENT USER now                  prints the server's current time
+migrations ENVIRONMENT USER watch SINCE SECONDS  watches a migration's locks until stdin closes; see `watch`
 
 ENVIRONMENT is the file with DATABASE_URL. This program runs as USER, and logs in as the application does.
 """
@@ -27,6 +27,7 @@ QUERY_TIMEOUT_S = 120.0
 # All later sessions queue behind one that waits for a table lock, so a migration is cancelled after this wait.
 LOCK_WAIT_S = 2.0
 POLL_S = 0.5
+# The exit codes of `watch`.
 QUIET, GAVE_WAY, HELD_UP = 0, 3, 4
 # With this search_path, the application's objects cannot shadow the functions that are called here.
 SESSION = "-c search_path=pg_catalog -c statement_timeout=10s -c lock_timeout=2s"
@@ -45,8 +46,11 @@ CREATE TABLE IF NOT EXISTS holdfast.releases (
 INSERT INTO holdfast.releases (application, release) VALUES (:'name', :'release') ON CONFLICT DO NOTHING;
 COMMIT;
 """
-# own: sessions from the migration's host that began after its start. strong: their locks that block writes or reads.
-# waits: strong locks that are not granted yet. holds: granted strong locks that other clients wait for.
+# The parts of the query:
+# own: the migration's sessions, that is, those from this host that began after the migration started.
+# strong: their table locks of the modes that block writes or reads.
+# waits: those of the strong locks that are not granted yet.
+# holds: those that are granted, and that other clients wait for.
 LOCKS_SQL = """
 WITH own AS (
     SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND usename = current_user
@@ -134,16 +138,16 @@ class Session:
         """Run a statement and return its one line of output; "" if the server does not answer."""
         if self.pipes is None:
             # No timeout: the session lasts as long as the migration.
-            started = commands.spawn(PSQL, FOREVER, stdin=commands.PIPE, stderr=commands.DEVNULL, env=self.login)
-            psql = self.processes.enter_context(started)
+            process = commands.spawn(PSQL, FOREVER, stdin=commands.PIPE, stderr=commands.DEVNULL, env=self.login)
+            psql = self.processes.enter_context(process)
             assert psql.stdin
             assert psql.stdout
             self.pipes = psql.stdin, psql.stdout
-        (statements, answers), line = self.pipes, b""
+        (statements, output), line = self.pipes, b""
         with suppress(BrokenPipeError):
             statements.write(text.encode())
             statements.flush()
-            line = answers.readline()
+            line = output.readline()
         if not line:
             self.pipes = None
             self.processes.close()
@@ -153,7 +157,7 @@ class Session:
 def watch(session: Session, since: str, longest_lock_s: float) -> int:
     """Watch the locks of a migration from this host until stdin closes.
 
-    Returns `QUIET`, `CANCELLED_FOR_LOCK` or `BLOCKED_TOO_LONG`.
+    Returns `NO_CONFLICT`, `CANCELLED_FOR_LOCK` or `BLOCKED_TOO_LONG`.
 
     - `CANCELLED_FOR_LOCK`: the migration waited for a table lock, which blocks all later clients. Its statement
       was cancelled after `LOCK_WAIT_S`, and the blocking sessions were printed.
@@ -193,8 +197,8 @@ def describe_session(session: Data) -> str:
     name = session["application"] or session["user"] or "a prepared transaction"
     statement = " ".join((session["query"] or "").split())[:200]
     state = f", {session['state']}" if session["state"] not in (None, "active") else ""
-    since = f" since {session['since']} UTC" if session["since"] else ""
-    return f"process {session['pid']} ({name}{since}{state}): {statement}".rstrip(": ")
+    start_text = f" since {session['since']} UTC" if session["since"] else ""
+    return f"process {session['pid']} ({name}{start_text}{state}): {statement}".rstrip(": ")
 
 
 def print_flushed(text: str) -> None:

@@ -1,4 +1,7 @@
-"""Partial restore: load one table or database of a restored copy into production, with its owner's privileges."""
+"""Partial restore: load one table or database of a restored copy into production, with its owner's privileges.
+
+``copy_data`` and ``production_data`` are the data directories of the two servers, which both run on this host.
+"""
 
 import csv
 import io
@@ -92,44 +95,46 @@ WHERE relkind = 'r' AND pg_relation_size(one.oid) > 0 AND ('--exclude-schema=' |
 """
 
 
-def restore_database(copy: Path, production: Path, name: str) -> str:
-    """Restore a whole database, under another name if its own is taken. Raises Failed."""
-    if name not in list_databases(copy):
-        raise HostError(f"the backup has no database {name}; it has: {', '.join(list_databases(copy))}")
-    existing = list_databases(production)
-    target = f"{name}_{RESTORED}" if name in existing else name
-    if target in existing:
+def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
+    """Restore a whole database, under another name if its own is taken. Raises HostError."""
+    if name not in list_databases(copy_data):
+        raise HostError(f"the backup has no database {name}; it has: {', '.join(list_databases(copy_data))}")
+    existing_names = list_databases(production_data)
+    target = f"{name}_{RESTORED}" if name in existing_names else name
+    if target in existing_names:
         raise HostError(f"database {target} exists already: drop or rename it first")
-    owner = query_database_owner(copy, name)
+    owner = query_database_owner(copy_data, name)
     # Rename it only when complete: after a power cut, an empty database could be mistaken for the restored one.
     variables = {"loading": LOADING_DATABASE, "target": target, "owner": owner}
-    sql(production, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **variables)
+    sql(production_data, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **variables)
     create_sql = 'CREATE DATABASE :"loading" OWNER :"owner" TEMPLATE template0 :encoding'
     sql(
-        production,
+        production_data,
         "postgres",
         create_sql,
-        encoding=sql(copy, "postgres", SQL_ASCII_OPTIONS_SQL, name=name),
+        encoding=sql(copy_data, "postgres", SQL_ASCII_OPTIONS_SQL, name=name),
         **variables,
     )
     try:
-        sql(production, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **variables)
+        sql(production_data, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **variables)
         # Some extensions need the superuser. Create them before any of the owner's code is loaded.
-        exclusions = create_extensions(copy, production, name, owner)
-        left_out = sql(copy, name, EXCLUDED_TABLES_SQL, options=" ".join(exclusions))
-        load(production, LOADING_DATABASE, owner, [build_dump_command(copy, name, *exclusions)])
-        sql(production, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **variables)
+        exclusions = create_extensions(copy_data, production_data, name, owner)
+        excluded_tables = sql(copy_data, name, EXCLUDED_TABLES_SQL, options=" ".join(exclusions))
+        load(production_data, LOADING_DATABASE, owner, [build_dump_command(copy_data, name, *exclusions)])
+        sql(production_data, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **variables)
     except HostError:
-        sql(production, "postgres", 'DROP DATABASE :"loading"', **variables)
+        sql(production_data, "postgres", 'DROP DATABASE :"loading"', **variables)
         raise
     message = f"database {name} is back" + (f" as {target}: the current one is unchanged" if target != name else "")
-    return message + (f"; if you added rows to {left_out}, they are only in the backup" if left_out else "")
+    return message + (
+        f"; if you added rows to {excluded_tables}, they are only in the backup" if excluded_tables else ""
+    )
 
 
-def create_extensions(copy: Path, production: Path, database: str, owner: str) -> list[str]:
+def create_extensions(copy_data: Path, production_data: Path, database: str, owner: str) -> list[str]:
     """Create the superuser's extensions in the new database; return the pg_dump options that exclude them."""
     options = []
-    for extension, schema, has_own_schema in query_rows(copy, database, EXTENSIONS):
+    for extension, schema, has_own_schema in query_rows(copy_data, database, EXTENSIONS):
         create_sql = 'CREATE EXTENSION IF NOT EXISTS :"extension" SCHEMA :"schema" CASCADE;'
         options.append(f"--exclude-extension={extension}")
         if has_own_schema == "t":
@@ -139,35 +144,35 @@ def create_extensions(copy: Path, production: Path, database: str, owner: str) -
             options.append(f"--exclude-schema={schema}")
         # pg_cron can be created only in the database that a parameter names.
         if extension != "pg_cron":
-            sql(production, LOADING_DATABASE, create_sql, extension=extension, schema=schema, owner=owner)
+            sql(production_data, LOADING_DATABASE, create_sql, extension=extension, schema=schema, owner=owner)
     return options
 
 
-def restore_table(copy: Path, production: Path, database: str, table: str) -> str:
+def restore_table(copy_data: Path, production_data: Path, database: str, table: str) -> str:
     """Restore a table with its indexes, into another schema if its name is taken. Raises HostError."""
-    if database not in list_databases(production):
+    if database not in list_databases(production_data):
         raise HostError(f"database {database} no longer exists: restore all of it, without --table")
-    original_name = find_qualified_name(copy, database, table)
+    original_name = find_qualified_name(copy_data, database, table)
     if not original_name:
         raise HostError(f"the backup has no table {table} in {database}")
-    name, owner = original_name, query_database_owner(production, database)
-    if relation_exists(production, database, original_name):
-        # The copy is disposable, so the table and its dependent objects can be moved there.
-        move_sql = 'CREATE SCHEMA IF NOT EXISTS :"there"; ALTER TABLE :table SET SCHEMA :"there"'
-        sql(copy, database, move_sql, there=RESTORED, table=original_name)
+    name, owner = original_name, query_database_owner(production_data, database)
+    if relation_exists(production_data, database, original_name):
+        # The copy is disposable, so the table is moved to the other schema in the copy, before it is dumped.
+        move_sql = 'CREATE SCHEMA IF NOT EXISTS :"schema"; ALTER TABLE :table SET SCHEMA :"schema"'
+        sql(copy_data, database, move_sql, schema=RESTORED, table=original_name)
         name = f"{RESTORED}.{original_name[len(extract_schema(original_name)) + 1 :]}"
-        if relation_exists(production, database, name):
+        if relation_exists(production_data, database, name):
             raise HostError(f"table {name} exists already: drop or rename it first")
-        sql(production, database, 'CREATE SCHEMA IF NOT EXISTS :"there"', owner, there=RESTORED)
+        sql(production_data, database, 'CREATE SCHEMA IF NOT EXISTS :"schema"', owner, schema=RESTORED)
     with tempfile.TemporaryDirectory() as folder:
-        dump_commands = [*dump_missing_dependencies(copy, production, database, name, Path(folder))]
+        dump_commands = [*dump_missing_dependencies(copy_data, production_data, database, name, Path(folder))]
         load(
-            production,
+            production_data,
             database,
             owner,
-            [*dump_commands, build_dump_command(copy, database, f"--table-and-children={name}")],
+            [*dump_commands, build_dump_command(copy_data, database, f"--table-and-children={name}")],
         )
-    row_count = sql(production, database, "SELECT count(*) FROM :table", owner, table=name)
+    row_count = sql(production_data, database, "SELECT count(*) FROM :table", owner, table=name)
     suffix = f" as {name}: the current one is unchanged" if name != original_name else ""
     return f"table {original_name} is back in {database}{suffix}; {row_count} rows"
 
@@ -175,9 +180,9 @@ def restore_table(copy: Path, production: Path, database: str, table: str) -> st
 # Names
 
 
-def find_database_with_table(copy: Path, table: str) -> str:
+def find_database_with_table(copy_data: Path, table: str) -> str:
     """Return the database that contains a table. Raises HostError unless there is exactly one."""
-    names = [name for name in list_databases(copy) if find_qualified_name(copy, name, table)]
+    names = [name for name in list_databases(copy_data) if find_qualified_name(copy_data, name, table)]
     if not names:
         raise HostError(f"the backup has no table {table} in any database")
     if len(names) > 1:
@@ -198,8 +203,8 @@ def resolve_table_name(text: str, tables: Sequence[tuple[str, str, str]]) -> str
     The name is tried literally, then as an SQL identifier, each with or without a schema.
     ``tables``: the schema, name and qualified name of each table.
     """
-    folded = [part if part.startswith('"') else part.lower() for part in re.findall(f"{NAME}|[^.]+", text)]
-    identifiers = [part[1:-1].replace('""', '"') if part.startswith('"') else part for part in folded]
+    folded_parts = [part if part.startswith('"') else part.lower() for part in re.findall(f"{NAME}|[^.]+", text)]
+    identifiers = [part[1:-1].replace('""', '"') if part.startswith('"') else part for part in folded_parts]
     matchers = (
         lambda schema, name: text == name,
         lambda schema, name: text == f"{schema}.{name}",
@@ -220,12 +225,12 @@ def extract_schema(qualified_name: str) -> str:
 
 def relation_exists(data: Path, database: str, qualified_name: str) -> bool:
     """Return whether a relation of that name exists."""
-    return bool(sql(data, database, "SELECT to_regclass(:'whole') IS NOT NULL", whole=qualified_name) == "t")
+    return bool(sql(data, database, "SELECT to_regclass(:'name') IS NOT NULL", name=qualified_name) == "t")
 
 
 def query_rows(data: Path, database: str, query: str, **values: str) -> list[list[str]]:
     """Run a query and return its rows."""
-    # As CSV: a name may contain any character.
+    # The rows are read as CSV, because a name may contain any character.
     text = sql(data, database, f"\\pset format csv\n{query}", **values)
     return [row for row in csv.reader(io.StringIO(text)) if row]
 
@@ -234,35 +239,51 @@ def query_rows(data: Path, database: str, query: str, **values: str) -> list[lis
 
 
 def dump_missing_dependencies(
-    copy: Path, production: Path, database: str, table: str, folder: Path
+    copy_data: Path, production_data: Path, database: str, table: str, folder: Path
 ) -> Iterator[tuple[str, ...]]:
     """Yield commands that dump a table's dependencies that production lacks: types, functions, sequences."""
-    present = {tuple(row) for row in query_rows(production, database, USER_OBJECTS_SQL)}
-    absent = [
-        row for row in query_rows(copy, database, DEPENDENCIES_SQL, table=table) if tuple(row[2:]) not in present
+    existing_objects = {tuple(row) for row in query_rows(production_data, database, USER_OBJECTS_SQL)}
+    missing_objects = [
+        row
+        for row in query_rows(copy_data, database, DEPENDENCIES_SQL, table=table)
+        if tuple(row[2:]) not in existing_objects
     ]
-    sequences = [f"--table={identity}" for _, _, kind, identity in absent if kind == "sequence"]
-    object_ids = {f"{catalogue} {oid}" for catalogue, oid, kind, _ in absent if kind != "sequence"}
+    sequences = [f"--table={identity}" for _, _, kind, identity in missing_objects if kind == "sequence"]
+    object_ids = {f"{catalogue} {oid}" for catalogue, oid, kind, _ in missing_objects if kind != "sequence"}
     if object_ids:
         dump_file, list_file = folder / "all", folder / "list"
-        run_pg_tool(copy, "pg_dump", *dump_options(copy, database), "--section=pre-data", "-Fc", "-f", str(dump_file))
-        contents = run_pg_tool(copy, "pg_restore", "-l", str(dump_file))
-        # NUMBER; CATALOGUE OBJECT KIND …
+        run_pg_tool(
+            copy_data,
+            "pg_dump",
+            *dump_options(copy_data, database),
+            "--section=pre-data",
+            "-Fc",
+            "-f",
+            str(dump_file),
+        )
+        contents = run_pg_tool(copy_data, "pg_restore", "-l", str(dump_file))
+        # Each line of the listing begins with the entry's number, the catalogue's OID and the object's OID.
         lines = [line for line in contents.splitlines() if " ".join(line.split()[1:3]) in object_ids]
         list_file.write_text("\n".join(lines) + "\n")
-        yield (f"{find_bin_dir(copy)}/pg_restore", "--no-owner", "-L", str(list_file), "-f", "-", str(dump_file))
+        yield (f"{find_bin_dir(copy_data)}/pg_restore", "--no-owner", "-L", str(list_file), "-f", "-", str(dump_file))
     if sequences:
-        yield build_dump_command(copy, database, *sequences)
+        yield build_dump_command(copy_data, database, *sequences)
 
 
-def build_dump_command(copy: Path, database: str, *options: str) -> tuple[str, ...]:
+def build_dump_command(copy_data: Path, database: str, *options: str) -> tuple[str, ...]:
     """Return the pg_dump command for a database or a part of it. The role that loads the dump owns all objects."""
-    return f"{find_bin_dir(copy)}/pg_dump", "--no-owner", *dump_options(copy, database), *options
+    return f"{find_bin_dir(copy_data)}/pg_dump", "--no-owner", *dump_options(copy_data, database), *options
 
 
-def load(production: Path, database: str, owner: str, dump_commands: Sequence[tuple[str, ...]]) -> None:
+def load(production_data: Path, database: str, owner: str, dump_commands: Sequence[tuple[str, ...]]) -> None:
     """Load the output of dump commands into production, as the owner, in one transaction. Raises HostError."""
-    psql = (f"{find_bin_dir(production)}/psql", *PSQL_OPTIONS, *connection_options(production, owner), "-d", database)
+    psql = (
+        f"{find_bin_dir(production_data)}/psql",
+        *PSQL_OPTIONS,
+        *connection_options(production_data, owner),
+        "-d",
+        database,
+    )
     env, dump_env = os.environ | session_env(owner), os.environ | session_env(SUPERUSER)
     # No timeouts: the duration depends on the size of the data.
     with (
@@ -279,7 +300,7 @@ def load(production: Path, database: str, owner: str, dump_commands: Sequence[tu
             ):
                 statements.write(b"COMMIT;\n")
             else:
-                # psql would treat the end of its input as the end of the data.
+                # Kill psql, because it would treat the end of its input as the regular end of the data.
                 loader.kill()
         if loader.wait():
             errors.seek(0)

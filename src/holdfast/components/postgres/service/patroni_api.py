@@ -12,12 +12,12 @@ from holdfast.host import peers
 Json = Mapping[str, Any]
 # Any PATCH of the configuration wakes Patroni's loop; removing an absent key changes nothing.
 WAKE_UP = {"holdfast": None}
-# Once woken, the loop has run within this time, and does not run again before its loop_wait of 1 s is over.
+# After a wake-up, Patroni's loop finishes within this time. It then sleeps for its loop_wait of 1 s.
 LOOP_RUN_S = 0.25
 
 
 class PatroniApi:
-    """Patroni's API on one host; errors are those of urllib. ``tls``: the folder of the certificates."""
+    """A client for Patroni's API on one host. ``tls`` is the folder of the certificates. Raises urllib's errors."""
 
     def __init__(self, url: str, tls: str) -> None:
         self.url, self.tls = url, tls

@@ -25,7 +25,8 @@ _FOR_ALL = (
     "default_table_access_method=heap",
 )
 _FOR_SUPERUSER = (
-    # Otherwise a user's function of the same name wins where its arguments fit better.
+    # With a search path, PostgreSQL would prefer a user's function to a built-in one of the same name if its argument
+    # types matched better.
     "search_path=",
     "role=none",
     # These affect the meaning of statements and the format of results.
@@ -38,7 +39,7 @@ _FOR_SUPERUSER = (
     "IntervalStyle=postgres",
     "extra_float_digits=1",
     "bytea_output=hex",
-    # With low cost settings, these make catalogue queries slow.
+    # If the owner has lowered the planner's cost thresholds, these features make catalogue queries slow.
     "jit=off",
     "debug_parallel_query=off",
 )

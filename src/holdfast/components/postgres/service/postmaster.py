@@ -6,7 +6,7 @@ from pathlib import Path
 
 from holdfast.host.errors import HostError
 
-# Lines of postmaster.pid.
+# The indexes of two lines in postmaster.pid.
 PID_LINE, PORT_LINE = 0, 3
 # When a server shuts down, each of its sessions logs a FATAL too; those are ignored.
 _FATAL = re.compile(r"\b(?:FATAL|PANIC|HINT):  (?!terminating |the database system is )(.+)")

@@ -1,7 +1,8 @@
-"""Gives a member a new copy of the data: postgres-tool rebuild FACTS requested | after-rewind CONNINFO
+"""Give a member a new copy of the data: postgres-tool rebuild FACTS requested | after-rewind CONNINFO
 
-The old data directory is moved to the quarantine, so Patroni clones the leader. `maintenance.py` does this on its own
-for a member that cannot follow. The journal is not used as evidence of that: PostgreSQL logs text from its clients.
+The old data directory is moved into quarantine, which makes Patroni clone the leader. `maintenance.py` does the same
+automatically for a member that can no longer follow the leader. That decision never relies on the journal, because
+clients can make PostgreSQL log any text.
 """
 
 import os
@@ -23,7 +24,8 @@ from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
 from .roles import build_login
 from .sessions import psql
 
-# A replica asks for WAL every second, and the leader frees the slot of a dead connection after 5 s.
+# How long a replica is observed before it counts as stuck. It asks for WAL every second, and the leader frees the
+# slot of a dead connection after 5 s.
 STUCK_S = 15.0
 POLL_S, TIMEOUT_S = 0.7, 20.0
 
@@ -37,21 +39,21 @@ class Donor(NamedTuple):
 
 def find_rebuild_obstacle(cluster: Json, name: str) -> str:
     """Return why a member must not discard its data now, or "". ``cluster``: Patroni's ``/cluster``, or {}."""
-    others = [member for member in cluster.get("members", ()) if member["name"] != name]
-    cloning = [member["name"] for member in others if member["state"] == "creating replica"]
+    other_members = [member for member in cluster.get("members", ()) if member["name"] != name]
+    cloning_names = [member["name"] for member in other_members if member["state"] == "creating replica"]
     if cluster.get("pause"):
         return "Patroni is paused"
-    if not any(is_running_leader(member) and not is_corrupt(member) for member in others):
+    if not any(is_running_leader(member) and not is_corrupt(member) for member in other_members):
         return "no other member leads with intact data: this may be the last good copy"
-    return f"{cloning[0]} is being copied" if cloning else ""
+    return f"{cloning_names[0]} is being copied" if cloning_names else ""
 
 
 def identify_donor(facts: MemberFacts, address: str) -> Donor:
     """Identify a server over a replication connection, as a clone would open it. Raises HostError."""
     conninfo, env = build_login(facts, address, "replicator")
     row = psql(facts.programs, ("-d", f"{conninfo} replication=true"), "IDENTIFY_SYSTEM;", TIMEOUT_S, env)
-    system, timeline, lsn, _ = row.split("|")
-    return Donor(system, (int(timeline), wal.parse_lsn(lsn)))
+    system_id, timeline, lsn, _ = row.split("|")
+    return Donor(system_id, (int(timeline), wal.parse_lsn(lsn)))
 
 
 def find_donor(facts: MemberFacts, api: PatroniApi) -> Donor:
@@ -59,7 +61,8 @@ def find_donor(facts: MemberFacts, api: PatroniApi) -> Donor:
     cluster = api.request("/cluster")
     if not (obstacle := find_rebuild_obstacle(cluster, facts.name)):
         return identify_donor(facts, next(filter(is_running_leader, cluster["members"]))["host"])
-    # A standby site has no leader while the data of all its members is unusable.
+    # A standby site has no leader if the data of all its members is unusable. Such a member is copied from the other
+    # site instead.
     other_site = api.request("/config").get(STANDBY, {}).get("host")
     if other_site and not cluster.get("pause") and not wal.read_control(facts):
         return identify_donor(facts, other_site)
@@ -101,7 +104,10 @@ def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_
 
 
 def is_stalled(segments: list[str]) -> bool:
-    """Return whether replay waited for the same segment in the first and the last third of the samples."""
+    """Return whether replay waited for the same segment in the first and the last third of the samples.
+
+    Each sample is a result of `wal.find_awaited_segment`.
+    """
     third = len(segments) // 3
     return third > 0 and "" != max(segments[:third]) == max(segments[-third:])
 
@@ -118,7 +124,8 @@ def rebuild_if_stuck(facts: MemberFacts, api: PatroniApi, turn_s: float) -> None
 def quarantine_data(facts: MemberFacts, reason: str, *, may_delete: bool = False) -> None:
     """Move the data to the quarantine and stop its server. Raises OSError.
 
-    If a new copy would not fit beside the old data, delete that with ``may_delete``, otherwise raise NoSpaceError.
+    If a new copy would not fit beside the old data, this raises NoSpaceError, or with ``may_delete`` deletes the
+    old data.
     """
     data = Path(facts.data)
     folder, is_kept = quarantine.default_path(data), True
@@ -129,12 +136,13 @@ def quarantine_data(facts: MemberFacts, reason: str, *, may_delete: bool = False
             raise
         old_data, is_kept = quarantine.add_entry(folder) / data.name, False
         files.move(data, old_data)
-    # Only after the move, or Patroni would start the server again.
+    # Stop the server only after the move, or Patroni would start it again.
     with suppress(FileNotFoundError, ProcessLookupError, PermissionError, ValueError, IndexError, HostError):
         postmaster = open_pidfd(read_pid_file_number(old_data, PID_LINE), old_data)
         signal.pidfd_send_signal(postmaster, signal.SIGQUIT)
         os.close(postmaster)
-    # Only for `status`. The folder is missing until maintenance has run once.
+    # The reason is only shown by `status`, so errors are ignored. Its folder is missing until maintenance has run
+    # once.
     with suppress(OSError):
         facts.rebuild_reason_file.write_text(reason)
     if not is_kept:

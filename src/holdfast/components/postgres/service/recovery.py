@@ -39,14 +39,16 @@ PLAIN_LOG = {
     "log_timezone": "UTC",
     "lc_messages": "C",
 }
-# For a server that recovers in isolation. With hot_standby, a parameter that was higher in the past would pause it.
+# The settings of a server that recovers without clients. hot_standby is off, because the replay would pause if the
+# WAL was written with a higher value of a parameter such as max_connections.
 ISOLATED_SETTINGS = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off", **PLAIN_LOG}
-# The new timeline stays in pg_wal until the recovery is verified: a later recovery would follow it in the archive.
+# Nothing is archived until the recovery is verified. Otherwise a later recovery could find the new timeline in the
+# archive, and follow it.
 NO_ARCHIVE_SETTINGS = {"archive_command": ""}
 REACHED = re.compile(r"LOG:  (recovery stopping .*|last completed transaction .*)")
 RECOVERY_MARKER_FILES = ("standby.signal", "recovery.signal", "backup_label")
 SHUT_DOWN = re.compile(r"^Database cluster state: +shut down$", re.MULTILINE)
-# For one WAL file. The archive program has its own, shorter timeouts.
+# The timeout for fetching one WAL file. The archive program has its own, shorter timeouts.
 FETCH_TIMEOUT_S = 3600.0
 # Any port will do: the socket directory is private.
 PORT = "1"
@@ -60,7 +62,8 @@ def read_newest_timeline(data: Path) -> int:
 def refuse_used_timeline(new: int, last_archived: str) -> None:
     """Raise HostError unless a recovery's new timeline comes after that of the archive's newest segment.
 
-    Without an explicit target timeline, PostgreSQL stops counting at the first timeline of the other site.
+    Without an explicit target timeline, PostgreSQL takes the first number that has no history file in the archive.
+    With two sites, that may be a number that the other site has already used.
     """
     if f"{new:08X}" <= last_archived[:8]:
         remedy = "bring the database back with --latest first, and then restore to that time"
@@ -68,9 +71,10 @@ def refuse_used_timeline(new: int, last_archived: str) -> None:
 
 
 def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
-    """Return the current limits, which override a backup's: with higher ones, all members would need a restart.
+    """Return the cluster's current values of the `STANDBY_LIMITS`, which override the values in a backup.
 
-    A limit of 0 overrides nothing, since older WAL may still have prepared transactions.
+    If the recovery ran with higher values, all members would need a restart afterwards. A value of 0 is left out,
+    since older WAL may still contain prepared transactions.
     """
     return {name: text for name, default in LIMITS.items() if (text := str(parameters.get(name, default))) != "0"}
 
@@ -84,8 +88,10 @@ def read_fork_line(history: Path) -> str:
 class Recovery:
     """The recovery of one data directory.
 
-    ``programs``: the folder of PostgreSQL's binaries. ``private_dir``: a folder of the server's user, for its socket
-    and log. ``archive``: the program that restores backups. ``parameters``: override those in the data directory.
+    - ``bin_dir``: the folder of PostgreSQL's binaries.
+    - ``private_dir``: a folder of the server's user, for its socket and log.
+    - ``archive_program``: the program that restores backups.
+    - ``parameters``: server parameters that override those in the data directory.
     """
 
     programs: str
@@ -105,28 +111,28 @@ class Recovery:
         if not result.ok:
             raise HostError(f"the backup cannot be restored: {(result.stderr or result.stdout).strip()}")
         print(result.stdout.strip(), flush=True)
-        end = take_archive_end(self.data)
+        archive_end = take_archive_end(self.data)
         if record and record.timeline:
             self._reserve_timeline_numbers(record)
-        recovered, log = self._replay(end.lineage), self._read_log()
-        if not recovered and ENDED_TOO_EARLY not in log:
+        is_recovered, log = self._replay(archive_end.lineage), self._read_log()
+        if not is_recovered and ENDED_TOO_EARLY not in log:
             raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(log)}")
-        if (gap := describe_missing_wal(log, end)) and not up_to_gap:
-            raise HostError(gap)
-        if not recovered:
+        if (gap_message := describe_missing_wal(log, archive_end)) and not up_to_gap:
+            raise HostError(gap_message)
+        if not is_recovered:
             print("nothing was written after the recovery target: replaying all WAL")
-            if not self._replay(end.lineage, **stop_at_last_record(log)):
+            if not self._replay(archive_end.lineage, **stop_at_last_record(log)):
                 raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(self._read_log())}")
         if record and not record.timeline:
-            refuse_used_timeline(read_newest_timeline(self.data), end.segment)
+            refuse_used_timeline(read_newest_timeline(self.data), archive_end.segment)
         self._fetch_histories()
         try:
             self.archive_wal()
         except HostError as error:
             # The data is good, and the server will retry the archiving.
             print(error)
-        reached = "; ".join(REACHED.findall(log)) or "the end of the newest backup"
-        return reached + (", where the archive has a gap" if gap else "")
+        end_description = "; ".join(REACHED.findall(log)) or "the end of the newest backup"
+        return end_description + (", where the archive has a gap" if gap_message else "")
 
     def promote(self, timelines: tuple[str, ...]) -> None:
         """Replay the first of ``timelines`` that the data can follow, and begin a new timeline. Raises HostError."""
@@ -147,24 +153,25 @@ class Recovery:
             with self._server() as is_up:
                 if not is_up:
                     raise HostError(f"crash recovery has failed: {describe_exit(self._read_log())}")
-        if unarchived := list(self.data.glob("pg_wal/archive_status/*.ready")):
-            raise HostError(f"no repository has accepted {min(unarchived).stem} and the WAL after it")
+        if ready_files := list(self.data.glob("pg_wal/archive_status/*.ready")):
+            raise HostError(f"no repository has accepted {min(ready_files).stem} and the WAL after it")
 
     def _reserve_timeline_numbers(self, record: RestoreRecord) -> None:
         """Ensure that no timeline number is reused in this cluster. Raises HostError.
 
         PostgreSQL takes the first number after the target's that has no history file, in the archive or in pg_wal.
-        The archive lacks the other site's history files, so empty ones stand in. They stay: replicas request them.
+        The archive lacks the other site's history files, so empty files are created in their place. They are kept
+        after the recovery, because replicas request them.
         """
         numbers = range(record.timeline, max(record.timeline, record.before or 0) + 1)
-        target, *later = (self.data / "pg_wal" / f"{number:08X}.history" for number in numbers)
+        target_file, *later_files = (self.data / "pg_wal" / f"{number:08X}.history" for number in numbers)
         if record.fork:
-            self._fetch(target.name, target)
-            if read_fork_line(target) not in ("", record.fork):
+            self._fetch(target_file.name, target_file)
+            if read_fork_line(target_file) not in ("", record.fork):
                 raise HostError(
                     f"timeline {record.timeline} of those backups is not this site's: choose an earlier time"
                 )
-        for path in later:
+        for path in later_files:
             if record.fork is None:
                 self._fetch(path.name, path)
             run("touch", path).stdout_or_raise()

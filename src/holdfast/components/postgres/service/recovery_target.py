@@ -1,7 +1,9 @@
 """Find the recovery target: postgres-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601) HOST…
 
-HOST…: the members at this site. latest@FOLDER and TIME@FOLDER mean another site's backups.
-Prints a JSON list of `RestoreRecord`: first a restore that was begun with the same argument, then a new one.
+HOST… are the members at this site. latest@FOLDER and TIME@FOLDER name a target in another site's backups.
+
+The program prints a JSON list of `RestoreRecord`. If a restore was already begun with the same argument, it comes
+first, so that it can be resumed. The record of a new restore may follow.
 """
 
 import json
@@ -28,7 +30,8 @@ from .recovery import read_fork_line
 from .restore_note import RestoreRecord
 from .sessions import SUPERUSER, psql, run, session_env
 
-# After a failover, the last segment of the old timeline is archived only as the first segment of the new one.
+# The WAL of a timeline's last seconds may be missing from the archive under that timeline: after a failover, its last
+# segment is archived only as the first segment of the next timeline. This is the length of that period.
 LAST_SEGMENT_S = 60.0
 
 
@@ -69,17 +72,17 @@ def list_restore_choices(
                 irreversible=pending.irreversible,
             )
         ]
-    resumable = [restore for restore in past[-1:] if restore.wanted == requested]
+    resumable_restores = [restore for restore in past[-1:] if restore.wanted == requested]
     try:
         # While a restore is pending, only the member that it names has the right data.
         return [
-            *resumable,
+            *resumable_restores,
             replace(plan_restore(facts, requested, past, hosts), irreversible=True if pending else None),
         ]
     except HostError:
-        if not resumable:
+        if not resumable_restores:
             raise
-        return resumable
+        return resumable_restores
 
 
 def plan_restore(
@@ -91,9 +94,9 @@ def plan_restore(
         return with_other_site_target(facts, record, hosts)
     live_beats = query_heartbeats(facts) if hosts else []
     known_beats = live_beats or read_saved_heartbeats(facts)
-    lineage_at = partial(lineage_options, known_beats)
+    lineage_options_at = partial(lineage_options, known_beats)
     if requested == "latest":
-        return replace(record, to=("latest", *lineage_at(math.inf)))
+        return replace(record, to=("latest", *lineage_options_at(math.inf)))
     if not known_beats and have_sites_switched():
         raise HostError(
             "the current data is gone, so backups of a timeline that a site switch has abandoned cannot be "
@@ -107,21 +110,27 @@ def plan_restore(
             raise HostError(
                 "no dropped table or database was found in the WAL on the server: give the time with --to"
             )
-        lineage = lineage_at(datetime.fromisoformat(f"{drop.at}+00:00").timestamp())
+        lineage = lineage_options_at(datetime.fromisoformat(f"{drop.at}+00:00").timestamp())
         return replace(record, to=("lsn", drop.previous_lsn, *lineage), at=f"{drop.at}+00:00", what=drop.description)
-    abandoned = [(datetime.fromisoformat(restore.until), restore.before or 0) for restore in past if restore.until]
-    if requested == "undo" and not abandoned:
+    abandoned_timelines = [
+        (datetime.fromisoformat(restore.until), restore.before or 0) for restore in past if restore.until
+    ]
+    if requested == "undo" and not abandoned_timelines:
         raise HostError("nothing was restored here yet, so there is nothing to undo")
-    target_time = (abandoned[-1][0] if requested == "undo" else datetime.fromisoformat(requested)).astimezone(UTC)
+    target_time = (
+        abandoned_timelines[-1][0] if requested == "undo" else datetime.fromisoformat(requested)
+    ).astimezone(UTC)
     # A time before a restore lies on the timeline that the restore has abandoned.
-    timeline = next((timeline for until, timeline in abandoned if until >= target_time), 0)
+    timeline = next((timeline for abandoned_at, timeline in abandoned_timelines if abandoned_at >= target_time), 0)
     if hosts and not timeline:
         # PostgreSQL searches for the latest timeline only up to the first number that the other site has used.
         local_ends_s = {number: until_s for number, host, until_s in live_beats if host in hosts}
         timeline = find_timeline_at(target_time.timestamp(), local_ends_s)
     record = with_time_target(record, target_time)
     lineage = (
-        () if any(has_discarded(restore, target_time) for restore in past) else lineage_at(target_time.timestamp())
+        ()
+        if any(has_discarded(restore, target_time) for restore in past)
+        else lineage_options_at(target_time.timestamp())
     )
     return replace(record, to=(*record.to, *lineage), timeline=timeline)
 
@@ -132,7 +141,10 @@ def have_sites_switched() -> bool:
 
 
 def has_discarded(restore: RestoreRecord, target_time: datetime) -> bool:
-    """Return whether a past restore may have discarded the data at a time. Such a time is valid, as for --undo."""
+    """Return whether a past restore may have discarded the data that existed at ``target_time``.
+
+    Such a time is a valid target, as --undo shows, although its data is not an ancestor of the current data.
+    """
     is_before_end = bool(restore.until and target_time <= datetime.fromisoformat(restore.until))
     return is_before_end and (not restore.at or datetime.fromisoformat(restore.at) < target_time)
 
@@ -145,31 +157,34 @@ def with_time_target(record: RestoreRecord, target_time: datetime) -> RestoreRec
 def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Sequence[str]) -> RestoreRecord:
     """Return a copy of ``record`` with its recovery target in another site's backups. Raises HostError.
 
-    Only an ancestor timeline of the current data is followed. A site that was given up may have begun others, under
-    numbers that mean another history here: pg_rewind would then leave replicas with a mixture of both.
+    Only a timeline that is an ancestor of the current data is followed. A site that was declared lost may have begun
+    further timelines, whose numbers stand for a different history at this site. pg_rewind would then leave the
+    replicas with a mixture of both histories.
     """
-    requested, _, folder = record.wanted.partition("@")
-    archived = commands.output((facts.archive, "timelines", facts.data, "--from", folder), FOREVER).split()
+    target, _, folder = record.wanted.partition("@")
+    archived_timelines = commands.output((facts.archive, "timelines", facts.data, "--from", folder), FOREVER).split()
     timeline_beats = query_heartbeats(facts)
-    remote_ends_s = find_other_site_timelines(timeline_beats, hosts, set(map(int, archived)))
+    remote_ends_s = find_other_site_timelines(timeline_beats, hosts, set(map(int, archived_timelines)))
     if not remote_ends_s:
         remedy = "if it is down, bring it back first: holdfast restore --latest"
         raise HostError(f"the database has no record of that site being in charge; {remedy}")
-    target_time = None if requested == "latest" else datetime.fromisoformat(requested).astimezone(UTC)
+    target_time = None if target == "latest" else datetime.fromisoformat(target).astimezone(UTC)
     record = with_time_target(record, target_time) if target_time else replace(record, to=("latest",))
     target_s = target_time.timestamp() if target_time else math.inf
     timeline = find_timeline_at(target_s, remote_ends_s) or max(remote_ends_s)
-    fork = read_fork_line(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
+    fork_line = read_fork_line(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
     lineage = lineage_options(timeline_beats, min(target_s, remote_ends_s[timeline]))
-    return replace(record, to=(*record.to, "--from", folder, *lineage), timeline=timeline, fork=fork)
+    return replace(record, to=(*record.to, "--from", folder, *lineage), timeline=timeline, fork=fork_line)
 
 
 def find_other_site_timelines(
     timeline_beats: Iterable[tuple[int, str, float]], hosts: Sequence[str], archived: set[int]
 ) -> dict[int, float]:
-    """Return the Unix time of the last heartbeat on each timeline that another site wrote and ``archived``.
+    """Return the Unix time of the last heartbeat on each timeline that the other site wrote.
 
-    The writing host alone is not enough: it may have been removed from this site, or belong to a third one.
+    Such a timeline was written by none of this site's ``hosts``, and is in ``archived``, the timelines in the other
+    site's archive. The first test alone is not enough: the host may have been removed from this site, or may belong
+    to a third site.
     """
     return {number: until_s for number, host, until_s in timeline_beats if host not in hosts and number in archived}
 
@@ -186,13 +201,21 @@ def read_saved_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
 
 
 def find_timeline_at(at_s: float, ends_s: Mapping[int, float]) -> int:
-    """Return the first timeline in ``ends_s`` whose archived WAL reaches a Unix time; 0 if all ended before it."""
-    later = sorted(number for number, end_s in ends_s.items() if end_s >= at_s)
-    return next((timeline for timeline in later if ends_s[timeline] >= at_s + LAST_SEGMENT_S), max(later, default=0))
+    """Return the first timeline whose archived WAL reaches a Unix time; 0 if all timelines ended before it.
+
+    ``ends_s`` maps each timeline to the Unix time of its last heartbeat.
+    """
+    candidates = sorted(number for number, end_s in ends_s.items() if end_s >= at_s)
+    return next(
+        (timeline for timeline in candidates if ends_s[timeline] >= at_s + LAST_SEGMENT_S), max(candidates, default=0)
+    )
 
 
 def query_table_names(facts: MemberFacts, database: str, relations: Iterable[str]) -> list[str]:
-    """Return the names of the relations that are tables; [] if the server is down. Both arguments are OIDs."""
+    """Return the names of the relations that are tables; [] if the server is down.
+
+    ``database`` and ``relations`` are given as OIDs.
+    """
     name = try_sql(facts, "postgres", f"SELECT datname FROM pg_database WHERE oid = {database}")  # noqa: S608
     oid_filter = f"oid IN ({', '.join(relations)})"
     query = f"SELECT relname FROM pg_class WHERE relkind = 'r' AND relname !~ '^pg_' AND {oid_filter}"  # noqa: S608

@@ -1,5 +1,9 @@
 #!/usr/bin/python3 -Es
-"""Add TLS to the sessions of clients that do not support it: relay AUTHORITY PORT:PORT…"""
+"""Add TLS to the sessions of clients that do not support it: relay AUTHORITY PORT:PORT…
+
+AUTHORITY is the file with the CA's certificate. `host/relay.py` accepts the connections and forwards their data; this
+module has only PostgreSQL's handshake.
+"""
 
 import struct
 import sys
@@ -10,6 +14,7 @@ from holdfast.host.errors import HostError
 SSL_REQUEST, GSSENC_REQUEST = (struct.pack("!II", 8, code) for code in (80877103, 80877104))
 # The server's own size limit for a startup message.
 STARTUP_MAX_BYTES = 10000
+# The code of an AuthenticationSASL message.
 SASL = struct.pack("!I", 10)
 
 
@@ -20,18 +25,18 @@ async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> re
     await server.send(SSL_REQUEST)
     if await server.readexactly(1) != b"S":
         raise HostError("the server refuses TLS")
-    secure = await server.start_tls()
-    secure.writer.write(startup)
+    tls_stream = await server.start_tls()
+    tls_stream.writer.write(startup)
     while True:
-        message_type, size_bytes = struct.unpack("!cI", await secure.reader.readexactly(5))
-        body = await secure.reader.readexactly(size_bytes - 4)
+        message_type, size_bytes = struct.unpack("!cI", await tls_stream.reader.readexactly(5))
+        body = await tls_stream.reader.readexactly(size_bytes - 4)
         if message_type == b"R" and body.startswith(SASL):
             # Channel binding needs the client's own TLS, and libpq fails if it is offered without TLS.
             body = body.replace(b"SCRAM-SHA-256-PLUS\0", b"")
         client.writer.write(struct.pack("!cI", message_type, len(body) + 4) + body)
         # A NegotiateProtocolVersion message may come first.
         if message_type != b"v":
-            return secure
+            return tls_stream
 
 
 async def read_startup_message(client: relay.Stream) -> bytes:

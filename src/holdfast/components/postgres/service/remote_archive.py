@@ -1,7 +1,7 @@
-"""Fetch WAL that the other site's leader can no longer stream from that leader's archive.
+"""Fetch WAL from the other site's archive, when that site's leader can no longer stream it.
 
-The leader serves it through an SQL session of `rewinder`, a role that may read all its files anyway. So no host needs
-a key to the other site's backups, with which it could delete them.
+That leader serves the WAL through an SQL session of `rewinder`, a role that may read all the leader's files anyway.
+So no host needs a key to the other site's backups, with which it could delete them.
 """
 
 import base64
@@ -15,9 +15,11 @@ from .heartbeat import segment_start_lsn
 from .roles import build_login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, psql
 
-# For one segment: from a distant repository, behind the requests of other members, and over a slow link.
+# The timeout for one segment, which may come from a distant repository, wait behind the requests of other members,
+# and cross a slow link.
 FETCH_TIMEOUT_S = 900.0
-# Relative to the data directory. One caller at a time uses it.
+# The file into which the leader fetches a segment, relative to its data directory. A lock ensures that only one
+# caller uses it at a time.
 FETCHED = "pg_wal/for_other_site"
 CREATE_FUNCTION_SQL = """
 SET statement_timeout = '2s'; SET synchronous_commit = local;
@@ -41,7 +43,7 @@ END
 
 
 def install_segment_function(facts: MemberFacts, restore_command: str) -> None:
-    """Create the SQL function through which this leader serves archived segments. Raises Failed."""
+    """Create the SQL function through which this leader serves archived segments. Raises HostError."""
     body = FUNCTION_BODY.format(fetch=restore_command.replace("%p", FETCHED), path=FETCHED)
     member_sql(facts, CREATE_FUNCTION_SQL, COMMAND_TIMEOUT_S, body=body)
 

@@ -26,8 +26,9 @@ UNREADABLE = re.compile(r'FATAL:  could not restore file "(.+)" from archive')
 class ArchiveEnd:
     """The extent of the archive before a replay.
 
-    ``segment``: the newest segment in any repository on the target's timeline, "" if unknown.
-    ``backup_s``: the earliest Unix time to which the backup can be restored. ``lineage``: for `check_lineage`.
+    - ``segment``: the newest segment of the target's timeline in any repository; "" if it is unknown.
+    - ``backup_s``: the earliest Unix time to which the backup can be restored.
+    - ``lineage``: the expected `Lineage` as JSON, for `check_lineage`; "" for no check.
     """
 
     segment: str = ""
@@ -46,12 +47,16 @@ def take_archive_end(data: Path) -> ArchiveEnd:
 
 
 def describe_missing_wal(log: str, end: ArchiveEnd) -> str:
-    """Return an error with an alternative target if a replay ran out of WAL and lacks commits; otherwise ""."""
+    """Return an error message if a replay ran out of WAL and lacks commits; otherwise "".
+
+    The message suggests a recovery target that can be reached.
+    """
     if "LOG:  recovery stopping " in log:
         return ""
     last_segment, until_s = max(FETCHED.findall(log), default=""), max(parse_last_commit_time(log), end.backup_s)
     if target := TARGET_TIME.search(log):
-        # A time may well lie after the last commit. A transaction or an LSN is in the WAL, or the WAL is incomplete.
+        # A target time may lie after the last commit, so not reaching it is no error by itself. But a target
+        # transaction or LSN must be in the WAL; if the replay does not reach it, WAL is missing.
         is_complete = last_segment >= end.segment or datetime.fromisoformat(target[1]).timestamp() <= until_s
     else:
         is_complete = last_segment >= end.segment and ENDED_TOO_EARLY not in log
@@ -76,7 +81,7 @@ def stop_at_last_record(log: str) -> dict[str, str]:
 def increase_prepared_limit(log: str) -> dict[str, str]:
     """Return the settings for another replay if this one exceeded max_prepared_transactions; otherwise {}.
 
-    Between the backup and today, the limit may have been higher than at either time.
+    The limit may have been raised after the backup and lowered again since, so neither known value need suffice.
     """
     match = TOO_MANY_PREPARED.search(log)
     return {"max_prepared_transactions": str(2 * int(match[1]) or 1)} if match else {}

@@ -1,11 +1,11 @@
-"""Point-in-time recovery of the whole cluster: postgres-tool restore FACTS VERB NOTE
+"""Point-in-time recovery of the whole cluster: postgres-tool restore FACTS VERB RECORD
 
-hold NOTE     stops this member; none starts again before one has the restored data
-restore NOTE  restores the data on this member, which then leads; the others follow it
-undo NOTE     cancels an unfinished restore: the former leader leads again, with all its data
+hold RECORD     stops this member; no member starts again until one of them has the restored data
+restore RECORD  restores the data on this member, which then leads; the others follow it
+undo RECORD     cancels an unfinished restore: the former leader leads again, with all its data
 
-NOTE is a `RestoreRecord` as JSON. It stays in the dcs until the restore has ended, and every member reads it before
-it starts. So any host may be cut off, lose power or come back in the middle.
+RECORD is a `RestoreRecord` as JSON. It stays in the dcs until the restore has ended, and every member reads it
+before it starts. So any host may be cut off, lose power or come back in the middle.
 """
 
 import json
@@ -68,13 +68,17 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     """Stop this member. From then on the restore record in the dcs decides when it may start."""
     if is_accepted(dcs, record):
         return
-    pending = dcs.pending_restore()
-    if not pending or (pending.to, pending.former, pending.before) != (record.to, record.former, record.before):
+    pending_record = dcs.pending_restore()
+    if not pending_record or (pending_record.to, pending_record.former, pending_record.before) != (
+        record.to,
+        record.former,
+        record.before,
+    ):
         dcs.change({RESTORE: record.as_text()})
-    held = Path(facts.held)
-    held.unlink(missing_ok=True)
+    hold_file = Path(facts.held)
+    hold_file.unlink(missing_ok=True)
     commands.systemctl("restart", "--no-block", facts.unit).stdout_or_raise()
-    wait_until("this member to stop", held.exists, STOP_TIMEOUT_S)
+    wait_until("this member to stop", hold_file.exists, STOP_TIMEOUT_S)
     # Patroni leaves the server running while failover is paused.
     stop_server(facts)
     try:
@@ -121,7 +125,8 @@ def restore(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
             limits = read_current_limits(dcs)
             record = keep_former_data(facts, dcs, record)
             recover(facts, record, limits)
-            # If no server was running to report its timeline: a recovery takes the number after the archive's newest.
+            # If no server was running to report the former timeline, derive it: a recovery begins the timeline after
+            # the newest one in the archive.
             record = replace(record, before=record.before or read_newest_timeline(Path(facts.data)) - 1)
             keys = prepare_acceptance(facts, dcs, record)
         except Exception as error:
@@ -149,7 +154,7 @@ def refuse_running_leader(dcs: Dcs) -> None:
 def is_accepted(dcs: Dcs, record: RestoreRecord) -> bool:
     """Return whether the cluster has already accepted this restore; if so, later writes must not be lost."""
     same_target = (past_record for past_record in dcs.past_restores() if past_record.to == record.to)
-    # ``before`` may have been determined only during the restore itself.
+    # If the former timeline is not known yet, the time of planning identifies the restore instead.
     return any(
         past_record.before == record.before if record.before else past_record.since == record.since
         for past_record in same_target
@@ -178,7 +183,7 @@ def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> Res
 
 
 def read_current_limits(dcs: Dcs) -> dict[str, str]:
-    """Return the `recovery_limits` of the cluster. Raises DcsError."""
+    """Return the `recovery_limits` in the cluster's current configuration. Raises DcsError."""
     config = json.loads(dcs.read_keys(CONFIG)[CONFIG])
     return recovery_limits(config.get("postgresql", {}).get("parameters", {}))
 
@@ -188,9 +193,9 @@ def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str]
     stop_server(facts)
     print("restoring the backup and replaying WAL", flush=True)
     timeline = ("--timeline", str(record.timeline)) if record.timeline else ()
-    before = record.before or read_timeline_on_disk(Path(facts.data))
+    former_timeline = record.before or read_timeline_on_disk(Path(facts.data))
     recovery = replace(prepare_recovery(facts), parameters=limits)
-    print(recovery.run(*record.to, *timeline, record=replace(record, before=before)))
+    print(recovery.run(*record.to, *timeline, record=replace(record, before=former_timeline)))
 
 
 def read_timeline_on_disk(data: Path) -> int:
@@ -210,8 +215,8 @@ def prepare_acceptance(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> d
     """Flush the restored data; return the dcs keys that make this member the leader."""
     config = json.loads(dcs.read_keys(CONFIG)[CONFIG])
     if config.get("synchronous_mode") and not record.alone:
-        # Commits wait until a replica has the restored data too. The file is written as the owner of its folder, who
-        # could put a link there.
+        # In strict mode, commits wait until a replica has the restored data too. The marker is written as the owner
+        # of its folder, not as root, because the owner could have put a symbolic link there.
         run("tee", facts.strict, feed=json.dumps({STRICT: config.get(STRICT)})).stdout_or_raise()
         config[STRICT] = True
     # The dcs must not refer to data or a marker that a power cut could still lose.
@@ -271,7 +276,8 @@ def roll_back(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> str:
     """Let the former leader lead again, with all its data; return the outcome as a sentence."""
     if former_data.list_former_data(Path(facts.data)):
         stop_server(facts)
-        # The member's start would do this too, but not on a disk that the restore has filled.
+        # `start.py` would move the old data back too, but it would first wait for space on a disk that the restore
+        # has filled.
         former_data.settle_former_data(Path(facts.data), dcs)
     if not record.former:
         if record.irreversible:

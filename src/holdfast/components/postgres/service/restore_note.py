@@ -8,20 +8,31 @@ from holdfast.host import records
 
 @dataclass(frozen=True, slots=True)
 class RestoreRecord:
-    """One point-in-time recovery of the whole cluster. A field that is None is not known yet.
+    """One point-in-time recovery of the whole cluster. A field that is None is not known yet. Times are in ISO 8601.
 
-    `recovery_target.py` creates the record. ``wanted``: the operator's argument. ``to``, ``timeline``: the recovery
-    target, as arguments for the archive program. ``at``: the target's time. ``what``: a description of the drop, if
-    any. ``since``: when the target was determined. ``fork``: for another site's backups, the last line of this site's
-    history file of that timeline.
+    `recovery_target.py` creates the record with these fields:
 
-    `operations.py` adds ``host``: where the data is restored, ``former``: the leader until then ("" for none), and
-    ``before``: its timeline. ``without_undo``: the operator accepts losing the current data if it cannot be kept.
-    ``alone``: the database has one member, so there is no replica to wait for.
+    - ``requested_target``: the recovery target as the operator gave it.
+    - ``target_args``, ``timeline``: the recovery target, as arguments for the archive program.
+    - ``target_time``: the time of the recovery target, if it has one.
+    - ``drop_description``: what was dropped, if the target is the moment before a drop.
+    - ``planned_at``: when the target was determined.
+    - ``fork_line``: for a restore from another site's backups, the last line of this site's history file of
+      ``timeline``.
+    - ``is_cancelled``: the operator has asked to cancel this unfinished restore.
 
-    `restore.py` sets ``leads``: the member that has the right data and must start first, and ``until``: when the
-    timeline ``before`` was abandoned. ``given_up``: the operator cancels this restore. Times are in ISO 8601.
-    ``irreversible``: some member no longer has its former data, so the members must not simply elect a leader again.
+    `operations.py` adds:
+
+    - ``host``: the member on which the data is restored.
+    - ``former_leader``, ``former_timeline``: the leader before the restore ("" for none), and its timeline.
+    - ``without_undo``: the operator accepts losing the current data if it cannot be kept.
+    - ``is_only_member``: the database has one member, so there is no replica to wait for.
+
+    `restore.py` adds:
+
+    - ``next_leader``: the member that has the right data, and must start first.
+    - ``accepted_at``: when the cluster accepted the restored data, and abandoned the former timeline.
+    - ``is_irreversible``: a member has lost its former data, so the members must not simply elect a leader again.
     """
 
     wanted: str = ""
@@ -42,7 +53,7 @@ class RestoreRecord:
     irreversible: bool | None = None
 
     def as_data(self) -> dict[str, object]:
-        """Return the record as a dict for JSON. Unknown fields are omitted, because readers test for keys."""
+        """Return the record as a dict for JSON. Fields that are None are omitted, because readers test for keys."""
         return {key: value for key, value in records.dump(self).items() if value is not None}
 
     def as_text(self) -> str:

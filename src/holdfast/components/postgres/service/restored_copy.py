@@ -2,10 +2,11 @@
 
 postgres-copy check FOLDER [DATABASE QUERY]...   the restore test: reads everything, and prints a summary as JSON
 postgres-copy start FOLDER                       starts it for users on this host, and prints its URL
-postgres-copy stop FOLDER
+postgres-copy stop FOLDER                        stops it
 postgres-copy dump FOLDER DATABASE               prints a database as SQL, for a staging copy
-postgres-copy give FOLDER DATABASE [TABLE]       a partial restore into production, which must be the leader
-postgres-copy give FOLDER "" TABLE               the same, from the only database that has the table
+postgres-copy give FOLDER DATABASE [TABLE]       restores a database or table into this host's production server,
+                                                 which must be the leader
+postgres-copy give FOLDER "" TABLE               restores a table, from the only database that has it
 """
 
 import os
@@ -71,13 +72,14 @@ LOW_RESOURCE_SETTINGS = {
 LOW_RESOURCE_SETTINGS |= {"work_mem": "4MB", "maintenance_work_mem": "64MB", "max_wal_size": "1GB"}
 # pg_hba for interactive use: the superuser needs no password, all other roles need their production password.
 HBA_INTERACTIVE = "local all postgres peer\nlocal all all scram-sha-256\n"
-# pg_hba and pg_ident otherwise: only this program connects, as any role.
+# pg_hba and pg_ident for all other uses: only this program can connect, and it may do so as any role.
 HBA_PRIVATE, IDENT = "local all all peer map=anybody\n", "anybody postgres all\n"
 STOP_TIMEOUT_S = 300
+# A user's query fails the restore test if its first line of output is one of these.
 FALSE_OUTPUTS = ("", "0", "f")
 # The role that runs the user's queries if the owner cannot log in or is a superuser.
 READER = "holdfast_reader"
-# A staging copy runs no jobs, and this extension could not be created there.
+# A staging copy runs no scheduled jobs, and pg_cron could not be created there.
 NO_JOBS = "--exclude-extension=pg_cron"
 # An owner can disallow connections to its database, which would then go untested or fail the whole test.
 REOPEN = r"""SET synchronous_commit = local;
@@ -150,20 +152,20 @@ def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
     ident_file.write_text(IDENT)
     paths = {"unix_socket_directories": str(folder), "hba_file": str(hba_file), "ident_file": str(ident_file)}
     settings = ISOLATED | LOW_RESOURCE_SETTINGS | paths
-    end = take_archive_end(data)
+    archive_end = take_archive_end(data)
     is_up, log_text = try_start(data, settings, log), log.read_text(errors="replace")
     if not is_up and ENDED_TOO_EARLY not in log_text:
         raise HostError(f"the restored copy does not start: {describe_replay_failure(log_text)}")
-    if gap := describe_missing_wal(log_text, end):
+    if gap_message := describe_missing_wal(log_text, archive_end):
         stop(data)
-        raise HostError(gap)
-    # Nothing was written after the recovery target.
+        raise HostError(gap_message)
+    # If the server has exited, nothing was written after the recovery target. Replay again, up to the last record.
     if not is_up and not try_start(data, settings | stop_at_last_record(log_text), log):
         raise HostError(
             f"the restored copy does not start: {describe_replay_failure(log.read_text(errors='replace'))}"
         )
     try:
-        check_lineage(end.lineage, partial(sql, data, "postgres"))
+        check_lineage(archive_end.lineage, partial(sql, data, "postgres"))
     except HostError:
         stop(data)
         raise

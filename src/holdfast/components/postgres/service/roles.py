@@ -22,7 +22,8 @@ from holdfast.host.waiting import retry_call
 from .facts import MemberFacts, read_facts
 from .sessions import member_sql
 
-# The minimum of RFC 7677. Fewer would do for random passwords, but some drivers (Go's lib/pq) refuse them.
+# The number of SCRAM iterations, the minimum of RFC 7677. Fewer would do for random passwords, but some drivers (such
+# as lib/pq for Go) refuse fewer.
 ITERATIONS = 4096
 SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S = 60.0, 30.0
 # The privileges that pg_rewind needs. Patroni grants them at the end of a bootstrap, unless that was interrupted.
@@ -49,9 +50,11 @@ STAND_IN_SUFFIX = "-rotation"
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """The desired state of a role. ``database``: the database it owns. ``acts_as``: the role it stands in for.
+    """The desired state of a role.
 
-    ``connection_limit``: -1 for none.
+    - ``database``: the database that the role owns; "" for none.
+    - ``acts_as``: for a stand-in, the role that its sessions act as.
+    - ``connection_limit``: the maximum number of its sessions; -1 for no limit.
     """
 
     name: str
@@ -64,7 +67,15 @@ class Role:
 
 @dataclass(frozen=True, slots=True)
 class Catalogue:
-    """A server's roles with their verifiers, databases with their owners, and the databases ``open`` to PUBLIC."""
+    """The roles and databases that a server has.
+
+    - ``verifiers``: the SCRAM verifier of each role.
+    - ``database_owners``: the owner of each database.
+    - ``public_databases``: the databases to which every role may connect.
+    - ``connection_limits``: the connection limit of each role.
+    - ``closed_databases``: the databases that allow no connections at all.
+    - ``may_rewind``: the role `REWINDER` has the privileges that pg_rewind needs.
+    """
 
     replica: bool
     roles: Mapping[str, str]
@@ -83,7 +94,8 @@ def read_roles(path: str) -> list[Role]:
 def build_login(facts: MemberFacts, address: str, role: str) -> tuple[str, dict[str, str]]:
     """Return the connection string and the environment with which a role connects to another member."""
     passwords = {account.name: account.password for account in read_roles(facts.roles)}
-    # In that phase of a rotation, the role itself may still have the old password.
+    # If the stand-in has the same password in the file, a rotation is switching to it. The role itself may then still
+    # have the old password on the server, so log in as the stand-in.
     user = role + STAND_IN_SUFFIX if passwords.get(role + STAND_IN_SUFFIX) == passwords[role] else role
     server = f"host={address} port={facts.port} dbname=postgres user={user} connect_timeout=10"
     tls = f"sslmode=verify-full sslrootcert={facts.tls}/ca.crt keepalives_idle=10 keepalives_interval=5"
@@ -97,10 +109,10 @@ def run_sql(facts: MemberFacts, text: str, options: str = "") -> str:
 
 def make_verifier(password: str, salt: bytes, iterations: int = ITERATIONS) -> str:
     """Return the SCRAM-SHA-256 verifier that a server stores for a password."""
-    salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, iterations)
-    stored = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
-    server = hmac.digest(salted, b"Server Key", "sha256")
-    parts = [base64.b64encode(part).decode() for part in (salt, stored, server)]
+    salted_password = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, iterations)
+    stored_key = hashlib.sha256(hmac.digest(salted_password, b"Client Key", "sha256")).digest()
+    server_key = hmac.digest(salted_password, b"Server Key", "sha256")
+    parts = [base64.b64encode(part).decode() for part in (salt, stored_key, server_key)]
     return f"SCRAM-SHA-256${iterations}:{parts[0]}${parts[1]}:{parts[2]}"
 
 
@@ -134,7 +146,7 @@ def has_password(role: Role, catalogue: Catalogue) -> bool:
 
 
 def has_database(role: Role, catalogue: Catalogue) -> bool:
-    """Return whether a role owns its database, which accepts connections but not from PUBLIC."""
+    """Return whether a role owns its database, and that database allows connections, but not from every role."""
     if role.database in catalogue.closed:
         return False
     return not role.database or (
@@ -149,9 +161,11 @@ def has_limit(role: Role, catalogue: Catalogue) -> bool:
 
 def list_obsolete_stand_in_owners(roles: Sequence[Role], catalogue: Catalogue) -> list[str]:
     """Return the roles whose stand-in exists but is no longer configured."""
-    configured = {role.name for role in roles}
+    configured_names = {role.name for role in roles}
     return sorted(
-        role_name for role_name in configured if role_name + STAND_IN_SUFFIX in catalogue.roles.keys() - configured
+        role_name
+        for role_name in configured_names
+        if role_name + STAND_IN_SUFFIX in catalogue.roles.keys() - configured_names
     )
 
 
@@ -161,7 +175,10 @@ def is_up_to_date(roles: Sequence[Role], catalogue: Catalogue) -> bool:
 
 
 def build_stand_in_sql(stand_in: str, owner: str) -> str:
-    """Return SQL that gives a stand-in the privileges and settings of ``owner``, who also owns all it creates."""
+    """Return SQL that gives a stand-in the privileges and settings of the role ``owner``.
+
+    Everything that the stand-in creates belongs to that role.
+    """
     stand_in_oid, owner_oid = (
         f"{quote_literal(quote_identifier(role_name))}::regrole" for role_name in (stand_in, owner)
     )
@@ -186,27 +203,27 @@ def build_stand_in_removal_sql(owner: str, catalogue: Catalogue) -> str:
 
 def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
     """Return the statements that bring a role and its database to the desired state."""
-    pending = []
+    statements = []
     if not has_password(role, catalogue):
         password = quote_literal(make_verifier(role.password, secrets.token_bytes(16)))
         verb = "ALTER" if role.name in catalogue.roles else "CREATE"
         text = f"{verb} ROLE {quote_identifier(role.name)} {role.attributes} PASSWORD {password};"
         if verb == "CREATE" and role.acts_as:
             text = f"BEGIN; {text} {build_stand_in_sql(role.name, role.acts_as)} COMMIT;"
-        pending.append(text)
+        statements.append(text)
     if role.name == REWINDER and not catalogue.may_rewind:
-        pending.append(f"GRANT EXECUTE ON FUNCTION {', '.join(REWIND_FUNCTIONS)} TO {REWINDER};")
+        statements.append(f"GRANT EXECUTE ON FUNCTION {', '.join(REWIND_FUNCTIONS)} TO {REWINDER};")
     if not has_limit(role, catalogue):
-        pending.append(f"ALTER ROLE {quote_identifier(role.name)} CONNECTION LIMIT {role.connection_limit};")
+        statements.append(f"ALTER ROLE {quote_identifier(role.name)} CONNECTION LIMIT {role.connection_limit};")
     if not has_database(role, catalogue):
         database = quote_identifier(role.database)
         verb, owner_clause = ("ALTER", "OWNER TO") if role.database in catalogue.owners else ("CREATE", "OWNER")
         owner_sql = f"{verb} DATABASE {database} {owner_clause} {quote_identifier(role.name)};"
-        pending.append(f"{owner_sql} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
+        statements.append(f"{owner_sql} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
     if role.database in catalogue.closed:
         # The owner can disallow connections, which locks out the superuser too.
-        pending.append(f"ALTER DATABASE {quote_identifier(role.database)} ALLOW_CONNECTIONS true;")
-    return pending
+        statements.append(f"ALTER DATABASE {quote_identifier(role.database)} ALLOW_CONNECTIONS true;")
+    return statements
 
 
 def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str, bool]]:
@@ -216,12 +233,12 @@ def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str,
     restore, a commit that waited for the replicas would never complete.
     """
     owners = {role.name for role in roles if role.database}
-    pending = [
+    changes = [
         (text, not (role.database or role.acts_as in owners))
         for role in roles
         for text in plan_role_statements(role, catalogue)
     ]
-    return pending + [
+    return changes + [
         (build_stand_in_removal_sql(owner, catalogue), False)
         for owner in list_obsolete_stand_in_owners(roles, catalogue)
     ]

@@ -19,9 +19,9 @@ SUPERUSER = "postgres"
 PSQL_OPTIONS = ("-XqAt", "-vON_ERROR_STOP=1")
 # The rows of pg_database that accept connections; an interrupted DROP DATABASE leaves a limit of -2.
 CONNECTABLE = "datallowconn AND datconnlimit <> -2"
-# By name, because an owner can set datistemplate.
+# Templates are recognised by name, because the owner of any database can set datistemplate.
 NO_TEMPLATE = "datname NOT IN ('template0', 'template1')"
-# For a command whose work does not grow with the data, on a busy host.
+# The timeout of a command whose work does not grow with the data. It allows for a busy host.
 COMMAND_TIMEOUT_S = 120.0
 
 
@@ -105,9 +105,10 @@ def list_databases(data: Path) -> list[str]:
 
 
 def dump_options(data: Path, database: str) -> tuple[str, ...]:
-    """Return the options by which pg_dump reads a database in its own encoding: SQL_ASCII need not be valid UTF8.
+    """Return the options by which pg_dump reads a database in that database's own encoding.
 
-    An owner cannot change that encoding, and no server encoding can hide a quote inside a multibyte character.
+    Text in SQL_ASCII need not be valid UTF8, so converting it could fail. The database's encoding is safe to use: its
+    owner cannot change it, and no server encoding can hide a quote inside a multibyte character.
     """
     return *connection_options(data), "-d", database, f"--encoding={sql(data, database, 'SHOW server_encoding')}"
 

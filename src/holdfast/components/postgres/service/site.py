@@ -32,14 +32,15 @@ from .roles import build_login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, run
 from .switchover import FAST_STOP_TIMEOUT_S
 
-# A standby cluster without an upstream. It never reads this site's archive, which may have another history.
+# The ``standby_cluster`` that fences this site: it neither accepts writes nor follows any server. It never reads this
+# site's archive, which may have another history.
 FENCE = {"restore_command": "/bin/false", "create_replica_methods": ["other_site"]}
-# The loop runs every `IDLE_INTERVAL_S`; in a new term every `FAST_INTERVAL_S`, until the site in charge writes
-# or `FAST_PERIOD_S` is over.
+# The loop normally runs every `IDLE_INTERVAL_S`. In a new term it runs every `FAST_INTERVAL_S`, until the site in
+# charge accepts writes or `FAST_PERIOD_S` is over.
 IDLE_INTERVAL_S, FAST_INTERVAL_S, FAST_PERIOD_S = 1.0, 0.2, 60.0
 # How long replicas let their leader stop cleanly. Then they set the fence, and Patroni stops it as in a crash.
 CLEAN_STOP_TIMEOUT_S = 30.0
-# Below the start timeout of Patroni's unit.
+# This must be shorter than the start timeout of Patroni's unit.
 PREPARE_TIMEOUT_S = 25.0
 # A diverged server that started more recently than this is left to Patroni, which may be about to rewind it.
 REWIND_AFTER_S = 25.0
@@ -50,9 +51,12 @@ RECONCILE_ERRORS = (DcsError, HostError, OSError, ValueError, LookupError, TypeE
 class SiteMember:
     """This member's settings for a database with two sites.
 
-    ``near``: the members at this site. ``far``: the addresses of the other site's members, by name. ``shared``: the
-    files with Patroni's dynamic configuration. ``fetch``, ``fetch_far``: the commands that get a segment from the
-    archive of this site and of the other one; "" without backups.
+    - ``local_hosts``: the members at this site.
+    - ``remote_addresses``: the address of each member at the other site, by name.
+    - ``config_files``: the files with Patroni's dynamic configuration.
+    - ``fetch_command``, ``remote_fetch_command``: the commands that get a WAL segment from the archive of this site
+      and of the other site; "" without backups.
+    - ``catch_up``: this member's progress while it replays WAL from the other site's archive.
     """
 
     facts: MemberFacts
@@ -78,13 +82,16 @@ def set_standby_cluster(member: SiteMember, old_text: str, standby_config: Confi
 
 def build_standby_config(member: SiteMember, host: str) -> Config:
     """Return the ``standby_cluster`` that follows a member of the other site."""
-    from_archive = {"restore_command": member.fetch_far} if member.fetch_far else {}
-    return FENCE | from_archive | {"host": member.far[host], "port": member.facts.port}
+    archive_settings = {"restore_command": member.fetch_far} if member.fetch_far else {}
+    return FENCE | archive_settings | {"host": member.far[host], "port": member.facts.port}
 
 
 def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None, waited_s: float) -> bool:
-    """Take the next step that the term requires; return whether this member is fenced."""
-    facts, far_reports = member.facts, view.reports(member.layer, member.far)
+    """Take the next step that the term requires; return whether this member is fenced.
+
+    ``own_report`` is None while the server is down. ``waited_s`` is the time since this member learnt of the term.
+    """
+    facts, remote_reports = member.facts, view.reports(member.layer, member.far)
     keys = Dcs(facts).read_keys(CONFIG, LEADER)
     config, leader = keys.get(CONFIG, ""), keys.get(LEADER, "")
     is_standby = STANDBY in json.loads(config or "{}")
@@ -100,13 +107,14 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
         return False
     if not own_report or own_report.writes:
         return False
-    if writer := standby.find_writer(view.term, far_reports):
-        if can_follow(member, own_report, far_reports[writer]):
+    if writer := standby.find_writer(view.term, remote_reports):
+        if can_follow(member, own_report, remote_reports[writer]):
             set_standby_cluster(member, config, build_standby_config(member, writer) | {"primary_slot_name": SLOT})
-            if not own_report.follows and standby.has_diverged(own_report, far_reports[writer]):
+            if not own_report.follows and standby.has_diverged(own_report, remote_reports[writer]):
                 stop_for_rewind(facts)
         if not leader:
-            # With the old status, rewound members seem too far behind this site's last leader to be elected.
+            # The key `status` holds the WAL position of this site's last leader. Rewound members would seem too far
+            # behind that position to be elected.
             Dcs(facts).change({}, delete=["status"])
         return True
     # The holder of the leader key may be in the middle of a promotion until Patroni has seen the fence.
@@ -123,7 +131,10 @@ def take_over(member: SiteMember, view: SiteView, own_report: Report, config: st
 
 
 def stop_cleanly(facts: MemberFacts) -> None:
-    """Stop the leader, so that its last WAL reaches all replicas. Patroni 4.0 would demote it as in a crash."""
+    """Stop the leader cleanly, so that its last WAL reaches all replicas.
+
+    Patroni 4.0 would demote it with an immediate shutdown, as in a crash.
+    """
     # Errors are harmless: the fence comes next, and the other site waits for all WAL in any case.
     with suppress(HostError, OSError):
         member_sql(facts, "SET statement_timeout = '15s'; CHECKPOINT;", COMMAND_TIMEOUT_S)
@@ -140,22 +151,28 @@ def stop_server(facts: MemberFacts, wait_option: str) -> None:
 
 
 def can_follow(member: SiteMember, own_report: Report, writer: Report) -> bool:
-    """Return whether this member can follow a writer, if need be by archive or rewind; otherwise start a rebuild."""
+    """Return whether this member can follow the other site's writer, if necessary through the archive or a rewind.
+
+    If it cannot, its data is moved into quarantine, which starts a rebuild.
+    """
     facts = member.facts
     if standby.parse_history(own_report).system != standby.parse_history(writer).system:
         raise HostError("the other site has a different database, perhaps an empty one: this site keeps its data")
     if timeline := standby.find_timeline_collision(own_report, writer):
         quarantine_data(facts, f"both sites have written a timeline {timeline}")
         return False
-    catches_up = member.fetch_far and member.catch_up.can_continue(own_report, writer, time.monotonic())
-    if standby.lacks_wal(own_report, writer) and not catches_up:
+    can_catch_up = member.fetch_far and member.catch_up.can_continue(own_report, writer, time.monotonic())
+    if standby.lacks_wal(own_report, writer) and not can_catch_up:
         quarantine_data(facts, "the other site no longer has the WAL that it needs")
         return False
     return True
 
 
 def stop_for_rewind(facts: MemberFacts) -> None:
-    """Stop a server that has run for a while: Patroni compares timelines before a start, and not always later."""
+    """Stop a diverged server so that Patroni rewinds it, unless it has only just started.
+
+    Patroni compares timelines before it starts a server, but not reliably while the server runs.
+    """
     if time.time() - Path(facts.data, "postmaster.opts").stat().st_mtime > REWIND_AFTER_S:
         print("this member has WAL that the other site lacks: stopping it for a rewind")
         stop_server(facts, "--no-wait")
@@ -167,8 +184,8 @@ def reconcile(member: SiteMember, view: SiteView, waited_s: float) -> bool:
     with suppress(HostError, OSError):
         own_report = beat_and_report(member.facts, view.term.number)
     try:
-        fenced = reconcile_step(member, view, own_report, waited_s)
-        if fenced and not standby.find_writer(view.term, view.reports(member.layer, member.far)):
+        is_fenced = reconcile_step(member, view, own_report, waited_s)
+        if is_fenced and not standby.find_writer(view.term, view.reports(member.layer, member.far)):
             # The other site waits for this position, which is final only if it was read after the fencing.
             own_report = beat_and_report(member.facts, view.term.number)
             own_report = replace(own_report, fenced=not own_report.writes)
@@ -187,10 +204,10 @@ def reconcile_forever(member: SiteMember) -> None:
             if view.term != term:
                 term, term_started_s = view.term, now
             hosts_in_charge = member.near if view.term.site == member.site else member.far
-            hurry = now - term_started_s < FAST_PERIOD_S and not standby.find_writer(
+            is_switching = now - term_started_s < FAST_PERIOD_S and not standby.find_writer(
                 view.term, view.reports(member.layer, hosts_in_charge)
             )
-            if hurry or now >= due_s:
+            if is_switching or now >= due_s:
                 due_s = now + IDLE_INTERVAL_S - FAST_INTERVAL_S / 2
                 if reconcile(member, view, now - term_started_s) and member.fetch and not is_function_installed:
                     remote_archive.install_segment_function(member.facts, member.fetch)
@@ -202,7 +219,11 @@ def reconcile_forever(member: SiteMember) -> None:
 
 
 def is_prepared(member: SiteMember) -> bool:
-    """Return whether Patroni may start: this site is in charge or fenced. A new site would bootstrap otherwise."""
+    """Return whether Patroni may start, because this site is either in charge or a standby cluster.
+
+    If neither holds and the other site is in charge, this fences the site. Without the fence, a new site would
+    bootstrap a database of its own.
+    """
     if Path(site_state.IN_CHARGE).exists():
         return True
     config = Dcs(member.facts).read_keys(CONFIG).get(CONFIG, "")
@@ -238,11 +259,11 @@ def fetch(member: SiteMember, name: str, path: Path) -> bool:
     Raises one of `RECONCILE_ERRORS`.
     """
     view = sites.view()
-    far_reports = view.reports(member.layer, member.far)
-    writer = standby.find_writer(view.term, far_reports)
+    remote_reports = view.reports(member.layer, member.far)
+    writer = standby.find_writer(view.term, remote_reports)
     if not writer or not SEGMENT.fullmatch(name):
         return False
-    if segment_start_lsn(name, member.facts) >= standby.parse_history(far_reports[writer]).oldest:
+    if segment_start_lsn(name, member.facts) >= standby.parse_history(remote_reports[writer]).oldest:
         return False
     # After a start PostgreSQL asks the archive first, for every segment since its last restartpoint.
     if remote_archive.has_complete_segment(member.facts, name):

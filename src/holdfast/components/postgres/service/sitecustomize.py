@@ -28,10 +28,10 @@ def expect(owner: type, name: str, *parameters: str, uses: tuple[str, ...] = ())
     Raises AttributeError or TypeError.
     """
     method = inspect.unwrap(getattr(owner, name))
-    if (actual := tuple(inspect.signature(method).parameters)[1:]) != parameters:
-        raise TypeError(f"{owner.__name__}.{name} takes ({', '.join(actual)})")
-    if missing := [attribute for attribute in uses if attribute not in method.__code__.co_names]:
-        raise AttributeError(f"{owner.__name__}.{name} no longer uses {', '.join(missing)}")
+    if (actual_parameters := tuple(inspect.signature(method).parameters)[1:]) != parameters:
+        raise TypeError(f"{owner.__name__}.{name} takes ({', '.join(actual_parameters)})")
+    if missing_names := [attribute for attribute in uses if attribute not in method.__code__.co_names]:
+        raise AttributeError(f"{owner.__name__}.{name} no longer uses {', '.join(missing_names)}")
 
 
 def answer_at_once() -> None:
@@ -80,7 +80,7 @@ def reload_certificates() -> None:
         return "".join(Path(options[name]).read_text() for name in ("certfile", "cafile"))
 
     def reload(self: Any, config: Any) -> None:
-        # Not before the API listens.
+        # Patroni also calls this method before the API listens, when there is no certificate to reload.
         if hasattr(self, "socket"):
             self.reload_local_certificate()
         reload_config(self, config)
@@ -91,8 +91,9 @@ def reload_certificates() -> None:
 def accept_new_dcs() -> None:
     """Let Patroni use a dcs that has lost all its data, and restarts its Raft terms under the same cluster id.
 
-    Patroni still rejects every response with a lower term than it has seen, as that member may be cut off.
-    (A new cluster id would do, but members that start empty have no way to agree on one.)
+    Patroni still rejects a response with a lower term than it has seen, because the dcs member that sent it may be
+    cut off. But it now checks in the background whether a quorum has that lower term too. A new cluster id would also
+    solve the problem, but dcs members that start empty have no way to agree on one.
     """
     client = dcs_client()
     expect(client, "_check_cluster_raft_term", "cluster_id", "value", uses=("_raft_term",))
@@ -116,7 +117,8 @@ def accept_new_dcs() -> None:
 
 def learn_term(client: Any) -> None:
     """Lower the client's Raft term if a linearizable read, which only a quorum answers, returns a lower one."""
-    # Take the term before the read: an election while the response is in transit proves nothing.
+    # Note the known term before the read. An election during the request could raise it, and the response's lower
+    # term would then wrongly suggest a loss of data.
     known_term, request_body = client._raft_term, json.dumps({"key": "AA==", "serializable": False})
     for member in client.machines_cache:
         with suppress(Exception):
@@ -131,7 +133,8 @@ def learn_term(client: Any) -> None:
 def guard_first_election() -> None:
     """Keep a replica from taking the leader key of an empty dcs, unless it is known to have all commits.
 
-    Without the sync key Patroni elects any replica that finds no better one; after a restart it queries no others.
+    Without the sync key, Patroni promotes any replica that knows of no better one. And after a restart, a replica
+    knows of no other members at all.
     """
     ha, facts = import_module("patroni.ha").Ha, Path(os.environ["FACTS_FILE"])
     expect(ha, "is_healthiest_node", uses=("cluster", "failover", "state_handler", "is_primary"))
@@ -141,7 +144,8 @@ def guard_first_election() -> None:
     is_healthiest = ha.is_healthiest_node
 
     def is_healthiest_node(self: Any) -> bool:
-        # The first leader writes the configuration back. The failover key is an operator's choice.
+        # The check is needed only while the dcs is empty: the first leader writes the configuration back. It is also
+        # skipped if an operator has chosen a leader (the failover key), or if this member is still the primary.
         is_decided = self.cluster.config or self.cluster.failover or self.state_handler.is_primary()
         if not is_decided and (reason := why_not_first(self.patroni.request, json.loads(facts.read_text()))):
             LOG.warning("the dcs is empty, and this member may lack commits: %s", reason)
@@ -153,7 +157,10 @@ def guard_first_election() -> None:
 
 
 def why_not_first(client: Any, facts: dict[str, Any]) -> str:
-    """Return why this member must not lead; "" if all members with data are replicas, and none is ahead."""
+    """Return why this member must not become the first leader in an empty dcs, or "".
+
+    It may lead if all members that have data answer as replicas, and none of them is ahead of it.
+    """
     positions: dict[str, tuple[int, int]] = {}
     # Query this member last, and only if another has data. After an interrupted bootstrap it cannot report its
     # timeline: Patroni queries that as the replication role, which does not exist yet.
@@ -174,9 +181,10 @@ def why_not_first(client: Any, facts: dict[str, Any]) -> str:
 def tag_member() -> None:
     """Make each status request update this member's tags, which Patroni otherwise takes from its file.
 
-    ``readable``: routers may send reads. That requires a replica that has caught up since it started: a disk snapshot
-    of last week can be within the permitted lag. A ``corrupt`` member loses every tie in an election. It must still
-    vote, and win if it alone has the last commits, so it does not get ``nofailover``.
+    - ``readable``: routers may send reads to this replica. It must have caught up once since it started; a small lag
+      in bytes is not enough, because even last week's disk snapshot can be within the permitted lag.
+    - ``corrupt``: this member has had a checksum failure, and loses every tie in an election. It does not get
+      ``nofailover``, because it must still vote, and must win if it alone has the last commits.
     """
     handler = import_module("patroni.api").RestApiHandler
     expect(handler, "get_postgresql_status", "retry", uses=("server", "patroni", "dcs", "cluster"))
@@ -212,18 +220,18 @@ SAFETY_PATCHES = (guard_first_election, tag_member)
 
 def apply_patches() -> None:
     """Apply each patch that fits, and report the others to the journal and to the probe."""
-    failures, is_unsafe = [], False
+    failures, lacks_safety_patch = [], False
     for patch, consequence in PATCHES.items():
         try:
             patch()
         except Exception as error:
-            is_unsafe |= patch in SAFETY_PATCHES
+            lacks_safety_patch |= patch in SAFETY_PATCHES
             failures.append(f"{consequence} ({error})")
             print(f"WARNING: Holdfast's patch {patch.__name__} does not fit: {failures[-1]}", file=sys.stderr)
     if failures:
         # In the unit's runtime directory, so it is gone when Patroni stops.
         with suppress(KeyError, OSError):
-            report = {"unpatched": failures, "lacks_safety_patch": is_unsafe}
+            report = {"unpatched": failures, "lacks_safety_patch": lacks_safety_patch}
             Path(os.environ["UNPATCHED_FILE"]).write_text(json.dumps(report) + "\n")
 
 

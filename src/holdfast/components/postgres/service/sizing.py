@@ -36,9 +36,10 @@ def wal_size_mb(wal_bytes: int, free_bytes: int) -> int:
 
 
 def temp_limit_mb(free_bytes: int) -> int:
-    """Return the limit for one process's temporary files: at most a quarter of the free space.
+    """Return the limit for one process's temporary files.
 
-    A parallel query has three processes. Beyond the usual limit it is at most an eighth.
+    It is at most a quarter of the free space, because a parallel query has three processes. It exceeds
+    `USUAL_TEMP_LIMIT_MB` only if an eighth of the free space is larger than that.
     """
     quarter_mb = _power_of_two(max(free_bytes // MIB // 4, MIN_TEMP_LIMIT_MB))
     return min(quarter_mb, max(USUAL_TEMP_LIMIT_MB, quarter_mb // 2))
@@ -48,7 +49,7 @@ def memory_parameters_mb(buffers_mb: int, total_mb: int, max_connections: int) -
     """Return the memory parameters that match shared buffers of ``buffers_mb`` on a host with ``total_mb``."""
     return {
         "effective_cache_size": max(1024, min(3 * buffers_mb, total_mb * 3 // 4)),
-        # If every session sorts at once, they use as much memory again as the buffers.
+        # If all sessions sort at once, together they use as much memory as the shared buffers.
         "work_mem": min(max(4, buffers_mb // max_connections), 64),
         # Each of the three autovacuum workers may use this much.
         "maintenance_work_mem": min(max(64, buffers_mb // 8), 1024),
@@ -58,9 +59,11 @@ def memory_parameters_mb(buffers_mb: int, total_mb: int, max_connections: int) -
 def write_local_config(facts: MemberFacts) -> None:
     """Write Patroni's configuration folder: a link to its file, and this host's ``shared_buffers``. Raises OSError.
 
-    Unlike the other parameters it is not set by ALTER SYSTEM: a clone or restore would carry it to a smaller host.
+    Unlike the other parameters, ``shared_buffers`` is not set by ALTER SYSTEM, because a clone or a restore could
+    then carry the value to a host with less memory.
     """
-    # The facts of version 1.0.0 name no file, and its unit does not read the folder.
+    # The facts that Holdfast 1.0.0 wrote name no configuration file, and that version's unit does not read the
+    # folder.
     if not facts.config:
         return
     folder = Path(facts.run, "config")

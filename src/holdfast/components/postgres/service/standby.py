@@ -14,10 +14,12 @@ STALLED_S = 120.0
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The ``details`` of a member's report: the history of its WAL.
+    """The history of a member's WAL, which is sent as the ``details`` of its report.
 
-    ``system``: the system identifier. By timeline, ``authors``: the host that wrote its heartbeats, and ``forks``:
-    its parent timeline and the LSN of the fork. ``oldest``: the first LSN that the member can still stream.
+    - ``system_id``: the database's system identifier.
+    - ``authors``: for each timeline, the host that wrote its heartbeats.
+    - ``forks``: for each timeline, its parent timeline and the LSN at which it forked off.
+    - ``oldest_lsn``: the first LSN that the member can still stream.
     """
 
     system: str = ""
@@ -32,19 +34,22 @@ def parse_history(report: Report) -> History:
 
 
 def may_write(term: Term, local_hosts: Collection[str], remote_hosts: Collection[str], reports: Reports) -> bool:
-    """Return whether the standby cluster of the site in charge may be promoted; ``local_hosts`` are its members.
+    """Return whether the site in charge, whose members are ``local_hosts``, may be promoted from a standby cluster.
 
-    In a planned switch every member of the other site must be fenced, as any may have led last. And every member here
-    must have all their WAL, as any may lead next.
+    In a planned switch, every member of the other site must be fenced, because any of them may have been the last
+    leader. And every local member must have all their WAL, because any local member may become the next leader. If
+    the other site was declared lost, it is enough that none of its members is known to accept writes.
     """
     if term.lost:
         return not any(reports[host].writes for host in remote_hosts if host in reports)
-    current = {host: report for host, report in reports.items() if report.term == term.number}
-    if not all(host in current for host in (*local_hosts, *remote_hosts)) or not all(
-        current[host].fenced for host in remote_hosts
+    term_reports = {host: report for host, report in reports.items() if report.term == term.number}
+    if not all(host in term_reports for host in (*local_hosts, *remote_hosts)) or not all(
+        term_reports[host].fenced for host in remote_hosts
     ):
         return False
-    return min(current[host].position for host in local_hosts) >= max(current[host].position for host in remote_hosts)
+    return min(term_reports[host].position for host in local_hosts) >= max(
+        term_reports[host].position for host in remote_hosts
+    )
 
 
 def find_writer(term: Term, remote_reports: Reports) -> str:
@@ -71,9 +76,9 @@ def find_timeline_collision(own_report: Report, other_report: Report) -> str:
         (parse_history(own_report).forks, parse_history(other_report).forks),
         (parse_history(own_report).authors, parse_history(other_report).authors),
     )
-    for ours, theirs in pairs:
-        for timeline in ours:
-            if timeline in theirs and theirs[timeline] != ours[timeline]:
+    for own_values, other_values in pairs:
+        for timeline in own_values:
+            if timeline in other_values and other_values[timeline] != own_values[timeline]:
                 return str(timeline)
     return ""
 
@@ -85,19 +90,27 @@ def lacks_wal(own_report: Report, other_report: Report) -> bool:
 
 def has_diverged(own_report: Report, other_report: Report) -> bool:
     """Return whether a member has replayed WAL that is not in the other member's history."""
-    (timeline, lsn), later, forks = own_report.position, other_report.position[0], parse_history(other_report).forks
-    while later > timeline and str(later) in forks:
-        parent, fork = forks[str(later)]
+    (timeline, lsn), other_timeline, forks = (
+        own_report.position,
+        other_report.position[0],
+        parse_history(other_report).forks,
+    )
+    while other_timeline > timeline and str(other_timeline) in forks:
+        parent, fork = forks[str(other_timeline)]
         if int(parent) == timeline:
             high, low = fork.split("/")
             return lsn > (int(high, 16) << 32) + int(low, 16)
-        later = min(int(parent), later - 1)
-    return later < timeline
+        other_timeline = min(int(parent), other_timeline - 1)
+    return other_timeline < timeline
 
 
 @dataclass(slots=True)
 class CatchUp:
-    """The progress of a member that catches up from the writer's archive: its smallest gap, and since when."""
+    """The progress of a member that catches up from the archive of the other site's writer.
+
+    The gap is the amount of WAL between the member's position and the oldest WAL that the writer can stream.
+    ``progressed_at_s`` is the monotonic time at which the gap last shrank.
+    """
 
     gap_bytes: int = 0
     since_s: float = 0.0
@@ -105,7 +118,8 @@ class CatchUp:
     def can_continue(self, own_report: Report, writer: Report, now_s: float) -> bool:
         """Record the current gap; return whether the member needs the archive and can still catch up from it.
 
-        False if it needs a rewind: the WAL before the fork is not in that archive, and no server starts without it.
+        Returns False if the member needs a rewind. A rewound server cannot start without the WAL before the fork,
+        which is not in that archive.
         """
         gap_bytes = parse_history(writer).oldest - own_report.position[1]
         if gap_bytes <= 0 or has_diverged(own_report, writer):

@@ -1,15 +1,20 @@
 """Prepare the start of Patroni: postgres-tool start FACTS VARIABLE HOST:PORT…
 
-1. Removes a stale postmaster.pid. After a power cut another process may have that PID, and PostgreSQL would
-   refuse to start.
-2. Disables a data directory whose rewind was interrupted, and so may have wrong pages. It is then rebuilt.
-3. Writes VARIABLE=hosts with a responsive dcs member first, because a starting Patroni contacts only the first one.
-4. Waits during a restore, so that no member starts with the data that is being replaced. Then removes the data
-   that the restore has set aside, or puts it back.
-5. Removes the remains of an interrupted bootstrap, which the other members would wait for forever.
-6. Waits while the disk is full, because a rewind would fail. This runs right after step 1.
-7. Holds back a former leader whose disk was reverted to an earlier state, until another leads. It is then rebuilt.
-8. Writes this host's ``shared_buffers``.
+The program does the following, in this order:
+
+- It removes a stale postmaster.pid. After a power cut another process may have that PID, and PostgreSQL would refuse
+  to start.
+- It waits while the disk is full, because a rewind would fail.
+- It disables a data directory whose rewind was interrupted, and which may have wrong pages. The member is then
+  rebuilt.
+- It waits during a restore, so that no member starts with the data that is being replaced. It then deletes the data
+  that the restore has set aside, or puts it back.
+- It removes the remains of an interrupted bootstrap, which the other members would wait for forever.
+- It holds back a former leader whose disk was reverted to an earlier state, until another member leads. The former
+  leader is then rebuilt.
+- It writes this host's ``shared_buffers``.
+- It sets VARIABLE in Patroni's environment file to the dcs members (HOST:PORT…). A member that answers comes first,
+  because a starting Patroni contacts only the first one.
 """
 
 import json
@@ -32,7 +37,8 @@ from .facts import MemberFacts, read_facts
 from .postmaster import remove_stale_pid_file
 from .sizing import write_local_config
 
-# Below the unit's start timeout. After it this program fails, and systemd starts it again.
+# This must be shorter than the unit's start timeout. When it is over, this program fails, and systemd starts it
+# again.
 TIMEOUT_S = 25.0
 # For this long only the nearest dcs member is asked.
 NEAREST_ONLY_S = 8.0
@@ -68,7 +74,8 @@ def remove_interrupted_bootstrap(facts: MemberFacts, dcs: Dcs) -> None:
 def disable_interrupted_rewind(data: Path) -> None:
     """Move pg_control away after an interrupted rewind; `maintenance.py` rebuilds the member once another one leads.
 
-    pg_rewind flushes that file before all others, and a second rewind does not repair the first.
+    pg_rewind flushes pg_control before all other files, so the data can look complete although it is not. A second
+    rewind would not repair it.
     """
     marker, control = Path(f"{data}.rewinding"), data / "global" / "pg_control"
     if marker.exists() and control.exists() and not (data / "postmaster.opts").exists():
@@ -96,10 +103,11 @@ def find_written_lsn(facts: MemberFacts, dcs: Dcs, control: wal.ControlData) -> 
 
 
 def disable_reverted_leader(facts: MemberFacts, dcs: Dcs) -> None:
-    """Disable data that has lost WAL it once had; exit while no other member leads. Raises DcsError, HostError.
+    """Disable the data of a former leader that has lost WAL that it once wrote. Raises DcsError, HostError.
 
-    Crash recovery would write different WAL in place of the lost part. The member could then win an election with it,
-    or follow the next leader without the rows in between.
+    Crash recovery would write different WAL in place of the lost part. The member could then win an election with
+    that WAL, or follow the next leader without the rows in between. While no other member leads, the program exits
+    instead.
     """
     data = Path(facts.data)
     if len(facts.members) < 2 or (data / "postmaster.pid").exists() or not (control := wal.read_control(facts)):
@@ -131,11 +139,11 @@ def may_start(facts: MemberFacts, dcs: Dcs) -> bool:
         restore = dcs.pending_restore()
         if restore and restore.must_wait(facts.name, dcs.leader()):
             # For the probe, which reports why this member waits.
-            has_tried = facts.archived_marker.exists()
-            archive_error = facts.archived_marker.read_text() if has_tried else ""
+            has_tried_archiving = facts.archived_marker.exists()
+            archive_error = facts.archived_marker.read_text() if has_tried_archiving else ""
             files.replace(
                 Path(facts.held),
-                json.dumps({"held": restore.as_data(), "archived": has_tried, "unarchived": archive_error}),
+                json.dumps({"held": restore.as_data(), "archived": has_tried_archiving, "unarchived": archive_error}),
             )
             return False
         if restore and restore.leads != facts.name:
@@ -162,10 +170,13 @@ def main(facts_path: str, variable: str, *endpoints: str) -> None:
         sys.exit(f"not starting yet: {disks.describe_full_disk(Path(facts.data))}")
     deadline = time.monotonic() + TIMEOUT_S
     disable_interrupted_rewind(Path(facts.data))
-    first = find_responsive_endpoint(endpoints, peers.client_tls_context(f"{facts.tls}/dcs"))
-    if first is None:
+    responsive_endpoint = find_responsive_endpoint(endpoints, peers.client_tls_context(f"{facts.tls}/dcs"))
+    if responsive_endpoint is None:
         sys.exit(f"no dcs member answers: {', '.join(endpoints)}")
-    ordered_endpoints = [first, *(endpoint for endpoint in endpoints if endpoint != first)]
+    ordered_endpoints = [
+        responsive_endpoint,
+        *(endpoint for endpoint in endpoints if endpoint != responsive_endpoint),
+    ]
     dcs = Dcs(replace(facts, dcs=ordered_endpoints))
     hold(facts, dcs, deadline)
     former_data.settle_former_data(Path(facts.data), dcs)

@@ -1,5 +1,8 @@
 """Continue from the only member that is left: postgres-tool survivor FACTS assess|detach
 
+assess  prints how far the data of this member and the WAL archive reach
+detach  replays newer WAL from the archive, and begins a new timeline
+
 Both verbs work on the data files: after a boot without a quorum, Patroni does not start the server.
 """
 
@@ -25,7 +28,12 @@ COMMIT = re.compile(r"^rmgr: Transaction .*? desc: COMMIT (\S+ \S+ UTC)", re.MUL
 
 @dataclass(frozen=True, slots=True)
 class ArchiveEnd:
-    """The newest ``segment`` in the reachable repositories ("" for none). ``silent``: the errors of the others."""
+    """The end of the WAL archive.
+
+    - ``segment``: the newest segment in the repositories that answer; "" for none.
+    - ``restore_command``: the command that fetches a segment from them.
+    - ``repository_errors``: an error message for each repository that does not answer.
+    """
 
     segment: str = ""
     restore_command: str = "false"
@@ -49,7 +57,8 @@ def list_written_segments(facts: MemberFacts) -> list[Path]:
         if SEGMENT.fullmatch(path.name):
             start = (int(path.name[8:16], 16) << 32) + int(path.name[16:], 16) * facts.segment_mb * 2**20
             with path.open("rb") as file:
-                # xlp_pageaddr of the first page.
+                # In a recycled segment, the address in the first page header (xlp_pageaddr) does not match the file's
+                # name.
                 if file.read(16)[8:] == struct.pack("=Q", start):
                     segments.append(path)
     if not segments:
@@ -67,8 +76,8 @@ def find_last_commit_time(facts: MemberFacts, segments: list[Path]) -> str:
 
 def require_complete_copy(facts: MemberFacts) -> ControlData:
     """Return the control file. Raises HostError if no server may start with this data."""
-    unfinished = (Path(facts.data, "backup_label"), Path(f"{facts.data}.rewinding"), Path(facts.unfinished))
-    if not (control := read_control(facts)) or any(path.exists() for path in unfinished):
+    markers = (Path(facts.data, "backup_label"), Path(f"{facts.data}.rewinding"), Path(facts.unfinished))
+    if not (control := read_control(facts)) or any(path.exists() for path in markers):
         raise HostError(f"{facts.data} is incomplete: it was being copied, rewound or restored")
     return control
 
@@ -105,7 +114,8 @@ def detach(facts: MemberFacts) -> None:
     data, archive = Path(facts.data), read_archive_end(facts)
     remove_stale_pid_file(data)
     own_timeline = str(int(list_written_segments(facts)[0].name[:8], 16))
-    # Only a replica records how far its pages have advanced, and so rejects a timeline that forked earlier.
+    # Only a former replica may try the latest timeline. Its control file records how far its pages have advanced, so
+    # it rejects a timeline that forked before that point. A former primary has no such protection.
     timelines = (own_timeline,) if require_complete_copy(facts).was_primary else ("latest", own_timeline)
     files.replace(data / "recovery.signal", "", 0o600)
     files.remove(data / "standby.signal")

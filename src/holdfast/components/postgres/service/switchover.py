@@ -28,22 +28,26 @@ from .postmaster import PID_LINE, PORT_LINE, is_stopping, open_pidfd, read_pid_f
 from .sessions import member_sql
 
 SYNCHRONOUS = ("sync_standby", "quorum_standby")
-# A leader stops only when every streaming replica has all its WAL, so one that lags more would lengthen the pause.
+# A leader finishes stopping only when every streaming replica has all its WAL, so a replica with more lag than this
+# would lengthen the interruption of writes.
 MAX_LAG_BYTES = 16 * 2**20
-# Like Patroni's primary_stop_timeout: a fast stop that hangs becomes an immediate one. Acknowledged commits are on a
-# replica.
+# A fast stop that hangs becomes an immediate stop, as with Patroni's primary_stop_timeout. That is safe, because
+# every acknowledged commit is on a replica.
 FAST_STOP_TIMEOUT_S, IMMEDIATE_STOP_TIMEOUT_S = 10.0, 5.0
 REAP_TIMEOUT_S = 0.5
-# Twice, as the first may take long. Pages that are flushed now need not be flushed while clients wait.
+# The second checkpoint flushes the pages that changed during the first, which may take long. Pages that are flushed
+# now need not be flushed while clients wait.
 CHECKPOINT = "SET statement_timeout = '30s'; CHECKPOINT; CHECKPOINT;"
 SQL_TIMEOUT_S = 75.0
-# A replica without the last WAL record does not compete with one that has it, so only the candidate receives it.
+# The WAL senders of all replicas but the candidate. They are ended early, so that only the candidate receives the
+# last WAL record, and therefore wins the election.
 OTHER_SENDERS = "SELECT pid FROM pg_stat_replication WHERE application_name <> :'candidate';"
 # A server that stops archives its last segment first, and clients would wait for that.
 ARCHIVER = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver';"
 # How long to wait for a segment that is already being archived. Clients are still served meanwhile.
 ARCHIVER_TIMEOUT_S = 5.0
-# A router marks the server as down after three refused connections. The rule expires even if this program dies.
+# These rules refuse new connections while the leader stops; a router marks the server as down after three refusals.
+# The refusal expires by itself, even if this program dies.
 REJECT_RULES = """
 add table inet holdfast_handover
 delete table inet holdfast_handover
@@ -57,7 +61,7 @@ REMOVE_RULES = "delete table inet holdfast_handover"
 
 
 def switchover(facts: MemberFacts, api: PatroniApi, candidate: str | None = None) -> None:
-    """Make another member the leader: ``candidate``, if given. Raises Failed and urllib's errors."""
+    """Make another member the leader: ``candidate``, if given. Raises HostError and urllib's errors."""
     own_name = api.request("/patroni")["patroni"]["name"]
     leader = find_leader_name(api.request("/cluster")["members"])
     if leader != own_name or leader == candidate:
@@ -79,9 +83,9 @@ def switchover(facts: MemberFacts, api: PatroniApi, candidate: str | None = None
 
 
 def try_sql(facts: MemberFacts, text: str, **values: str) -> str:
-    """Run statements and return the output.
+    """Run statements and return the output; "" if they fail. Raises TimedOutError.
 
-    An error only lengthens the pause, so it is printed. Raises TimedOutError.
+    Other errors are only printed, because they merely lengthen the interruption of writes.
     """
     try:
         return member_sql(facts, text, SQL_TIMEOUT_S, **values)
@@ -116,20 +120,20 @@ def find_election_obstacle(cluster: Json, config: Json, own_name: str, candidate
     other replicas from following the new leader, although commits wait for their acknowledgement. An election after a
     clean stop has no such waits, and every streaming replica has all WAL by then.
     """
-    others = [member for member in cluster["members"] if member["name"] != own_name]
-    streaming = [member for member in others if member["state"] == "streaming"]
+    replicas = [member for member in cluster["members"] if member["name"] != own_name]
+    streaming_replicas = [member for member in replicas if member["state"] == "streaming"]
     voters = (
-        [member for member in others if member["role"] in SYNCHRONOUS]
+        [member for member in replicas if member["role"] in SYNCHRONOUS]
         if config.get("synchronous_mode")
-        else streaming
+        else streaming_replicas
     )
     if cluster.get("pause"):
         return "failover is paused"
     if config.get("primary_start_timeout") != 0:
         return "a leader that stopped would be started again"
-    if not voters or any(member not in streaming for member in voters):
+    if not voters or any(member not in streaming_replicas for member in voters):
         return "not all replicas that may vote are streaming"
-    if any(not isinstance(member.get("lag"), int) or member["lag"] > MAX_LAG_BYTES for member in streaming):
+    if any(not isinstance(member.get("lag"), int) or member["lag"] > MAX_LAG_BYTES for member in streaming_replicas):
         return "a replica is far behind"
     if candidate and candidate not in [member["name"] for member in voters]:
         return f"{candidate} has no vote"
@@ -137,7 +141,10 @@ def find_election_obstacle(cluster: Json, config: Json, own_name: str, candidate
 
 
 def leave_to_election(facts: MemberFacts, api: PatroniApi, candidate: str | None = None) -> None:
-    """Stop the leader cleanly; Patroni finds it gone and releases the key at once (primary_start_timeout 0)."""
+    """Stop the leader cleanly, so that the replicas elect a successor.
+
+    Patroni finds the server gone and releases the leader key at once, because primary_start_timeout is 0.
+    """
     # Patroni's loop would retry for seconds if it ran during the stop. So run it now, and stop right after.
     api.request("/config", "PATCH", WAKE_UP)
     time.sleep(LOOP_RUN_S)
@@ -182,7 +189,7 @@ def refusing_connections(port: int) -> Iterator[None]:
 
 
 def apply_nft_rules(text: str) -> None:
-    """Apply nftables rules. An error only lengthens the pause, so it is printed."""
+    """Apply nftables rules. An error is only printed, because it merely lengthens the interruption of writes."""
     if not (result := commands.run(("nft", "-f", "-"), 5, feed=text)).ok:
         print(result.failure)
 
@@ -196,23 +203,23 @@ def end_senders(data: Path, senders: Sequence[int]) -> None:
 
 
 def choose_candidate(api: PatroniApi, own_name: str) -> str:
-    """Return the streaming replica with the least lag, preferring synchronous ones, as Patroni accepts no other.
+    """Return the streaming replica with the least lag. Raises HostError if no replica streams.
 
-    Raises HostError if none streams.
+    Synchronous replicas are preferred, because in synchronous mode Patroni accepts no other candidate.
     """
-    streaming = [
+    replicas = [
         member
         for member in api.request("/cluster")["members"]
         if member["name"] != own_name and member["state"] == "streaming"
     ]
-    if not streaming:
+    if not replicas:
         raise HostError("no replica is streaming: nobody can take over")
-    healthy = [member for member in streaming if not is_corrupt(member)]
-    best = min(
-        healthy or streaming,
+    intact_replicas = [member for member in replicas if not is_corrupt(member)]
+    candidate = min(
+        intact_replicas or replicas,
         key=lambda member: (member["role"] == "replica", member.get("lag", 0), member["name"]),
     )
-    return str(best["name"])
+    return str(candidate["name"])
 
 
 def follows_new_leader(api: PatroniApi, own_name: str) -> bool:

@@ -14,13 +14,18 @@ from .sessions import run
 
 C_LOCALE_ENV = {"LC_ALL": "C", "TZ": "UTC"}
 CONTROL_BYTES = 8192
-# During a conflict with a query, the title ends in " waiting" and does not match.
+# The process title of the startup process, which replays WAL. During a conflict with a query, the title ends in "
+# waiting" and does not match.
 STARTUP_TITLE = re.compile(r"postgres: \S+: startup (?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{16})")
 
 
 @dataclass(frozen=True, slots=True)
 class ControlData:
-    """Fields of pg_control. ``timeline``: of the last checkpoint. ``was_primary``: the server last ran as primary."""
+    """Some fields of pg_control.
+
+    - ``timeline``: the timeline of the last checkpoint.
+    - ``was_primary``: the server last ran as a primary, not in recovery.
+    """
 
     system: str
     timeline: int
@@ -59,7 +64,10 @@ def read_control(facts: MemberFacts) -> ControlData | None:
 
 
 def find_segments(facts: MemberFacts, lsn: int) -> list[Path]:
-    """Return the segment files of all timelines that contain an LSN. The page address rules out recycled files."""
+    """Return the segment files of all timelines that contain an LSN.
+
+    Recycled files are left out: the address in their first page header does not match their name.
+    """
     size_bytes = facts.segment_mb * 2**20
     paths = Path(facts.data, "pg_wal").glob(f"????????{lsn >> 32:08X}{lsn % 2**32 // size_bytes:08X}")
     address = (lsn - lsn % size_bytes).to_bytes(8, sys.byteorder)
@@ -97,7 +105,10 @@ def has_checkpoint(facts: MemberFacts, control: ControlData) -> bool:
 
 
 def find_awaited_segment(data: Path) -> str:
-    """Return the segment in which replay is idle, without its timeline; "" if replay is busy, fetching or absent."""
+    """Return the name of the segment in which replay waits for more WAL, without the timeline.
+
+    Returns "" if the startup process is busy, is fetching a file from the archive, or does not exist.
+    """
     with suppress(OSError, ValueError, IndexError):
         for pid in _list_children(read_pid_file_number(data, PID_LINE)):
             title = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").strip("\0 ")

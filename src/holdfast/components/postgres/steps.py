@@ -1,0 +1,43 @@
+"""The steps that bring a running member's parameters, roles and privileges to the design."""
+
+from holdfast.components.postgres.names import api_url, own_names
+from holdfast.model.component import Context
+from holdfast.model.parts import Effect, Part, Step
+
+
+def step_name_suffix(context: Context) -> str:
+    """Return the suffix that distinguishes the step names of several database layers on one host."""
+    return "" if context.layer.name == context.layer.kind else f" of {context.layer.name}"
+
+
+def configuration_steps(context: Context) -> tuple[Part, ...]:
+    """Return a member's steps in the order in which they run. Each has a command and a check."""
+    names, url = own_names(context), api_url(context)
+    check_script, config_tool, roles_tool = (
+        names.script("check"),
+        names.program("dynamic_config"),
+        names.program("roles"),
+    )
+    suffix, drift_script = step_name_suffix(context), names.script("drift")
+    return (
+        Step(
+            f"shared configuration{suffix}",
+            (*config_tool, "configure", names.dynamic, names.restart),
+            (check_script, "is-configured", url, names.dynamic, names.restart),
+            timeout_s=200.0,
+        ),
+        Step(
+            f"parameters in use{suffix}",
+            (*config_tool, "restart", names.restart),
+            (check_script, "is-current", url),
+            Effect.RESTART,
+            timeout_s=300.0,
+        ),
+        Step(
+            f"roles and database{suffix}",
+            (*roles_tool, "apply", names.roles),
+            (*roles_tool, "check", names.roles),
+            timeout_s=90.0,
+        ),
+        Step(f"undo manual settings and privileges{suffix}", (drift_script, "undo"), (drift_script, "check")),
+    )
