@@ -54,8 +54,10 @@ class Scripted(Session):
 
 def member_a(folder: Path) -> facts.GaleraFacts:
     known: dict[str, Any] = dict.fromkeys(facts.GaleraFacts.__dataclass_fields__, "")
-    known |= {name: folder / name for name in ("starting", "leaving", "seen", "ended")}
-    return facts.GaleraFacts(**known | {"own": "a", "members": dict.fromkeys("abc", ""), "domain": 1})
+    known |= {
+        name: folder / name for name in ("starting_file", "drain_file", "membership_file", "ended_histories_file")
+    }
+    return facts.GaleraFacts(**known | {"host": "a", "members": dict.fromkeys("abc", ""), "gtid_domain": 1})
 
 
 def server(component: str = "Primary", writer: str = "a") -> Scripted:

@@ -29,7 +29,7 @@ def test_transient_errors_are_tried_again(
     monkeypatch.setattr(accounts, "create_missing", provide)
     monkeypatch.setattr(accounts, "wait_for_server", lambda _: None)
     (wanted := tmp_path / "accounts.json").write_text("{}")
-    facts = cast(GaleraFacts, SimpleNamespace(accounts=wanted))
+    facts = cast(GaleraFacts, SimpleNamespace(accounts_file=wanted))
     if made:
         accounts.main(facts, Session(), "apply")
     else:

@@ -107,9 +107,9 @@ def test_a_backup_is_due_once_a_day_and_when_log_is_missing() -> None:
 
     assert not is_due(NOON)
     assert is_due(NOON + DAY)
-    assert is_due(NOON, gap=True)
-    assert is_due(NOON, backup=0)
-    assert not is_due(NOON, backup=0, why="b does not answer")
+    assert is_due(NOON, has_gap=True)
+    assert is_due(NOON, last_backup_at=0)
+    assert not is_due(NOON, last_backup_at=0, error="b does not answer")
     assert last_scheduled(NOON, "12:30") < NOON - DAY / 2
 
 

@@ -45,7 +45,7 @@ def test_a_corrupt_member_is_the_last_donor_writer_and_backup_source() -> None:
     corrupt = replace(REPLICA, corrupt="a page", position=9)
     assert run.donor_options({"b": corrupt, "c": WRITER}) == ["--wsrep-sst-donor=c"]
     assert run.donor_options({"b": corrupt}) == []
-    assert choose_archivist(ORDER, "a", corrupt=("b", "c")) == "a"
+    assert choose_archivist(ORDER, "a", corrupt_members=("b", "c")) == "a"
     assert switchover.choose_successor({"b": corrupt, "c": REPLICA}, "") == "c"
     with pytest.raises(HostError, match="a page"):
         switchover.choose_successor({"b": corrupt, "c": REPLICA}, "b")

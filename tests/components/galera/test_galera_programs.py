@@ -93,7 +93,7 @@ def killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr(status, "ALONE_S", -1.0)
     monkeypatch.setattr(status, "DATA", tmp_path)
     monkeypatch.setattr(guard, "PID_FILE", tmp_path / "PID_FILE")
-    for name in ("RECEIVED", "ARCHIVED"):
+    for name in ("SST_RECEIVED_FILE", "ARCHIVED_BINLOG_FILE"):
         monkeypatch.setattr(status, name, tmp_path / name)
     return found
 
@@ -162,8 +162,8 @@ def test_a_member_without_a_quorum_serves_nobody_and_is_restarted_only_if_that_h
     [
         (READY, (), True),
         (READY, (".sst",), True),
-        (READY, (".sst", "RECEIVED"), False),
-        (READY, ("RECEIVED",), True),
+        (READY, (".sst", "SST_RECEIVED_FILE"), False),
+        (READY, ("SST_RECEIVED_FILE",), True),
         (READY, ("PID_FILE",), False),
         (RUNS, (".sst",), False),
         (BUSY, (".sst",), False),
@@ -269,8 +269,8 @@ def test_forcing_says_when_only_the_missing_member_has_data(
     cluster: str, words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """What a member has noted of the others outlives its own data."""
-    own: Any = SimpleNamespace(own="b", members=dict.fromkeys("abc"), seen=tmp_path / "seen.json")
-    records.write(own.seen, facts.MembershipRecord(last={"a": 1.0, "b": 2.0, "c": 2.0}))
+    own: Any = SimpleNamespace(host="b", members=dict.fromkeys("abc"), membership_file=tmp_path / "seen.json")
+    records.write(own.membership_file, facts.MembershipRecord(last={"a": 1.0, "b": 2.0, "c": 2.0}))
     monkeypatch.setattr(force, "states", lambda *_: dict.fromkeys("bc", MemberState(READY, cluster=cluster)))
     with pytest.raises(SystemExit, match="nothing was done"):
         force.main(own, [])

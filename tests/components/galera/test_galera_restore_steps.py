@@ -55,20 +55,22 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     copies = found.data / ".copies"
     for path in (found.data / "old", copies / "restored/new"):
         files.replace(path, "")
-    for module, name in ((module, name) for module in (restore_journal, restore) for name in ("RESTORE", "ENDED")):
+    for module, name in (
+        (module, name) for module in (restore_journal, restore) for name in ("JOURNAL_FILE", "ENDED_HISTORIES_FILE")
+    ):
         monkeypatch.setattr(module, name, tmp_path / f"{name}.json")
     for name, value in {
         "COPIES": copies,
-        "COPY": copies / "restored",
-        "FORMER": copies / "former",
+        "RESTORED_DATA": copies / "restored",
+        "FORMER_DATA": copies / "former",
         "LAST_VIEW": found.data / "gvwstate.dat",
-        "ARCHIVED": tmp_path / "archived",
-        "UNSAVED": tmp_path / "unsaved",
+        "ARCHIVED_BINLOG_FILE": tmp_path / "archived",
+        "NO_UNDO_BACKUP_FILE": tmp_path / "unsaved",
         "START_TIMEOUT_S": 0.0,
-        "as_server": found.as_server,
+        "run_as_server_user": found.as_server,
         "copy_in": lambda folder: SimpleNamespace(remove=lambda: files.remove(folder)),
-        "states": lambda *_: found.others,
-        "state_of": lambda *_: MemberState(role=found.role),
+        "fetch_states": lambda *_: found.others,
+        "fetch_state": lambda *_: MemberState(role=found.role),
     }.items():
         monkeypatch.setattr(restore, name, value)
     monkeypatch.setattr(commands, "systemctl", found.systemctl)

@@ -13,13 +13,14 @@ SAMPLE_INTERVAL_S = 0.1
 _SAMPLE_QUERY = """SELECT JSON_ARRAY(LEFT(INFO, 1000), CONCAT_WS(' ', STATE, trx_state)) \
 FROM information_schema.PROCESSLIST
 LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID WHERE HOST LIKE '%:%' AND INFO IS NOT NULL;"""
+# Maps a pattern in a session's state to the thing that the session is waiting for.
 _WAITS = {
     r"\block\b": "another session's lock",
     "certif|commit": "the other members and the disk",
     "user sleep": "its own call of SLEEP()",
 }
-# A string literal may be truncated before its closing quote.
-_VALUE = re.compile(r"""(['"])(?:\\.?|\1\1|(?!\1).)*\1?|(?<![\w$])\d[\w.]*""", re.DOTALL)
+# A string or number in a statement. The query truncates statements, so a string may lack its closing quote.
+_LITERAL = re.compile(r"""(['"])(?:\\.?|\1\1|(?!\1).)*\1?|(?<![\w$])\d[\w.]*""", re.DOTALL)
 
 
 def activity(_context: Context, seconds: float) -> ActivityProbe:
@@ -33,7 +34,7 @@ def activity(_context: Context, seconds: float) -> ActivityProbe:
 def read_activity(output: Output, sample_count: int) -> tuple[Activity, ...]:
     """Return the average number of sessions for each statement and wait, the most frequent first."""
     sessions = [json.loads(line) for line in output.stdout.split("\n") if line.startswith("[")]
-    counts = Counter((redact_statement(statement, _VALUE), _describe_wait(state)) for statement, state in sessions)
+    counts = Counter((redact_statement(statement, _LITERAL), _describe_wait(state)) for statement, state in sessions)
     return tuple(
         Activity(*statement_and_wait, count / sample_count) for statement_and_wait, count in counts.most_common()
     )

@@ -3,7 +3,8 @@
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import Chart, Limit
 
-# For five minutes after its own restart, Prometheus returns the last samples of a member that died meanwhile.
+# Multiplying by `up` zeroes the metrics of a dead member. Without that, a restarted Prometheus would return the
+# member's last samples for five minutes.
 _ALIVE = "* on (job, host) up"
 _CONNECTIONS = "mysql_global_status_threads_connected / mysql_global_variables_max_connections"
 _PAUSED = "rate(mysql_global_status_wsrep_flow_control_paused_ns[{}]) / 1e9"

@@ -49,9 +49,11 @@ def find_store_terms(context: Context) -> StoreTerms | None:
 
 def archive_units(context: Context) -> Iterable[Part]:
     """Yield the units that archive the binlog, make backups and run restore tests."""
-    for unit, verb in ((ARCHIVE_UNIT, "upkeep"), (BACKUP_UNIT, "due"), (RESTORE_TEST_UNIT, "prove")):
-        program = tool_argv("restore_test", "weekly") if unit == RESTORE_TEST_UNIT else tool_argv("archive", verb)
-        yield File(f"{UNITS}/{unit}", render(__package__, "archive.service.j2", program=program, verb=verb))
+    for unit, subcommand in ((ARCHIVE_UNIT, "upkeep"), (BACKUP_UNIT, "due"), (RESTORE_TEST_UNIT, "prove")):
+        program = (
+            tool_argv("restore_test", "weekly") if unit == RESTORE_TEST_UNIT else tool_argv("archive", subcommand)
+        )
+        yield File(f"{UNITS}/{unit}", render(__package__, "archive.service.j2", program=program, verb=subcommand))
     schedule = BackupOptions.of(context.spec.of_kind("backup")[0]).schedule
     calendar = restore_test_calendar(schedule, [peer.name for peer in context.peers], context.host.name)
     for timer in (ARCHIVE_TIMER, RESTORE_TEST_TIMER):
@@ -60,13 +62,14 @@ def archive_units(context: Context) -> Iterable[Part]:
 
 
 def seed_parts(context: Context) -> Iterable[Part]:
-    """Yield the parts that seed an empty database from its backups, and report that to the operator once."""
+    """Yield the units that fill an empty database from its backups, and the step that prints the outcome once."""
     site_arguments = (STANDBY, folder_of(context.spec.other)) if context.spec.sites else ()
     program = tool_argv("seed", *filter(None, site_arguments))
     yield File(f"{UNITS}/{SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
     text = render(__package__, "seed.path.j2", wanted=SEED_WANTED)
     yield from running_unit(SEED_PATH, text)
-    # The step is due as soon as seeding is requested, so that a plan does not go stale when the data arrives.
+    # The step counts as due from the moment seeding is requested. If it became due only once the message exists, a
+    # plan made during the seeding would be outdated when the seeding ends.
     reported_check = ("test", "!", "-e", SEEDED, "-a", "!", "-e", SEED_WANTED)
     yield Step(
         "tell what the backups had", ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', SEEDED), reported_check
@@ -75,9 +78,9 @@ def seed_parts(context: Context) -> Iterable[Part]:
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
     """Return the command that lists the backups in all repositories, with its parser."""
-    read = partial(read_inventory, context.member.component)
-    expected = frozenset([context.member.component] if find_store_terms(context) else [])
-    return Inventory(tool_argv("archive", "list", *listing_options(thorough, folder)), read, expected)
+    parser = partial(read_inventory, context.member.component)
+    expected_databases = frozenset([context.member.component] if find_store_terms(context) else [])
+    return Inventory(tool_argv("archive", "list", *listing_options(thorough, folder)), parser, expected_databases)
 
 
 def read_inventory(database: str, output: Output) -> tuple[Backups, ...]:
@@ -110,8 +113,8 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     candidates = [context for context in contexts if find_store_terms(context)]
     if not candidates:
         return ()
-    # Take the last: corrupt members come first, then the writer, whose commits a backup would block while a slow
-    # repository receives the last files.
+    # The contexts are ordered: corrupt members, then the writer, then the replicas. So the last one is the best
+    # choice. On the writer, a backup would block commits while a slow repository receives the last files.
     chosen = candidates[-1]
     store = find_store_terms(chosen)
     description = f"backup of all data of {chosen.layer.name} to {' and '.join(store.places if store else ())}"
@@ -127,7 +130,7 @@ def start_due(context: Context) -> tuple[str, ...] | None:
 
 
 def prove(context: Context, requested_at: datetime) -> Task | None:
-    """Return the task that restores a backup beside this host's database and reads all of it."""
+    """Return the task of a restore test, which restores a backup beside this host's database and reads all of it."""
     if not find_store_terms(context):
         return None
     return restore_test_task(context.member, tool_argv("restore_test", "now"), context.layer.name, requested_at)

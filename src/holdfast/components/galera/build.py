@@ -77,7 +77,7 @@ VERIFY_COMMAND = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """Offer ``sql`` and declare the four ports that peers use. An arbitrator needs only one of the ports."""
+    """Offer ``sql`` and declare the four ports that peers use. An arbitrator needs only the replication port."""
     if host.name == GaleraOptions.of(layer).arbitrator:
         return Declaration(peers=(Peer(GROUP_PORT, "replication"),), identities=("sql",))
     alerts = alerts_for_two_sites(ALERTS[:1]) + ALERTS[1:] if spec.sites else ALERTS
@@ -93,10 +93,11 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Peer(STATUS_PORT, "member status and position"),
             *((Peer(PORT, "replication to the standby site", between_sites=True),) if spec.sites else ()),
         ),
-        # The store's program runs on this host, and is queried before an empty database starts.
+        # Before a database starts empty, it asks the backup store's program on this host whether there are backups.
         needs=(Need("store", scope="here", optional=True, flow=False),),
         identities=("sql",),
-        # An application can become the server's superuser, and other databases accept the group's certificate.
+        # The server's system user is untrusted, because an application can become MariaDB's superuser. That user
+        # holds a certificate of the `sql` CA, which other database engines accept too.
         untrusted=(UntrustedUser(User(USER), ("sql",)),),
     )
 
@@ -115,12 +116,12 @@ def build(context: Context) -> tuple[Part, ...]:
     return _server_parts(context, tools, digest(programs))
 
 
-def _arbitrator_parts(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
+def _arbitrator_parts(context: Context, tools: Iterable[Part], programs_digest: str) -> tuple[Part, ...]:
     service = render(
         __package__,
         "arbitrator.service.j2",
         user=USER,
-        digest=version,
+        digest=programs_digest,
         arbitrate=tool_argv("arbitrate", VOTE),
         folder=ARBITRATOR_FOLDER,
         server_unit=UNIT,
@@ -145,7 +146,7 @@ def _arbitrator_parts(context: Context, tools: Iterable[Part], version: str) -> 
     )
 
 
-def _server_parts(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
+def _server_parts(context: Context, tools: Iterable[Part], programs_digest: str) -> tuple[Part, ...]:
     passwords = {
         name: context.spec.rotation.accepted_passwords(password_secret_name(name)) for name in account_names(context)
     }
@@ -174,7 +175,7 @@ def _server_parts(context: Context, tools: Iterable[Part], version: str) -> tupl
                 __package__,
                 "status.service.j2",
                 user=USER,
-                digest=version,
+                digest=programs_digest,
                 servers=_data_member_addresses(context),
                 status=tool_argv("status"),
                 folder=STATUS_STATE_FOLDER,
@@ -201,7 +202,7 @@ def _server_parts(context: Context, tools: Iterable[Part], version: str) -> tupl
         Step(
             "accounts and databases", tool_argv("accounts", "apply"), tool_argv("accounts", "check"), timeout_s=120.0
         ),
-        *site_parts(context, version),
+        *site_parts(context, programs_digest),
         *(
             (Directory(ARCHIVE_STATE_FOLDER), *archive_units(context), *seed_parts(context))
             if find_store_terms(context)
@@ -231,11 +232,11 @@ def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
         (f"{TLS}/group", "pki/ca/sql.crt", f"pki/sql/{host}"),
     ):
         yield Directory(folder, owner=USER, group=USER, mode=0o700)
-        # Only a restart reliably makes the group stop trusting a CA.
+        # Galera's group communication reliably stops trusting an old CA only after a restart.
         yield File.private(
             f"{folder}/ca.crt", value(authority), USER, unit, effect if folder == TLS else Effect.RESTART
         )
-        # MariaDB's own tools refuse a chain that ends before its root, as that of a renewed certificate does.
+        # Append the root CA. A renewed certificate's chain lacks it, and MariaDB's own tools refuse such a chain.
         yield File.private(f"{folder}/host.crt", value(f"{identity}.crt") + value(authority), USER, unit, effect)
         yield File.private(f"{folder}/host.key", value(f"{identity}.key"), USER, unit, effect)
 

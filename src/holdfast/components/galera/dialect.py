@@ -11,7 +11,7 @@ DIALECT = SqlDialect(
         ("idle_transaction_timeout", "10"),
         # No warning for dropping a table that does not exist.
         ("sql_notes", "0"),
-        # All keys are read as one string.
+        # The query `keys` below returns all keys of the ledger as one string.
         ("group_concat_max_len", "1073741824"),
     ),
     create=(),
@@ -23,13 +23,13 @@ DIALECT = SqlDialect(
     SELECT CAST(VARIABLE_VALUE AS INTEGER) >= CAST(%s AS INTEGER) FROM information_schema.GLOBAL_STATUS
     WHERE VARIABLE_NAME = 'WSREP_LAST_COMMITTED'
 """,
-    # Every member may write, so there is no leadership term; the address identifies the writer.
+    # Galera has no leadership terms, so the term is NULL. The address shows which member took the write.
     insert="INSERT INTO ledger VALUES (%s, %s, %s) RETURNING NULL, @@wsrep_node_address",
     keys="""
     SELECT coalesce(group_concat(concat_ws('/', run, session, seq) SEPARATOR ' '), ''), @@wsrep_node_address
     FROM ledger
 """,
-    # The value passed to LAST_INSERT_ID is returned in the server's response.
+    # MariaDB has no UPDATE … RETURNING, but its response includes the value that was passed to LAST_INSERT_ID.
     compare_and_set="UPDATE register SET v = %s, ver = LAST_INSERT_ID(ver + 1) WHERE k = %s AND v = %s",
     begin_read="START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY",
     balances="SELECT balance, @@wsrep_node_address FROM account ORDER BY id",

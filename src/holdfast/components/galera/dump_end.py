@@ -15,7 +15,8 @@ _MARKERS = {
 }
 _SET = re.compile(rb"(?:/\*M?!\d*\s*)?SET\b", re.IGNORECASE)
 _CONTENT = re.compile(rb"CREATE\s+TABLE|INSERT|REPLACE", re.IGNORECASE)
-# AUTOCOMMIT is saved and restored around each table.
+# A dump saves session settings in @OLD_* variables at its start, and restores them at its end. AUTOCOMMIT is ignored,
+# because it is saved and restored around each table.
 _SAVED = re.compile(rb"@OLD_(?!AUTOCOMMIT)(\w+)\s*=")
 _RESTORED = re.compile(rb"=\s*(?:IFNULL\()?@OLD_(\w+)")
 # phpMyAdmin writes this in place of a damaged table, and then ends the dump normally.
@@ -35,7 +36,7 @@ class EndCheck:
         self._in_header, self._at_end, self._after_comment = True, False, False
 
     def feed(self, statement: Statement) -> None:
-        """Process the next statement or comment. Raises DumpError if it shows that something is missing."""
+        """Process the next statement or comment. Raises DumpError if it shows that the dump is incomplete."""
         is_comment = statement.text.startswith((b"--", b"#"))
         if is_comment:
             self._feed_comment(statement)
@@ -62,7 +63,8 @@ class EndCheck:
     def _feed_comment(self, comment: Statement) -> None:
         if _UNREADABLE.match(comment.text):
             raise DumpError(f"line {comment.line} says that a table could not be read: repair it, and dump again")
-        # A name with line breaks becomes several comments, which could imitate the end marker.
+        # Dumps quote table names in comments. A name with line breaks becomes several consecutive comments, one of
+        # which could imitate the end marker.
         may_be_name = self._after_comment and self._saved_settings
         if (self._marker or _COMPLETED).fullmatch(comment.text) and not may_be_name:
             self._marker, self._at_end = None, True

@@ -24,9 +24,10 @@ _NOT_PORTABLE = re.compile(
 )
 _SQL_MODE = re.compile(rb"/\*!\d+ SET sql_mode +=")
 _LITERAL_BACKSLASH = re.compile(rb"NO_BACKSLASH_ESCAPES|ANSI_QUOTES")
-# MySQL's client treats this as a comment, MariaDB's as code. With only these characters, that makes no difference.
+# MySQL's client treats /*M! … */ as a comment, and MariaDB's as code. Both split the text alike as long as it
+# contains only these characters.
 _MARIADB_ONLY = re.compile(rb"/\*M![\w @=,.]*\*/")
-# Any other first word could be a command, such as `system` or `source`.
+# The words with which a statement may begin. Any other word could be a client command, such as `system` or `source`.
 _SQL = re.compile(rb"\s*(?:\Z|/\*!|(?:ALTER|COMMIT|CREATE|DO|DROP|INSERT|SELECT|SET)\b)")
 # A client command, the delimiter, or text that only some clients treat as a comment.
 _UNSAFE = re.compile(rb"\\|;;|;\Z|/\*M!|--[^!-~]")
@@ -52,7 +53,8 @@ def make_portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
 def _portable_token(token: re.Match[bytes]) -> bytes:
     if token["charset"]:
         return token["charset"] + b"_unicode_520_ci"
-    # Clients miss the end of a comment inside a versioned one, and MySQL's looks into optimizer hints.
+    # Remove two kinds of comment that clients parse wrongly: a comment nested in a versioned comment (/*! … */), and
+    # an optimizer hint (/*+ … */), whose contents MySQL's client interprets.
     if token[0].startswith(b"/*") and (b"/*!" in token.string or token[0].startswith(b"/*+")):
         return b" "
     return b"" if token["definer"] else token[0]
@@ -61,7 +63,7 @@ def _portable_token(token: re.Match[bytes]) -> bytes:
 def _double_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
     """Replace backslash-escaped quotes, whose meaning depends on ``sql_mode``, by doubled ones. Raises DumpError."""
 
-    def double(token: re.Match[bytes]) -> bytes:
+    def double_quotes(token: re.Match[bytes]) -> bytes:
         literal, quote = token[0], token[0][:1]
         if quote not in b"'\"`" or b"\\" + quote not in literal:
             return literal
@@ -70,7 +72,7 @@ def _double_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
             raise _unsafe_statement_error(text)
         return doubled
 
-    return _OPAQUE.sub(double, text) if b"\\" in text else text
+    return _OPAQUE.sub(double_quotes, text) if b"\\" in text else text
 
 
 def _add_delimiter(text: bytes) -> bytes:

@@ -1,7 +1,8 @@
 """Load a MySQL dump into a running cluster: first into an import database, whose tables are then swapped in at once.
 
-MariaDB commits each schema change separately, so a dump loaded in place would be visible half done, and would stay so
-if it is truncated. The account that loads it can access only the import database (`service/import_account.py`).
+MariaDB commits each schema change separately, so clients would see a half-loaded database if the dump were loaded in
+place, and a truncated dump would leave it in that state. The account that loads the dump can access only the import
+database (`service/import_account.py`).
 """
 
 from collections.abc import Iterable, Mapping
@@ -53,10 +54,10 @@ def is_mysql_dump(head: bytes) -> bool:
 
 def read_contents(chunks: Iterable[bytes]) -> DumpContents:
     """Return a summary of a dump's contents. Raises DumpError."""
-    translation = DumpTranslator()
-    for _ in translation.translate(chunks):
+    translator = DumpTranslator()
+    for _ in translator.translate(chunks):
         pass
-    return translation.contents
+    return translator.contents
 
 
 def list_existing_tables(database: str) -> SqlScript[tuple[str, ...]]:
@@ -89,7 +90,7 @@ def load_into_database(
     chunks: Iterable[bytes], target: str, replace: bool, edit: Edit | None = None
 ) -> SqlScript[SqlScript[tuple[str, ...]]]:
     """Load a dump for the database ``target``. Returns the script that swaps it in for the application's data."""
-    deferred, translation = list[Statement](), DumpTranslator(counts=False, edit=edit)
+    deferred_statements, translator = list[Statement](), DumpTranslator(counts=False, edit=edit)
     database = target.partition("-")[0]
     import_database = target if target.endswith(TRIAL_SUFFIX) else import_database_name(database)
     if target.endswith(TRIAL_SUFFIX):
@@ -97,22 +98,23 @@ def load_into_database(
     yield _make_query(f"DROP DATABASE {_quote_name(import_database)}")
     yield _make_query(f"CREATE DATABASE {_quote_name(import_database)}")
     yield _make_query(f"USE {_quote_name(import_database)}")
-    for batch in batch_inserts(translation.translate(chunks), b"START TRANSACTION", b"COMMIT"):
+    for batch in batch_inserts(translator.translate(chunks), b"START TRANSACTION", b"COMMIT"):
         verb, object_type = classify_statement(batch.text)
         answer = yield Query(batch.text, batch.line, may_fail=verb == "SET")
         if (verb == "SET" or object_type in CODE_OBJECT_TYPES) and not isinstance(answer, Refusal):
-            deferred.append(batch)
+            deferred_statements.append(batch)
     # If the dump has left a transaction open, its rows would be counted, and then lost with this session.
     yield Query(b"COMMIT")
     yield Query(_RESET_SESSION)
-    return _swap_in_tables(database, translation.collation, deferred, replace)
+    return _swap_in_tables(database, translator.collation, deferred_statements, replace)
 
 
 def _swap_in_tables(
-    database: str, collation: str, deferred: Iterable[Statement], replace: bool
+    database: str, collation: str, deferred_statements: Iterable[Statement], replace: bool
 ) -> SqlScript[tuple[str, ...]]:
     import_database, old_database = import_database_name(database), replaced_database_name(database)
-    # This is a new session, perhaps on another member. A replicated statement waits there until the load is applied.
+    # This is a new session, perhaps on another member that is still applying the load. The DROP is replicated, so it
+    # returns only after that member has applied all earlier changes.
     yield Query(_RESET_SESSION)
     yield _make_query(f"DROP DATABASE IF EXISTS {_quote_name(old_database)}")
     # A table with a trigger cannot be moved.
@@ -121,19 +123,20 @@ def _swap_in_tables(
     if replace:
         yield _make_query(f"CREATE DATABASE {_quote_name(old_database)}")
         moves = (*(yield from _rename_clauses(database, old_database)), *moves)
-        # Views too: one may have the name of a new table.
+        # The old views are dropped too, because one may have the name of a new table.
         yield from _drop_all(database, "TRIGGER", "VIEW")
     # A single statement, so it is atomic even in a crash.
     yield _make_query(f"RENAME TABLE {', '.join(moves)}")
     if replace:
         yield from _drop_all(database, "EVENT", "PROCEDURE", "FUNCTION")
     if collation:
-        # Routines and future tables inherit this collation, and cannot be compared with columns that have another.
+        # Routines and future tables inherit the database's collation. If it differed from that of the loaded tables,
+        # comparing their strings with the loaded columns would fail.
         yield _make_query(f"ALTER DATABASE {_quote_name(database)} COLLATE {collation}")
         yield Query(f"SET character_set_collations = '{format_default_collation(collation)}'".encode(), may_fail=True)
     yield _make_query(f"USE {_quote_name(database)}")
     # These statements have already succeeded in the import database.
-    for statement in deferred:
+    for statement in deferred_statements:
         yield Query(statement.text, statement.line, may_fail=classify_statement(statement.text)[0] == "SET")
     yield from drop_temporary_databases(database)
     return ()

@@ -26,7 +26,8 @@ _STRING = re.compile(STRING, re.DOTALL)
 _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
 _PRIMARY = re.compile(rb"\bPRIMARY\s+KEY\b", re.IGNORECASE)
 _AUTO_INCREMENT_COLUMN = re.compile(rb"`([^`]+)`[^`,]*?\bAUTO_INCREMENT\b(?!\s*=)", re.IGNORECASE)
-# The first column of a key. InnoDB allows AUTO_INCREMENT only there; MyISAM also in a later one, counting per group.
+# Matches the first column of a key. InnoDB allows AUTO_INCREMENT only on such a column. MyISAM also allows it on a
+# later column of a key, and then counts separately for each value of the earlier columns.
 _FIRST_KEY_COLUMN = re.compile(
     rb"(?<!FOREIGN )\b(?:KEY|INDEX|UNIQUE)\b\s*(?:`[^`]*`\s*)?(?:USING \w+\s*)?\(\s*`([^`]+)`", re.IGNORECASE
 )
@@ -61,7 +62,8 @@ _SERVER_VERBS = {
 }
 _SESSION_VERBS = {"LOCK", "UNLOCK", "BEGIN", "COMMIT", "ROLLBACK"}
 _SERVER_SETTING = re.compile(rb"\b(?:GLOBAL|PERSIST|PERSIST_ONLY|GTID_\w+|SQL_LOG_BIN|WSREP_\w+)\b", re.IGNORECASE)
-# The loader chooses the transactions: a dump's own may exceed Galera's limit of 2 GB.
+# A dump must not turn autocommit off: its transactions could exceed Galera's limit of 2 GB. The loader groups the
+# inserts into smaller transactions itself.
 _AUTOCOMMIT = re.compile(rb"\bAUTOCOMMIT\s*:?=\s*(?:@?\w+|'OFF')", re.IGNORECASE)
 
 _TABLE_OPTIONS = re.compile(
@@ -77,7 +79,7 @@ _COLLATION = re.compile(
 )
 
 _TABLE_COLLATION = re.compile(rb"\bCOLLATE=(\w+)", re.IGNORECASE)
-# Galera's members disagree on whether a comment with this version is code. No genuine dump has one.
+# Galera's members disagree on whether a comment that begins with /*!99997 is code. No genuine dump has one.
 _DISPUTED_COMMENT = re.compile(rb"(/\*M?)(!0?99997)")
 
 
@@ -109,8 +111,13 @@ def extract_table_strings(chunks: Iterable[bytes], table: str) -> Iterator[bytes
 
 
 def _reject_disputed_comment(statement: Statement) -> Statement:
-    """Raise DumpError for a disputed comment. A real import is replicated, so privileges cannot confine one."""
-    # The backslash changes nothing inside a string. If the server sees no string there, it makes a plain comment.
+    """Return a statement with `_DISPUTED_COMMENT` escaped in its strings. Raises DumpError for one outside them.
+
+    Other members apply an import's statements without checking privileges, so code in such a comment could do
+    anything.
+    """
+    # Insert a backslash before the "!". Inside a string that changes nothing. If the server parses the text
+    # differently and sees no string there, the backslash turns the comment into an ordinary one.
     text, escaped = _DISPUTED_COMMENT.subn(rb"\1\\\2", statement.text)
     if escaped and _DISPUTED_COMMENT.search(_STRING.sub(b"", statement.text)):
         raise DumpError(f"line {statement.line} has a suspicious comment, and was not run: check the file's origin")
@@ -118,7 +125,10 @@ def _reject_disputed_comment(statement: Statement) -> Statement:
 
 
 class DumpTranslator:
-    """Rewrites a dump's statements in order, and records its contents. ``counts``: also count rows, which is slow."""
+    """Rewrites a dump's statements in order, and records its contents.
+
+    ``count_rows`` also counts the rows of each table, which is slow. ``edit`` changes the strings in the rows.
+    """
 
     def __init__(self, *, counts: bool = True, edit: Edit | None = None) -> None:
         self._count_rows, self._edit = counts, edit
@@ -233,14 +243,14 @@ class DumpTranslator:
         return head + self._auto_increment_key_clause(name, text, b"KEY") + text
 
     def _make_option_rewriter(self, table: str) -> Callable[[re.Match[bytes]], bytes]:
-        def change(match: re.Match[bytes]) -> bytes:
+        def rewrite_option(match: re.Match[bytes]) -> bytes:
             if match["kept"]:
                 return match[0]
             if match["engine"] and match["engine"].lower() != b"innodb":
                 self.contents.record_change("became InnoDB, the only engine that is replicated", table)
             return b"ENGINE=InnoDB" if match["engine"] else b""
 
-        return change
+        return rewrite_option
 
     def _primary_key_clause(self, table: str, columns: bytes) -> bytes:
         """Return a primary key clause for a new table without one. Some dumps add the key only after the rows."""
@@ -254,14 +264,17 @@ class DumpTranslator:
 
     def _auto_increment_key_clause(self, table: str, clauses: bytes, verb: bytes) -> bytes:
         """Return the key that InnoDB needs for an AUTO_INCREMENT column, if the table has none yet."""
-        without_strings, leading = _STRING.sub(b"", clauses), self._first_key_columns.setdefault(table, set())
-        leading.update(
+        without_strings, first_key_columns = (
+            _STRING.sub(b"", clauses),
+            self._first_key_columns.setdefault(table, set()),
+        )
+        first_key_columns.update(
             column.lower()
             for column in (*_FIRST_KEY_COLUMN.findall(without_strings), *_INLINE_KEY_COLUMN.findall(without_strings))
         )
-        if not (match := _AUTO_INCREMENT_COLUMN.search(without_strings)) or match[1].lower() in leading:
+        if not (match := _AUTO_INCREMENT_COLUMN.search(without_strings)) or match[1].lower() in first_key_columns:
             return b""
-        leading.add(match[1].lower())
+        first_key_columns.add(match[1].lower())
         self.contents.record_change(
             "got a key on its AUTO_INCREMENT column, which now counts per table, not per group", table
         )

@@ -1,6 +1,6 @@
 """Split a MySQL dump into statements. No line is ever executed as a client command.
 
-Dumps come from mysqldump, mariadb-dump, phpMyAdmin, Adminer and others, so line ends cannot be relied on.
+Dumps come from mysqldump, mariadb-dump, phpMyAdmin, Adminer and others, so a statement need not end with its line.
 """
 
 import re
@@ -15,12 +15,14 @@ _NAME = rb"`[^`]*+`"
 _DELIMITER = re.compile(rb"delimiter[ \t]+(\S+)", re.IGNORECASE)
 # Comments that some servers execute as code.
 _VERSIONED_COMMENT_STARTS = (b"/*!", b"/*M!")
-# The first line of mariadb-dump, which disables client commands. It has no delimiter; older versions omit the M.
+# The first line that mariadb-dump writes, which disables client commands. No delimiter follows it. Older versions
+# write /*! instead of /*M!.
 SANDBOX = rb"/*M!999999\- enable the sandbox mode */"
 _SANDBOXES = (SANDBOX, SANDBOX.replace(b"M!", b"!"))
 # This many bytes are needed to identify the token at which the scan stopped.
 _LOOKAHEAD_BYTES = 4
-# A string value in a row; or a name or double-quoted string, which may contain a single quote.
+# Group 1 is a string value in a row. Quoted names and double-quoted strings are matched only to skip them, because
+# they may contain a single quote.
 _LITERAL = re.compile(_NAME + rb"|'([^'\\]*+(?:(?:\\.|'')[^'\\]*+)*)'|" + STRING, re.DOTALL)
 _ROW = re.compile(rb"(?:\)\s*,|\bVALUES?)\s*\(", re.IGNORECASE)
 _ESCAPED = re.compile(rb"\\.|''", re.DOTALL)
@@ -75,8 +77,8 @@ def replace_strings(insert: bytes, change: Callable[[bytes, int], bytes]) -> byt
 
     def replace_literal(match: re.Match[bytes]) -> bytes:
         nonlocal column, offset
-        *rows, gap = _ROW.split(insert[offset : match.start()])
-        column, offset = (0 if rows else column) + gap.count(b","), match.end()
+        *earlier_rows, text_before_value = _ROW.split(insert[offset : match.start()])
+        column, offset = (0 if earlier_rows else column) + text_before_value.count(b","), match.end()
         if not match[1] or (new_value := change(old_value := _unescape(match[1]), column)) == old_value:
             return match[0]
         return b"'" + _SPECIAL.sub(lambda special: _ESCAPES[special[0]], new_value) + b"'"

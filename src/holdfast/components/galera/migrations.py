@@ -11,7 +11,7 @@ _STALL_WARNING = (
 
 
 def migration_stall(database: str) -> Probe:
-    """Return a probe for a database's largest tables. It uses file sizes, because statistics lag behind."""
+    """Return a probe for a database's largest tables. It reads file sizes, because statistics are often stale."""
     query = f"""SELECT SUBSTRING_INDEX(NAME, '/', -1), FILE_SIZE FROM information_schema.INNODB_SYS_TABLESPACES
         WHERE SUBSTRING_INDEX(NAME, '/', 1) = '{database}' ORDER BY FILE_SIZE DESC LIMIT {MAX_LISTED_TABLES}"""  # noqa: S608
     return Probe(

@@ -6,7 +6,7 @@ PORT, GROUP_PORT, IST_PORT, SST_PORT, STATUS_PORT = 3306, 4567, 4568, 4444, 9200
 UNIT, STATUS_UNIT = "mariadb.service", "galera-status.service"
 ARBITRATOR_UNIT, ARBITRATOR_FOLDER = "galera-arbitrator.service", "galera-arbitrator"
 VOTE = f"/run/{ARBITRATOR_FOLDER}/vote.json"
-# The system user of all three units.
+# The system user that runs the server, the status service and the arbitrator.
 USER = "mysql"
 # An account and database that always exist, for clients that are not applications in the cluster file.
 ACCOUNT = "holdfast_drill"
@@ -26,7 +26,7 @@ LEAVING_FILE = "/run/mysqld/leaving.json"
 # Log lines about damage, for `service/corruption.py`.
 HINTS = "/run/mysqld/hints"
 STATUS_STATE_FOLDER = "galera"
-# The units that make backups and archive the binlog between them. Their state belongs to root, like the store.
+# The units that make backups and archive the binlog. They run as root, because only root can open the repositories.
 ARCHIVE_TIMER, ARCHIVE_UNIT, BACKUP_UNIT = "galera-archive.timer", "galera-archive.service", "galera-backup.service"
 RESTORE_TEST_TIMER, RESTORE_TEST_UNIT = "galera-proof.timer", "galera-proof.service"
 # The units that seed an empty database from its backups; `service/facts.py` explains the files.
@@ -36,10 +36,10 @@ ARCHIVE_STATE_FILE, SEEDED = f"{ARCHIVE_STATE_FOLDER}/archive.json", f"{ARCHIVE_
 DATA = "/var/lib/mysql"
 PAM_TOOL_FOLDER = "/usr/lib/mysql/plugin/auth_pam_tool_dir"
 COPY_SOCKET = f"{DATA}/.copies/open/socket"
-# The cluster's GTID domain. A member's local changes use a different one.
+# The cluster's GTID domain. Changes that a member makes without replicating them use another domain.
 DOMAIN = 1
 TOOL = f"{LIBRARY}/galera-tool"
-# The script that removes forged version flags from the data before an update.
+# The script that apt runs before an update. It removes forged `debian-*.flag` files, which would block the update.
 FLAGS_SCRIPT = f"{LIBRARY}/galera-flags"
 
 
@@ -59,5 +59,5 @@ def replaced_database_name(database: str) -> str:
 
 
 def import_database_name(database: str) -> str:
-    """Return the name of the database that dumps are loaded into. It is unique: application names have no ``-``."""
+    """Return the name of the database that dumps are loaded into. No application's name contains a ``-``."""
     return f"{database}-import"

@@ -48,7 +48,7 @@ def build_sql_terms(options: GaleraOptions) -> SqlTerms:
 
 def _render_standalone_script(options: GaleraOptions) -> str:
     """Return the script that runs a staging copy's server, with the parameters that affect SQL semantics."""
-    configured = {name: text.strip("'") for group in split_parameters(options) for name, text in group.items()}
+    parameters = {name: text.strip("'") for group in split_parameters(options) for name, text in group.items()}
     semantic_prefixes = (
         "sql_mode",
         "character_set_",
@@ -58,11 +58,11 @@ def _render_standalone_script(options: GaleraOptions) -> str:
         "log_bin_trust_",
         "system_versioning_",
     )
-    server_options = [f"--{name}={text}" for name, text in configured.items() if name.startswith(semantic_prefixes)]
+    server_options = [f"--{name}={text}" for name, text in parameters.items() if name.startswith(semantic_prefixes)]
     # The staging server cannot access production's temporary folder.
     server_options += [
         option for option in copy_options(options) if option not in server_options and "tmpdir=" not in option
     ]
     return render(
-        __package__, "standalone.sh.j2", parameters=server_options, force_key=configured["innodb_force_primary_key"]
+        __package__, "standalone.sh.j2", parameters=server_options, force_key=parameters["innodb_force_primary_key"]
     )

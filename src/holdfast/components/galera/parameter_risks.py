@@ -7,10 +7,10 @@ from holdfast.model.finding import Finding
 from holdfast.model.parameters import Risk, Scalar, above, below, find_risky_parameters, one_of, other_than
 from holdfast.model.spec import Layer
 
-_ON, _OFF, _SET = one_of("on"), one_of("off"), other_than("", "off")
+_ON, _OFF, _ANY_VALUE = one_of("on"), one_of("off"), other_than("", "off")
 _MB = 2**20
-_PER_SESSION = "remove it, and set it in the sessions that need it"
-_EXPIRES = "the binlog may be deleted before it is in a backup"
+_SET_PER_SESSION = "remove it, and set it in the sessions that need it"
+_BINLOG_EXPIRES_EARLY = "the binlog may be deleted before it is in a backup"
 RISKS = (
     Risk(
         "innodb_force_primary_key",
@@ -24,15 +24,21 @@ RISKS = (
     Risk("innodb_file_per_table", _OFF, "dropped tables never give their disk space back"),
     Risk("innodb_strict_mode", _ON, "members may refuse a schema change that another one has made"),
     Risk("ignore_builtin_innodb", _ON, "Galera replicates InnoDB tables only"),
-    Risk("innodb_encrypt_.*|encrypt_tmp_.*|aria_encrypt_tables", _SET, "this needs a key plugin, and none is set up"),
-    Risk("slave_skip_errors", _SET, "a replica skips changes, and differs from then on without an error"),
-    Risk("slave_exec_mode", one_of("idempotent"), "a replica hides that its rows differ"),
-    Risk("binlog_expire_logs_seconds", below(86_400), _EXPIRES),
-    Risk("expire_logs_days", below(1), _EXPIRES),
-    Risk("max_binlog_total_size|binlog_space_limit", below(256 * _MB), _EXPIRES),
+    Risk(
+        "innodb_encrypt_.*|encrypt_tmp_.*|aria_encrypt_tables",
+        _ANY_VALUE,
+        "this needs a key plugin, and none is set up",
+    ),
+    Risk("slave_skip_errors", _ANY_VALUE, "a replica skips changes, and differs from then on without an error"),
+    Risk(
+        "slave_exec_mode", one_of("idempotent"), "a replica reports no error when its rows differ from the source's"
+    ),
+    Risk("binlog_expire_logs_seconds", below(86_400), _BINLOG_EXPIRES_EARLY),
+    Risk("expire_logs_days", below(1), _BINLOG_EXPIRES_EARLY),
+    Risk("max_binlog_total_size|binlog_space_limit", below(256 * _MB), _BINLOG_EXPIRES_EARLY),
     Risk(
         "ignore_db_dirs|plugin_dir|relay_log|character_sets_dir|lc_messages_dir",
-        _SET,
+        _ANY_VALUE,
         "Holdfast relies on its own value",
     ),
     Risk("general_log", _ON, "every statement is logged, with personal data and passwords, until the disk is full"),
@@ -46,27 +52,29 @@ RISKS = (
     Risk("secure_auth", _OFF, "this allows password hashes that are easy to break"),
     Risk("secure_file_priv", one_of("", "/", "/etc"), "SQL statements may read and write the server's own files"),
     Risk("tls_version", lambda value: "v1.0" in value or "v1.1" in value, "TLS 1.0 and 1.1 are not safe"),
-    Risk("proxy_protocol_networks", _SET, "clients there can forge their address"),
+    Risk("proxy_protocol_networks", _ANY_VALUE, "clients in these networks can forge their address"),
     Risk("default_password_lifetime", above(0), "the passwords of applications expire, and nothing renews them"),
     Risk("max_(password|connect)_errors", below(10), "a few failed logins lock an application out"),
     Risk(
         "init_connect",
         lambda value: bool(value) and not value.startswith(("set names", "set collation", "set time_zone")),
         "this runs at each login of an application: if it fails, no application can log in",
-        _PER_SESSION,
+        _SET_PER_SESSION,
     ),
-    Risk("sql_mode", one_of(""), "values that do not fit are cut off without an error", _PER_SESSION),
+    Risk("sql_mode", one_of(""), "values that do not fit are cut off without an error", _SET_PER_SESSION),
     Risk("character_set_server", other_than("utf8mb4"), "this character set cannot store every name, or any emoji"),
-    Risk("autocommit", _OFF, "programs that send no COMMIT lose their writes", _PER_SESSION),
-    Risk("sql_safe_updates", _ON, "updates and deletes without a key fail, also in migrations", _PER_SESSION),
-    Risk("completion_type", other_than("no_chain"), "this changes what COMMIT does for every program", _PER_SESSION),
+    Risk("autocommit", _OFF, "programs that send no COMMIT lose their writes", _SET_PER_SESSION),
+    Risk("sql_safe_updates", _ON, "updates and deletes without a key fail, also in migrations", _SET_PER_SESSION),
+    Risk(
+        "completion_type", other_than("no_chain"), "this changes what COMMIT does for every program", _SET_PER_SESSION
+    ),
     Risk(
         "transaction_isolation",
         one_of("read-uncommitted"),
         "queries see changes that are rolled back later",
-        _PER_SESSION,
+        _SET_PER_SESSION,
     ),
-    Risk("query_cache_type", _SET, "the query cache makes all queries wait for one lock"),
+    Risk("query_cache_type", _ANY_VALUE, "the query cache makes all queries wait for one lock"),
     Risk("thread_handling", one_of("no-threads"), "the server would serve one connection at a time"),
     Risk("max_connections", below(25), "a few busy applications take all connections"),
     Risk("max_connections", above(10_000), "so many connections can exhaust the server's memory"),
@@ -76,7 +84,7 @@ RISKS = (
         "max_statement_time|(wait|net_read|net_write|idle_.*)_timeout",
         below(2),
         "this aborts ordinary work",
-        _PER_SESSION,
+        _SET_PER_SESSION,
     ),
     Risk(
         "max_allowed_packet|wsrep_max_ws_size|max_binlog_(stmt_)?cache_size|max_session_mem_used",
@@ -89,7 +97,7 @@ RISKS = (
         "(sort|join|read|read_rnd)_buffer_size",
         above(256 * _MB),
         "each session may take this much memory",
-        _PER_SESSION,
+        _SET_PER_SESSION,
     ),
 )
 _STALE_READS = Risk("wsrep_sync_wait", one_of("0"), "with several writers, a read may miss what was just committed")

@@ -84,7 +84,12 @@ _ALLOWED_WSREP_VARIABLES = {
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """A catalogue entry. ``values``: the choices of an enum or set. ``minimum``, ``maximum``: a number's range."""
+    """A variable in the catalogue.
+
+    - ``kind``: "bool", "enum", "set", "integer", "real" or "string".
+    - ``values``: the choices of an enum or a set.
+    - ``minimum``, ``maximum``: the range of a number.
+    """
 
     name: str
     kind: str

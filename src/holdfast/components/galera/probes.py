@@ -40,16 +40,16 @@ def probes(context: Context) -> tuple[Probe, ...]:
         )
     url = f"https://{context.host.address}:{STATUS_PORT}/state"
     argv = ("curl", "-sS", "--header", "Holdfast-Drift: 1", "--cacert", f"{TLS}/ca.crt", url)
-    rebuild = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
-    read = partial(
+    rebuild_command = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
+    parser = partial(
         read_member,
-        rebuild=rebuild,
+        rebuild=rebuild_command,
         is_alone=len(context.peers) == 1,
         force=" ".join(tool_argv("force")),
         convert=" ".join(tool_argv("convert")),
     )
     units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
-    member_probe = Probe("member", argv, read, units, LOCAL_REQUEST_TIMEOUT_S)
+    member_probe = Probe("member", argv, parser, units, LOCAL_REQUEST_TIMEOUT_S)
     if not find_store_terms(context):
         return (member_probe,)
     return (
@@ -63,7 +63,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
 def watches(context: Context) -> tuple[Watch, ...]:
     """Return the watch that asks the server whether it is the writer.
 
-    The server first catches up with its cluster, so a partitioned server does not answer.
+    The query first waits until the server has caught up with its cluster, so a partitioned server does not answer.
     """
     if is_arbitrator(context):
         return ()
@@ -82,7 +82,7 @@ def watches(context: Context) -> tuple[Watch, ...]:
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Report a split brain: pairs of serving members of which neither lists the other."""
+    """Report a split brain: two members that both serve, although neither counts the other as part of its cluster."""
     serving = {
         member.host: reading.facts["members"] for member, reading in readings.items() if reading.role in SERVING_ROLES
     }

@@ -15,14 +15,16 @@ _DONOR, _SYNCED = 2, 4
 def read_member(
     output: Output, force: str = "", convert: str = "", rebuild: str = "", is_alone: bool = False
 ) -> Reading:
-    """Read the state that a member reports. ``force``, ``convert`` and ``rebuild`` are commands for remedies.
+    """Return the reading for the JSON of a member's `MemberState` (`service/state.py`).
 
-    A member that ``is_alone`` cannot be rebuilt, so its corruption is only a warning and blocks no health gate.
+    ``force``, ``convert`` and ``rebuild`` are the command lines that remedies suggest. ``is_alone`` means that the
+    cluster has no other member. Such a member cannot be rebuilt, so its corruption is only a warning, and blocks no
+    health gate.
     """
     state = parse_json_object(output.stdout)
     reading = _add_integrity(_read_member(output, state, force, convert), state, rebuild, is_alone)
     if not reading.role and "cluster" in state and state.get("position", -1) >= 0:
-        # `recovery.py` finds the member with the last commit by these.
+        # `recovery.py` compares these two facts to find the member that has the last commit.
         reading = replace(
             reading, facts={**reading.facts, "history": state["cluster"], "position": str(state["position"])}
         )
@@ -32,7 +34,7 @@ def read_member(
         reading = replace(reading, facts={**reading.facts, "server": "stopped"})
     if "restore" not in state:
         return reading
-    # The phase of the last restore that began on this member.
+    # The identifier and the phase of the last restore that began on this member.
     restore = f"{state['restore']['since']} {state['restore']['phase']}"
     return replace(reading, facts={**reading.facts, "restore": restore})
 
@@ -52,8 +54,8 @@ def _read_member(output: Output, state: dict[str, Any], force: str, convert: str
     if state["state"] not in (_DONOR, _SYNCED) or not state["role"]:
         reason = ", and ".join(filter(None, ("is catching up with the cluster", state.get("trouble"))))
         return Reading(State.STARTING, reason=reason, facts=facts, lasting=True)
-    applying = state.get("applying") and f"all writes wait while it applies {state['applying']}"
-    if problems := "; ".join(filter(None, (state.get("trouble"), applying))):
+    slow_change = state.get("applying") and f"all writes wait while it applies {state['applying']}"
+    if problems := "; ".join(filter(None, (state.get("trouble"), slow_change))):
         remedy = "it stands aside automatically if the others are healthy; a cluster-wide change cannot be aborted"
         return Reading(State.DEGRADED, state["role"], problems, facts, remedy=remedy)
     return Reading(
@@ -65,7 +67,10 @@ def _read_member(output: Output, state: dict[str, Any], force: str, convert: str
 
 
 def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_alone: bool) -> Reading:
-    """Add corruption and drift. Account drift only warns: it needs a person, so it must not block a gate."""
+    """Return the reading with the member's corruption and drift added.
+
+    Account drift is only a warning: a person has to resolve it, so it must not block a health gate.
+    """
     warnings, drift = dict(reading.warnings), state.get("drift", {})
     if settings := drift.get("settings"):
         warnings[Code.SETTINGS_DRIFT] = f"{', '.join(settings)}: {APPLY} resets that"
@@ -78,7 +83,7 @@ def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_
         warnings[Code.DATA_CORRUPT] = f"{damage}; {advice}"
         if reading.state is State.OK and not is_alone:
             reading = replace(reading, state=State.DEGRADED, reason=f"its data is corrupt: {damage}", remedy=rebuild)
-    # With wsrep_on = OFF a member looks like a joiner.
+    # STARTING is included because a member with the drifted setting wsrep_on = OFF looks like one that is joining.
     if settings and reading.state in (State.OK, State.STARTING):
         reading = replace(reading, state=State.DEGRADED, reason=", ".join(settings), remedy=APPLY, lasting=False)
     if drift.get("error") and reading.state is State.OK:
@@ -110,12 +115,14 @@ def read_vote(output: Output) -> Reading:
 
 
 def read_archive(output: Output) -> Reading:
-    """Read the archive progress file. Backup failures are grave warnings only, since the member still serves."""
+    """Read the archive progress file. A failed backup is only a warning, because the member still serves."""
     document = parse_json_object(output.stdout)
     if output.exit_code or "now" not in document:
-        return Reading(State.UNKNOWN, reason=f"its backups: {output.stderr.strip() or 'no output'}")
+        return Reading(
+            State.UNKNOWN, reason=f"cannot read the state of its backups: {output.stderr.strip() or 'no output'}"
+        )
     progress = document["note"]
-    tests = [(f"on {place}", test) for place, test in progress.get("proofs", {}).items()]
+    tests = [(f"on {repository}", test) for repository, test in progress.get("proofs", {}).items()]
     facts = {name: str(progress[name]) for name in ("newest_backup", "given", "opened") if progress.get(name)}
     warnings = by_code(
         (*_warn_of_backup_problems(progress, float(document["now"])), *status.restore_test_warnings(tests))
@@ -125,21 +132,24 @@ def read_archive(output: Output) -> Reading:
 
 def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterator[CodedWarning]:
     yield from status.stalled_timer_warnings(progress.get("at", 0), now)
-    places = progress.get("places", {})
-    if places and not any(archived["backup"] or archived["why"] for archived in places.values()):
+    repositories = progress.get("places", {})
+    if repositories and not any(
+        repository_state["backup"] or repository_state["why"] for repository_state in repositories.values()
+    ):
         yield Code.NO_BACKUP_YET, "there is no backup yet"
-    for place, archived in places.items():
-        if archived["why"]:
-            destination = f"the repository on {place}"
+    # The keys are the stored keys of `RepositoryState` and `BackupRun` in `service/archive_progress.py`.
+    for repository, repository_state in repositories.items():
+        if repository_state["why"]:
+            destination = f"the repository on {repository}"
             yield from status.archiving_warnings(
-                "the binlog", destination, archived.get("since", 0), now, archived["why"]
+                "the binlog", destination, repository_state.get("since", 0), now, repository_state["why"]
             )
-        if archived.get("gap"):
-            problem = f"the binlog on {place} has a gap, and nothing after it can be restored from there"
+        if repository_state.get("gap"):
+            problem = f"the binlog on {repository} has a gap, and nothing after it can be restored from there"
             yield Code.ARCHIVING_FAILING, f"{problem} until the next backup: holdfast backup run makes one"
-        yield from status.overdue_backup_warnings(f"on {place}", archived["backup"], now)
-    for place, reason in progress.get("backup", {}).get("wrong", {}).items():
-        yield from status.failed_backup_warnings(f"on {place}", reason)
+        yield from status.overdue_backup_warnings(f"on {repository}", repository_state["backup"], now)
+    for repository, reason in progress.get("backup", {}).get("wrong", {}).items():
+        yield from status.failed_backup_warnings(f"on {repository}", reason)
 
 
 def _read_seeding(seeding: Mapping[str, Any], reason: str) -> Reading:

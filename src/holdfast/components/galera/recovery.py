@@ -1,4 +1,7 @@
-"""Point-in-time recovery of the whole database: finding the recovery target, and the tasks of its members."""
+"""Point-in-time recovery of the whole database: finding the recovery target, and the tasks of its members.
+
+A ``job`` is a `Restore` of `service/state.py` as JSON data. That class documents the fields and their JSON keys.
+"""
 
 import json
 from collections.abc import Mapping
@@ -16,7 +19,7 @@ from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Target
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Pending, Task
 
-# Longer than the time that `service/restore.py` gives a member to stop (`STOP_TIMEOUT_S`).
+# `HOLD_TIMEOUT_S` must be longer than the time that a member has to stop (`STOP_TIMEOUT_S` in `service/restore.py`).
 HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
 # Phases of a restore, as the restoring member reports them.
 HELD, RESTORED, DONE = "restores", "restored", "done"
@@ -37,10 +40,10 @@ def read_recovery_targets(output: Output) -> tuple[RecoveryTarget, ...]:
 
 
 def _to_recovery_target(job: dict[str, Any]) -> RecoveryTarget:
-    begun = datetime.fromtimestamp(float(job.get("until", job["since"])), UTC) if job["phase"] else None
-    at = datetime.fromtimestamp(job["at"], UTC) if job["at"] else None
+    started_at = datetime.fromtimestamp(float(job.get("until", job["since"])), UTC) if job["phase"] else None
+    target_time = datetime.fromtimestamp(job["at"], UTC) if job["at"] else None
     target = () if job.get("given_up") else (json.dumps(job["goal"]),)
-    return RecoveryTarget(at, job["what"], begun, json.dumps(job), target)
+    return RecoveryTarget(target_time, job["what"], started_at, json.dumps(job), target)
 
 
 def restore(
@@ -58,36 +61,37 @@ def restore(
     if job.get("given_up"):
         return (_undo_task(restorer, job),)
     last_host = _find_last_to_stop({context.host.name: readings[context.member] for context in contexts}, job)
-    # The last host of an earlier attempt archives too: after a power cut its position is not known yet.
+    # The host that stops last archives its binlog. So does the host that an interrupted attempt had chosen for that
+    # (``former``): after a power cut it may have the last commit, although it reports no position yet.
     archiving_hosts, job = {last_host, job.get("former")}, job | {"former": last_host}
-    ordered = sorted(contexts, key=lambda context: (context is not restorer, context.host.name == last_host))
-    holds = (
+    stop_order = sorted(contexts, key=lambda context: (context is not restorer, context.host.name == last_host))
+    hold_tasks = (
         _hold_task(
             context, restorer, job | {"former": context.host.name} if context.host.name in archiving_hosts else job
         )
-        for context in ordered
+        for context in stop_order
     )
-    return (_prepare_task(restorer, job), *holds, _finish_task(restorer, job, contexts))
+    return (_prepare_task(restorer, job), *hold_tasks, _finish_task(restorer, job, contexts))
 
 
 def _find_last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) -> str:
-    """Return the host whose binlog will have the last commit. That may change while a restore is interrupted."""
-    if serving := [name for name, reading in readings.items() if reading.role]:
+    """Return the host whose binlog will have the last commit. A resumed restore may find another host than before."""
+    if serving_hosts := [name for name, reading in readings.items() if reading.role]:
         # The restoring host stops first, and another one takes the writes then.
-        return max(serving, key=lambda name: (name != job["host"], readings[name].role == "writer"))
+        return max(serving_hosts, key=lambda name: (name != job["host"], readings[name].role == "writer"))
     positions = {
         name: int(reading.facts["position"])
         for name, reading in readings.items()
         if reading.facts.get("history") == job["left"]
     }
-    former: str = job.get("former", "")
-    return max(positions, key=lambda name: (positions[name], name == former), default=former)
+    earlier_choice: str = job.get("former", "")
+    return max(positions, key=lambda name: (positions[name], name == earlier_choice), default=earlier_choice)
 
 
 def _read_phase(reading: Reading, job: Mapping[str, Any]) -> str:
     """Return the phase of this restore on the restoring host, or "" if it has not begun there."""
-    since, _, phase = reading.facts.get("restore", "").partition(" ")
-    return phase if since == job["since"] else ""
+    restore_id, _, phase = reading.facts.get("restore", "").partition(" ")
+    return phase if restore_id == job["since"] else ""
 
 
 def _prepare_task(restorer: Context, job: Mapping[str, Any]) -> Task:
@@ -110,11 +114,15 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         phase, reading = _read_phase(readings[restorer.member], job), readings[context.member]
-        # A power cut also stops a member, with binlog that no other has. A host that is down cannot archive.
+        # That a member has stopped is not enough: after a power cut it may have binlog that it has not archived. A
+        # host that is down reports no ``handed_over``, and is not waited for.
         owes_binlog = is_last and reading.facts.get("handed_over", job["since"]) != job["since"]
-        # A server that was stopped by hand must be started: the restored member waits for its answer.
-        held = phase == HELD and not (reading.role or reading.timed_out or owes_binlog or reading.facts.get("server"))
-        return [] if held or phase in (RESTORED, DONE) else [context.member]
+        # The task must also run for a server that was stopped by hand. It starts that server, whose answer the
+        # restoring member needs before it bootstraps.
+        is_held = phase == HELD and not (
+            reading.role or reading.timed_out or owes_binlog or reading.facts.get("server")
+        )
+        return [] if is_held or phase in (RESTORED, DONE) else [context.member]
 
     return Task(
         context.member,
@@ -140,7 +148,10 @@ def _finish_task(restorer: Context, job: Mapping[str, Any], contexts: tuple[Cont
 
 
 def _pending_until_serving(restorer: Context, job: Mapping[str, Any], members: list[Member]) -> Pending:
-    """Return the check for members that do not serve the restored data yet. A long state transfer counts as done."""
+    """Return a function that lists the members which do not serve the restored data yet.
+
+    A member that is receiving a state transfer is not listed, because the transfer may take hours.
+    """
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         if _read_phase(readings[restorer.member], job) != DONE:

@@ -18,7 +18,8 @@ DEFAULTS: Mapping[str, str] = {
     "max_allowed_packet": "67108864",
     # Without a key, the other members read the whole table for each row that changes, and all writes wait for that.
     "innodb_force_primary_key": "ON",
-    # Other members apply schema changes with these two. Values stricter than the original session's would fail there.
+    # The other members apply a schema change with their own values of these two, not with those of the client's
+    # session. With stricter values, a change that succeeded for the client could fail on those members.
     "innodb_strict_mode": "OFF",
     "system_versioning_alter_history": "KEEP",
     # Temporary tables are not replicated, and need no key.
@@ -28,12 +29,14 @@ DEFAULTS: Mapping[str, str] = {
     # Threads that apply the writes of other members.
     "wsrep_slave_threads": "4",
 }
-# With several writers a transaction first waits for what the others have committed, or it would miss a row that was
-# just acknowledged. 7: before reads, updates and inserts. 0 is written too: a reload resets no variable of Galera's.
+# `wsrep_sync_wait` for each value of the option `writers`. With several writers, a statement must first wait for the
+# commits of the other members, or it could miss a row that was just acknowledged. 7 means: wait before reads, updates
+# and inserts. The default 0 is written explicitly, because a reload does not reset Galera's variables.
 _SYNC_WAIT = {"one": "0", "all": "7"}
-# Parameters that affect the result or success of a replayed statement, and are not in its binlog event. Excluded
-# are those that only reject statements, such as innodb_force_primary_key, which may have been off when they ran; and
-# memory, logs and timeouts, which a copy sets itself.
+# The parameters that a restored copy must share with the members: they affect the result or the success of a replayed
+# statement, and its binlog event does not record them. Two groups are left out on purpose:
+# - Parameters that only reject statements, such as innodb_force_primary_key. They may have been off at the time.
+# - Memory, logs and timeouts, which the copy sets itself.
 _AFFECTS_REPLAY = re.compile(
     r"aria_block_size|block_encryption_mode|(character_set|collation)_(server|collations)|column_compression_.*"
     r"|default_(regex_flags|week_format)|div_precision_increment|explicit_defaults_for_timestamp|ft_m.._word_len"
@@ -53,8 +56,8 @@ def split_parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping
         max_connections = int(format_value("max_connections", merged["max_connections"]) or 0)
         merged.setdefault("max_user_connections", connection_limit(max_connections))
     texts = {name: literal(format_value(name, value) or "") for name, value in sorted(merged.items())}
-    at_start = {name: text for name, text in texts.items() if load_catalogue()[name].needs_restart}
-    return at_start, {name: text for name, text in texts.items() if name not in at_start}
+    startup_parameters = {name: text for name, text in texts.items() if load_catalogue()[name].needs_restart}
+    return startup_parameters, {name: text for name, text in texts.items() if name not in startup_parameters}
 
 
 def copy_options(options: GaleraOptions) -> tuple[str, ...]:

@@ -19,12 +19,12 @@ from holdfast.model.templates import render
 
 SITE_MODULES = ("replication", "site", "site_restore", "standby")
 SETTINGS = f"{CONFIGURATION}/site.json"
-# The domains in between belong to the members of a site.
+# The distance between the GTID domains of two sites. Members use the numbers in between for their local changes.
 DOMAINS_PER_SITE = 100
 
 
 def site_gtid_domain(spec: Spec) -> int:
-    """Return the domain in which a site numbers its transactions. It is also the id of all its servers."""
+    """Return the GTID domain in which a site numbers its transactions. All its servers use it as server_id too."""
     return DOMAIN + DOMAINS_PER_SITE * (spec.site_number - 1)
 
 
@@ -33,8 +33,11 @@ def site_report_path(context: Context) -> str:
     return f"{REPORTS}/{context.layer.name}/report.json" if context.spec.sites else ""
 
 
-def site_parts(context: Context, version: str) -> tuple[Part, ...]:
-    """Return the service that follows the term; ``version``: the digest of its programs."""
+def site_parts(context: Context, programs_digest: str) -> tuple[Part, ...]:
+    """Return the service that makes a member write or replicate, depending on which site is in charge.
+
+    The service restarts when ``programs_digest`` changes.
+    """
     other_site, layer = context.spec.other, context.layer
     if not other_site:
         return ()
@@ -53,7 +56,7 @@ def site_parts(context: Context, version: str) -> tuple[Part, ...]:
         user=USER,
         command=tool_argv("site", SETTINGS),
         reports=REPORTS.removeprefix("/run/"),
-        digest=version,
+        digest=programs_digest,
     )
     text = json.dumps(settings, indent=2) + "\n"
     return (
@@ -63,7 +66,11 @@ def site_parts(context: Context, version: str) -> tuple[Part, ...]:
 
 
 def forget_sites(context: Context) -> tuple[str, ...]:
-    """Drop the other site's account, and the heartbeat, whose term would block the first term of future sites."""
+    """Return the command that drops the other site's account and the heartbeat, after a site was removed.
+
+    If a second site is added later, its terms start at 1 again. The higher term in an old heartbeat would then keep
+    the database read-only.
+    """
     statements = (
         f"DROP USER IF EXISTS {REPLICATOR}",
         f"DROP DATABASE IF EXISTS {REPLICATOR}",

@@ -50,7 +50,7 @@ class GaleraOptions(Options):
 
     @property
     def makes_own_backups(self) -> bool:
-        """Always true: only this engine can determine where one member's log continues that of another."""
+        """Always true: only this engine knows how to join the binlogs of its members into one sequence."""
         return True
 
     def memory_bytes(self, host: str) -> int:
@@ -79,7 +79,7 @@ def is_arbitrator(context: Context) -> bool:
 
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Reject two hosts, which have no majority after a split, a misplaced arbitrator, and invalid parameters."""
+    """Reject a layer of two hosts (neither has a majority alone), a misplaced arbitrator, and invalid parameters."""
     host_count, path = len(layer.hosts), ("layers", layer.name)
     if host_count == MIN_HOSTS - 1:
         message = "with two hosts the database stops when either of them dies: the other one has no majority"
@@ -119,7 +119,7 @@ def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return the outage that a loss of members causes. A majority keeps running."""
+    """Return the outage that a loss of members causes. The database keeps running if a majority survives."""
     if len(loss.surviving_hosts) == len(context.peers):
         return NO_OUTAGE
     if 2 * len(loss.surviving_hosts) <= len(context.peers):

@@ -1,4 +1,4 @@
-"""Log lines of MariaDB and Galera that show that a member cannot start or continue, or that the writer changed."""
+"""Log lines of MariaDB and Galera that explain why a member cannot run, or show that the writer has changed."""
 
 from holdfast.components.galera.names import DATA, STATUS_UNIT, UNIT
 from holdfast.model.diagnosis import Rank, Symptom

@@ -18,8 +18,8 @@ from .session import TRANSIENT_ERRORS, Session, SqlError, quoted
 from .state import SeedingProgress
 
 TIMEOUT_S = 60.0
-# A synced member briefly refuses statements when it becomes a donor, which it does once for each new member.
-# Also, all members of a new cluster create the same accounts at once.
+# Statements are retried for two reasons. A synced member briefly refuses them when it becomes a donor, which happens
+# for each new member. And all members of a new cluster create the same accounts at once, which causes conflicts.
 ATTEMPTS = 5
 # The account with which the other site reads the binlog and makes dumps.
 REPLICATION_ACCOUNT = "holdfast_site"
@@ -34,14 +34,17 @@ def hash_password(password: str) -> str:
 
 
 def account_statements(name: str, *passwords: str) -> tuple[str, ...]:
-    """Return the SQL that creates a user and a database of the same name, and grants two more for imports."""
+    """Return the SQL that creates a user and a database of the same name.
+
+    The user may also access the two temporary databases of an import, NAME-import and NAME-replaced.
+    """
     user, importer = (f"{quoted(account)}@'%'" for account in (name, f"{name}-import"))
     # There are two passwords during a rotation.
     authentication = "IDENTIFIED VIA " + " OR ".join(
         f"mysql_native_password USING {quoted(hash_password(password))}" for password in passwords
     )
     # See `import_account.py`.
-    for_imports = (
+    importer_statements = (
         f"CREATE USER IF NOT EXISTS {importer} IDENTIFIED VIA mysql_native_password USING 'invalid' ACCOUNT LOCK",
         f"GRANT ALL PRIVILEGES ON `{grant_patterns(name)[1]}`.* TO {importer}",
     )
@@ -49,7 +52,11 @@ def account_statements(name: str, *passwords: str) -> tuple[str, ...]:
         f"CREATE DATABASE IF NOT EXISTS `{name}`",
         f"CREATE USER IF NOT EXISTS {user} {authentication}",
         f"ALTER USER {user} {authentication}",
-        *((f"GRANT {REPLICATION_PRIVILEGES} ON *.* TO {user}",) if name == REPLICATION_ACCOUNT else for_imports),
+        *(
+            (f"GRANT {REPLICATION_PRIVILEGES} ON *.* TO {user}",)
+            if name == REPLICATION_ACCOUNT
+            else importer_statements
+        ),
         *(f"GRANT ALL PRIVILEGES ON `{pattern}`.* TO {user}" for pattern in grant_patterns(name)),
     )
 
@@ -92,7 +99,10 @@ def has_time_zones(session: Session) -> bool:
 
 
 def wait_for_server(facts: GaleraFacts) -> None:
-    """Wait until the server is synced. Raises SystemExit, with EX_TEMPFAIL during a state transfer or restore."""
+    """Wait until the server is synced. Raises SystemExit after `TIMEOUT_S`.
+
+    The exit code is EX_TEMPFAIL if waiting longer may help, as during a state transfer or a restore.
+    """
     seed = SeedingProgress()
     for _ in polls(TIMEOUT_S, 0.5):
         state = state_of(facts, facts.own)

@@ -1,4 +1,4 @@
-"""Give the cluster a third vote, without keeping data: galera-tool arbitrate FACTS NOTE
+"""Give the cluster a third vote, without keeping data: galera-tool arbitrate FACTS STATE_FILE
 
 Galera's `garbd` does the voting. On its own it would outlive a clean stop of both servers as a cluster without data,
 and collide with the cluster that they bootstrap next. So it runs only while a server runs the cluster that it joined.
@@ -26,14 +26,17 @@ def running_clusters(member_states: States) -> set[str]:
     return {state.cluster for state in member_states.values() if state.phase == RUNS}
 
 
-def has_ended(joined: set[str], member_states: States) -> bool:
-    """Return whether no server runs a ``joined`` cluster any more. False if none answers: we may be cut off."""
-    return bool(member_states) and not joined & running_clusters(member_states)
+def has_ended(joined_clusters: set[str], member_states: States) -> bool:
+    """Return whether no server runs any of the ``joined_clusters`` any more.
+
+    If no server answers, the result is False, because it may be this host that is cut off.
+    """
+    return bool(member_states) and not joined_clusters & running_clusters(member_states)
 
 
 def explain_missing_vote(host: str, member_states: States) -> str:
     """Return why the arbitrator on ``host`` has no vote, or "" if a server counts it."""
-    # A server that apply has not reached yet still lists it as a member with data.
+    # If this host was a data member until now, a server with the old configuration still lists it under ``members``.
     if any(host in (*state.arbitrators, *state.members) for state in member_states.values()):
         return ""
     return (
@@ -51,9 +54,9 @@ def main(facts: GaleraFacts, state_file: Path) -> None:
         records.write(state_file, {"why": explain_missing_vote(facts.own, member_states)})
         return member_states
 
-    joined = wait_until("a cluster", lambda: running_clusters(poll_members()), FOREVER, POLL_S)
+    joined_clusters = wait_until("a cluster", lambda: running_clusters(poll_members()), FOREVER, POLL_S)
     with commands.spawn(GARBD, FOREVER, stdout=None, stderr=None) as garbd:
-        holds_within(lambda: garbd.poll() is not None or has_ended(joined, poll_members()), FOREVER, POLL_S)
+        holds_within(lambda: garbd.poll() is not None or has_ended(joined_clusters, poll_members()), FOREVER, POLL_S)
         if garbd.poll() is None:
             print("no server runs the cluster any more", flush=True)
             garbd.terminate()

@@ -6,8 +6,8 @@ run           back up into every repository now
 list [--try]  print the contents of the repositories as JSON; --try archives new binlog first
 list --from FOLDER   the same for another site's folder in the storages
 
-One member does this for all (`roles.choose_archivist`). While that member is joining, the next one archives
-the binlog.
+One member, the archivist, does this for the whole cluster (`roles.choose_archivist`). While the archivist is joining
+the cluster, another member archives the binlog in its place.
 """
 
 import sys
@@ -31,9 +31,10 @@ from .state import MemberState
 from .store import query_tool, read_catalog, upload
 
 BACKUP_UNIT = "galera-backup.service"
-# After this time another member may have archived binlog, too.
+# A repository's recorded state is trusted for this long. Later, another member may have archived binlog there too.
 STALE_AFTER_S = 600.0
-# A repository can lose its backups without a failed upload, if its host is replaced while there are no writes.
+# Repositories are also listed regularly. If a repository's host is replaced while the database has no writes, its
+# backups are gone, but no upload fails to reveal that.
 RELIST_EVERY_S = 3600.0
 # How long a member's state transfer may take.
 SST_TIMEOUT_S = DAY_S
@@ -57,7 +58,7 @@ exit 1
 
 @dataclass(frozen=True, slots=True)
 class LocalBinlog:
-    """A binlog file on this host. ``after``, ``upto`` and ``made`` are as in `catalog.CatalogEntry`."""
+    """A binlog file on this host. `catalog.CatalogEntry` explains the fields of the same names."""
 
     path: str
     name: str
@@ -104,102 +105,123 @@ def is_backup_source(facts: GaleraFacts, state: MemberState) -> bool:
 def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     """Archive new binlog and start a backup that is due, if these are this member's duties."""
     state = state_of(facts, facts.own)
-    # There are no repositories if an apply has removed the backups from the facts, but not yet this timer.
-    places = archive_binlogs(facts, state.cluster) if facts.places and is_archivist(facts, state) else {}
-    update_progress(at=time.time(), places=places)
-    # The stand-in for a joiner may be the writer or the donor, so the full backup waits, even until it is overdue.
-    is_source = bool(places) and is_backup_source(facts, state)
-    # A failure on damaged data stays on record until the member is rebuilt.
-    is_relieved = has_current_binlog(state) and not is_source and not state.corrupt
+    # The list of repositories is empty while an apply removes the backups: it changes the facts before this timer.
+    repositories = archive_binlogs(facts, state.cluster) if facts.places and is_archivist(facts, state) else {}
+    update_progress(timer_ran_at=time.time(), repositories=repositories)
+    # While the usual archivist is joining, the member that archives in its place may be the writer or the donor. A
+    # full backup would slow those down, so it waits for the usual archivist, even if it becomes overdue.
+    is_source = bool(repositories) and is_backup_source(facts, state)
+    # A corrupt member keeps reporting its failed backup until it is rebuilt.
+    is_other_responsible = has_current_binlog(state) and not is_source and not state.corrupt
     last_run = read_progress().backup
-    if (failures := unresolved_failures(last_run, places, is_relieved=is_relieved)) != last_run.wrong:
-        update_progress(backup=replace(last_run, wrong=failures))
+    if (
+        failures := unresolved_failures(last_run, repositories, is_other_responsible=is_other_responsible)
+    ) != last_run.wrong:
+        update_progress(last_run=replace(last_run, wrong=failures))
     if is_source and due_repositories(time.time(), facts.schedule, read_progress()):
         commands.systemctl("start", "--no-block", BACKUP_UNIT).stdout_or_raise()
 
 
 def archive_binlogs(facts: GaleraFacts, history: str, *, relist: bool = False) -> dict[str, RepositoryState]:
-    """Upload missing binlog to every repository, and return their states. ``relist`` ignores the recorded states."""
-    binlogs, recorded = local_binlogs(), read_progress().places
-    oldest, newest = (binlogs[0].after, binlogs[-1].upto) if binlogs else (0, 0)
-    needs_listing = relist or any(is_stale(recorded.get(repository), history, newest) for repository in facts.places)
-    current = query_repositories(facts, history, oldest) if needs_listing else recorded
+    """Upload missing binlog to every repository, and return the new state of each.
+
+    With ``relist``, the repositories are listed first, even if their recorded states are recent.
+    """
+    binlogs, recorded_states = local_binlogs(), read_progress().places
+    oldest_number, newest_number = (binlogs[0].after, binlogs[-1].upto) if binlogs else (0, 0)
+    needs_listing = relist or any(
+        is_stale(recorded_states.get(repository), history, newest_number) for repository in facts.places
+    )
+    current_states = query_repositories(facts, history, oldest_number) if needs_listing else recorded_states
 
     def archive_to(repository: str) -> RepositoryState:
-        archived = upload_binlogs(facts, repository, binlogs, current[repository])
-        since = recorded.get(repository, RepositoryState()).since or time.time()
-        return replace(archived, since=since if archived.why else 0)
+        new_state = upload_binlogs(facts, repository, binlogs, current_states[repository])
+        failing_since = recorded_states.get(repository, RepositoryState()).since or time.time()
+        return replace(new_state, since=failing_since if new_state.why else 0)
 
     with ThreadPoolExecutor(max(len(facts.places), 1)) as pool:
         return dict(zip(facts.places, pool.map(archive_to, facts.places), strict=True))
 
 
-def is_stale(archived: RepositoryState | None, history: str, newest: int) -> bool:
-    """Return whether a repository must be listed again before binlog is uploaded to it."""
-    if not archived or archived.history != history or archived.why or time.time() - archived.listed > RELIST_EVERY_S:
+def is_stale(recorded_state: RepositoryState | None, history: str, newest_number: int) -> bool:
+    """Return whether a repository must be listed again before an upload. ``newest_number`` ends the local binlog."""
+    if (
+        not recorded_state
+        or recorded_state.history != history
+        or recorded_state.why
+        or time.time() - recorded_state.listed > RELIST_EVERY_S
+    ):
         return True
-    return newest != archived.reach and time.time() - archived.at > STALE_AFTER_S
+    return newest_number != recorded_state.reach and time.time() - recorded_state.at > STALE_AFTER_S
 
 
-def query_repositories(facts: GaleraFacts, history: str, oldest: int) -> dict[str, RepositoryState]:
-    """List every repository, and return its state for a history. For ``oldest``, see `find_archive_position`."""
+def query_repositories(facts: GaleraFacts, history: str, oldest_number: int) -> dict[str, RepositoryState]:
+    """List every repository, and return its state for a history.
+
+    This host still has the binlog that follows the transaction ``oldest_number``.
+    """
     catalog, errors = read_catalog(facts)
     by_repository, now = {}, time.time()
     for repository in facts.places:
         entries = [entry for entry in catalog if entry.repository == repository]
-        times = (entry.begun for entry in entries if entry.full and entry.history == history)
-        # A backup that a wrong clock dated in the future would keep all further backups from being due.
-        backup = max((begun for begun in times if begun <= now + SKEW_S), default=0)
-        reach = find_archive_position(entries, history, oldest)
+        start_times = (entry.begun for entry in entries if entry.full and entry.history == history)
+        # Ignore backups that a wrong clock has dated in the future. Otherwise no further backup would become due.
+        last_backup_at = max((started_at for started_at in start_times if started_at <= now + SKEW_S), default=0)
+        last_archived = find_archive_position(entries, history, oldest_number)
         by_repository[repository] = RepositoryState(
-            history, now, reach, backup, why=errors.get(repository, ""), listed=now
+            history, now, last_archived, last_backup_at, why=errors.get(repository, ""), listed=now
         )
     return by_repository
 
 
 def upload_binlogs(
-    facts: GaleraFacts, repository: str, binlogs: Sequence[LocalBinlog], archived: RepositoryState
+    facts: GaleraFacts, repository: str, binlogs: Sequence[LocalBinlog], state: RepositoryState
 ) -> RepositoryState:
     """Upload the binlog files that a repository lacks, and return its new state."""
-    reach, gap = archived.reach, archived.gap
-    if archived.why or reach is None:
+    last_archived, has_gap = state.reach, state.gap
+    if state.why or last_archived is None:
         # Binlog is useless without a backup.
-        return archived
+        return state
     for binlog in binlogs:
-        if binlog.upto <= reach:
+        if binlog.upto <= last_archived:
             continue
-        tags = (f"history={archived.history}", f"after={binlog.after}", f"upto={binlog.upto}", f"made={binlog.made}")
+        tags = (f"history={state.history}", f"after={binlog.after}", f"upto={binlog.upto}", f"made={binlog.made}")
         try:
             upload(facts, repository, "log", binlog.name, tags, "cat", binlog.path)
         except HostError as error:
-            return replace(archived, reach=reach, gap=gap, why=str(error))
-        reach, gap = binlog.upto, gap or binlog.after > reach
-    return replace(archived, reach=reach, gap=gap, at=time.time())
+            return replace(state, reach=last_archived, gap=has_gap, why=str(error))
+        last_archived, has_gap = binlog.upto, has_gap or binlog.after > last_archived
+    return replace(state, reach=last_archived, gap=has_gap, at=time.time())
 
 
 # Backups
 
 
 def unresolved_failures(
-    last_run: BackupRun, repositories: dict[str, RepositoryState], *, is_relieved: bool
+    last_run: BackupRun, repositories: dict[str, RepositoryState], *, is_other_responsible: bool
 ) -> dict[str, str]:
     """Return the failures of a backup run that no later backup has superseded, by repository.
 
-    ``is_relieved``: another member or site now makes and reports the backups, so this member would never retry.
+    ``is_other_responsible`` means that another member or site now makes the backups. This member will never retry
+    then, so all its failures count as resolved.
     """
-    superseded = {name for name, archived in repositories.items() if archived.backup > last_run.at + last_run.took}
+    superseded = {name for name, state in repositories.items() if state.backup > last_run.at + last_run.took}
     # A repository that has left the cluster file is never retried.
     resolved = superseded | {name for name in last_run.wrong if repositories and name not in repositories}
-    return {} if is_relieved else {name: reason for name, reason in last_run.wrong.items() if name not in resolved}
+    return (
+        {}
+        if is_other_responsible
+        else {name: reason for name, reason in last_run.wrong.items() if name not in resolved}
+    )
 
 
-def due_repositories(now: float, schedule: str, recorded: ArchiveProgress) -> list[str]:
+def due_repositories(now: float, schedule: str, progress: ArchiveProgress) -> list[str]:
     """Return the reachable repositories that lack today's backup, or have a binlog gap since their last one."""
-    last_run = recorded.backup
+    last_run = progress.backup
     if last_run.wrong and now < retry_at(last_run.at, last_run.at + last_run.took, was_retry=last_run.was_retry):
         return []
-    reachable = ((name, archived) for name, archived in recorded.places.items() if not archived.why)
-    return [name for name, archived in reachable if archived.gap or is_backup_due(now, schedule, archived.backup)]
+    reachable = ((name, state) for name, state in progress.places.items() if not state.why)
+    return [name for name, state in reachable if state.gap or is_backup_due(now, schedule, state.backup)]
 
 
 def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
@@ -208,9 +230,9 @@ def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
     Raises HostError.
     """
     with locks.hold_lock(FOLDER / "backup.lock", DATA_TIMEOUT_S):
-        begun, failures = time.time(), dict[str, str]()
+        started_at, failures = time.time(), dict[str, str]()
         # Decided under the lock: a backup that has just ended may have been the one that was due.
-        repositories = due_repositories(begun, facts.schedule, read_progress()) if only_due else facts.places
+        repositories = due_repositories(started_at, facts.schedule, read_progress()) if only_due else facts.places
         if not repositories:
             return failures
         if not (history := state_of(facts, facts.own).cluster):
@@ -220,10 +242,10 @@ def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
                 upload_backup(facts, repository, history)
             except HostError as error:
                 failures[repository] = str(error)
-        recorded = read_progress()
-        run = BackupRun(begun, time.time() - begun, failures, was_retry=bool(recorded.backup.wrong))
-        newest = begun if len(failures) < len(repositories) else recorded.newest_backup
-        update_progress(places={}, backup=run, newest_backup=newest)
+        progress = read_progress()
+        run = BackupRun(started_at, time.time() - started_at, failures, was_retry=bool(progress.backup.wrong))
+        newest_backup_at = started_at if len(failures) < len(repositories) else progress.newest_backup
+        update_progress(repositories={}, last_run=run, newest_backup_at=newest_backup_at)
         return failures
 
 
@@ -237,9 +259,9 @@ def upload_backup(facts: GaleraFacts, repository: str, history: str) -> None:
 
 
 def back_up_now(facts: GaleraFacts) -> None:
-    """Make a backup in every repository, once the server serves: after a restore it needs an SST.
+    """Make a backup in every repository. Raises HostError.
 
-    Raises HostError.
+    First waits until the server serves, because after a restore it may still be receiving a state transfer.
     """
     if not holds_within(lambda: state_of(facts, facts.own).role, SST_TIMEOUT_S, 1.0):
         reason = state_of(facts, facts.own).why or "it does not answer"
@@ -254,10 +276,11 @@ def back_up_now(facts: GaleraFacts) -> None:
 def list_repositories(facts: GaleraFacts, *, thorough: bool) -> list[dict[str, object]]:
     """Describe every repository. If ``thorough``, archive new binlog first and report its failures."""
     state, problems = state_of(facts, facts.own), {}
-    # The writer too: after an SST the archivist lacks the binlog before it.
+    # The writer uploads its binlog as well: if the archivist has just had an SST, it lacks the binlog from before.
     if thorough and (state.role == WRITER or is_archivist(facts, state)):
         problems = {
-            name: archived.why for name, archived in archive_binlogs(facts, state.cluster, relist=True).items()
+            name: repository_state.why
+            for name, repository_state in archive_binlogs(facts, state.cluster, relist=True).items()
         }
     catalog, errors = read_catalog(facts)
     if state.corrupt or any("corrupt" in reason for reason in read_progress().backup.wrong.values()):
@@ -266,7 +289,10 @@ def list_repositories(facts: GaleraFacts, *, thorough: bool) -> list[dict[str, o
 
 
 def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[CatalogEntry]) -> dict[str, str]:
-    """Return the failures of a run on damaged data, for the repositories that have got no full backup since."""
+    """Return the errors of a backup run that failed on damaged data, by repository.
+
+    Repositories that have received a full backup since that run are left out.
+    """
     superseded = {entry.repository for entry in catalog if entry.full and entry.begun > last_run.at}
     return {
         name: f"the last backup from {host} failed: {reason}"
@@ -276,7 +302,7 @@ def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[Cata
 
 
 def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
-    """Describe another site's folder in every storage. Only the names of storages contain a colon."""
+    """Describe another site's folder in every off-site storage. Such a repository has a colon in its name."""
     catalog, errors = read_catalog(facts, folder)
     return [
         describe_repository(name, catalog, errors.get(name, "")) | {"proven": 0}
@@ -289,10 +315,12 @@ def describe_repository(repository: str, catalog: Sequence[CatalogEntry], proble
     """Describe a repository: its backups, the latest time that it can restore, and the gaps before that."""
     entries = [entry for entry in catalog if entry.repository == repository]
     full_backups = sorted((entry for entry in entries if entry.full), key=lambda entry: entry.ended)
-    tests = [not backup.fault for backup in sorted(full_backups, key=lambda backup: backup.tested) if backup.tested]
+    test_results = [
+        not backup.fault for backup in sorted(full_backups, key=lambda backup: backup.tested) if backup.tested
+    ]
     return {
         "place": repository,
-        "fault": repository_fault(full_backups[-1].id, full_backups[-1].fault, tests) if full_backups else "",
+        "fault": repository_fault(full_backups[-1].id, full_backups[-1].fault, test_results) if full_backups else "",
         "problem": problem or ("" if full_backups else "no backup yet"),
         "backups": full_backups,
         "newest": restorable_until(entries, full_backups[-1]) if full_backups else 0,

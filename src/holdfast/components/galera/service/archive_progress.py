@@ -14,11 +14,15 @@ LOCK_TIMEOUT_S = 600.0
 
 @dataclass(frozen=True, slots=True)
 class RepositoryState:
-    """The contents of one repository for a ``history``, as of the time ``at``. Times are Unix times.
+    """What one repository contains of one ``history`` (see `catalog.py`). Times are Unix times.
 
-    ``reach``: the last transaction of its binlog, None without a backup. ``backup``: when its newest backup began.
-    ``gap``: binlog is missing that the server no longer has. ``why``: the error with which it refuses binlog, and
-    ``since``: when that began. ``listed``: when the repository itself was last listed.
+    - ``updated_at``: when this state was last known to be correct.
+    - ``last_archived``: the last transaction that the repository can restore; None if it has no backup.
+    - ``last_backup_at``: when its newest backup began.
+    - ``has_gap``: it lacks some binlog that the server no longer has.
+    - ``error``: why it refuses binlog, or "".
+    - ``failing_since``: when it began to refuse binlog.
+    - ``listed_at``: when its contents were last listed.
     """
 
     history: str = ""
@@ -42,7 +46,7 @@ class RepositoryState:
 
 @dataclass(frozen=True, slots=True)
 class BackupRun:
-    """A backup run: it began ``at`` a Unix time and ``took`` seconds. ``wrong`` has its errors, by repository."""
+    """One run of full backups. ``started_at`` is a Unix time, and ``errors`` is keyed by repository."""
 
     at: float = 0
     took: float = 0
@@ -52,12 +56,17 @@ class BackupRun:
 
 @dataclass(frozen=True, slots=True)
 class ArchiveProgress:
-    """The contents of the state file.
+    """The contents of the state file. Times are Unix times.
 
-    ``at``: when the timer last ran. ``proofs``: the last restore test of each repository.
-    ``places``: each repository's state; empty on a member that does not archive, and from a backup to the next run.
-    ``replay_next``: the repositories whose next restore test begins with the backup before the newest.
-    ``given``: when the last partial restore ended. ``opened``: when the last copy was opened.
+    - ``timer_ran_at``: when the archive timer last ran.
+    - ``repositories``: the state of each repository. It is empty on a member that does not archive. A backup empties
+      it too, so that the timer's next run lists the repositories again.
+    - ``last_run``: the last run of full backups.
+    - ``newest_backup_at``: the start of the last run that succeeded in at least one repository.
+    - ``test_results``: the last restore test of each repository.
+    - ``replay_next``: the repositories whose next restore test begins with the backup before the newest.
+    - ``partial_restore_at``: when the last partial restore ended.
+    - ``copy_opened_at``: when the last restored copy was opened for inspection.
     """
 
     at: float = 0

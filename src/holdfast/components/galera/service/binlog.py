@@ -16,7 +16,7 @@ MAGIC = b"\xfebin"
 _HEADER = struct.Struct("<IBIIIH")
 _QUERY, _FORMAT, _XID, _GTID, _GTID_LIST = 2, 15, 16, 162, 163
 _TABLE_MAP, _ROWS = 19, (23, 24, 25, 30, 31, 32)
-# Events about the file, comments, and session values. Galera does not replicate these either.
+# Events that describe the file itself, or carry comments or session values. Galera does not replicate them either.
 _SKIPPED_EVENTS = (3, 4, 5, 13, 14, 160, 161, _GTID_LIST)
 # The flag of a statement's last rows event.
 _LAST_ROWS = 1
@@ -25,7 +25,7 @@ PIECE_BYTES = 4 * 2**20
 # The flag of a statement that is a transaction by itself, with no COMMIT after it.
 _STANDALONE = 1
 _CHECKSUM_BYTES = 4
-# Temporary tables are gone with their session anyway.
+# DROP TEMPORARY TABLE does not match, on purpose: such a table would have ended with its session anyway.
 _DROP = re.compile(
     rb"\s*(?:/\*.*?\*/\s*)*(DROP\s+(?:TABLE|DATABASE|SCHEMA)|TRUNCATE(?:\s+TABLE)?)\s+(?:IF\s+EXISTS\s+)?(.+)",
     re.IGNORECASE | re.DOTALL,
@@ -36,7 +36,8 @@ _DROP = re.compile(
 class Transaction:
     """A transaction: its number, its start (Unix time), and its range of bytes in the file.
 
-    ``drops`` describes the object that it drops or truncates, such as "DROP TABLE t in app"; "" if there is none.
+    ``drop_description`` names the object that it drops or truncates, as in "DROP TABLE t in app". For other
+    transactions it is "".
     """
 
     number: int
@@ -48,7 +49,7 @@ class Transaction:
 
 @dataclass(frozen=True, slots=True)
 class BinlogHeader:
-    """A file's header: its creation time (Unix time), and the transaction that it comes ``after``."""
+    """A file's header: its creation time (Unix time), and the number of the last transaction before the file."""
 
     created_at: int
     after: int
@@ -56,18 +57,21 @@ class BinlogHeader:
 
 def read_binlog_header(binlog: bytes, domain: int) -> BinlogHeader:
     """Parse the header of a file. ``binlog`` may be just the start of the file. Raises HostError."""
-    created_at, after = 0, 0
+    created_at, after_number = 0, 0
     for kind, timestamp, _, _, body in _read_events(binlog, (_FORMAT, _GTID_LIST)):
         if kind == _FORMAT:
             created_at = timestamp
         elif kind == _GTID_LIST:
-            after = _last_number_in_gtid_list(body, domain)
+            after_number = _last_number_in_gtid_list(body, domain)
             break
-    return BinlogHeader(created_at, after)
+    return BinlogHeader(created_at, after_number)
 
 
 def read_domain(binlog: bytes) -> int:
-    """Return the domain of the site that wrote a file, which is also the id of its servers. Raises HostError."""
+    """Return the GTID domain of the site that wrote a file. Raises HostError.
+
+    It is read from the server_id of the first event, because a site's servers use their domain as their id.
+    """
     for _, _, begin, _, _ in _read_events(binlog, (_FORMAT,)):
         return int(_HEADER.unpack_from(binlog, begin)[2])
     raise HostError("the file is not a binlog")
@@ -79,17 +83,17 @@ def read_transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
     The last one is left out if it is incomplete: it is still being written, or a power cut interrupted it.
     """
     current: tuple[int, int, int] | None = None
-    drops, is_standalone = "", False
+    drop_description, is_standalone = "", False
     for kind, timestamp, begin, end, body in _read_events(binlog, (_QUERY, _XID, _GTID)):
         if kind == _GTID:
             number, gtid_domain, flags = struct.unpack_from("<QIB", body)
             current = (number, timestamp, begin) if gtid_domain == domain else None
-            drops, is_standalone = "", bool(flags & _STANDALONE)
+            drop_description, is_standalone = "", bool(flags & _STANDALONE)
         elif kind in (_QUERY, _XID) and current:
             database, statement = _parse_query_event(body) if kind == _QUERY else ("", b"COMMIT")
-            drops = drops or describe_drop(database, statement)
+            drop_description = drop_description or describe_drop(database, statement)
             if is_standalone or statement == b"COMMIT":
-                yield Transaction(*current, end, drops)
+                yield Transaction(*current, end, drop_description)
                 current = None
 
 

@@ -43,40 +43,49 @@ def list_binlog_paths() -> list[Path]:
 
 
 def describe_files(domain: int) -> Iterator[dict[str, Any]]:
-    """Describe each file, with the last transaction before it (``after``) and the last one in it (``upto``)."""
+    """Yield each binlog file as the JSON data of an `archive.LocalBinlog`."""
     all_paths = list_binlog_paths()
-    heads = []
+    headers = []
     for path in all_paths:
         with path.open("rb") as file:
-            heads.append(read_binlog_header(file.read(HEAD_BYTES), domain))
-    for index, (path, head) in enumerate(zip(all_paths, heads, strict=True)):
-        if index + 1 < len(heads):
-            upto = heads[index + 1].after
+            headers.append(read_binlog_header(file.read(HEAD_BYTES), domain))
+    for index, (path, header) in enumerate(zip(all_paths, headers, strict=True)):
+        if index + 1 < len(headers):
+            last_number = headers[index + 1].after
         else:
-            upto = max(
+            last_number = max(
                 (transaction.number for transaction in read_transactions(path.read_bytes(), domain)),
-                default=head.after,
+                default=header.after,
             )
-        name = f"{path.name}-{head.created_at}"
-        yield {"path": str(path), "name": name, "after": head.after, "upto": upto, "made": head.created_at}
+        name = f"{path.name}-{header.created_at}"
+        yield {"path": str(path), "name": name, "after": header.after, "upto": last_number, "made": header.created_at}
 
 
-def clip_to_takeover(opened: int, binlogs: Iterator[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Clip files to begin at transaction ``opened``, when this site took over. The other site numbers differently."""
+def clip_to_takeover(takeover_number: int, binlogs: Iterator[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return the files, clipped to begin at the transaction with which this site took over from the other site.
+
+    Earlier transactions have other numbers at the other site, so they must not be archived with this history.
+    """
     return [
-        binlog | {"after": opened, "name": f"{binlog['name']}-{opened}"} if binlog["after"] < opened else binlog
+        binlog | {"after": takeover_number, "name": f"{binlog['name']}-{takeover_number}"}
+        if binlog["after"] < takeover_number
+        else binlog
         for binlog in binlogs
-        if binlog["upto"] >= opened
+        if binlog["upto"] >= takeover_number
     ]
 
 
 def read_takeover(state_file: Path, binlogs: list[dict[str, Any]]) -> int:
-    """Return the transaction at which this site took over from a site that is gone.
+    """Return the transaction at which this site took over from another site, which has since been removed.
 
-    Returns 0 if all files are newer than the takeover, as after a restore.
+    Returns 0 if all binlog files were created after the takeover, as they are after a restore.
     """
-    opened = records.read_or(int, state_file, 0)
-    return opened if opened and any(binlog["made"] <= state_file.stat().st_mtime for binlog in binlogs) else 0
+    takeover_number = records.read_or(int, state_file, 0)
+    return (
+        takeover_number
+        if takeover_number and any(binlog["made"] <= state_file.stat().st_mtime for binlog in binlogs)
+        else 0
+    )
 
 
 def find_last_drop(domain: int) -> dict[str, Any]:
@@ -92,16 +101,21 @@ def find_last_drop(domain: int) -> dict[str, Any]:
     return {}
 
 
-def is_user_data_drop(drops: str) -> bool:
-    """Return whether a transaction's ``drops`` is user data, which an operator may want back."""
-    return bool(drops) and not any(name in drops for name in INTERNAL_OBJECTS) and not _IMPORT_DROP.fullmatch(drops)
+def is_user_data_drop(description: str) -> bool:
+    """Return whether a `Transaction.drop_description` refers to user data, which an operator may want back."""
+    return (
+        bool(description)
+        and not any(name in description for name in INTERNAL_OBJECTS)
+        and not _IMPORT_DROP.fullmatch(description)
+    )
 
 
 def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dict[str, Any]:
     """Replay a file's transactions after ``number`` into the copy in ``folder``, up to a target. Raises HostError.
 
-    Returns the last ``number`` replayed, and whether the target was ``reached``. If a transaction fails, returns
-    its number as ``failed``, its time as ``at``, and the error as ``why``.
+    On success the result has the keys "number" (the last transaction replayed) and "reached" (whether the target lies
+    in this file). If a transaction fails, it has the keys "failed" (its number), "at" (its time) and "why" (the
+    error).
     """
     binlog = file.read_bytes()
     pending = [
@@ -109,13 +123,19 @@ def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dic
     ]
     selected = list(take_until_target(pending, target))
     if selected:
-        with closing(Session(str(folder / "socket"))) as copy:
+        with closing(Session(str(folder / "socket"))) as copy_session:
             for offset, statement in replay_statements(binlog, selected[0].start_offset, selected[-1].end_offset):
                 try:
-                    copy.apply(statement, REPLAY_TIMEOUT_S)
+                    copy_session.apply(statement, REPLAY_TIMEOUT_S)
                 except HostError as error:
-                    failed = next(transaction for transaction in selected if offset < transaction.end_offset)
-                    return {"failed": failed.number, "at": failed.started_at, "why": str(error)}
+                    failed_transaction = next(
+                        transaction for transaction in selected if offset < transaction.end_offset
+                    )
+                    return {
+                        "failed": failed_transaction.number,
+                        "at": failed_transaction.started_at,
+                        "why": str(error),
+                    }
     return {"number": selected[-1].number if selected else number, "reached": len(selected) < len(pending)}
 
 
@@ -130,9 +150,9 @@ def take_until_target(candidates: list[Transaction], target: RecoveryTarget) -> 
 def main(facts: GaleraFacts, action: str, *args: str) -> None:
     """Run an action of the command line, and print its result as JSON."""
     if action == "files":
-        opened = json.loads(Path(facts.report).read_text())["details"]["opened"] if facts.report else 0
+        takeover_number = json.loads(Path(facts.report).read_text())["details"]["opened"] if facts.report else 0
         binlogs = list(describe_files(facts.domain))
-        print(json.dumps(clip_to_takeover(opened or read_takeover(TAKEOVER_FILE, binlogs), iter(binlogs))))
+        print(json.dumps(clip_to_takeover(takeover_number or read_takeover(TAKEOVER_FILE, binlogs), iter(binlogs))))
     elif action == "drop":
         print(json.dumps(find_last_drop(facts.domain)))
     else:

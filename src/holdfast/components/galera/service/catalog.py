@@ -22,11 +22,15 @@ class NoBackupError(HostError):
 
 @dataclass(frozen=True, slots=True)
 class CatalogEntry:
-    """A ``full`` backup, or else a binlog file, in a repository. Times are Unix times.
+    """A full backup or a binlog file in a repository. Times are Unix times.
 
-    ``after``: the last transaction before the file, or before the backup began. ``upto``: the last one in the file.
-    ``made``: when the file was created. ``begun``: when the upload began; it includes the commits before that time.
-    ``fault``: the defect of a backup, if any. ``tested``: when its last restore test ended, or 0.
+    - ``started_at``, ``ended_at``: the times of the upload. The entry includes all commits before ``started_at``.
+    - ``is_full``: it is a full backup, not a binlog file.
+    - ``after_number``: the last transaction before the binlog file, or before the backup began.
+    - ``last_number``: the last transaction in the binlog file.
+    - ``created_at``: when the server created the binlog file.
+    - ``fault``: the defect of a backup, such as a failed restore test; "" for a clean backup.
+    - ``tested_at``: when the backup's last restore test ended, or 0.
     """
 
     repository: str
@@ -47,11 +51,17 @@ class CatalogEntry:
 
 
 def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> CatalogEntry:
-    """Return the entry for a stream, as the store lists it."""
+    """Return the entry for a stream, which is the backup store's term for one uploaded backup or binlog file."""
     tags = stream["words"]
     return CatalogEntry(
         repository,
-        **{name: stream[name] for name in ("id", "name", "host", "begun", "ended", "data_bytes", "stored_bytes")},
+        id=stream["id"],
+        name=stream["name"],
+        host=stream["host"],
+        begun=stream["begun"],
+        ended=stream["ended"],
+        data_bytes=stream["data_bytes"],
+        stored_bytes=stream["stored_bytes"],
         full=stream["what"] == "full",
         history=tags["history"],
         after=int(tags["after"]),
@@ -62,13 +72,16 @@ def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> CatalogEntr
     )
 
 
-def history_at(catalog: Iterable[CatalogEntry], errors: Mapping[str, str], at: float) -> str:
-    """Return the history that was current at a time. Raises NoBackupError, which quotes the ``errors``."""
+def history_at(catalog: Iterable[CatalogEntry], errors: Mapping[str, str], unix_time: float) -> str:
+    """Return the history that was current at a time.
+
+    Raises NoBackupError, whose message includes the ``errors`` of the repositories that did not answer.
+    """
     starts = [(entry.made or entry.begun, entry.history) for entry in catalog]
-    past = [start for start in starts if start[0] <= at]
-    if not past:
+    earlier_starts = [start for start in starts if start[0] <= unix_time]
+    if not earlier_starts:
         raise NoBackupError("; ".join(("no backup is that old", *errors.values())))
-    return max(past)[1]
+    return max(earlier_starts)[1]
 
 
 def choose_seed_backup(catalog: Sequence[CatalogEntry], errors: Mapping[str, str]) -> CatalogEntry | None:
@@ -88,16 +101,17 @@ def choose_seed_backup(catalog: Sequence[CatalogEntry], errors: Mapping[str, str
 def choose_base_backup(catalog: Sequence[CatalogEntry], target: RecoveryTarget) -> CatalogEntry:
     """Return the backup from which a recovery target is reached soonest. Raises NoBackupError.
 
-    An older clean backup is preferred to a flagged one, unless binlog is missing between them: that loses commits.
+    If the newest backup has a fault, an older clean one is preferred. The exception is a gap in the binlog between
+    the two, because the older backup would then lose commits.
     """
     backups = [backup for backup in catalog if backup.full and backup.history == target.history]
     candidates = [backup for backup in backups if not target.at or backup.ended <= target.at]
     if not candidates:
         raise NoBackupError("no backup ended before the recovery target" if backups else "there is no backup")
-    # By transaction first: a clock may have been wrong.
+    # Sort by transaction number before time, because a clock may have been wrong.
     candidates.sort(key=lambda backup: (backup.after, backup.ended), reverse=True)
-    clean = next((backup for backup in candidates if not backup.fault), candidates[0])
-    return clean if last_reachable_transaction(catalog, clean) >= candidates[0].after else candidates[0]
+    clean_backup = next((backup for backup in candidates if not backup.fault), candidates[0])
+    return clean_backup if last_reachable_transaction(catalog, clean_backup) >= candidates[0].after else candidates[0]
 
 
 def last_reachable_transaction(catalog: Iterable[CatalogEntry], base: CatalogEntry) -> int:
@@ -126,8 +140,8 @@ def restorable_until(catalog: Iterable[CatalogEntry], base: CatalogEntry) -> flo
 
 def has_gap_after(catalog: Sequence[CatalogEntry], base: CatalogEntry) -> bool:
     """Return whether the binlog after a backup has a gap, and continues beyond it."""
-    reach = last_reachable_transaction(catalog, base)
-    return any(entry.history == base.history and entry.after > reach for entry in catalog)
+    last_reachable = last_reachable_transaction(catalog, base)
+    return any(entry.history == base.history and entry.after > last_reachable for entry in catalog)
 
 
 def find_gaps(catalog: Sequence[CatalogEntry], full_backups: Iterable[CatalogEntry]) -> list[tuple[float, float]]:
@@ -136,9 +150,9 @@ def find_gaps(catalog: Sequence[CatalogEntry], full_backups: Iterable[CatalogEnt
     for earlier, later in pairwise(full_backups):
         if earlier.history == later.history and not has_gap_after(catalog, earlier):
             continue
-        until = restorable_until(catalog, earlier)
-        if until < later.ended:
-            periods.append((until, later.ended))
+        gap_start = restorable_until(catalog, earlier)
+        if gap_start < later.ended:
+            periods.append((gap_start, later.ended))
     return periods
 
 
@@ -153,7 +167,7 @@ def without_newest_backup(catalog: Sequence[CatalogEntry], history: str) -> Sequ
 
 
 def lacks_binlog(catalog: Sequence[CatalogEntry], base: CatalogEntry, target: RecoveryTarget, number: int) -> bool:
-    """Return whether a target may include transactions after ``number``, where the binlog after ``base`` ends."""
+    """Return whether a recovery stops short of its target, given that the binlog ends at transaction ``number``."""
     if target.before:
         return number + 1 < target.before
     has_later_entries = any(entry.history == target.history and entry.after > number for entry in catalog)
@@ -161,16 +175,18 @@ def lacks_binlog(catalog: Sequence[CatalogEntry], base: CatalogEntry, target: Re
     return has_later_entries and restorable_until(catalog, base) < (target.at or math.inf)
 
 
-def find_archive_position(catalog: Sequence[CatalogEntry], history: str, oldest: int) -> int | None:
+def find_archive_position(catalog: Sequence[CatalogEntry], history: str, oldest_number: int) -> int | None:
     """Return the transaction after which archiving must continue, or None if the history has no backup.
 
-    The server still has the binlog after transaction ``oldest``. The result links as many backups as possible.
+    The server still has the binlog that follows the transaction ``oldest_number``. Archiving continues from the
+    oldest backup whose archived binlog reaches that far, so that as many backups as possible are connected without a
+    gap.
     """
-    reach = None
+    position = None
     bases = (entry for entry in catalog if entry.full and entry.history == history)
     for base in sorted(bases, key=lambda entry: entry.after):
         binlogs = binlogs_after(catalog, base, base.after)
-        reach = binlogs[-1].upto if binlogs else base.after
-        if reach >= oldest:
+        position = binlogs[-1].upto if binlogs else base.after
+        if position >= oldest_number:
             break
-    return reach
+    return position

@@ -8,7 +8,8 @@ import time
 
 from holdfast.host.activity import MIN_RATES, measure_activity
 
-# Galera limits a transaction to 2 GB. A server that spins in a deadlock must not pass for working for ever.
+# Galera limits a transaction to 2 GB, so no certification takes longer. Without a time limit, a server that spins in
+# a deadlock would count as working forever.
 MAX_CERTIFICATION_S = 300.0
 
 
@@ -17,12 +18,12 @@ class CertificationWait:
 
     def __init__(self, pid: int) -> None:
         self._pid = pid
-        self._begun_s = self._checked_s = time.monotonic()
+        self._started_s = self._checked_s = time.monotonic()
         self._processor_s = measure_activity([pid]).processor_s
 
     def is_progressing(self) -> bool:
-        """Return whether the server has been computing since the last call, for no longer than the limit in all."""
+        """Return whether the server has used CPU since the last call, and is within `MAX_CERTIFICATION_S`."""
         now_s, processor_s = time.monotonic(), measure_activity([self._pid]).processor_s
         has_worked = processor_s - self._processor_s > MIN_RATES.processor_s * (now_s - self._checked_s)
         self._checked_s, self._processor_s = now_s, processor_s
-        return has_worked and now_s - self._begun_s < MAX_CERTIFICATION_S
+        return has_worked and now_s - self._started_s < MAX_CERTIFICATION_S

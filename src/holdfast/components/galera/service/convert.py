@@ -29,7 +29,8 @@ CONFINED_USER_PREFIX = "holdfast_confined_"
 UNFINISHED = "its conversion is unfinished; run this without --drop-old"
 UNREPLICATED = "other members may have rows in it that this one never had; check each member, then add --force"
 MAX_NAME_LENGTH = 64
-# The old table in its new form, the new table, and the binlog: on all members at once.
+# A conversion needs disk space for three copies on every member: the altered old table, the new table, and the
+# binlog.
 NEEDED_COPIES = 3
 KEY = "`holdfast_row` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
 # Streaming replication lets a table be larger than a write-set. The sql_mode preserves an id of 0.
@@ -39,7 +40,8 @@ SESSION_SETTINGS = (
 # The tables whose conversion has begun but not ended, each with the member whose rows are authoritative.
 CREATE_JOURNAL = """CREATE TABLE IF NOT EXISTS holdfast.converting
     (db VARCHAR(64), name VARCHAR(64), member VARCHAR(255), PRIMARY KEY (db, name)) COLLATE utf8mb4_bin"""
-# The old tables. ``replicated``: all members had the same rows. ``copied``: the new table has all of them.
+# One row for each old table. ``replicated``: all members had the same rows. ``copied``: the new table has received
+# all rows of the old one.
 OLD_TABLES = """CREATE TABLE IF NOT EXISTS holdfast.old_tables (db VARCHAR(64), name VARCHAR(64),
     replicated BOOL DEFAULT FALSE, copied BOOL DEFAULT FALSE, PRIMARY KEY (db, name)) COLLATE utf8mb4_bin"""
 
@@ -89,11 +91,13 @@ def safe_form_clauses(session: Session, database: str, table: str) -> str:
 
 def begin_conversion(session: Session, database: str, table: str) -> None:
     """Alter a table on every member, and rename it out of the application's reach. Raises HostError."""
-    where = f"EVENT_OBJECT_SCHEMA = {quoted(database)} AND EVENT_OBJECT_TABLE = {quoted(table)}"
-    keys = f"CONSTRAINT_SCHEMA = {quoted(database)} AND {quoted(table)} IN (TABLE_NAME, REFERENCED_TABLE_NAME)"
+    trigger_condition = f"EVENT_OBJECT_SCHEMA = {quoted(database)} AND EVENT_OBJECT_TABLE = {quoted(table)}"
+    foreign_key_condition = (
+        f"CONSTRAINT_SCHEMA = {quoted(database)} AND {quoted(table)} IN (TABLE_NAME, REFERENCED_TABLE_NAME)"
+    )
     if session.query(
-        f"""SELECT 1 FROM information_schema.TRIGGERS WHERE {where}
-        UNION SELECT 1 FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE {keys}""",  # noqa: S608
+        f"""SELECT 1 FROM information_schema.TRIGGERS WHERE {trigger_condition}
+        UNION SELECT 1 FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE {foreign_key_condition}""",  # noqa: S608
         DATA_TIMEOUT_S,
     ):
         raise HostError("its triggers or foreign keys would stay with the old table: drop them first")
@@ -111,16 +115,21 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
     )
     row = f"{quoted(database)}, {quoted(table)}, @@wsrep_node_name"
     session.query(f"REPLACE INTO holdfast.converting VALUES ({row})", DATA_TIMEOUT_S)  # noqa: S608
-    # One statement: members refuse to rename a table of another engine, and no write may reach the altered one.
+    # Alter and rename in one statement. Members refuse to rename a table that is not InnoDB, and the application must
+    # not write to the table between the two changes.
     change = safe_form_clauses(session, database, table)
-    live, old = identifier(database, table), identifier(database, prefixed_name(OLD_PREFIX, table))
-    # IF EXISTS: a table of another engine that CREATE TABLE … SELECT made exists on this member only.
-    session.query(f"ALTER TABLE IF EXISTS {live} {change}, RENAME TO {old}", DATA_TIMEOUT_S)
+    live_table, old_table = identifier(database, table), identifier(database, prefixed_name(OLD_PREFIX, table))
+    # IF EXISTS is for the other members. They lack the table if CREATE TABLE … SELECT made it with another engine.
+    session.query(f"ALTER TABLE IF EXISTS {live_table} {change}, RENAME TO {old_table}", DATA_TIMEOUT_S)
 
 
 @contextmanager
 def confined_user(session: Session, database: str) -> Iterator[str]:
-    """Yield a user confined to one database, whose application could swap a table for code. Raises HostError."""
+    """Yield the name of a temporary user who can access only one database. Raises HostError.
+
+    The database's application could replace a table with a view or add a trigger. Such code must not run in a
+    superuser's session.
+    """
     name = f"{CONFINED_USER_PREFIX}{sha256(database.encode()).hexdigest()[:8]}"
     user = f"{name}@localhost"
     session.query(f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS {quoted(USER)}", DATA_TIMEOUT_S)
@@ -133,13 +142,13 @@ def confined_user(session: Session, database: str) -> Iterator[str]:
 
 def finish_conversion(session: Session, database: str, table: str) -> str:
     """Copy this member's rows into a new table, and put that in place. Returns a message. Raises HostError."""
-    live, old, new = (
+    live_table, old_table, new_table = (
         identifier(database, name)
         for name in (table, prefixed_name(OLD_PREFIX, table), prefixed_name(NEW_PREFIX, table))
     )
     if table_exists(session, database, table):
         raise HostError(
-            f"its rows are in {old}, and another table has taken its name: rename that, and run this again"
+            f"its rows are in {old_table}, and another table has taken its name: rename that, and run this again"
         )
     record_old_table(session, database, table, copied=False)
     column_names = query_schema(
@@ -148,29 +157,36 @@ def finish_conversion(session: Session, database: str, table: str) -> str:
     columns = ", ".join(map(identifier, column_names))
     with confined_user(session, database) as user, closing(Session(user=user)) as confined_session:
         confined_session.query(SESSION_SETTINGS)
-        # Not LIKE: other members may lack the old table.
-        definition = confined_session.run(f"SHOW CREATE TABLE {old}", DATA_TIMEOUT_S)[0][1] or b""
+        # CREATE TABLE … LIKE would fail on members that lack the old table.
+        definition = confined_session.run(f"SHOW CREATE TABLE {old_table}", DATA_TIMEOUT_S)[0][1] or b""
         head = f"CREATE TABLE {identifier(prefixed_name(OLD_PREFIX, table))}".encode()
         confined_session.run(
-            f"CREATE OR REPLACE TABLE {new}".encode() + definition.removeprefix(head), DATA_TIMEOUT_S
+            f"CREATE OR REPLACE TABLE {new_table}".encode() + definition.removeprefix(head), DATA_TIMEOUT_S
         )
-        confined_session.query(f"INSERT INTO {new} ({columns}) SELECT {columns} FROM {old}", DATA_TIMEOUT_S)  # noqa: S608
-        (rows,) = confined_session.query(f"SELECT count(*) FROM {new}", DATA_TIMEOUT_S)  # noqa: S608
+        confined_session.query(
+            f"INSERT INTO {new_table} ({columns}) SELECT {columns} FROM {old_table}",  # noqa: S608
+            DATA_TIMEOUT_S,
+        )
+        (row_count,) = confined_session.query(f"SELECT count(*) FROM {new_table}", DATA_TIMEOUT_S)  # noqa: S608
         record_old_table(session, database, table, copied=True)
-        confined_session.query(f"RENAME TABLE {new} TO {live}", DATA_TIMEOUT_S)
-    return f"converted, with the {rows} rows that this member had"
+        confined_session.query(f"RENAME TABLE {new_table} TO {live_table}", DATA_TIMEOUT_S)
+    return f"converted, with the {row_count} rows that this member had"
 
 
-def is_unfinished(live: bool, old: bool, new: bool, *, copied: bool) -> bool:
-    """Judge a conversion by which tables exist. A live table proves nothing: the application may have created it."""
-    return new if copied else old or not live
+def is_unfinished(has_live: bool, has_old: bool, has_new: bool, *, copied: bool) -> bool:
+    """Return whether a conversion is unfinished, given which versions of its table exist.
+
+    The live table alone does not prove that it has finished, because the application may have created that table
+    again.
+    """
+    return has_new if copied else has_old or not has_live
 
 
 def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
     """Return the tables whose conversion is unfinished, each with the member on which it began. Raises HostError."""
     session.query(CREATE_JOURNAL, DATA_TIMEOUT_S)
     session.query(OLD_TABLES, DATA_TIMEOUT_S)
-    copied = session.rows("SELECT db, name FROM holdfast.old_tables WHERE copied")
+    copied_tables = session.rows("SELECT db, name FROM holdfast.old_tables WHERE copied")
     journal = session.rows("SELECT db, name, member FROM holdfast.converting")
     return {
         (database, name): member
@@ -180,7 +196,7 @@ def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
                 table_exists(session, database, prefixed_name(prefix, name))
                 for prefix in ("", OLD_PREFIX, NEW_PREFIX)
             ),
-            copied=(database, prefixed_name(OLD_PREFIX, name)) in copied,
+            copied=(database, prefixed_name(OLD_PREFIX, name)) in copied_tables,
         )
     }
 
@@ -188,35 +204,35 @@ def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
 def convert(facts: GaleraFacts, session: Session) -> bool:
     """Convert every unsafe table, print the outcome, and return whether all are safe now. Raises HostError."""
     session.query(SESSION_SETTINGS)
-    begun, failures = find_unfinished(session), 0
+    unfinished, failure_count = find_unfinished(session), 0
     for name, state in states(facts, facts.others).items():
         for table_name in state.tables.unreplicated:
-            print(f"on {name}: {table_name}; these stay there, in {OLD_PREFIX}*")
-    for database, table in (*begun, *((schema, name) for schema, name, *_ in find_unsafe_tables(session))):
+            print(f"on {name}: {table_name}; its rows are not copied, and stay on that member in {OLD_PREFIX}*")
+    for database, table in (*unfinished, *((schema, name) for schema, name, *_ in find_unsafe_tables(session))):
         try:
-            if (member := begun.get((database, table), facts.own)) != facts.own:
+            if (member := unfinished.get((database, table), facts.own)) != facts.own:
                 raise HostError(f"its conversion began on {member}, which has its rows: make that the writer again")
-            if (database, table) not in begun:
+            if (database, table) not in unfinished:
                 begin_conversion(session, database, table)
             print(f"{database}.{table}: {finish_conversion(session, database, table)}", flush=True)
             row = f"{quoted(database)}, {quoted(table)}"
             session.query(f"DELETE FROM holdfast.converting WHERE (db, name) = ({row})", DATA_TIMEOUT_S)  # noqa: S608
         except HostError as error:
             print(f"{database}.{table}: not converted: {error}", flush=True)
-            failures += 1
+            failure_count += 1
     print(f"When you no longer need the tables {OLD_PREFIX}*, run this command with --drop-old.")
-    return not failures
+    return not failure_count
 
 
 def drop_old(session: Session, *, force: bool) -> bool:
     """Drop the old tables on all members, unless rows may be lost. Return whether all are gone. Raises HostError."""
-    needed = {(database, prefixed_name(OLD_PREFIX, name)) for database, name in find_unfinished(session)}
-    replicated = session.rows("SELECT db, name FROM holdfast.old_tables WHERE replicated")
+    needed_tables = {(database, prefixed_name(OLD_PREFIX, name)) for database, name in find_unfinished(session)}
+    replicated_tables = session.rows("SELECT db, name FROM holdfast.old_tables WHERE replicated")
     tables = session.rows("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES", 60.0)
     kept_count = 0
     for table in (row for row in tables if row[1].startswith(OLD_PREFIX)):
-        if table in needed or not (force or table in replicated):
-            print(f"{'.'.join(table)}: kept: {UNFINISHED if table in needed else UNREPLICATED}", flush=True)
+        if table in needed_tables or not (force or table in replicated_tables):
+            print(f"{'.'.join(table)}: kept: {UNFINISHED if table in needed_tables else UNREPLICATED}", flush=True)
             kept_count += 1
         else:
             session.query(f"DROP TABLE IF EXISTS {identifier(*table)}", DATA_TIMEOUT_S)

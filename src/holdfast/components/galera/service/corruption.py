@@ -19,16 +19,17 @@ from .facts import CORRUPT, DATA, HINTS
 from .session import TRANSIENT_ERRORS, Session, SqlError, identifier
 
 POLL_S, REREAD_S = 2.0, 0.5
-# After a scan that found nothing, the next waits this many times its duration: forged hints must not load the server.
+# After a scan, the next one waits for this many times its duration, so that forged hints cannot overload the server.
 SCAN_PAUSE_FACTOR = 10
 PAGE_BYTES = 16384
 # The tablespace flags in page 0, and their value for uncompressed pages with full_crc32 checksums.
 _FLAGS_OFFSET, _PLAIN_FLAGS = 54, b"\0\0\0\x15"
-# In ibdata1 these hold copies of pages in any format.
+# These pages of ibdata1 are the doublewrite buffer. They hold copies of pages in any format, so they are not checked.
 _DOUBLEWRITE_PAGES = range(64, 192)
 _CRC32C_POLYNOMIAL = 0x82F63B78
 _FILE_NAME = re.compile(r"\./+(ibdata1|undo\d+|[\w@]+/[\w@#]+\.ibd)")
-# A damaged page, a damaged root page. Not 1712, "index is corrupted": SQL alone can get an index flagged so.
+# The error codes for a damaged page and for a damaged root page. 1712 ("index is corrupted") is left out, because an
+# application can provoke it with SQL alone.
 _DAMAGE_ERRORS = (1034, 1877)
 _UNREADABLE_FILE = "ERROR 1030: Got error 194 "
 _INDEXES = """SELECT TABLE_SCHEMA, TABLE_NAME, INDEX_NAME FROM information_schema.STATISTICS
@@ -65,7 +66,7 @@ def check_page(data_dir: Path, hint: str) -> str:
     page = read_page(path, number)
     if not any(page) or compute_crc32c(page[:-4]) == int.from_bytes(page[-4:]):
         return ""
-    # The server may have been writing it.
+    # Read the page again, because the server may have been writing it during the first read.
     time.sleep(REREAD_S)
     return f"page {number} of {file_match[1]} has a wrong checksum" if read_page(path, number) == page else ""
 
@@ -77,7 +78,8 @@ def scan_indexes(session: Session, hints: str) -> str:
     """
     indexes = sorted(session.rows(_INDEXES, DATA_TIMEOUT_S), key=lambda row: f"{row[0]}/{row[1]}" not in hints)
     for database, table, index in indexes:
-        # A view has no index, so an application cannot swap the table for code that raises an error.
+        # FORCE INDEX fails on a view. So an application cannot replace the table with a view that fakes a damage
+        # error.
         source = f"{identifier(database, table)} FORCE INDEX ({identifier(index)})"
         try:
             session.query(f"SELECT COUNT(*) FROM {source}", DATA_TIMEOUT_S)  # noqa: S608
@@ -93,7 +95,7 @@ class CorruptionDetector:
     """Checks each hint once, and marks the member as corrupt if it finds damage."""
 
     def __init__(self) -> None:
-        self._checked, self._scanned = set[str](), set[str]()
+        self._checked_hints, self._scanned_hints = set[str](), set[str]()
         self._next_scan_s = 0.0
 
     def watch(self) -> None:
@@ -106,17 +108,17 @@ class CorruptionDetector:
                     print(f"this member is corrupt: {damage}", flush=True)
 
     def _find_damage(self, hints: set[str]) -> str:
-        for hint in hints - self._checked:
+        for hint in hints - self._checked_hints:
             if damage := check_page(DATA, hint):
                 return damage
-        self._checked, begun_s = hints, time.monotonic()
-        if hints <= self._scanned or begun_s < self._next_scan_s:
+        self._checked_hints, started_s = hints, time.monotonic()
+        if hints <= self._scanned_hints or started_s < self._next_scan_s:
             return ""
         try:
             with closing(Session()) as session:
                 if damage := scan_indexes(session, "".join(hints)):
                     return damage
         finally:
-            self._next_scan_s = begun_s + SCAN_PAUSE_FACTOR * (time.monotonic() - begun_s)
-        self._scanned = hints
+            self._next_scan_s = started_s + SCAN_PAUSE_FACTOR * (time.monotonic() - started_s)
+        self._scanned_hints = hints
         return ""

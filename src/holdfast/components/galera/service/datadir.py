@@ -1,6 +1,8 @@
 """Clear the data directory for a full state transfer (SST): galera-tool datadir FACTS transfer|rebuild|seeded
 
-transfer  an SST begins. MariaDB's script is configured to keep all tables, so an SST cannot bypass the quarantine
+The last argument gives the reason. The old data moves to a quarantine, unless it is obsolete.
+
+transfer  an SST begins. MariaDB's own script is configured to delete no tables, so only this program removes them
 rebuild   an operator has asked for a new copy, so the old one is deleted if the disk cannot hold both
 seeded    `seed.py` has replaced data that belonged to no cluster
 
@@ -16,14 +18,14 @@ from holdfast.host.errors import HostError
 
 from .facts import COPIES, DATA, INCOMPLETE_MARKER_FOLDER, OBSOLETE, SST_REFUSED, read_facts
 
-# These three are relative to the data directory. It is a mount point, so nothing can be renamed out of it.
+# The next three paths lie inside the data directory, which is a mount point: nothing can be renamed out of it.
 QUARANTINE = f"{COPIES.name}/quarantine"
 # The old files are collected here, so that they enter the quarantine in one step.
 OUTGOING = f"{COPIES.name}/outgoing"
 # Exists from the removal of the old data until new data is in place.
 CLEARED = ".cleared"
 _SYSTEM_FOLDERS = ("mysql", "performance_schema", "sys", "#binlog_cache_files")
-# A joining server and its SST script are using these.
+# These files stay, because a joining server and its SST script are using them.
 _IN_USE = ("galera.cache", "grastate.dat", "gvwstate.dat", "sst_in_progress", "wsrep_sst.pid")
 
 
@@ -55,7 +57,7 @@ def clear(data_dir: Path, *, keep: bool = True) -> None:
     """Mark a data directory as incomplete; quarantine its contents if ``keep``, else delete them. Raises OSError."""
     files.make_folder(data_dir / INCOMPLETE_MARKER_FOLDER, 0o700)
     outgoing = data_dir / OUTGOING
-    # Neither an empty database nor half a transfer may push real data out of the quarantine.
+    # Only real data enters the quarantine. An empty database or an incomplete transfer would displace an older entry.
     if keep and has_databases(data_dir) and not (data_dir / CLEARED).exists():
         files.make_folder(outgoing, 0o700)
     for path in list_contents(data_dir):
@@ -92,7 +94,10 @@ def move_to_quarantine(source: Path, folder: Path) -> None:
 
 
 def main(reason: str) -> None:
-    """Clear the data for a ``reason`` of the usage text. Raises OSError, or NoSpaceError before any change."""
+    """Clear the data for one of the reasons that the module's docstring lists.
+
+    Raises OSError, or NoSpaceError before any change.
+    """
     if reason == "transfer":
         keep = has_databases(DATA) and not OBSOLETE.exists()
         if keep and (refusal := check_space(DATA)):

@@ -4,18 +4,22 @@ A stopped member does not change. So all members see the same facts whenever the
 
 1. The members of the last primary component can bootstrap without the others. Galera records that component on each
    member's disk before it accepts another change. If all members named in such a record are ready and have the same
-   record, no later component can exist: it would have needed one of them. One of them must also have applied all
-   earlier changes, because Galera also records a component of joiners whose donor has left with the data, or of
-   members that lag behind a writer that has left. A record that names only one member is ignored: that disk may be
-   an old snapshot, and no other can confirm it. So is a record that a member with newer data disproves.
+   record, no later component can exist: it would have needed one of them. A record is ignored in three cases:
+
+   - None of its members had applied all earlier changes. Galera also records a component that consists of joiners
+     whose donor has left, or of members that lag behind a writer that has left.
+   - It names only one member. That member's disk may be an old snapshot, and no other member can confirm it.
+   - A member outside the record has newer data, which proves the record outdated.
+
 2. Without such a record (a clean stop removes it) every member of the design must be ready.
-3. Of these, the one with the highest position bootstraps; among equals, the first in order that is not corrupt.
+3. Of the members that rule 1 or 2 selects, the one with the highest position bootstraps. Among equals it is the
+   first in the order of the design that is not corrupt.
 
 A missing member may have newer data, or still be running. The others wait for it, and only an operator can declare
-it lost (``without``).
+it lost (``lost_members``).
 
 In a point-in-time recovery one member restores the data, and all others wait for it. From then on their former
-history is ignored (``ended``): a member with data of that history gets a full state transfer (SST).
+history is ignored (``ended_histories``): a member with data of that history gets a full state transfer (SST).
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -24,14 +28,18 @@ from dataclasses import dataclass, replace
 RUNS, READY, BUSY, RESTORES = "runs", "ready", "busy", "restores"
 # The cluster UUID of a server that has never been in a cluster.
 NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
-# How long a joiner waits without a donor: while another member waits for it, and while none does. A donor that is
-# merely slow to answer must not abort a transfer that takes hours.
+# How long a joiner waits without a donor before it is restarted. `STRANDED_S` applies while another member is waiting
+# to bootstrap. Otherwise `NO_DONOR_S` applies, which is long: the donor may merely be slow to answer, and a restart
+# would abort a transfer that takes hours.
 STRANDED_S, NO_DONOR_S = 15.0, 120.0
 
 
 @dataclass(frozen=True, slots=True)
 class LastView:
-    """Galera's record of the last primary component. ``own`` and ``members`` are node UUIDs, valid for one run."""
+    """Galera's record of the last primary component.
+
+    ``own_uuid`` and ``members`` are node UUIDs, which change whenever a server restarts.
+    """
 
     own: str
     view: str
@@ -46,10 +54,11 @@ class BootstrapState:
       cluster; or it is `BUSY` otherwise.
     - ``cluster`` and ``position``: the UUID of its history, and how many changes of that history it has.
     - ``last_view``: its record of the last primary component; None after a clean stop.
-    - ``without``: the members that an operator has declared lost on this host. ``why``: the reason why it is busy.
-    - ``ended``: the histories that a restore has ended, whose data is ignored.
+    - ``lost_members``: the members that an operator has declared lost on this host.
+    - ``reason``: why it is busy or waiting.
+    - ``ended_histories``: the histories that a restore has ended, whose data is ignored.
     - ``was_synced``: it is known to have had all changes during ``last_view``.
-    - ``corrupt``: the damage in its data, if any.
+    - ``damage``: a description of the corruption in its data, or "".
     """
 
     phase: str
@@ -76,9 +85,13 @@ class Decision:
     why: str
 
 
-def decide(host: str, order: Iterable[str], answers: Mapping[str, BootstrapState]) -> Decision:
-    """Return the next action of the ready member on ``host``. ``answers`` has all that answered, including it."""
-    names, reported, answers = tuple(order), answers, discount_ended_histories(answers)
+def decide(host: str, member_names: Iterable[str], answers: Mapping[str, BootstrapState]) -> Decision:
+    """Return the next action of the ready member on ``host``.
+
+    ``member_names`` lists all members in the order of the design. ``answers`` has the state of each member that
+    answered, including the one on ``host``.
+    """
+    names, original_answers, answers = tuple(member_names), answers, discount_ended_histories(answers)
     if restoring := [name for name in names if name in answers and answers[name].phase == RESTORES]:
         return Decision("wait", f"waits for {restoring[0]}, which is restoring a backup")
     if running := [name for name in names if name in answers and answers[name].phase == RUNS]:
@@ -92,7 +105,7 @@ def decide(host: str, order: Iterable[str], answers: Mapping[str, BootstrapState
         clusters = ", ".join(f"{name} {answer.cluster}" for name, answer in candidates.items() if not answer.is_empty)
         return Decision("wait", f"waits for an operator: the members have data of different clusters ({clusters})")
     bootstrapper = find_newest(names, candidates)
-    outdated = [name for name in names if name in candidates and not reported[name].is_empty]
+    outdated = [name for name in names if name in candidates and not original_answers[name].is_empty]
     if candidates[bootstrapper].is_empty and outdated:
         return Decision(
             "wait", f"waits for the restored data: {', '.join(outdated)} only have data from before the restore"
@@ -142,22 +155,23 @@ def _is_same_view(view: LastView, other: LastView | None) -> bool:
     return other is not None and (view.view, view.members) == (other.view, other.members)
 
 
-def describe_missing(order: Iterable[str], answers: Mapping[str, BootstrapState]) -> list[str]:
+def describe_missing(member_names: Iterable[str], answers: Mapping[str, BootstrapState]) -> list[str]:
     """Describe each member that a start must wait for. Only a member that does not answer can count as lost."""
     lost = frozenset(name for answer in answers.values() for name in answer.without)
-    silent = [f"{name}, which does not answer" for name in order if name not in answers and name not in lost]
+    silent = [f"{name}, which does not answer" for name in member_names if name not in answers and name not in lost]
     busy = [
         f"{name}, which {answers[name].why or 'is not ready to start'}"
-        for name in order
+        for name in member_names
         if name in answers and answers[name].phase != READY
     ]
     return silent + busy
 
 
-def find_newest(order: Iterable[str], answers: Mapping[str, BootstrapState]) -> str:
-    """Return the member with the newest data, the first in order among equals. Members without data come last."""
-    present = [name for name in order if name in answers]
-    # A corrupt member with later commits still goes first: the others get them by IST, which reads no page.
+def find_newest(member_names: Iterable[str], answers: Mapping[str, BootstrapState]) -> str:
+    """Return the member with the newest data; among equals, the first one listed. Members without data come last."""
+    present = [name for name in member_names if name in answers]
+    # A corrupt member with later commits still wins. The others get those commits by an incremental transfer (IST),
+    # which reads no damaged page.
     return min(
         present, key=lambda name: (answers[name].is_empty, -answers[name].position, bool(answers[name].corrupt))
     )

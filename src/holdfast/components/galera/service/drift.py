@@ -1,6 +1,7 @@
 """Find settings and accounts that differ from the design: galera-tool drift FACTS check|reset
 
-As a program it checks or resets the settings. Accounts are only reported: one may be in use, or be evidence.
+As a program it checks or resets the settings. Unknown accounts are only reported, never removed: an application may
+depend on one, or it may be evidence of a break-in.
 """
 
 import json
@@ -23,7 +24,8 @@ from .state import Drift
 
 MAX_REPORTED_ACCOUNTS = 10
 MAX_FAILURES = 5
-# The variables that durability, consistency, backups or encryption depend on. The option files set the first group.
+# The variables that durability, consistency, backups or encryption depend on. Our option files set those in
+# `_CONFIGURED`. Those in `_DEFAULTS` must have MariaDB's default, unless an option file sets them.
 _CONFIGURED = (
     *("innodb_flush_log_at_trx_commit", "sync_binlog", "require_secure_transport", "binlog_format"),
     *("gtid_domain_id", "wsrep_gtid_domain_id", "wsrep_gtid_mode", "binlog_expire_logs_seconds"),
@@ -36,10 +38,10 @@ _DEFAULTS = {
     "binlog_checksum": "CRC32",
     "binlog_row_image": "FULL",
 }
-# With other values a minority could take writes.
+# With other values of these options, a minority of the members could take writes.
 _QUORUM_OPTIONS = {"pc.ignore_sb": "false", "pc.ignore_quorum": "false", "pc.weight": "1"}
 _ADMINISTRATORS = ("root@localhost", f"{USER}@localhost")
-# It owns the view mysql.user, and is locked.
+# A locked system account, which owns the view mysql.user.
 _VIEW_OWNER = "mariadb.sys@localhost"
 _APPLICATION = re.compile(r"app(_\w+)?")
 _ACCOUNTS = "SELECT CONCAT(User, '@', Host), Priv FROM mysql.global_priv"
@@ -63,10 +65,10 @@ def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[st
     options = _DEFAULTS | read_options(facts.parameters)
     expected = {name: options[name].strip("'") for name in (*_CONFIGURED, *_DEFAULTS)} | _QUORUM_OPTIONS
     if facts.report:
-        # With two sites, `site.py` sets it.
+        # With two sites, `site.py` switches read_only on and off.
         del expected["read_only"]
     if "expire_logs_days" in options:
-        # Two names of one setting.
+        # Both variables control the same setting, so the user's expire_logs_days overrides our value.
         del expected["binlog_expire_logs_seconds"]
     names = ", ".join(map(quoted, (*expected, "wsrep_provider_options")))
     actual = {row[0]: row[1] for row in session.rows(f"SHOW GLOBAL VARIABLES WHERE Variable_name IN ({names})")}
@@ -75,7 +77,10 @@ def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[st
 
 
 def allowed_access(account: str, passwords: Mapping[str, list[str]]) -> tuple[set[str] | None, set[str]] | None:
-    """Return the logins (None: any) and the grants that ``user@host`` may have; None if it should not exist."""
+    """Return the logins and the grants that the account ``user@host`` may have, or None if it should not exist.
+
+    The logins are as in `list_logins`. If they are None, any login is allowed.
+    """
     user, _, host = account.rpartition("@")
     owner, _, purpose = user.partition("-")
     if account in _ADMINISTRATORS:
@@ -87,7 +92,7 @@ def allowed_access(account: str, passwords: Mapping[str, list[str]]) -> tuple[se
         if user == REPLICATION_ACCOUNT:
             grants.update(REPLICATION_PRIVILEGES.split(", "))
         return set(map(hash_password, passwords[user])), grants
-    # An import and `convert.py` use these, each confined to one database.
+    # The last two cases are the accounts of imports and of `convert.py`, each confined to one database.
     if host == "%" and (owner in passwords or _APPLICATION.fullmatch(owner)) and purpose in ("import", "trial"):
         return None, {f"access to {grant_patterns(user)[0]}"}
     if host == "localhost" and user.startswith("holdfast_"):

@@ -11,34 +11,44 @@ from .decision import LastView, read_last_view
 USER = "mysql"
 DATA = Path("/var/lib/mysql")
 LARGE_PACKETS = "--max-allowed-packet=1G"
-# By default a dump loads each table in one transaction. Galera refuses one above 2 GB, and stalls during a large one.
+# By default a dump loads each table in one transaction. Galera refuses a transaction above 2 GB, and all writes stall
+# while it applies a large one.
 SMALL_TRANSACTIONS = "--skip-no-autocommit"
 SOCKET = "/run/mysqld/mysqld.sock"
 # The connection to the other site is named, because Galera would also obey the filters of the unnamed connection.
 SITE_CONNECTION = "other_site"
 # Galera's record of the last primary component.
 LAST_VIEW = DATA / "gvwstate.dat"
-# The transaction after which this site last took over. The file outlasts the other site, as the old binlog does.
+# Holds the transaction after which this site last took over. The file stays when the other site is removed, because
+# the binlog from before the takeover stays too.
 TAKEOVER_FILE = DATA / "site-opened"
-# Copies that are restored beside the database, on the same disk. The server does not take it for a database.
+# The folder of the copies that are restored beside the database. Its leading dot hides it from the server.
 COPIES = DATA / ".copies"
 # The script of a state transfer (SST) creates this folder before it deletes the data, and removes it at the end.
 # These programs use it to mark incomplete data too.
 INCOMPLETE_MARKER_FOLDER = ".sst"
 # Our `mariadb-backup` creates this file when all data of an SST has arrived.
 RECEIVED = Path("/run/mysqld/sst-received")
-# `datadir.py` reads the first: a restore has ended this data's history. It writes the second: no space to keep it.
-OBSOLETE, SST_REFUSED = Path("/run/mysqld/obsolete"), Path("/run/mysqld/sst-refused")
+# Tells `datadir.py` that a restore has ended this data's history, so that the data need not be kept.
+OBSOLETE = Path("/run/mysqld/obsolete")
+# `datadir.py` creates this file when the disk has no space to keep the old data during an SST.
+SST_REFUSED = Path("/run/mysqld/sst-refused")
 # The damage that `corruption.py` has found. It is removed with the data, and is in no backup or state transfer.
 CORRUPT = DATA / "holdfast.corrupt"
+# Log lines about damage, which `corruption.py` verifies.
 HINTS = Path("/run/mysqld/hints")
+# The `ForcedBootstrap` that `force.py` writes.
 FORCED = Path("/run/mysqld/forced.json")
 # The UUID of a history that must not continue, because all other members were given up (`survivor.py`).
 ABANDONED = DATA / "abandoned-history"
-# For `seed.py`, when no member has data. The member requests data with the first file, and may start empty once the
-# second exists. The third has the progress of the restore, and the fourth the message that the next apply prints.
-SEED_WANTED, EMPTY = Path("/run/mysqld/seed"), Path("/run/mysqld/empty")
-SEED_NOTE, SEEDED = Path("/run/galera-seed/note.json"), Path("/var/lib/galera-archive/seeded")
+# When no member has data, the bootstrapping member creates this file to ask `seed.py` for data from the backups.
+SEED_WANTED = Path("/run/mysqld/seed")
+# Once this file exists, that member may start with an empty database instead.
+EMPTY = Path("/run/mysqld/empty")
+# The `SeedingProgress` of `seed.py`.
+SEED_NOTE = Path("/run/galera-seed/note.json")
+# The outcome of the seeding, which the next apply prints.
+SEEDED = Path("/var/lib/galera-archive/seeded")
 # An operator writes a transaction number into this file, to end the seeded data before that transaction.
 SEED_BEFORE = Path("/run/galera-seed/before")
 # The changes that a member has received and not applied, when they outgrow the ring buffer.
@@ -49,17 +59,21 @@ GCACHE_PAGES = "gcache.page.*"
 class GaleraFacts:
     """The configuration of a member's programs.
 
-    ``own``: this host's name. ``members``: name → address of all members with data, in the order of the design.
-    ``port``: for clients. ``status_port``: for `status.py`. ``tls``: the folder of the certificates.
-    ``starting``: the file with the `MemberState` while the server does not answer yet. ``leaving``, ``seen``,
-    ``ended``: the files of `DrainMarker`, of `MembershipRecord`, and of the histories that restores
-    on other hosts have ended.
-    ``accounts``: the file of user → passwords. ``parameters``: the file with the variables that a reload sets.
-    ``domain``: the cluster's GTID domain. ``store``: the program that stores backups, "" for none.
-    ``places``: the repositories. ``schedule``: when the daily backup begins (HH:MM, UTC).
-    ``questions``: database → query whose result is neither empty nor 0 in a good backup.
-    ``report``: with two sites, the file that `site.py` writes. ``layer``: the layer's name in the memory budget.
-    ``copy_options``: the members' parameters that a restored copy must have too, as server options.
+    - ``host``: this host's name.
+    - ``members``: name → address of all members with data, in the order of the design.
+    - ``port``, ``status_port``: the ports for clients and of `status.py`.
+    - ``starting_file``: holds the `MemberState` while the server does not answer yet.
+    - ``drain_file``, ``membership_file``: hold the `DrainMarker` and the `MembershipRecord`.
+    - ``ended_histories_file``: lists the histories that restores on other hosts have ended.
+    - ``accounts_file``: maps each user to its passwords.
+    - ``parameters_file``: the option file with the variables that a reload sets.
+    - ``store_program``: the program that stores backups; "" if the database has none.
+    - ``repositories``: the names of the backup repositories.
+    - ``schedule``: when the daily backup begins (HH:MM, UTC).
+    - ``check_queries``: database → query whose result is neither empty nor 0 in a good backup.
+    - ``site_report_file``: the file in which `site.py` reports to the other site; "" without sites.
+    - ``copy_options``: the members' parameters that a restored copy must have too, as server options.
+    - ``layer``: the layer's name in the memory budget.
     """
 
     own: str
@@ -97,9 +111,11 @@ class DrainMarker:
 
 @dataclass(frozen=True, slots=True)
 class MembershipRecord:
-    """The cluster's current ``members``, and the Unix time at which each member was ``last`` seen in it.
+    """The cluster's membership, as this member last saw it.
 
-    ``synced_in``: the `LastView.view` of the last primary component in which this member had applied all changes.
+    - ``members``: the current members.
+    - ``last_seen``: the Unix time at which each member was last seen in the cluster.
+    - ``synced_view_id``: the last primary component in which this member had applied all changes.
     """
 
     members: tuple[str, ...] = ()
@@ -130,9 +146,12 @@ def read_damage() -> str:
         return ""
 
 
-def read_options(parameters: Path) -> dict[str, str]:
-    """Return the values in our option files beside ``parameters``, under their SQL names. Raises OSError."""
-    text = "".join(path.read_text() for path in sorted(parameters.parent.glob("*-holdfast.cnf")))
+def read_options(parameters_file: Path) -> dict[str, str]:
+    """Return the values in our option files, under their SQL names. Raises OSError.
+
+    All of these files are in the same folder as ``parameters_file``.
+    """
+    text = "".join(path.read_text() for path in sorted(parameters_file.parent.glob("*-holdfast.cnf")))
     return {name.replace("-", "_"): value for name, value in re.findall(r"(?m)^([\w-]+) = (.*)$", text)}
 
 

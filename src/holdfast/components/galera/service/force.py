@@ -22,34 +22,36 @@ RESTART_TIMEOUT_S = 600.0
 def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
     """Print what would be lost, and proceed if ``lost_hosts`` names exactly the missing members."""
     member_states = states(facts, facts.members)
-    missing = [name for name in facts.members if name not in member_states]
+    silent_hosts = [name for name in facts.members if name not in member_states]
     for name, state in member_states.items():
         print(f"{name} {state.phase}: position {state.position if state.cluster else 'unknown'}")
     local_state = member_states.get(facts.own, MemberState())
     if local_state.phase != READY and local_state.why != NO_QUORUM:
         sys.exit("this member does not wait for others: there is nothing to force")
-    if not missing:
+    if not silent_hosts:
         sys.exit("every member answers: there is nothing to force")
-    if running := [name for name, state in member_states.items() if state.phase == RUNS]:
-        sys.exit(f"{', '.join(running)} runs the cluster: there is nothing to force")
+    if running_hosts := [name for name, state in member_states.items() if state.phase == RUNS]:
+        sys.exit(f"{', '.join(running_hosts)} runs the cluster: there is nothing to force")
     last_seen = records.read_or(MembershipRecord, facts.seen, MembershipRecord()).last
     answers = discount_ended_histories({name: state.answer for name, state in member_states.items()})
-    for name in missing:
+    for name in silent_hosts:
         print(
             describe_loss(name, last_seen, others_have_data=not all(answer.is_empty for answer in answers.values()))
         )
-    if sorted(lost_hosts) != sorted(missing):
-        sys.exit(f"nothing was done. To accept the loss of their data, name them: force {' '.join(missing)}")
+    if sorted(lost_hosts) != sorted(silent_hosts):
+        sys.exit(f"nothing was done. To accept the loss of their data, name them: force {' '.join(silent_hosts)}")
     if local_state.phase != READY:
-        # pc.bootstrap would keep the cluster's UUID. Other members without a quorum follow by themselves.
+        # The server runs without a quorum, so restart it. Setting pc.bootstrap instead would keep the cluster's UUID,
+        # which must change. Other members without a quorum restart by themselves once this one waits.
         kill_server(server_pid(), NO_QUORUM)
         if not holds_within(lambda: state_of(facts, facts.own).phase == READY, RESTART_TIMEOUT_S, 0.5):
             sys.exit("the server is still recovering its data: run this again when it waits for the others")
-    records.write(FORCED, ForcedBootstrap(frozenset(missing)))
+    records.write(FORCED, ForcedBootstrap(frozenset(silent_hosts)))
     time.sleep(2)
     print("the remaining member with the newest data bootstraps the cluster.")
     print(
-        f"Start {', '.join(missing)} only while that cluster runs. Otherwise the old data could come back into use."
+        f"Start {', '.join(silent_hosts)} only while that cluster runs. "
+        "Otherwise the old data could come back into use."
     )
 
 

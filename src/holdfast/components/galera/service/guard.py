@@ -23,7 +23,8 @@ from .stuck import PAUSING_REPORTED_S, Act, StuckSigns, choose_remedy, is_spare,
 
 PID_FILE = Path("/run/mysqld/mysqld.pid")
 POLL_S, RETRY_S = 0.2, 1.0
-# Length of the receive queue at which a member pauses the others: Galera's default, and a limit never reached.
+# Values of gcs.fc_limit, the length of the receive queue at which a member pauses the others by flow control.
+# `FC_LIMIT` is Galera's default. `NO_FC_LIMIT` is never reached, and so turns flow control off for this member.
 FC_LIMIT, NO_FC_LIMIT = 16, 99999999
 
 
@@ -34,7 +35,7 @@ class Guard:
         self._facts, self._disk = facts, DiskMonitor(DATA)
         self._server: ServerStatus | None = None
         self._silent_s = self._pausing_s = self._caught_up_s = 0.0
-        self._aside_s: float | None = None
+        self._aside_pausing_s: float | None = None
 
     def start(self) -> None:
         """Start watching in the background."""
@@ -56,33 +57,36 @@ class Guard:
         return ", and ".join(filter(None, (self._disk.describe_fault(SUSPECT_AFTER_S), flow_control)))
 
     def _watch(self) -> None:
-        last_s, next_s = time.monotonic(), 0.0
+        last_poll_s, next_remedy_s = time.monotonic(), 0.0
         for _ in polls(FOREVER, POLL_S):
             now_s = time.monotonic()
             self._disk.tick(now_s)
-            server, elapsed_s, last_s = self._server, min(now_s - last_s, MAX_TICK_S), now_s
+            server, elapsed_s, last_poll_s = self._server, min(now_s - last_poll_s, MAX_TICK_S), now_s
             if server is None:
-                self._pausing_s, self._caught_up_s, self._aside_s = 0.0, 0.0, None
+                self._pausing_s, self._caught_up_s, self._aside_pausing_s = 0.0, 0.0, None
                 continue
             action, reason = choose_remedy(self._update_signs(server, elapsed_s))
-            if action is not Act.NOTHING and now_s >= next_s:
-                next_s = now_s + RETRY_S
-                # The server does not answer, certificates are being replaced, or there are too many threads.
+            if action is not Act.NOTHING and now_s >= next_remedy_s:
+                next_remedy_s = now_s + RETRY_S
+                # The remedy is retried if the server does not answer (HostError), certificates are being replaced
+                # (OSError), or no thread can be started (RuntimeError).
                 with suppress(HostError, OSError, RuntimeError):
                     self._apply_remedy(action, reason, server)
 
     def _update_signs(self, server: ServerStatus, elapsed_s: float) -> StuckSigns:
         self._silent_s += elapsed_s
-        # Measured: a slow member requests a pause only a third of the time, although the cluster is nearly always
-        # paused. Its queue stays at the limit.
-        pauses = server.requests_flow_control or (server.receive_queue_length >= FC_LIMIT and not server.stands_aside)
-        self._pausing_s = update_pausing(self._pausing_s, pauses, elapsed_s)
+        # The length of the queue counts too. In measurements, a slow member showed its pause request only a third of
+        # the time although the cluster was nearly always paused, while its queue stayed at the limit.
+        is_pausing = server.requests_flow_control or (
+            server.receive_queue_length >= FC_LIMIT and not server.stands_aside
+        )
+        self._pausing_s = update_pausing(self._pausing_s, is_pausing, elapsed_s)
         self._caught_up_s = self._caught_up_s + elapsed_s if server.receive_queue_length < FC_LIMIT else 0.0
-        # Counted only while it pauses the others, because it may lag for hours.
-        held_s = (self._aside_s or 0.0) + elapsed_s if server.requests_flow_control else 0.0
-        self._aside_s = held_s if server.stands_aside else None
+        # A member may stand aside for hours without harm. Only the time in which it still pauses the others counts.
+        pausing_aside_s = (self._aside_pausing_s or 0.0) + elapsed_s if server.requests_flow_control else 0.0
+        self._aside_pausing_s = pausing_aside_s if server.stands_aside else None
         disk_fault = self._disk.describe_fault() or (backlog_fault() if server.stands_aside else "")
-        return StuckSigns(disk_fault, self._silent_s, self._pausing_s, self._aside_s, self._caught_up_s)
+        return StuckSigns(disk_fault, self._silent_s, self._pausing_s, self._aside_pausing_s, self._caught_up_s)
 
     def _apply_remedy(self, action: Act, reason: str, server: ServerStatus) -> None:
         if action is not Act.RETURN and not self._is_spare(server):
@@ -97,9 +101,9 @@ class Guard:
 
     def _is_spare(self, server: ServerStatus) -> bool:
         facts = self._facts
-        arbitrators = sum(name not in facts.members for name in server.members)
+        arbitrator_count = sum(name not in facts.members for name in server.members)
         others = states(facts, [name for name in facts.others if name in server.members])
-        return is_spare(facts.own, server.members, arbitrators, others.values())
+        return is_spare(facts.own, server.members, arbitrator_count, others.values())
 
 
 def backlog_fault() -> str:
@@ -119,7 +123,7 @@ def server_pid() -> int | None:
 
 
 def kill_server(pid: int | None, reason: str) -> None:
-    """Kill the server: a clean stop would remove Galera's record of the last primary component."""
+    """Kill the server. A clean stop would remove Galera's record of the last primary component."""
     if pid:
         with suppress(OSError):
             os.kill(pid, signal.SIGKILL)

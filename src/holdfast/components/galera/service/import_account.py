@@ -2,11 +2,13 @@
 
 The login works on this member only, and only in the database of its own name. `create` reads the password from stdin.
 
-The other members apply statements without checking privileges, so privileges fully confine only a session that is not
-replicated. A trial's database has a procedure that switches replication off; only a superuser can switch it on.
+A trial loads a dump only to test it. The other members apply statements without checking privileges, so privileges
+fully confine only a session that is not replicated. A trial's database therefore has a procedure that switches the
+session's replication off. Only a superuser can switch it on again.
 
-The account of real imports is only unlocked here. It must exist on all members of both sites, as the definer of the
-dump's functions: otherwise they could not create a view that calls such a function.
+For a real import, this program only unlocks an account that `accounts.py` has created. That account is the definer
+of the dump's functions, so it must exist on all members of both sites. A member without it could not create a view
+that calls such a function.
 """
 
 import sys
@@ -44,7 +46,10 @@ def create(session: Session, name: str, password: str) -> None:
 
 
 def drop(session: Session, name: str) -> None:
-    """Remove the login, its sessions and a trial's database. ``session`` stops replicating. Raises HostError."""
+    """Lock or remove the login, end its sessions, and drop a trial's database. Raises HostError.
+
+    Afterwards, the statements of ``session`` are no longer replicated.
+    """
     user = f"{quoted(name)}@'%'"
     statements = [LOCAL_ONLY, f"ALTER USER IF EXISTS {user} ACCOUNT LOCK", f"KILL USER {quoted(name)}"]
     if name.endswith(TRIAL):
@@ -54,7 +59,7 @@ def drop(session: Session, name: str) -> None:
 
 
 def main(_facts: str, verb: str, name: str) -> None:
-    """Run a verb. Raises HostError."""
+    """Create or drop the login, depending on ``verb``. Raises HostError."""
     with closing(Session()) as session:
         if verb == "create":
             create(session, name, sys.stdin.read())

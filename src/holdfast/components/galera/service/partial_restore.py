@@ -39,13 +39,13 @@ def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, t
             )
             raise HostError(f"{table or database} was {location}")
         print(restore_table(copy_socket, names[0], table) if table else restore_database(copy_socket, names[0]))
-    update_progress(given=time.time())
+    update_progress(partial_restore_at=time.time())
 
 
 def restore_database(copy_socket: Path, database: str) -> str:
     """Load a database from the copy, unless the live database already has tables. Raises HostError."""
     if has_tables(database, INCOMPLETE_MARKER):
-        # Not dropped here: the application may have written to it since.
+        # The incomplete database is not dropped automatically: the application may have written to it since.
         remedy = "save what was written to it since, drop it, and give the recovery target with --to"
         raise HostError(f"{database} is incomplete, because a restore was interrupted: {remedy}")
     if has_tables(database):
@@ -62,19 +62,22 @@ def restore_table(copy_socket: Path, database: str, table: str) -> str:
     name = f"restored_{table}" if has_tables(database, table) else table
     if name != table and has_tables(database, name):
         raise HostError(f"there is a table {database}.{name} already: rename or drop it")
-    old, loading, new = (identifier(database, table_name) for table_name in (table, LOADING_TABLE, name))
+    old_table, loading_table, new_table = (
+        identifier(database, table_name) for table_name in (table, LOADING_TABLE, name)
+    )
     run_sql(LIVE_SOCKET, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
     # The table gets its name only when complete, so that a power cut leaves no partial table under that name.
-    run_sql(copy_socket, f"SET foreign_key_checks = 0; RENAME TABLE {old} TO {loading}")
+    run_sql(copy_socket, f"SET foreign_key_checks = 0; RENAME TABLE {old_table} TO {loading_table}")
     if name != table:
         drop_foreign_keys(copy_socket, database, LOADING_TABLE)
     if has_tables(database, LOADING_TABLE):
-        run_sql(LIVE_SOCKET, f"DROP TABLE {loading}")
+        run_sql(LIVE_SOCKET, f"DROP TABLE {loading_table}")
     load(copy_socket, database, LOADING_TABLE)
-    run_sql(LIVE_SOCKET, f"SET foreign_key_checks = 0; RENAME TABLE {loading} TO {new}")
-    # Counted in the copy: in the live database the application could have replaced the table with a view by now.
-    rows = run_sql(copy_socket, f"SELECT count(*) FROM {loading}")  # noqa: S608
-    return f"{database}.{name} was restored, with {rows} rows"
+    run_sql(LIVE_SOCKET, f"SET foreign_key_checks = 0; RENAME TABLE {loading_table} TO {new_table}")
+    # Count the rows in the copy. In the live database the application could have replaced the table with a view by
+    # now, whose code would run in this superuser's session.
+    row_count = run_sql(copy_socket, f"SELECT count(*) FROM {loading_table}")  # noqa: S608
+    return f"{database}.{name} was restored, with {row_count} rows"
 
 
 def drop_foreign_keys(copy_socket: Path, database: str, table: str) -> None:
@@ -90,10 +93,11 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
     with closing(Session(str(copy_socket))) as source:
         make_safe(source, database, table)
         objects = [] if table else list(stored_objects(source, database))
-    # Table locks do not reach the other members. A DROP would become the latest one, which `--before-drop` finds.
+    # The dump has no LOCK TABLES, which Galera does not replicate. It has no DROP TABLE either, because a later
+    # `restore --before-drop` would take that for the operator's mistake.
     options = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys", "--skip-add-drop-table")
     selection = (*dump_options(objects), "--", database, *filter(None, (table,)))
-    dump = (
+    dump_argv = (
         *AS_SERVER,
         "mariadb-dump",
         "--no-defaults",
@@ -103,36 +107,37 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
         *options,
         *selection,
     )
-    with closing(Session()) as live, confined_user(live, database) as user:
+    with closing(Session()) as live_session, confined_user(live_session, database) as user:
         login = (f"--socket={LIVE_SOCKET}", f"--user={user}", LARGE_PACKETS)
-        client = (*AS_SERVER, "mariadb", "--no-defaults", *login, "--binary-mode", "--", database)
-        result = commands.pipe(dump, client, DATA_TIMEOUT_S, cwd="/")
+        client_argv = (*AS_SERVER, "mariadb", "--no-defaults", *login, "--binary-mode", "--", database)
+        result = commands.pipe(dump_argv, client_argv, DATA_TIMEOUT_S, cwd="/")
     if not result.ok:
         raise HostError(f"{table or database} cannot be loaded: {result.stderr.strip() or result.failure}")
     create_all(objects)
 
 
-def make_safe(copy: Session, database: str, table: str) -> None:
+def make_safe(copy_session: Session, database: str, table: str) -> None:
     """Give the tables of a copy the engine and the primary key that the running server requires."""
-    for schema, name, *_ in find_unsafe_tables(copy):
+    for schema, name, *_ in find_unsafe_tables(copy_session):
         if schema == database and table in ("", name):
-            copy.query(
-                f"ALTER TABLE {identifier(schema, name)} {safe_form_clauses(copy, schema, name)}", DATA_TIMEOUT_S
+            copy_session.query(
+                f"ALTER TABLE {identifier(schema, name)} {safe_form_clauses(copy_session, schema, name)}",
+                DATA_TIMEOUT_S,
             )
 
 
 def has_tables(database: str, table: str = "") -> bool:
     """Return whether the running server has ``table``, or without one any table, in a database. Raises HostError."""
-    only = f" AND TABLE_NAME = {quoted(table)}" if table else ""
-    where = f"TABLE_SCHEMA = {quoted(database)}{only}"
+    table_condition = f" AND TABLE_NAME = {quoted(table)}" if table else ""
+    where = f"TABLE_SCHEMA = {quoted(database)}{table_condition}"
     return bool(run_sql(LIVE_SOCKET, f"SELECT 1 FROM information_schema.TABLES WHERE {where} LIMIT 1"))  # noqa: S608
 
 
 def find_matching_databases(copy_socket: Path, database: str, table: str) -> list[str]:
     """Return the copy's databases that match ``database`` and contain ``table``. An empty name matches all."""
     # Views are excluded: they are the application's code, and this runs as the superuser.
-    tables = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW'"
-    lines = run_sql(copy_socket, tables).splitlines()
+    tables_query = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW'"
+    lines = run_sql(copy_socket, tables_query).splitlines()
     pairs = [tuple(line.split("\t")) for line in lines]
     matching = {schema for schema, name in pairs if table in ("", name) and database in ("", schema)}
     return sorted(matching.difference(SYSTEM_SCHEMAS))

@@ -21,7 +21,7 @@ def main(facts: GaleraFacts) -> None:
     require_donor(facts)
     stop_server()
     try:
-        # Stopping can take minutes.
+        # Check again: stopping can take minutes, in which the donor may have failed.
         require_donor(facts)
         print(as_server(TOOL, "datadir", FACTS, "rebuild") or "the old data was not kept")
     finally:

@@ -1,6 +1,7 @@
 """Find the recovery target of a restore: galera-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
 
-Prints a JSON list of `state.Restore`: first a restore that was begun with the same argument, then a new one.
+Prints a JSON list of `state.Restore`. It begins with the last restore, if that had the same argument and so can be
+resumed. A newly planned restore follows, if one is possible.
 latest@FOLDER and TIME@FOLDER refer to another site's backups.
 """
 
@@ -21,38 +22,42 @@ from .state import DAMAGED, DONE, PREPARED, SEED, MemberState, RecoveryTarget, R
 from .store import query_tool, read_catalog
 
 
-def list_choices(facts: GaleraFacts, wanted: str) -> list[Restore]:
-    """Return the restores that can run now for the target ``wanted``, given those already begun. Raises HostError."""
+def list_choices(facts: GaleraFacts, request: str) -> list[Restore]:
+    """Return the restores that can run now for the operator's ``request``. Raises HostError."""
     member_states = states(facts, facts.members)
-    begun = {name: state.restore for name, state in member_states.items() if state.restore}
-    if damaged := [f"on {name}, {restore.what}" for name, restore in begun.items() if restore.phase == DAMAGED]:
+    restores_by_host = {name: state.restore for name, state in member_states.items() if state.restore}
+    if damaged := [
+        f"on {name}, {restore.what}" for name, restore in restores_by_host.items() if restore.phase == DAMAGED
+    ]:
         raise HostError("; ".join(damaged))
-    last_restore = max(begun.values(), key=lambda restore: float(restore.since), default=Restore())
+    last_restore = max(restores_by_host.values(), key=lambda restore: float(restore.since), default=Restore())
     if last_restore.phase not in ("", DONE):
-        if wanted == "undo":
+        if request == "undo":
             return [replace(last_restore, given_up=True)]
-        if last_restore.wanted == wanted:
+        if last_restore.wanted == request:
             return [last_restore]
         if last_restore.phase != PREPARED:
             raise HostError(
                 f"a restore is unfinished ({last_restore.wanted}): run it again, or roll it back with --undo"
             )
-        # No member has stopped for it yet. The new restore replaces its copy, on the same host.
-        new_restore = plan_restore(facts, wanted, last_restore.past or Restore(), member_states)
+        # The last restore has only prepared a copy, and no member has stopped. The new restore replaces that copy, so
+        # it runs on the same host.
+        new_restore = plan_restore(facts, request, last_restore.past or Restore(), member_states)
         return [replace(new_restore, host=last_restore.host)]
-    if last_restore.wanted != wanted:
-        return [plan_restore(facts, wanted, last_restore, member_states)]
+    if last_restore.wanted != request:
+        return [plan_restore(facts, request, last_restore, member_states)]
     try:
-        return [last_restore, plan_restore(facts, wanted, last_restore, member_states)]
+        return [last_restore, plan_restore(facts, request, last_restore, member_states)]
     except HostError:
         # The earlier restore can continue even if no new one is possible.
         return [last_restore]
 
 
 def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) -> str:
-    """Return the history that a restore must end, or else a member with its data would bootstrap the cluster.
+    """Return the cluster's current history, which a restore must end. Raises HostError.
 
-    Falls back on the backups if the members' states do not determine it. Raises HostError.
+    Otherwise a member with data of that history could bootstrap the cluster. If the members' states do not determine
+    the history, the backups do.
     """
     if serving := [state.cluster for state in member_states if state.role]:
         return serving[0]
@@ -62,31 +67,33 @@ def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) 
 
 
 def plan_restore(
-    facts: GaleraFacts, wanted: str, last_restore: Restore, member_states: Mapping[str, MemberState]
+    facts: GaleraFacts, request: str, last_restore: Restore, member_states: Mapping[str, MemberState]
 ) -> Restore:
-    """Return a new restore to the target ``wanted``. Raises HostError."""
+    """Return a new restore for the operator's ``request``. Raises HostError."""
     history = current_history(facts, member_states.values())
-    restore = Restore(wanted, since=str(time.time()), left=history)
-    moment, _, folder = wanted.partition("@")
+    restore = Restore(request, since=str(time.time()), left=history)
+    moment, _, folder = request.partition("@")
     if folder:
-        at = 0.0 if moment == "latest" else datetime.fromisoformat(moment).timestamp()
-        other_history = history_at(*read_catalog(facts, folder), at or time.time())
-        return replace(restore, at=at, goal=RecoveryTarget(other_history, at, folder=folder))
-    if wanted == "latest":
+        target_time = 0.0 if moment == "latest" else datetime.fromisoformat(moment).timestamp()
+        other_history = history_at(*read_catalog(facts, folder), target_time or time.time())
+        return replace(restore, at=target_time, goal=RecoveryTarget(other_history, target_time, folder=folder))
+    if request == "latest":
         return replace(restore, goal=RecoveryTarget(history))
-    if wanted == "undo":
+    if request == "undo":
         if not last_restore.until or last_restore.wanted == SEED:
             raise HostError("nothing was restored here yet, so there is nothing to undo")
         return replace(restore, at=float(last_restore.until), goal=RecoveryTarget(last_restore.left))
-    if wanted == "before-drop":
+    if request == "before-drop":
         drop = query_tool("binlog_files", "drop")
         if not drop:
             raise HostError("no dropped table or database was found in the binlog: give the time with --to")
         return replace(
             restore, at=drop["at"], what=drop["what"], goal=RecoveryTarget(history, drop["at"], drop["before"])
         )
-    at = datetime.fromisoformat(wanted).astimezone(UTC).timestamp()
-    return replace(restore, at=at, goal=RecoveryTarget(history_at(*read_catalog(facts), at), at))
+    target_time = datetime.fromisoformat(request).astimezone(UTC).timestamp()
+    return replace(
+        restore, at=target_time, goal=RecoveryTarget(history_at(*read_catalog(facts), target_time), target_time)
+    )
 
 
 if __name__ == "__main__":

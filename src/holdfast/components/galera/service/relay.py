@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -Es
-"""Encrypt the sessions of clients that do not use TLS: relay AUTHORITY PORT:PORT…"""
+"""Encrypt the sessions of clients that do not use TLS: relay CA_FILE PORT:PORT…"""
 
 import asyncio
 import sys
@@ -9,9 +9,10 @@ from holdfast.host.errors import HostError
 
 # CLIENT_SSL is this bit in the second byte of a client's capabilities.
 CLIENT_SSL = 0x08
-# A request for TLS is the beginning of a login, up to the user's name.
+# A request for TLS consists of the first bytes of a login packet, up to the user's name.
 SSL_REQUEST_BYTES = 32
-# Twice the limit of a connection's attributes. The protocol would allow unauthenticated clients 16 MB.
+# Twice the maximum size of a login's connection attributes. The protocol would let an unauthenticated client send 16
+# MB.
 LOGIN_MAX_BYTES = 2**17
 OK, ERROR = b"\x00", b"\xff"
 
@@ -26,18 +27,18 @@ async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> re
     if len(login) < SSL_REQUEST_BYTES:
         raise HostError("the client speaks another protocol")
     if login[1] & CLIENT_SSL:
-        # The greeting still offers TLS, because newer clients require it by default.
+        # This client uses TLS itself. The greeting that we forwarded offers it, because newer clients require it.
         await server.send(encode_packet(number, login))
         return await server.pass_through()
     login = bytes((login[0], login[1] | CLIENT_SSL)) + login[2:]
     await server.send(encode_packet(number, login[:SSL_REQUEST_BYTES]))
-    secure = await server.start_tls()
+    tls_stream = await server.start_tls()
     while True:
-        secure.writer.write(encode_packet(number + 1, login))
-        number, answer = await read_packet(secure.reader)
+        tls_stream.writer.write(encode_packet(number + 1, login))
+        number, answer = await read_packet(tls_stream.reader)
         client.writer.write(encode_packet(number - 1, answer))
         if answer.startswith((OK, ERROR)):
-            return secure
+            return tls_stream
         number, login = await read_packet(client.reader)
 
 

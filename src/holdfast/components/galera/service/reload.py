@@ -13,8 +13,8 @@ from .sizing import measure_variables
 
 TIMEOUT_S = 10.0
 _RELOAD_CERTIFICATES = ("FLUSH SSL", "SET GLOBAL wsrep_provider_options = 'socket.ssl_reload=1'")
-# The variables that the file set at the start, and those changed by SQL: by a reload, or by hand, which is undone.
-# The variables that Galera and `site.py` set are excluded.
+# Lists the variables that the option file set when the server started, and those changed by SQL since then, either by
+# a reload or by hand. The variables that Galera and `site.py` set are excluded.
 _CHANGED_VARIABLES = """SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES
     WHERE READ_ONLY = 'NO' AND VARIABLE_NAME NOT RLIKE '^(wsrep|read_only|gtid_slave_pos|replicate_)'
         AND (GLOBAL_VALUE_PATH = {} OR GLOBAL_VALUE_ORIGIN = 'SQL')"""
@@ -23,8 +23,8 @@ _CHANGED_VARIABLES = """SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYST
 def reload_statements(text: str, changed_variables: Iterable[str], options: Mapping[str, str]) -> tuple[str, ...]:
     """Return the statements that put the option file ``text`` into effect.
 
-    ``changed_variables`` are not at their default, and are reset if the file lacks them. ``options`` has the values
-    in all our option files, which DEFAULT would ignore.
+    Each of the ``changed_variables`` that the file does not set is reset. It gets its value from ``options``, which
+    has the values of all our option files, or else MariaDB's default.
     """
     lines = [line for line in text.splitlines() if " = " in line and not line.startswith("#")]
     configured = {line.partition(" = ")[0] for line in lines}
@@ -32,16 +32,17 @@ def reload_statements(text: str, changed_variables: Iterable[str], options: Mapp
     return tuple(f"SET GLOBAL {assignment}" for assignment in (*resets, *lines))
 
 
-def main(session: Session, path: Path, computed: Mapping[str, str]) -> None:
-    """Apply the option file. A variable that has left the file gets its ``computed`` value, if it has one.
+def main(session: Session, path: Path, computed_variables: Mapping[str, str]) -> None:
+    """Apply the option file. Raises SystemExit if the server refuses a value or does not answer in time.
 
-    Raises SystemExit if the server refuses or times out: it still has the old values.
+    A variable that was removed from the file gets its value from ``computed_variables`` (see `sizing.py`), if it is
+    there.
     """
     try:
         changed_variables = session.query(_CHANGED_VARIABLES.format(quoted(str(path))), TIMEOUT_S)
         for statement in (
             *_RELOAD_CERTIFICATES,
-            *reload_statements(path.read_text(), changed_variables, {**computed, **read_options(path)}),
+            *reload_statements(path.read_text(), changed_variables, {**computed_variables, **read_options(path)}),
         ):
             session.query(statement, TIMEOUT_S)
     except Disconnected as error:

@@ -22,7 +22,7 @@ CONNECTION = quoted(SITE_CONNECTION)
 # Each site has its own accounts and its own writer.
 LOCAL_DATABASES = ("mysql", "sys", "holdfast")
 LOCAL_LOGIN = (f"--socket={SOCKET}",)
-# Table locks do not reach the other members.
+# The dump has no LOCK TABLES, which Galera does not replicate.
 DUMP_OPTIONS = (
     *("--all-databases", "--add-drop-database", "--routines", "--events", "--hex-blob", LARGE_PACKETS),
     *("--single-transaction", "--master-data=2", "--skip-add-locks", "--skip-disable-keys", SMALL_TRANSACTIONS),
@@ -41,9 +41,12 @@ _STATUS = f"""SELECT JSON_OBJECT('address', Master_Host,
 
 @dataclass(frozen=True, slots=True)
 class ReplicationLink:
-    """The state of this member's replication from ``address``.
+    """The state of this member's replication. The field names are the keys that `_STATUS` returns.
 
-    ``busy``: it has changes left to apply. ``broken``: the number of the error that ended it, or 0.
+    - ``address``: the source's address; "" if no replication is set up.
+    - ``runs``: changes are being received and applied without an error.
+    - ``busy``: some received changes are not applied yet.
+    - ``broken``: the code of the error that has ended the replication for good, or 0.
     """
 
     address: str = ""
@@ -97,7 +100,7 @@ class ReplicationSource:
 
 @dataclass(frozen=True, slots=True)
 class FetchedDump:
-    """A source's data as of its transaction ``start``: a dump ``file``, and the stored ``objects`` that it omits."""
+    """A source's data as of its transaction ``start_number``: a dump file, and the stored objects that it omits."""
 
     file: Path
     objects: tuple[StoredObject, ...]
@@ -130,15 +133,16 @@ def disconnect(session: Session) -> None:
         session.query(f"RESET SLAVE {CONNECTION} ALL", TIMEOUT_S)
 
 
-def connect(session: Session, source: ReplicationSource, after: int) -> None:
-    """Start replicating from a source, beginning ``after`` one of its transactions."""
-    # For a domain that is missing from the position, the source would look for the very first transaction.
+def connect(session: Session, source: ReplicationSource, after_number: int) -> None:
+    """Start replicating from a source, with the transaction that follows ``after_number``."""
+    # The position must also name the source's other domains. For a missing domain, the source would try to send all
+    # transactions from the very first one.
     other_domains = [
         gtid
         for gtid in source.query("SELECT @@gtid_binlog_pos").split(",")
         if not last_number_in_position(gtid, source.domain)
     ]
-    position = ",".join((*other_domains, f"{source.domain}-{source.domain}-{after}"))
+    position = ",".join((*other_domains, f"{source.domain}-{source.domain}-{after_number}"))
     for statement in (
         f"SET GLOBAL gtid_slave_pos = {quoted(position)}",
         f"""CHANGE MASTER {CONNECTION} TO MASTER_HOST = {quoted(source.address)}, MASTER_PORT = {source.facts.port},

@@ -43,13 +43,13 @@ STOP_TIMEOUT_S, START_TIMEOUT_S = 600.0, 180.0
 
 
 def record_phase(job: Restore, phase: str) -> None:
-    """Record a phase in the journal. The last finished restore is kept there, for a rollback to reinstate."""
+    """Record a phase in the journal, which also keeps the last finished restore for a rollback to reinstate."""
     journal = read_last_restore()
-    past = replace(journal, past=None) if journal.phase == DONE and journal.since != job.since else journal.past
-    until = str(time.time()) if phase == DONE else job.until
+    previous = replace(journal, past=None) if journal.phase == DONE and journal.since != job.since else journal.past
+    finished_at = str(time.time()) if phase == DONE else job.until
     # The journal must not reach the disk before the data that it describes.
     files.flush(DATA)
-    records.write(RESTORE, dump_without_none(replace(job, phase=phase, past=past, until=until)))
+    records.write(RESTORE, dump_without_none(replace(job, phase=phase, past=previous, until=finished_at)))
 
 
 def read_phase(job: Restore) -> str:
@@ -70,19 +70,20 @@ def start_server() -> None:
 
 def prepare(facts: GaleraFacts, job: Restore) -> None:
     """Restore the backup beside the database. Raises HostError, in which case nothing has changed."""
-    if serves := state_of(facts, facts.own).role:
+    if role := state_of(facts, facts.own).role:
         # The recovery target may lie in the last half minute, whose binlog is not archived yet.
         archive_binlogs(facts, job.left, relist=True)
     catalog, errors = read_catalog(facts, job.goal.folder)
-    number = recover_beside_database(facts, job.goal, catalog, check_sites=bool(facts.report))
-    # Unless the copy has just replayed the whole binlog, nothing proves that it leads back to the current data.
-    if serves and job.goal != RecoveryTarget(job.left):
+    last_number = recover_beside_database(facts, job.goal, catalog, check_sites=bool(facts.report))
+    # --undo must be able to return to the current data. If the copy has just replayed the whole binlog, the existing
+    # backups are proven to lead there. Otherwise make a new backup.
+    if role and job.goal != RecoveryTarget(job.left):
         back_up_current_data(facts, job, [repository for repository in facts.places if repository not in errors])
-    elif not serves:
+    elif not role:
         # The current data cannot be backed up, and its last binlog may reach no repository.
         records.write(UNSAVED, job.since)
     record_phase(job, PREPARED)
-    print(f"restored up to transaction {number}; the database keeps running until all members stop")
+    print(f"restored up to transaction {last_number}; the database keeps running until all members stop")
 
 
 def back_up_current_data(facts: GaleraFacts, job: Restore, repositories: Iterable[str]) -> None:
@@ -103,7 +104,8 @@ def recover_beside_database(
 ) -> int:
     """Recover a copy beside the database, and return its last transaction. Raises as `prepare`."""
     if read_last_restore().phase not in (RESTORES, RESTORED):
-        # Left by a power cut at the end of the last restore. It would be mistaken for the current data.
+        # A power cut at the end of the last restore may have left this folder. A rollback would take it for the data
+        # that this restore has replaced.
         as_server("rm", "-rf", "--", str(FORMER))
     with copy_in(COPY).restoring(choose_base_backup(catalog, target).data_bytes):
         number = recover(facts, COPY, target, catalog)
@@ -118,14 +120,15 @@ def put_in_place(facts: GaleraFacts, job: Restore) -> None:
     """Stop this member, and replace its data with the restored data. Raises HostError."""
     stop_server()
     run_in_copies_folder(PUT_IN_PLACE_SCRIPT)
-    # Only data of an ended history gets a new UUID (`run.py`), and no restore here has ended the other site's.
+    # `run.py` gives the restored data a new UUID only if its history counts as ended. So end the target's history
+    # too: it may be that of another site's backups, which no restore here has ended.
     write_ended_histories(ENDED, read_ended_histories(facts) | {job.left, job.goal.history})
 
 
 def hold(facts: GaleraFacts, job: Restore) -> None:
-    """Stop this member, and restart it to wait for the restore.
+    """Stop this member, and restart it so that it waits for the restore. Raises HostError.
 
-    The last one archives its binlog. Raises HostError.
+    The member that stops last also archives its binlog.
     """
     if job.host == facts.own:
         record_phase(job, RESTORES)
@@ -134,14 +137,22 @@ def hold(facts: GaleraFacts, job: Restore) -> None:
     as_server("rm", "-f", str(LAST_VIEW))
     if job.former == facts.own:
         repositories = archive_binlogs(facts, job.left, relist=True)
-        lacking = [
+        incomplete_repositories = [
             f"{repository} ({reason})"
-            for repository, archived in repositories.items()
-            if (reason := archived.incomplete_reason)
+            for repository, state in repositories.items()
+            if (reason := state.incomplete_reason)
         ]
-        print(f"the binlog is archived, except to {' and '.join(lacking)}" if lacking else "the binlog is archived")
-        incomplete = {"what": "incomplete"} if lacking and len(lacking) == len(repositories) else {}
-        records.write(ARCHIVED, {"since": job.since, **incomplete})
+        print(
+            f"the binlog is archived, except to {' and '.join(incomplete_repositories)}"
+            if incomplete_repositories
+            else "the binlog is archived"
+        )
+        failure_marker = (
+            {"what": "incomplete"}
+            if incomplete_repositories and len(incomplete_repositories) == len(repositories)
+            else {}
+        )
+        records.write(ARCHIVED, {"since": job.since, **failure_marker})
     start_server()
 
 
@@ -153,8 +164,8 @@ def describe_running_members(facts: GaleraFacts) -> str:
 def finish(facts: GaleraFacts, job: Restore) -> None:
     """Put the data in place, and bootstrap the cluster with it; roll back if it does not start. Raises HostError."""
     if read_phase(job) == RESTORES:
-        if serving := describe_running_members(facts):
-            raise HostError(f"{serving} still serves: run the same command again")
+        if running_members := describe_running_members(facts):
+            raise HostError(f"{running_members} still serves: run the same command again")
         put_in_place(facts, job)
         record_phase(job, RESTORED)
         start_server()
@@ -162,8 +173,8 @@ def finish(facts: GaleraFacts, job: Restore) -> None:
         raise HostError(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
     # Passwords may have changed since the recovery target.
     as_server(TOOL, "accounts", FACTS, "apply")
-    unarchived = any(state.unarchived == job.since for state in states(facts, facts.members).values())
-    if unarchived or records.read_or(str, UNSAVED, "") == job.since:
+    is_binlog_unarchived = any(state.unarchived == job.since for state in states(facts, facts.members).values())
+    if is_binlog_unarchived or records.read_or(str, UNSAVED, "") == job.since:
         run_in_copies_folder(f"[ ! -d former ] || {{ mv former before-{job.since} && sync -f .; }}")
         print(f"--undo may lack some of the former data, so it is kept in {COPIES}/before-*")
     record_phase(job, DONE)
@@ -202,16 +213,16 @@ sync -f .
 
 
 def run_in_copies_folder(script: str) -> None:
-    """Run a shell script as the server's user in the folder of the copies. Raises Failed."""
+    """Run a shell script as the server's user in the folder of the copies. Raises HostError."""
     as_server("sh", "-c", f'mkdir -p "$0" && cd "$0"\n{script}', str(COPIES))
 
 
 def undo(facts: GaleraFacts, job: Restore) -> None:
     """Roll a restore back, unless it has finished. Raises HostError."""
-    if read_phase(job) == RESTORED and (serving := describe_running_members(facts)):
-        # This member would join them again, and lose the former data in the state transfer.
+    if read_phase(job) == RESTORED and (running_members := describe_running_members(facts)):
+        # After a rollback this member would rejoin those members, and a state transfer would replace the former data.
         remedy = "finish the restore by running its command again, and then give --undo"
-        raise HostError(f"the restored data is on {serving} already: {remedy}")
+        raise HostError(f"the restored data is on {running_members} already: {remedy}")
     if read_phase(job) != DONE:
         print(roll_back(facts, job))
 
@@ -219,8 +230,8 @@ def undo(facts: GaleraFacts, job: Restore) -> None:
 def roll_back(facts: GaleraFacts, job: Restore) -> str:
     """Start the cluster with the data that it had, and return a message for the operator. Raises HostError."""
     journal = read_last_restore()
-    stopped = journal.phase in (RESTORES, RESTORED)
-    if stopped:
+    has_stopped = journal.phase in (RESTORES, RESTORED)
+    if has_stopped:
         stop_server()
         run_in_copies_folder(ROLL_BACK_SCRIPT)
         write_ended_histories(ENDED, read_ended_histories(facts) - {job.left})
@@ -228,7 +239,7 @@ def roll_back(facts: GaleraFacts, job: Restore) -> str:
         records.write(RESTORE, dump_without_none(journal.past))
     else:
         files.remove(RESTORE)
-    if stopped:
+    if has_stopped:
         start_server()
     copy_in(COPY).remove()
     return "the cluster continues with its previous data"

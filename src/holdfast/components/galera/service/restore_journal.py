@@ -13,9 +13,9 @@ from .state import DONE, PREPARED, RESTORED, Restore
 
 T = TypeVar("T")
 RESTORE = Path("/var/lib/galera-archive/restore.json")
-# The `Restore` for which this member, as the last writer, has archived all its binlog.
+# Names the `Restore` for which this member, as the last one to stop, has archived its binlog.
 ARCHIVED = Path("/var/lib/galera-archive/handed-over.json")
-# The `Restore.since` of a restore that could make no full backup of the data that it replaces.
+# The `Restore.planned_at` of a restore that could make no full backup of the data that it replaces.
 UNSAVED = Path("/var/lib/galera-archive/unsaved.json")
 # The histories that restores on this host have ended.
 ENDED = Path("/var/lib/galera-archive/ended.json")
@@ -41,9 +41,10 @@ def write_ended_histories(path: Path, histories: frozenset[str]) -> None:
 
 
 def _read(kind: type[T], path: Path, is_complete: Callable[[T], object]) -> T | None:
-    """Read a record, or return None if its file is missing. Raises HostError if it is damaged.
+    """Read a record, or return None if its file is missing. Raises HostError if the file is damaged.
 
-    Damage must not count as "none", because then the server starts and the former data is removed.
+    A damaged file must not be treated as a missing one. The server would then start in the middle of a restore, and
+    the former data would be removed.
     """
     try:
         if is_complete(record := records.read(kind, path)):

@@ -28,7 +28,7 @@ from .state import RecoveryTarget
 from .store import as_server, read_catalog, upload
 
 UNIT, READER = "galera-proof.service", "holdfast_reader"
-# Three runs of the archivist.
+# How long a gap in the binlog may take to close: three runs of the archive timer.
 GAP_TIMEOUT_S = 90.0
 
 
@@ -39,30 +39,31 @@ def list_results() -> list[tuple[str, RestoreTest]]:
 
 def run_restore_test(facts: GaleraFacts) -> None:
     """Test the repository that is next in turn, and record the result."""
-    begun, state = time.time(), state_of(facts, facts.own)
+    started_at, state = time.time(), state_of(facts, facts.own)
     if state.read_only:
         print("the site in charge makes the backups, and tests them")
     elif state.role == WRITER and len(facts.members) > 1:
         print(restore_tests.ON_LEADER_MESSAGE)
     else:
-        # The failure of a repository that has left the cluster file would be reported forever.
-        earlier = {name: result for name, result in read_progress().proofs.items() if name in facts.places}
+        # Forget repositories that have left the cluster file. Otherwise their last failure would be reported forever.
+        earlier_results = {name: result for name, result in read_progress().proofs.items() if name in facts.places}
         catalog, errors = read_catalog(facts)
         # A repository that cannot be listed may have backups, so it gets its turn too, and fails.
-        testable = sorted({*errors, *(entry.repository for entry in catalog if entry.full)})
+        testable_repositories = sorted({*errors, *(entry.repository for entry in catalog if entry.full)})
         test = partial(restore_and_read, facts, state.cluster)
-        update_progress(proofs=restore_tests.run_next(testable, earlier, test))
-    restore_tests.print_results(list_results(), begun)
+        update_progress(test_results=restore_tests.run_next(testable_repositories, earlier_results, test))
+    restore_tests.print_results(list_results(), started_at)
 
 
 def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
     """Restore a repository's newest state, read all of it, and return a summary. Raises HostError."""
     if not history:
         raise HostError("the database does not run on this host")
-    committed = read_last_transaction()
+    last_committed = read_last_transaction()
     archive_binlogs(facts, history, relist=True)
     catalog = wait_for_catalog(facts, history, repository)
-    # Tests run soon after the daily backup, so every second test starts from the previous one and replays a day.
+    # Tests run soon after the daily backup, when there is little binlog to replay. So every second test starts from
+    # the backup before the newest, and replays a whole day.
     replay_next = read_progress().replay_next
     if repository in replay_next:
         catalog = list(without_newest_backup(catalog, history))
@@ -72,20 +73,20 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
     publish = partial(record_test_result, facts, base)
     with copy_in(COPIES / "proof").temporary(base.data_bytes) as folder, restore_tests.publishing_result(publish):
         socket, number = folder / "socket", recover(facts, folder, target, catalog)
-        if number < committed:
-            raise HostError(f"the restored data ends at transaction {number}, but {committed} were committed")
-        tables = check_tables(socket)
+        if number < last_committed:
+            raise HostError(f"the restored data ends at transaction {number}, but {last_committed} were committed")
+        table_count = check_tables(socket)
         for database, query in facts.questions.items():
             answer = query_as_reader(socket, database, query)
             if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
                 raise HostError(f"in {database}, {query} returns {answer or 'nothing'}")
     update_progress(replay_next=replay_next ^ {repository})
-    return f"{tables} tables read, up to transaction {number}"
+    return f"{table_count} tables read, up to transaction {number}"
 
 
 def record_test_result(facts: GaleraFacts, backup: CatalogEntry, passed: bool) -> None:
     """Store the result of a test beside the backup. Raises HostError."""
-    # Version 1.0.0 takes every stream for binlog, and needs the first two tags.
+    # Version 1.0.0 reads every upload that is not a full backup as binlog, and fails without the first two tags.
     tags = (f"history={backup.history}", "after=0", f"passed={'yes' if passed else 'no'}")
     upload(facts, backup.repository, "test", backup.id, tags, "echo")
 
@@ -96,18 +97,21 @@ def wait_for_catalog(facts: GaleraFacts, history: str, repository: str) -> list[
     After an SST this member lacks the earlier binlog. The archivist has it, and uploads it in its next run.
     """
     for _ in polls(GAP_TIMEOUT_S, 10.0):
-        listed, errors = read_catalog(facts)
+        all_entries, errors = read_catalog(facts)
         if repository in errors:
             raise HostError(errors[repository])
-        # Unlike a restore, a test must not avoid flagged backups.
-        catalog = [replace(entry, fault="") for entry in listed if entry.repository == repository]
+        # A restore avoids backups with a fault, but a test must try them again. So the faults are cleared.
+        catalog = [replace(entry, fault="") for entry in all_entries if entry.repository == repository]
         if not has_gap_after(catalog, choose_base_backup(catalog, RecoveryTarget(history))):
             break
     return catalog
 
 
 def query_as_reader(socket: Path, database: str, query: str) -> str:
-    """Query a copy as a user who may read only one database, since its views are untrusted code. Raises HostError."""
+    """Query a copy as a user who may read only one database. Raises HostError.
+
+    The query may use the application's views, which are untrusted code.
+    """
     user = f"{READER}@localhost"
     grant = f"GRANT SELECT, EXECUTE, SHOW VIEW ON {identifier(grant_patterns(database)[0])}.* TO {user}"
     run_sql(socket, f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS '{USER}'; {grant}")

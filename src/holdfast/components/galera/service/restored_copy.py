@@ -36,10 +36,11 @@ SERVER_COMMAND = (
     # A row event has the whole row, and that of an update has it twice.
     LARGE_PACKETS,
     "--innodb-buffer-pool-size=256M",
-    # The cluster has accepted every statement, under settings that may have changed since. So the copy refuses none.
+    # The cluster accepted every statement in the binlog, perhaps under more lenient settings than it has today. So
+    # the copy must be lenient too.
     "--innodb-strict-mode=OFF",
     "--system-versioning-alter-history=KEEP",
-    # The copy can be recreated at any time.
+    # Commits need not be durable, because the copy can be recreated at any time.
     "--innodb-flush-log-at-trx-commit=0",
 )
 # The server prints its last transaction only if it is configured as a cluster member. It joins no cluster.
@@ -61,9 +62,10 @@ START_TIMEOUT_S, STOP_TIMEOUT_S = 120.0, 600.0
 class ReplayError(HostError):
     """The copy failed to replay the transaction ``number``."""
 
-    def __init__(self, number: int, at: float, reason: str) -> None:
+    def __init__(self, number: int, started_at: float, reason: str) -> None:
         super().__init__(
-            f"transaction {number} of {format_utc_second(at)} cannot be replayed ({reason}); those before it can"
+            f"transaction {number} of {format_utc_second(started_at)} cannot be replayed ({reason}); "
+            "those before it can"
         )
         self.number = number
 
@@ -74,9 +76,9 @@ def copy_in(folder: Path) -> RestoredCopy:
 
 
 def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: Sequence[CatalogEntry]) -> int:
-    """Recover into an empty folder, and leave a server running there; return its last transaction.
+    """Recover into an empty folder, and leave a server running there.
 
-    Raises HostError.
+    Returns the last transaction that was recovered. Raises HostError.
     """
     base = choose_base_backup(catalog, target)
     if base.fault:
@@ -142,7 +144,7 @@ def stop(folder: Path) -> None:
 
 
 def is_server_of(pid: str, folder: Path) -> bool:
-    """Return whether a process is a copy's server. After a power cut the pid may be unused, or the live server's."""
+    """Return whether a process is a copy's server. After a power cut, the recorded pid may belong to any process."""
     try:
         arguments = Path("/proc", pid, "cmdline").read_bytes().split(b"\0") if pid.isdigit() else []
     except OSError:
@@ -174,7 +176,7 @@ def open_copy(facts: GaleraFacts, target: RecoveryTarget) -> None:
     ) as folder:
         recover(facts, folder, target, catalog)
         stop(folder)
-    update_progress(opened=time.time())
+    update_progress(copy_opened_at=time.time())
 
 
 if __name__ == "__main__":

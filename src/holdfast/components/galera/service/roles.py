@@ -10,16 +10,19 @@ from dataclasses import dataclass
 from .state import MemberState
 
 WRITER, REPLICA = "writer", "replica"
-# States of a member (`wsrep_local_state`): it gives a state transfer, or has all changes.
+# The values of `wsrep_local_state` for a member that gives a state transfer, and for one that has all changes.
 DONOR, SYNCED = 2, 4
 
 
 @dataclass(frozen=True, slots=True)
 class ServerStatus:
-    """A server's status: whether it may serve, the ``members`` of its cluster, and their ``writer`` ("" for none).
+    """A server's status, from its status variables and the writer's row.
 
-    ``receive_queue_length``: how many write-sets it has yet to apply.
-    ``stands_aside``: it lags, and has stopped requesting flow control (`stuck.py`).
+    - ``is_primary``: it is in the primary component, which has a quorum.
+    - ``cluster`` and ``position``: the UUID of its history, and its last commit in that history.
+    - ``writer``: the name of the cluster's writer; "" for none.
+    - ``receive_queue_length``: how many write-sets it has yet to apply.
+    - ``stands_aside``: it lags, and has stopped requesting flow control (`stuck.py`).
     """
 
     primary: bool
@@ -67,17 +70,25 @@ def role_of(host: str, server: ServerStatus) -> str:
 
 
 def has_current_binlog(state: MemberState) -> bool:
-    """Return whether a member's binlog keeps up with the cluster. One that stands aside is synced but has no role."""
+    """Return whether a member's binlog keeps up with the cluster.
+
+    That includes a member that stands aside (`stuck.py`), which has no role but is still synced.
+    """
     return bool(state.role) or state.state == SYNCED
 
 
-def choose_archivist(members: Sequence[str], writer: str, corrupt: Collection[str] = ()) -> str:
-    """Return the member that makes the backups: preferably the last sound one that takes no writes; "" if none."""
-    return max(members, key=lambda name: (name not in corrupt, name != writer, members.index(name)), default="")
+def choose_archivist(members: Sequence[str], writer: str, corrupt_members: Collection[str] = ()) -> str:
+    """Return the member that makes the backups, or "" if there are no members.
+
+    Members that are not corrupt are preferred, then those that take no writes, then the last in the list.
+    """
+    return max(
+        members, key=lambda name: (name not in corrupt_members, name != writer, members.index(name)), default=""
+    )
 
 
 def healthy_replicas(others: Mapping[str, MemberState]) -> list[str]:
-    """Return the replicas that can relieve a corrupt member."""
+    """Return the replicas that can take over the clients of a corrupt member."""
     return [name for name, state in others.items() if state.role == REPLICA and not (state.corrupt or state.trouble)]
 
 

@@ -65,7 +65,8 @@ INSTALL = (
 )
 INSTALL_TIMEOUT_S = 3600.0
 POLL_S, RETRY_S = 0.5, 10.0
-# A server that exits this soon after its start has not joined the cluster. `status` reports so many in a row.
+# A server that exits within `EARLY_EXIT_S` of its start has not joined the cluster. After `MAX_FAILED_STARTS` such
+# exits in a row, `holdfast status` reports them.
 EARLY_EXIT_S, MAX_FAILED_STARTS = 60.0, 3
 # A message that does not change is repeated after this time.
 REMIND_S = 60.0
@@ -73,21 +74,21 @@ REMIND_S = 60.0
 
 def main(facts: GaleraFacts) -> None:
     """Wait for this member's turn, and exec the server to join or bootstrap. Raises HostError, OSError."""
-    failed = count_failed_starts(records.read_or(MemberState, facts.starting, MemberState()), time.monotonic())
-    starting = MemberState(BUSY, why=describe_start(failed))
-    publish_state(facts, starting)
+    failed_starts = count_failed_starts(records.read_or(MemberState, facts.starting, MemberState()), time.monotonic())
+    starting_state = MemberState(BUSY, why=describe_start(failed_starts))
+    publish_state(facts, starting_state)
     # The marker files of an earlier start do not apply to this one.
     for path in (FORCED, EMPTY, SEED_WANTED, RECEIVED, OBSOLETE):
         path.unlink(missing_ok=True)
     wait_for_restore(facts)
     wait_for_free_space(facts)
-    publish_state(facts, starting)
+    publish_state(facts, starting_state)
     initialize_if_incomplete(DATA)
     reset_replication(DATA)
-    sizes = server_options(measure_variables(facts), read_options(facts.parameters))
-    cluster, position = recover_position(*sizes)
-    start_position, ended = f"{cluster}:{position}", read_ended_histories(facts)
-    if cluster in ended and is_restored(cluster, restore := read_last_restore()):
+    sizing_options = server_options(measure_variables(facts), read_options(facts.parameters))
+    cluster, position = recover_position(*sizing_options)
+    start_position, ended_clusters = f"{cluster}:{position}", read_ended_histories(facts)
+    if cluster in ended_clusters and is_restored(cluster, restore := read_last_restore()):
         # The restored data becomes a new cluster, which gets its UUID when it starts.
         cluster, start_position = f"restored {restore.since}", f"{NO_CLUSTER}:-1"
     print(f"has position {position} of cluster {cluster}", flush=True)
@@ -95,17 +96,22 @@ def main(facts: GaleraFacts) -> None:
     was_synced = (
         view is not None and view.view == records.read_or(MembershipRecord, facts.seen, MembershipRecord()).synced_in
     )
-    answer = BootstrapState(READY, cluster, position, view, ended=ended, was_synced=was_synced, corrupt=read_damage())
+    answer = BootstrapState(
+        READY, cluster, position, view, ended=ended_clusters, was_synced=was_synced, corrupt=read_damage()
+    )
     options = wait_for_turn(facts, answer)
     # Galera would bootstrap by itself from this file, but only `decision.py` may decide that.
     LAST_VIEW.unlink(missing_ok=True)
-    # A joiner writes its pid file only after the state transfer.
+    # Publish a joiner's pid, which exec preserves. The server writes its pid file only after the state transfer.
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
-    publish_state(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
+    publish_state(
+        facts, replace(starting_state, failed=failed_starts, begun_s=time.monotonic(), joiner_pid=joiner_pid)
+    )
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
-    # `restore --survivor` brings only the Python modules to a host of version 1.0.0.
+    # A host of version 1.0.0 lacks the filter, because `restore --survivor` updates only the Python modules there.
     command = [LOG_FILTER, SERVER] if Path(LOG_FILTER).exists() else [SERVER]
-    os.execv(command[0], [*command, f"--wsrep-start-position={start_position}", *sizes, *options])  # noqa: S606
+    argv = [*command, f"--wsrep-start-position={start_position}", *sizing_options, *options]
+    os.execv(argv[0], argv)  # noqa: S606
 
 
 def publish_state(facts: GaleraFacts, state: MemberState) -> None:
@@ -116,7 +122,8 @@ def publish_state(facts: GaleraFacts, state: MemberState) -> None:
 def is_restored(cluster: str, restore: Restore) -> bool:
     """Return whether the data of ``cluster`` was put in place by the last restore on this host.
 
-    The journal outlives that data: once a later restore on another host has ended its cluster, it is merely old.
+    The journal alone does not show that. It still names this restore after a later one, on another host, has made the
+    data obsolete.
     """
     return restore.phase in (RESTORED, DONE) and cluster == restore.goal.history
 
@@ -134,10 +141,11 @@ def wait_for_restore(facts: GaleraFacts) -> None:
 
 def wait_for_free_space(facts: GaleraFacts) -> None:
     """Wait until an operator frees a full disk. Otherwise the server would join, and block the other members."""
-    # The temporary tables of a killed server, and the changes that it had yet to apply.
+    # First delete what a killed server leaves behind: its temporary tables, and the changes that it had yet to apply.
     for path in (DATA / "ibtmp1", *DATA.glob(GCACHE_PAGES)):
         path.unlink(missing_ok=True)
-    # Only the server may remove the copy that an interrupted ALTER TABLE has left.
+    # An interrupted ALTER TABLE leaves a copy of the table. The server removes it when it starts, so it counts as
+    # free.
     freed_mib = sum(path.stat().st_size for path in DATA.glob("*/#sql-*.ibd")) // disks.MIB
     for _ in polls(FOREVER, 2 * POLL_S):
         if not (reason := disks.describe_full_disk(DATA, disks.ROOM_MIB - freed_mib)):
@@ -150,20 +158,20 @@ def count_failed_starts(previous: MemberState, now_s: float) -> int:
     return previous.failed + 1 if previous.begun_s is not None and now_s - previous.begun_s < EARLY_EXIT_S else 0
 
 
-def describe_start(failed: int) -> str:
-    """Describe a server that does not answer yet, after ``failed`` failed starts."""
-    if failed < MAX_FAILED_STARTS:
+def describe_start(failed_starts: int) -> str:
+    """Describe a server that does not answer yet, given how many of its starts have failed in a row."""
+    if failed_starts < MAX_FAILED_STARTS:
         return "starts, and catches up with the other members"
-    return f"exits soon after each start, {failed} times in a row now"
+    return f"exits soon after each start, {failed_starts} times in a row now"
 
 
 def initialize_if_incomplete(data_dir: Path, install: tuple[str, ...] = INSTALL) -> None:
-    """Install an empty database until the SST, if the data is incomplete or missing.
+    """Install an empty database if the data is incomplete or missing. A state transfer replaces it later.
 
     Raises OSError, TimedOutError.
     """
     marker = data_dir / INCOMPLETE_MARKER_FOLDER
-    # After a boot another process may have that pid, and no transfer would begin until it has exited.
+    # After a reboot an unrelated process may have the pid in this file. The SST script would wait for it to exit.
     (data_dir / "wsrep_sst.pid").unlink(missing_ok=True)
     if marker.exists() or is_half_installed(data_dir):
         print("the data directory is incomplete: making an empty database until the state transfer", flush=True)
@@ -172,21 +180,26 @@ def initialize_if_incomplete(data_dir: Path, install: tuple[str, ...] = INSTALL)
             files.remove(path)
     if not (data_dir / "ibdata1").exists():
         files.make_folder(marker, 0o700)
-        installed = commands.run(install, INSTALL_TIMEOUT_S, stdout=None, stderr=None)
+        result = commands.run(install, INSTALL_TIMEOUT_S, stdout=None, stderr=None)
         # `recover_position` reports any other failure, with the server's own message.
-        if installed.timed_out:
-            raise TimedOutError(installed.failure)
+        if result.timed_out:
+            raise TimedOutError(result.failure)
         files.flush(data_dir)
         files.remove(marker)
     files.remove(data_dir / CLEARED)
 
 
 def is_half_installed(data_dir: Path) -> bool:
-    """Return whether the initial database is unfinished. The package never creates it again. Raises OSError."""
-    unused = not has_databases(data_dir) and not (data_dir / "grastate.dat").exists()
+    """Return whether the installation of the initial database was interrupted. Raises OSError.
+
+    Debian's package does not repeat an interrupted installation.
+    """
+    is_unused = not has_databases(data_dir) and not (data_dir / "grastate.dat").exists()
     # `INSTALL` writes this file last.
     upgrade_info = data_dir / "mariadb_upgrade_info"
-    return unused and (data_dir / "ibdata1").exists() and not (upgrade_info.exists() and upgrade_info.stat().st_size)
+    return (
+        is_unused and (data_dir / "ibdata1").exists() and not (upgrade_info.exists() and upgrade_info.stat().st_size)
+    )
 
 
 def reset_replication(data_dir: Path) -> None:
@@ -244,16 +257,16 @@ def wait_for_turn(facts: GaleraFacts, own_answer: BootstrapState) -> list[str]:
     SST_REFUSED.unlink(missing_ok=True)
     if decision.action == "join":
         # Only now is it certain that the cluster continues with the restored data.
-        running = [answer for answer in answers.values() if answer.phase == RUNS]
-        write_ended_histories(facts.ended, own_answer.ended | ended_histories(running))
-        if own_answer.cluster in ended_histories(running):
+        running_members = [answer for answer in answers.values() if answer.phase == RUNS]
+        write_ended_histories(facts.ended, own_answer.ended | ended_histories(running_members))
+        if own_answer.cluster in ended_histories(running_members):
             OBSOLETE.touch()
         return donor_options(member_states)
     # The operator may have forced the start on another host.
-    forced = any(answer.without for answer in answers.values())
-    forced = forced or (ABANDONED.exists() and ABANDONED.read_text() == own_answer.cluster)
-    allow_bootstrap(new_uuid=forced)
-    return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
+    is_forced = any(answer.without for answer in answers.values())
+    is_forced = is_forced or (ABANDONED.exists() and ABANDONED.read_text() == own_answer.cluster)
+    allow_bootstrap(new_uuid=is_forced)
+    return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if is_forced else [])]
 
 
 def describe_seeding(seed: SeedingProgress, host: str) -> str:
@@ -277,8 +290,8 @@ def donor_options(member_states: Mapping[str, MemberState]) -> list[str]:
 def allow_bootstrap(*, new_uuid: bool) -> None:
     """Let Galera bootstrap on a member that was not the last to stop; `decision.py` has found it to be the newest.
 
-    ``new_uuid`` gives the cluster another UUID. A lost member may have changes whose numbers will be used again,
-    and would otherwise join as if it had the same data.
+    ``new_uuid`` gives the cluster another UUID, which is needed when a member was declared lost. That member may have
+    commits whose numbers the cluster will now reuse. With the old UUID, it could rejoin as if it had the same data.
     """
     path = DATA / "grastate.dat"
     if path.exists():

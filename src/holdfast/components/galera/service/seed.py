@@ -68,9 +68,9 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
     base = choose_seed_backup(catalog, errors)
     if other_folder:
         other_catalog, other_errors = read_catalog(facts, other_folder)
-        other_s = max((entry.ended for entry in other_catalog if entry.full), default=0)
-        own_s = max((entry.ended for entry in catalog if entry.full), default=0)
-        refuse_outdated(own_s, other_s, other_folder, other_errors.values())
+        other_site_backup_at = max((entry.ended for entry in other_catalog if entry.full), default=0)
+        own_backup_at = max((entry.ended for entry in catalog if entry.full), default=0)
+        refuse_outdated(own_backup_at, other_site_backup_at, other_folder, other_errors.values())
     if base is None:
         print("no repository has a backup: this is a new database")
         allow_empty()
@@ -81,14 +81,15 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
             SeedingProgress(restores=f"the backup of {format_utc_second(base.begun)} from {base.repository}")
         ),
     )
-    # Stop at a gap in the binlog: nothing better is left, and there may be no operator to choose.
-    usable = (base, *binlogs_after(catalog, base, base.after))
-    has_gap = lacks_binlog(catalog, base, RecoveryTarget(base.history), max(base.after, usable[-1].upto))
+    # If the binlog has a gap, restore up to the gap. No better data exists, and there may be no operator to ask.
+    usable_entries = (base, *binlogs_after(catalog, base, base.after))
+    has_gap = lacks_binlog(catalog, base, RecoveryTarget(base.history), max(base.after, usable_entries[-1].upto))
     target = RecoveryTarget(base.history, before=records.read_or(int, SEED_BEFORE, 0))
     try:
-        recover_beside_database(facts, target, usable if has_gap else catalog)
+        recover_beside_database(facts, target, usable_entries if has_gap else catalog)
     except ReplayError as error:
-        # Unlike a gap this may be transient, such as a full disk. So only an operator may give up the rest.
+        # Unlike a gap, this error may be temporary, such as a full disk. So only an operator may decide to give up
+        # the remaining transactions.
         remedy = (
             f"to start without it and all later ones, run this on {facts.own}: echo {error.number} > {SEED_BEFORE}"
         )

@@ -15,19 +15,22 @@ from holdfast.host.errors import HostError, TimedOutError
 
 from .facts import SOCKET
 
-# A partitioned member must answer too, and no parameter of the cluster file may change what our statements mean.
+# wsrep_dirty_reads lets a partitioned member answer too. The other settings keep the user's parameters from changing
+# what our statements mean.
 _INIT_COMMAND = (
     "SET SESSION wsrep_dirty_reads = ON, autocommit = ON, sql_mode = '', time_zone = 'SYSTEM', max_statement_time = 0"
 )
-# Errors that end a session: the client's own, and a server that shuts down or has killed it.
+# Errors that end a session: those of the client library (2000 to 2099), a server shutdown, and a killed session.
 _CONNECTION_LOST = (0, *range(2000, 2100), 1053, 1152, 1927)
 # Errors that are unrelated to the data: no quorum, a lock, a deadlock, a shutdown.
 TRANSIENT_ERRORS = (0, 1047, 1053, 1180, 1205, 1213, 1317, 1927)
 # No such table, no such database.
 MISSING_OBJECT_ERRORS = (1146, 1049)
 NO_SUCH_SESSION, _TLS_ERROR = 1094, 2026
-# The first byte of an error packet; the size of a packet that continues in the next one.
-_ERROR, _FULL_PACKET_BYTES = b"\xff", 2**24 - 1
+# The first byte of an error packet.
+_ERROR = b"\xff"
+# A packet of this size continues in the next one.
+_FULL_PACKET_BYTES = 2**24 - 1
 _SESSIONS = """SELECT CONCAT(ID, ' ', COMMAND <> 'Sleep' OR trx_id IS NOT NULL) FROM information_schema.PROCESSLIST
     LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID
     WHERE HOST LIKE '%:%' AND COMMAND <> 'Binlog Dump'"""
@@ -73,11 +76,12 @@ class Session:
         return list(cursor.fetchall())
 
     def apply(self, statement: str, timeout_s: float) -> None:
-        """Run one statement, and discard its result, however malformed. Raises as `query`.
+        """Run one statement, and discard its result, even a malformed one. Raises as `query`.
 
-        When `BINLOG` replays a statement that has a result, such as OPTIMIZE TABLE, the server never ends that
-        result. So we then select a database with an unguessable name: the error that quotes it marks the end.
-        A statement would not do, since its error would depend on the `sql_mode` that the event has left.
+        When `BINLOG` replays a statement that has a result, such as OPTIMIZE TABLE, the server never terminates that
+        result. To find its end, this method then selects a database with an unguessable name, and reads up to the
+        error that quotes that name. It does so with a protocol command: the error of an SQL statement would depend on
+        the `sql_mode` that the replayed event has set.
         """
         end_marker = f"end_{secrets.token_hex(16)}"
         with self._connected(timeout_s) as connection:
@@ -179,10 +183,10 @@ def identifier(*names: str) -> str:
     return ".".join(f"`{name.replace('`', '``')}`" for name in names)
 
 
-def change_writer(session: Session, former: str, new: str) -> None:
-    """Make a member the writer, if ``former`` still is. Raises HostError."""
-    change = f"UPDATE holdfast.writer SET name = {quoted(new)} WHERE name = {quoted(former)}"  # noqa: S608
-    session.query(change, timeout_s=10.0)
+def change_writer(session: Session, old_writer: str, new_writer: str) -> None:
+    """Make ``new_writer`` the writer, provided that ``old_writer`` still has that role. Raises HostError."""
+    update = f"UPDATE holdfast.writer SET name = {quoted(new_writer)} WHERE name = {quoted(old_writer)}"  # noqa: S608
+    session.query(update, timeout_s=10.0)
 
 
 def list_client_sessions(session: Session) -> dict[str, bool]:

@@ -26,10 +26,11 @@ from .session import MISSING_OBJECT_ERRORS, Session, SqlError, kill_session, lis
 from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
 
 POLL_S, BEAT_S, RETRY_S = 0.25, 1.0, 2.0
-# By then the routers of both sites have marked a member down: the other site's need two checks, a second apart.
+# The time until the routers of both sites have marked a member as down. The other site's routers are the slower ones:
+# they need two checks, a second apart.
 ALL_ROUTERS_S = 2.5
 HEARTBEAT, LINEAGE = f"{REPLICATION_ACCOUNT}.heartbeat", "holdfast.lineage"
-# The details in the other site's reports are untyped.
+# LookupError and TypeError are included because the details in the other site's reports are not validated.
 RECONCILE_ERRORS = (HostError, OSError, ValueError, LookupError, TypeError)
 _CLUSTER = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT cluster_uuid FROM mysql.wsrep_cluster),
     JSON_ARRAYAGG(node_name)) FROM mysql.wsrep_cluster_members"""
@@ -37,9 +38,12 @@ _CLUSTER = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT clus
 
 @dataclass(frozen=True, slots=True)
 class SiteMember:
-    """A member of one site. ``near`` lists that site's hosts.
+    """A member of one site.
 
-    ``far`` maps the other site's hosts to their addresses, and ``far_domain`` is that site's GTID domain.
+    - ``local_hosts``: the hosts of its own site.
+    - ``remote_hosts``: name → address of the other site's hosts.
+    - ``remote_domain``: the other site's GTID domain.
+    - ``password``: that of the replication account.
     """
 
     facts: GaleraFacts
@@ -77,11 +81,23 @@ class SiteMember:
         ):
             self.session.query(statement, TIMEOUT_S)
 
-    def write_heartbeat(self, last: Heartbeat, term: int, *, final: bool = False) -> None:
-        """Write the next heartbeat. It changes the row's key, so a replica that skips or repeats one stops."""
-        new = Heartbeat(last.number + 1, self.site, term, final, last.origin or uuid4().hex, time.time())
-        change = f"SET number = {new.number}, value = {quoted(records.to_json(new))}"
-        self.session.query(f"UPDATE {HEARTBEAT} {change} WHERE number = {last.number}", TIMEOUT_S)
+    def write_heartbeat(self, previous: Heartbeat, term: int, *, final: bool = False) -> None:
+        """Write the heartbeat that follows ``previous``.
+
+        The update changes the row's key. So replication stops with an error if it ever skips or repeats a heartbeat.
+        """
+        heartbeat = Heartbeat(
+            previous.number + 1, self.site, term, final, previous.origin or uuid4().hex, time.time()
+        )
+        assignments = f"SET number = {heartbeat.number}, value = {quoted(records.to_json(heartbeat))}"
+        self.session.query(f"UPDATE {HEARTBEAT} {assignments} WHERE number = {previous.number}", TIMEOUT_S)
+
+
+def load_site_member(facts: GaleraFacts, session: Session, settings_file: Path) -> SiteMember:
+    """Return this host's member, as the settings file describes it. Raises OSError, MalformedError."""
+    settings = records.read(dict[str, Any], settings_file)
+    keys = ("layer", "site", "near", "far", "far_domain", "password")
+    return SiteMember(facts, session, *(settings[key] for key in keys))
 
 
 def lead(member: SiteMember, view: SiteView) -> None:
@@ -109,11 +125,11 @@ def _reports_of_current_term(view: SiteView, layer: str, hosts: Iterable[str]) -
     return {host: report for host, report in view.reports(layer, hosts).items() if report.term == view.term.number}
 
 
-def stand_by(member: SiteMember, view: SiteView, present: set[str]) -> None:
-    """Take the next step of the standby site. ``present`` are the members that are in its cluster now."""
-    local_reports = _reports_of_current_term(view, member.layer, present)
+def stand_by(member: SiteMember, view: SiteView, active_hosts: set[str]) -> None:
+    """Take the next step of the standby site. ``active_hosts`` are the members that are in its cluster now."""
+    local_reports = _reports_of_current_term(view, member.layer, active_hosts)
     remote_reports = _reports_of_current_term(view, member.layer, member.far)
-    if not all(host in local_reports and local_reports[host].fenced for host in present):
+    if not all(host in local_reports and local_reports[host].fenced for host in active_hosts):
         return
     heartbeat, lineage = member.read_heartbeat_and_lineage()
     host = max((host for host, report in remote_reports.items() if report.writes), default="")
@@ -132,11 +148,12 @@ def stand_by(member: SiteMember, view: SiteView, present: set[str]) -> None:
         follow(member, view, lineage)
 
 
-def record_source(member: SiteMember, lineage: Lineage, writer: Report, start: int) -> None:
-    """Record that this site's data equals that of ``writer`` as of its transaction ``start``."""
-    stale = last_logged(member.session, member.far_domain)
+def record_source(member: SiteMember, lineage: Lineage, writer: Report, start_number: int) -> None:
+    """Record that this site's data equals that of the other site's ``writer`` as of transaction ``start_number``."""
+    stale_number = last_logged(member.session, member.far_domain)
     member.write_value(
-        LINEAGE, replace(lineage, source=writer.details["history"], start=start, stale=stale, copying=False)
+        LINEAGE,
+        replace(lineage, source=writer.details["history"], start=start_number, stale=stale_number, copying=False),
     )
 
 
@@ -159,25 +176,32 @@ def follow(member: SiteMember, view: SiteView, lineage: Lineage) -> None:
 
 
 def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
-    """Replace this site's data with that of ``writer``. The old data stays until then, and is kept as a dump."""
+    """Replace this site's data with that of the other site's ``writer``, which runs on ``host``.
+
+    The old data is not touched until the whole dump has arrived, and is then kept in a quarantine as a dump.
+    """
     heartbeat, lineage = member.read_heartbeat_and_lineage()
     if heartbeat.origin not in ("", writer.details["origin"]):
         raise HostError(
             "the other site has another database, perhaps an empty one: this site's data is left unchanged"
         )
-    fetched = replication.fetch(member.source(host), COPIES / "other-site.sql.gz")
+    fetched_dump = replication.fetch(member.source(host), COPIES / "other-site.sql.gz")
     disconnect(member.session)
     if not lineage.copying:
-        # Two quarantines: data that is merely old must not push out writes that only this site has.
-        folder, dumped = COPIES / ("diverged" if heartbeat.site == member.site else "outdated"), COPIES / "dump"
-        replication.dump(dumped / "all.sql.gz")
-        move_to_quarantine(dumped, folder)
+        # There are two quarantines, so that data which is merely outdated never displaces writes that only this site
+        # has.
+        quarantine_folder, dump_folder = (
+            COPIES / ("diverged" if heartbeat.site == member.site else "outdated"),
+            COPIES / "dump",
+        )
+        replication.dump(dump_folder / "all.sql.gz")
+        move_to_quarantine(dump_folder, quarantine_folder)
     # Dumps take long: this site may have been put in charge meanwhile.
     if sites.view().term.site != member.site:
         member.write_value(LINEAGE, Lineage(copying=True))
-        replication.load(fetched)
-        record_source(member, Lineage(), writer, fetched.start)
-    fetched.file.unlink()
+        replication.load(fetched_dump)
+        record_source(member, Lineage(), writer, fetched_dump.start)
+    fetched_dump.file.unlink()
 
 
 def is_writable(session: Session) -> bool:
@@ -206,7 +230,8 @@ def read_membership(session: Session) -> tuple[str | None, str, list[str]]:
     try:
         (answer,) = session.query(_CLUSTER)
     except SqlError:
-        # Otherwise the next round could not even make this member read-only.
+        # Reset it after a failure too. Without a quorum, every later statement of this session would fail, including
+        # the one that makes this member read-only.
         session.query("SET wsrep_sync_wait = 0")
         raise
     session.query("SET wsrep_sync_wait = 0")
@@ -218,13 +243,13 @@ def reconcile(member: SiteMember) -> Report:
     session, view = member.session, sites.view()
     if view.term.site != member.site and is_writable(session):
         demote(session)
-    writer, cluster, present = read_membership(session)
+    writer, cluster, active_hosts = read_membership(session)
     if writer != member.facts.own:
         disconnect(session)
     elif view.in_charge:
         lead(member, view)
     elif view.term.site != member.site:
-        stand_by(member, view, set(member.near).intersection(present))
+        stand_by(member, view, set(member.near).intersection(active_hosts))
     heartbeat, lineage = member.read_heartbeat_and_lineage()
     writes = view.in_charge and may_write(member.site, view.term, heartbeat, lineage)
     set_writable(session, writes)
@@ -234,12 +259,15 @@ def reconcile(member: SiteMember) -> Report:
     )
     history = f"{cluster}/{lineage.opened}" if is_own_heartbeat else None
     details = {"history": history, "origin": heartbeat.origin, "opened": lineage.opened, "token": lineage.token}
-    until = 0.0 if lineage.copying else heartbeat.at
-    return Report(view.term.number, writes, not writes, follows, [heartbeat.number], until, details)
+    complete_until = 0.0 if lineage.copying else heartbeat.at
+    return Report(view.term.number, writes, not writes, follows, [heartbeat.number], complete_until, details)
 
 
 def main(member: SiteMember) -> None:
-    """Reconcile this member until systemd stops this daemon; more slowly after a failure, which is logged once."""
+    """Reconcile this member until systemd stops this daemon.
+
+    After a failure it pauses for `RETRY_S`. An error that repeats is logged only once.
+    """
     logged_error = ""
     for _ in polls(FOREVER, RETRY_S):
         try:
@@ -254,4 +282,4 @@ def main(member: SiteMember) -> None:
 
 
 if __name__ == "__main__":
-    main(SiteMember(read_facts(sys.argv[1]), Session(), **records.read(dict[str, Any], Path(sys.argv[2]))))
+    main(load_site_member(read_facts(sys.argv[1]), Session(), Path(sys.argv[2])))

@@ -5,29 +5,31 @@ SOCKET is the socket of the restored copy, which runs beside the database.
 
 import sys
 from pathlib import Path
-from typing import Any
 
-from holdfast.host import records, sites
+from holdfast.host import sites
 from holdfast.host.errors import HostError
 
 from .facts import read_facts
 from .session import Session
-from .site import SiteMember
+from .site import SiteMember, load_site_member
 from .standby import check_restore
 
 SETTINGS = Path("/etc/mysql/site.json")
 
 
-def main(copy: SiteMember) -> None:
-    """Raise HostError unless this site would take writes with the copy's data, and the other one would follow."""
+def main(member: SiteMember) -> None:
+    """Raise HostError unless this site could take writes with the restored data, and the other site could follow it.
+
+    The session of ``member`` is connected to the restored copy.
+    """
     view = sites.view()
-    local_reports, remote_reports = view.reports(copy.layer, copy.near), view.reports(copy.layer, copy.far)
-    if refusal := check_restore(view.term, *copy.read_heartbeat_and_lineage(), local_reports, remote_reports):
+    local_reports, remote_reports = view.reports(member.layer, member.near), view.reports(member.layer, member.far)
+    if refusal := check_restore(view.term, *member.read_heartbeat_and_lineage(), local_reports, remote_reports):
         raise HostError(f"{refusal}, or restore with --database or --table. Nothing was changed")
 
 
 if __name__ == "__main__":
     try:
-        main(SiteMember(read_facts(sys.argv[1]), Session(sys.argv[2]), **records.read(dict[str, Any], SETTINGS)))
+        main(load_site_member(read_facts(sys.argv[1]), Session(sys.argv[2]), SETTINGS))
     except (HostError, OSError) as error:
         sys.exit(str(error))

@@ -8,7 +8,7 @@ from holdfast.host.disks import MIB
 
 from .facts import DATA, GaleraFacts
 
-# The usual size, and the largest one on a disk with much free space.
+# Disk limits for the binlog and for temporary tables. They grow up to the maximum on a disk with much free space.
 BINLOG_MB, MAX_BINLOG_MB = 4096, 65536
 TEMP_TABLES_MB, MAX_TEMP_TABLES_MB = 2048, 65536
 

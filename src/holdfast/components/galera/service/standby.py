@@ -10,15 +10,22 @@ from enum import Enum
 
 from holdfast.model.site_state import Report, Term
 
-# BEAT: write a heartbeat. OPEN: write the first one after the other site's. CLOSE: write the final one.
-# FOLLOW: replicate. TURN: start replicating from where the other site took over. COPY: fetch all data again.
+# - BEAT: write the next heartbeat.
+# - OPEN: take over, by writing this site's first heartbeat.
+# - CLOSE: hand over, by writing the final heartbeat.
+# - FOLLOW: replicate from the other site.
+# - TURN: reverse the direction, by replicating from the point at which the other site took over.
+# - COPY: fetch all data again.
 Step = Enum("Step", "WAIT BEAT OPEN CLOSE FOLLOW TURN COPY")
 Reports = Mapping[str, Report]
 
 
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
-    """The newest heartbeat in a database. ``origin`` is the same in all copies of the database. ``at``: Unix time."""
+    """The newest heartbeat in a database.
+
+    ``origin`` is a random id that all copies of the database share. ``written_at`` is a Unix time.
+    """
 
     number: int = 0
     site: str = ""
@@ -35,11 +42,15 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True)
 class Lineage:
-    """The origin of a site's data. It is shared by the site's members, but not replicated to the other site.
+    """Where a site's data comes from. The site's members share it, but it is not replicated to the other site.
 
-    The site last took over after its own transaction ``opened``, from the final heartbeat ``token``. It follows the
-    history ``source`` after that history's transaction ``start``. Until the first transaction arrives, the other
-    site's domain ends at ``stale`` in its binlog. ``copying``: a copy is being loaded, so the data is incomplete.
+    - ``takeover_number``: this site's last transaction before it last took over.
+    - ``takeover_token``: the `Heartbeat.token` of the other site's final heartbeat at that takeover.
+    - ``source_history``: the other site's history that this site follows, or "".
+    - ``start_number``: the transaction of that history after which replication starts.
+    - ``stale_number``: the other site's last transaction in this site's binlog when it began to follow. As long as
+      the binlog still ends there, nothing has been replicated yet.
+    - ``is_copying``: a dump is being loaded, so the data is incomplete.
     """
 
     opened: int = 0
@@ -50,52 +61,61 @@ class Lineage:
     copying: bool = False
 
 
-def may_write(site: str, term: Term, beat: Heartbeat, lineage: Lineage) -> bool:
-    """Return whether a member whose gate is open accepts writes from clients."""
-    return (beat.site, beat.term) == (site, term.number) and not beat.final and not lineage.copying
+def may_write(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage) -> bool:
+    """Return whether the data allows writes from clients. The caller checks that the site is in charge."""
+    return (heartbeat.site, heartbeat.term) == (site, term.number) and not heartbeat.final and not lineage.copying
 
 
-def leading_step(site: str, term: Term, beat: Heartbeat, lineage: Lineage, far: Reports) -> Step:
-    """Return the next step of the site in charge. ``far`` has the reports of the other site's members."""
-    if may_write(site, term, beat, lineage):
+def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, remote_reports: Reports) -> Step:
+    """Return the next step of the site in charge. ``remote_reports`` are those of the other site's members."""
+    if may_write(site, term, heartbeat, lineage):
         return Step.BEAT
-    if lineage.copying or beat.term > term.number:
+    if lineage.copying or heartbeat.term > term.number:
         return Step.WAIT
-    if not beat.site:
+    if not heartbeat.site:
         return Step.OPEN if term.number == 1 else Step.WAIT
-    given_up = term.lost and not any(report.writes for report in far.values())
-    # The other site has no writes of its own, as after a restore to an earlier term.
-    unchallenged = far and all(
-        report.term == term.number and not report.details["history"] for report in far.values()
+    is_other_site_lost = term.lost and not any(report.writes for report in remote_reports.values())
+    # The other site reports the current term, and has made no writes of its own. That is the case after this site was
+    # restored to a time in an earlier term.
+    has_no_remote_writes = remote_reports and all(
+        report.term == term.number and not report.details["history"] for report in remote_reports.values()
     )
-    if beat.site != site:
+    if heartbeat.site != site:
         # Data with the other site's heartbeat, but without a source, comes from that site's backups.
-        is_restored = unchallenged and not lineage.source
-        return Step.OPEN if given_up or is_restored or (beat.final and beat.term == term.number) else Step.FOLLOW
-    return Step.BEAT if given_up or (unchallenged and not beat.final) else Step.WAIT
+        is_restored = has_no_remote_writes and not lineage.source
+        return (
+            Step.OPEN
+            if is_other_site_lost or is_restored or (heartbeat.final and heartbeat.term == term.number)
+            else Step.FOLLOW
+        )
+    return Step.BEAT if is_other_site_lost or (has_no_remote_writes and not heartbeat.final) else Step.WAIT
 
 
-def standby_step(site: str, term: Term, beat: Heartbeat, lineage: Lineage, writer: Report | None) -> Step:
+def standby_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, writer: Report | None) -> Step:
     """Return the standby site's next step, once its members are read-only. ``writer`` is the other site's writer."""
-    is_own_data = beat.site == site and not lineage.copying
-    if beat.term > term.number:
+    is_own_data = heartbeat.site == site and not lineage.copying
+    if heartbeat.term > term.number:
         return Step.WAIT
-    if is_own_data and not beat.final:
+    if is_own_data and not heartbeat.final:
         return Step.CLOSE
     if not writer:
         return Step.WAIT
     if lineage.source == writer.details["history"]:
         return Step.FOLLOW
-    return Step.TURN if is_own_data and beat.token == writer.details["token"] else Step.COPY
+    return Step.TURN if is_own_data and heartbeat.token == writer.details["token"] else Step.COPY
 
 
-def check_restore(term: Term, beat: Heartbeat, lineage: Lineage, near: Reports, far: Reports) -> str:
+def check_restore(
+    term: Term, heartbeat: Heartbeat, lineage: Lineage, local_reports: Reports, remote_reports: Reports
+) -> str:
     """Return why the site in charge must not restore data with this heartbeat and lineage, or "" if it may."""
-    # A standby that does not report has a copy of this site's current data.
-    origins = {report.details["origin"] for report in (far or near).values()} - {""}
-    if not beat.site or origins - {beat.origin}:
+    # If the standby site does not report, assume that it has a copy of this site's current data.
+    origins = {report.details["origin"] for report in (remote_reports or local_reports).values()} - {""}
+    if not heartbeat.site or origins - {heartbeat.origin}:
         return "the data is from before the present standby site, which could not follow it: remove that site first"
-    if leading_step(term.site, term, beat, lineage, far) in (Step.BEAT, Step.OPEN):
+    if leading_step(term.site, term, heartbeat, lineage, remote_reports) in (Step.BEAT, Step.OPEN):
         return ""
-    remedy = "choose another time" if far else "bring the other site back or give it up (site switch --lost)"
+    remedy = (
+        "choose another time" if remote_reports else "bring the other site back or give it up (site switch --lost)"
+    )
     return f"the data is from before the last site switch, and would stay read-only: {remedy}"

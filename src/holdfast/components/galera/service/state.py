@@ -1,6 +1,6 @@
 """The state that a member serves at ``/state``, including its restore journal. Pure.
 
-Members of two versions read each other's JSON during an apply, so no field is ever renamed.
+Members of two versions read each other's JSON during an apply, so the JSON keys must never change.
 """
 
 from dataclasses import dataclass
@@ -10,21 +10,23 @@ from holdfast.host import records
 
 from .decision import NO_CLUSTER, BootstrapState, LastView
 
-# The phases of a restore, in their order. `decision.RESTORES` comes after the first.
+# The phases of a restore. Their order is `PREPARED`, `decision.RESTORES`, `RESTORED`, `DONE`.
 PREPARED, RESTORED, DONE = "prepared", "restored", "done"
 # The phase that a member reports when it cannot read its journal.
 DAMAGED = "damaged"
 # The reason why a member is busy while its server runs outside a primary component.
 NO_QUORUM = "runs without a quorum"
-# The `Restore.wanted` of a restore that gives a cluster its first data (`seed.py`).
+# The `Restore.request` of a restore that gives a cluster its first data (`seed.py`).
 SEED = "seed"
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveryTarget:
-    """The end of a recovery: before transaction ``before``, else before the time ``at``, else the end of ``history``.
+    """The point in a ``history`` at which a recovery ends.
 
-    ``folder``: the folder of the backups, if they are another site's.
+    It ends before the transaction ``before_number``, if that is set. Otherwise it ends before the Unix time
+    ``before_time``, if that is set, or else at the end of the history. ``folder`` is the folder of the backups, if
+    they are another site's.
     """
 
     history: str
@@ -32,11 +34,11 @@ class RecoveryTarget:
     before: int = 0
     folder: str | None = None
 
-    def includes(self, number: int, began: float) -> bool:
-        """Return whether to replay the transaction ``number``, which ``began`` at that Unix time."""
+    def includes(self, number: int, started_at: float) -> bool:
+        """Return whether to replay the transaction ``number``, which began at the Unix time ``started_at``."""
         if self.before:
             return number < self.before
-        return not self.at or began < self.at
+        return not self.at or started_at < self.at
 
 
 NO_TARGET = RecoveryTarget("")
@@ -44,13 +46,17 @@ NO_TARGET = RecoveryTarget("")
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """One restore of the whole cluster. ``Restore()`` stands for none.
+    """One restore of the whole cluster. ``Restore()`` stands for none. Times are Unix times.
 
-    - ``wanted``: the recovery target as the operator gave it. ``goal``, ``at``, ``what``: that target, its Unix
-      time, and the statement that it precedes.
-    - ``since``: when it was planned, which is also its identifier. ``until``: when it was done.
-    - ``left``: the history that it ends. ``former``: the host with the last commit of that history.
-    - ``host``: the restoring host. ``past``: the previous restore. ``given_up``: the operator asks for a rollback.
+    - ``request``: the recovery target as the operator gave it, such as "latest".
+    - ``planned_at``: when the restore was planned. This also serves as its identifier.
+    - ``old_history``: the history that the restore ends.
+    - ``target`` and ``target_time``: the recovery target that the request resolves to, and its time.
+    - ``description``: the DROP statement that the target precedes, or the error of a `DAMAGED` journal.
+    - ``host``: the host that restores the data.
+    - ``last_host``: the host that stops last, and so has the last commit of the old history.
+    - ``previous``: the restore before this one.
+    - ``is_abandoned``: the operator has asked for a rollback.
     """
 
     wanted: str = ""
@@ -69,7 +75,7 @@ class Restore:
 
 @dataclass(frozen=True, slots=True)
 class SeedingProgress:
-    """The progress of `seed.py`: the backup that it ``restores``, or the error with which it has ``failed``."""
+    """The progress of `seed.py`: a description of the backup that it is restoring, or the error that stopped it."""
 
     restores: str | None = None
     failed: str | None = None
@@ -105,34 +111,36 @@ class MemberState:
     cluster: str = ""
     position: int = -1
     ended: frozenset[str] = frozenset()
-    # The damage in its data, if any.
+    # A description of the corruption in its data, or "".
     corrupt: str = ""
-    # While its server runs.
+    # The following fields are set while its server runs.
     state: int = 0
     members: tuple[str, ...] = ()
     arbitrators: tuple[str, ...] = ()
     writer: str = ""
     read_only: bool = False
-    # Why the others must not rely on it; a change that it has long been applying; unsafe tables (`survey.py`).
+    # Why the other members must not rely on it (`guard.py`).
     trouble: str = ""
+    # A change that it has been applying for a long time, and its unsafe tables (`survey.py`).
     applying: str = ""
     tables: UnsafeTables = NO_TABLES
     drift: Drift | None = None
     # The folders in which repairs have kept old data.
     quarantines: tuple[str, ...] = ()
-    # While it waits for the others. ``note`` has the fields of its `LastView`.
+    # The following fields are set while it waits for the others. The tuple has the fields of a `LastView`.
     note: tuple[str, str, frozenset[str]] | None = None
     was_synced: bool = False
     without: frozenset[str] = frozenset()
     seed: SeedingProgress | None = None
-    # While its server starts: how many starts have failed in a row, and when this one began (monotonic).
+    # The following fields are set while its server starts. The time is monotonic.
     failed: int = 0
     begun_s: float | None = None
     joiner_pid: int | None = None
-    # The last restore that began on it. Then the `Restore.since` for which it has archived its binlog, repeated in
-    # ``unarchived`` if that failed.
+    # The last restore that began on this member.
     restore: Restore | None = None
+    # The `Restore.planned_at` of the last restore for which this member had to archive its binlog.
     handed_over: str | None = None
+    # The same value if that archiving was incomplete in every repository; otherwise None.
     unarchived: str | None = None
 
     @property
@@ -170,7 +178,7 @@ def state_from_answer(answer: BootstrapState, seed: SeedingProgress | None) -> M
 
 
 def dump_without_none(record: object) -> Any:
-    """Return a record as JSON data without the fields that are None, because its readers test for keys."""
+    """Return a record as JSON data, omitting fields that are None: readers test whether a key is present."""
     data = record if isinstance(record, dict) else records.dump(record)
     return {
         key: dump_without_none(value) if isinstance(value, dict) else value

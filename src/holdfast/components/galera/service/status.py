@@ -56,8 +56,8 @@ RECORD_MEMBERS_S = 20.0
 METRICS_S = 5.0
 # How long a member without a quorum waits for the others to return, before it checks whether they wait for it.
 ALONE_S = 5.0
-# After so many checks in a row show the others serving without it, the server is killed. After a partition it is
-# back sooner; after a failed state transfer, or an inconsistency vote against it, it never is.
+# The server is killed after this many consecutive checks show that the others serve without it. After a network
+# partition it rejoins sooner than that. After a failed state transfer or a lost inconsistency vote it never does.
 MAX_LEFT_OUT_CHECKS = 3
 _VARIABLES = (
     "wsrep_cluster_status",
@@ -102,7 +102,7 @@ class MemberMonitor:
 
     def reconcile(self) -> None:
         """Poll the server's status, and act on it."""
-        # Read before the query, so that the status is no older than this view.
+        # Read the view first. The status is then at least as new as the view for which it is recorded.
         view = load_last_view()
         try:
             self._server = server = self._query_status()
@@ -134,7 +134,8 @@ class MemberMonitor:
             self._variables = json.loads(self._session.query(_STATUS)[0])
             self._certification = None
         except TimedOutError:
-            # Only then does the caller read tables, which shows whether the server still answers.
+            # Reuse the old variables only if the server was serving. In that case the caller goes on to read tables,
+            # which shows whether the server still answers.
             if not (self._server and self._server.serves):
                 raise
             if not self._certification:
@@ -187,7 +188,10 @@ class MemberMonitor:
             kill_server(server_pid(), "has left the cluster, which continues without it")
 
     def _watch_joiner(self) -> None:
-        """Kill a joiner whose donors are all gone. It answers no requests, so they would wait for it on return."""
+        """Kill a joining server whose donors are all gone.
+
+        A joiner never reports that it is ready. So when the donors come back, they would wait for it forever.
+        """
         starting, now_s = self._read_starting_state(), time.monotonic()
         pid = starting.joiner_pid
         # An SST that has arrived needs no donor, and may be the last copy of the data.
@@ -204,29 +208,32 @@ class MemberMonitor:
     def _read_starting_state(self) -> MemberState:
         return records.read_or(MemberState, self.facts.starting, MemberState(BUSY, why=self._down_reason))
 
-    def _record_membership(self, server: ServerStatus, view: str) -> None:
-        """Record the cluster's members for `force.py`, and that this member is synced in ``view`` for `run.py`."""
+    def _record_membership(self, server: ServerStatus, view_id: str) -> None:
+        """Record the cluster's members for `force.py`, and that this member is synced in the view for `run.py`."""
         if self._record_thread.is_alive():
             return
-        seen = records.read_or(MembershipRecord, self.facts.seen, MembershipRecord())
-        unchanged = (server.members, view) == (seen.members, seen.synced_in)
-        if unchanged and time.monotonic() - self._recorded_at_s < RECORD_MEMBERS_S:
+        membership = records.read_or(MembershipRecord, self.facts.seen, MembershipRecord())
+        is_unchanged = (server.members, view_id) == (membership.members, membership.synced_in)
+        if is_unchanged and time.monotonic() - self._recorded_at_s < RECORD_MEMBERS_S:
             return
         self._recorded_at_s = time.monotonic()
-        seen = MembershipRecord(server.members, seen.last | dict.fromkeys(server.members, time.time()), view)
+        membership = MembershipRecord(
+            server.members, membership.last | dict.fromkeys(server.members, time.time()), view_id
+        )
         # In another thread, because a busy disk may take longer than `FRESH_S` to flush the file.
-        self._record_thread = threading.Thread(target=self._write_when_applied, args=(seen,), daemon=True)
+        self._record_thread = threading.Thread(target=self._write_when_applied, args=(membership,), daemon=True)
         self._record_thread.start()
 
-    def _write_when_applied(self, seen: MembershipRecord) -> None:
-        """Write ``seen`` once the server has applied all received changes. On failure a later poll tries again.
+    def _write_when_applied(self, membership: MembershipRecord) -> None:
+        """Write the record once the server has applied all received changes. On failure a later poll tries again.
 
-        Galera reports "synced" while commits still wait in memory. If their writer has left, only its disk has them.
+        Galera reports "synced" even while received commits still wait in memory. If this member crashed then, it
+        would wrongly claim to have them, although they may be only on the disk of a writer that has left.
         """
         with suppress(HostError), closing(Session()) as session:
             session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
             session.query(_MEMBERS, RECORD_MEMBERS_S)
-            records.write(self.facts.seen, seen)
+            records.write(self.facts.seen, membership)
 
     def role(self) -> str:
         """Return this member's role, or "" if it has none or its status is stale."""
@@ -250,32 +257,37 @@ class MemberMonitor:
     def state(self) -> MemberState:
         """Return the state that is served at ``/state``."""
         try:
-            restore, ended = read_last_restore(), read_ended_histories(self.facts)
+            restore, ended_histories = read_last_restore(), read_ended_histories(self.facts)
         except HostError as error:
-            # Answer anyway: an operator may give up a member that does not answer.
-            restore, ended = Restore(phase=DAMAGED, what=str(error)), frozenset()
-        archived = records.read_or(Restore, ARCHIVED, Restore())
-        state = replace(self._build_server_state(ended), restore=restore if restore.phase else None)
+            # Answer anyway. If this member did not answer, an operator might declare it lost.
+            restore, ended_histories = Restore(phase=DAMAGED, what=str(error)), frozenset()
+        archived_restore = records.read_or(Restore, ARCHIVED, Restore())
+        state = replace(self._build_server_state(ended_histories), restore=restore if restore.phase else None)
         if state.phase != READY:
             # A waiting member must report the same answer on which it bases its decision.
             state = replace(state, corrupt=read_damage())
-        return replace(state, handed_over=archived.since, unarchived=archived.since if archived.what else None)
+        return replace(
+            state,
+            handed_over=archived_restore.since,
+            unarchived=archived_restore.since if archived_restore.what else None,
+        )
 
-    def _build_server_state(self, ended: frozenset[str]) -> MemberState:
-        starting, server = self._read_starting_state(), self._server
-        if starting.phase in (READY, RESTORES):
-            return starting
+    def _build_server_state(self, ended_histories: frozenset[str]) -> MemberState:
+        starting_state, server = self._read_starting_state(), self._server
+        if starting_state.phase in (READY, RESTORES):
+            return starting_state
         if server is None or time.monotonic() - self._status_at_s > FRESH_S:
-            # Once the server has been a member, the state that its start published is outdated.
-            hangs = ", and ".join(filter(None, ("hangs: it does not answer", self.guard.describe_trouble())))
-            return MemberState(BUSY, why=hangs) if self.guard.is_member else starting
+            # If the server has already joined the cluster, it is hanging, and the state that its start published is
+            # stale.
+            hang_reason = ", and ".join(filter(None, ("hangs: it does not answer", self.guard.describe_trouble())))
+            return MemberState(BUSY, why=hang_reason) if self.guard.is_member else starting_state
         return MemberState(
             phase=RUNS if server.primary else BUSY,
             role=self.role(),
             why="" if server.primary else NO_QUORUM,
             cluster=server.cluster,
             position=server.position,
-            ended=ended,
+            ended=ended_histories,
             state=server.state,
             members=tuple(name for name in server.members if name in self.facts.members),
             arbitrators=tuple(name for name in server.members if name not in self.facts.members),

@@ -1,4 +1,7 @@
-"""Access to the backup repositories, which only root can open. The server's own user acts in the server's folders."""
+"""Access to the backup repositories.
+
+Only root can open them. Commands that touch the server's folders run as the server's user instead.
+"""
 
 import json
 from collections.abc import Iterable
@@ -16,6 +19,7 @@ from .facts import USER, GaleraFacts
 AS_SERVER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", "--")
 TOOL = "/usr/local/lib/holdfast/galera-tool"
 FACTS = "/etc/holdfast/galera.json"
+# The name under which the store files this database's backups.
 OWNER = "galera"
 
 
@@ -42,9 +46,9 @@ def download(facts: GaleraFacts, entry: CatalogEntry, *command: str, folder: str
 
 def read_catalog(facts: GaleraFacts, folder: str | None = None) -> tuple[tuple[CatalogEntry, ...], dict[str, str]]:
     """Return the entries of all repositories, and the error of each repository that failed. Raises HostError."""
-    answers = json.loads(run(facts.store, "kept", OWNER, *_folder_options(folder)))
-    catalog = tuple(entry_from_stream(answer["place"], stored) for answer in answers for stored in answer["kept"])
-    return catalog, {answer["place"]: answer["error"] for answer in answers if answer["error"]}
+    listings = json.loads(run(facts.store, "kept", OWNER, *_folder_options(folder)))
+    catalog = tuple(entry_from_stream(listing["place"], stream) for listing in listings for stream in listing["kept"])
+    return catalog, {listing["place"]: listing["error"] for listing in listings if listing["error"]}
 
 
 def _folder_options(folder: str | None) -> tuple[str, ...]:

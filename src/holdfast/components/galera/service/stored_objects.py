@@ -34,7 +34,7 @@ _OTHER_COLUMNS = ("sql_mode", "definition", *_CHARSET)
 class StoredObject:
     """A routine, view, trigger or event; ``kind`` is its keyword in SHOW CREATE.
 
-    ``context``: the SET statement that restores the creating session's variables, including the character set of
+    ``set_statement`` restores the variables of the session that created the object, including the character set of
     ``definition``.
     """
 
@@ -47,15 +47,19 @@ class StoredObject:
 
 def stored_objects(source: Session, database: str) -> Iterator[StoredObject]:
     """Yield the stored objects of a database. Raises HostError."""
-    listed = [row for query in _LIST_QUERIES for row in source.rows(query.format(quoted(database)), DATA_TIMEOUT_S)]
-    for kind, name in listed:
-        show = f"SET STATEMENT character_set_results = binary FOR SHOW CREATE {kind} {identifier(database, name)}"
-        _, *row = source.run(show, DATA_TIMEOUT_S)[0]
+    kinds_and_names = [
+        row for query in _LIST_QUERIES for row in source.rows(query.format(quoted(database)), DATA_TIMEOUT_S)
+    ]
+    for kind, name in kinds_and_names:
+        show_statement = (
+            f"SET STATEMENT character_set_results = binary FOR SHOW CREATE {kind} {identifier(database, name)}"
+        )
+        _, *row = source.run(show_statement, DATA_TIMEOUT_S)[0]
         columns = _COLUMNS.get(kind, _OTHER_COLUMNS)
         values = {column: value or b"" for column, value in zip(columns, row, strict=False)}
         definition = values.pop("definition")
-        context = ", ".join(f"{column} = {quoted(value.decode())}" for column, value in values.items())
-        yield StoredObject(database, kind, name, f"SET {context}", definition)
+        assignments = ", ".join(f"{column} = {quoted(value.decode())}" for column, value in values.items())
+        yield StoredObject(database, kind, name, f"SET {assignments}", definition)
 
 
 def dump_options(objects: Sequence[StoredObject]) -> tuple[str, ...]:
@@ -73,12 +77,12 @@ def create_all(objects: Sequence[StoredObject]) -> None:
 
     A view whose dependency no longer exists is only reported.
     """
-    failed = {stored_object: error for stored_object in objects if (error := _create(stored_object))}
-    if 0 < len(failed) < len(objects):
+    errors = {stored_object: error for stored_object in objects if (error := _create(stored_object))}
+    if 0 < len(errors) < len(objects):
         # A view may depend on a view or function that was created later.
-        create_all(list(failed))
+        create_all(list(errors))
         return
-    for stored_object, error in failed.items():
+    for stored_object, error in errors.items():
         message = (
             f"{stored_object.kind.lower()} {stored_object.database}.{stored_object.name} cannot be created: {error}"
         )
@@ -88,7 +92,10 @@ def create_all(objects: Sequence[StoredObject]) -> None:
 
 
 def _create(stored_object: StoredObject) -> SqlError | None:
-    """Create an object, and return the server's error, if any. Uses a new session, as the context affects parsing."""
+    """Create an object, and return the server's error, if any.
+
+    Each object gets a new session, because its session variables would change how later statements are parsed.
+    """
     preamble = (
         f"USE {identifier(stored_object.database)}",
         f"DROP {stored_object.kind} IF EXISTS {identifier(stored_object.name)}",

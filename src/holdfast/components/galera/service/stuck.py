@@ -14,11 +14,14 @@ from enum import Enum
 
 from .state import MemberState
 
-# A member reports its pauses before it stands aside, so that two members never stand aside for the same change.
+# A member reports that it pauses the others after `PAUSING_REPORTED_S`, and stands aside after `PAUSING_S`. In
+# between, the members see each other's reports, so two of them never stand aside for the same large change.
 PAUSING_REPORTED_S, PAUSING_S = 1.0, 3.0
-# The bucket drains this many times faster than it fills: it rises only with pauses for over 3/4 of the time.
+# The leaky bucket of `update_pausing` drains this many times faster than it fills. So its level rises only if the
+# member pauses the others for more than 3/4 of the time.
 LEAK_FACTOR = 3
-# The pause ends with the change being applied. A kill during a schema change costs an SST, so this is long.
+# A member that stands aside but still pauses the others is killed after this time. It is long, because the pause ends
+# only when the current change is applied, and a kill during a schema change makes an SST necessary.
 STILL_PAUSING_S = 30.0
 # How long the receive queue must stay short before the member serves again.
 CAUGHT_UP_S = 5.0
@@ -30,10 +33,14 @@ Act = Enum("Act", "NOTHING STAND_ASIDE RETURN KILL")
 
 @dataclass(frozen=True, slots=True)
 class StuckSigns:
-    """Observations of a member's server. Each time is the duration for which a condition has held.
+    """Observations of a member's server.
 
-    ``disk_fault`` is "" for a healthy disk. ``pausing_s``: see `update_pausing`. ``aside_s``: None unless the member
-    stands aside. ``caught_up_s``: how long the receive queue has been short.
+    - ``disk_fault``: what is wrong with its disk, or "".
+    - ``silent_s``: how long it has not answered.
+    - ``pausing_s``: the level of the leaky bucket of `update_pausing`.
+    - ``aside_pausing_s``: how long it has kept pausing the others while standing aside; None if it does not stand
+      aside.
+    - ``caught_up_s``: how long its receive queue has been short.
     """
 
     disk_fault: str = ""
@@ -43,9 +50,9 @@ class StuckSigns:
     caught_up_s: float = 0.0
 
 
-def update_pausing(level_s: float, pauses: bool, elapsed_s: float) -> float:
+def update_pausing(level_s: float, is_pausing: bool, elapsed_s: float) -> float:
     """Return the next level of a leaky bucket that fills while the member requests flow control."""
-    return min(max(0.0, level_s + (elapsed_s if pauses else -LEAK_FACTOR * elapsed_s)), 2 * PAUSING_S)
+    return min(max(0.0, level_s + (elapsed_s if is_pausing else -LEAK_FACTOR * elapsed_s)), 2 * PAUSING_S)
 
 
 def choose_remedy(signs: StuckSigns) -> tuple[Act, str]:
@@ -62,7 +69,7 @@ def choose_remedy(signs: StuckSigns) -> tuple[Act, str]:
     return (Act.RETURN, "has caught up") if signs.caught_up_s >= CAUGHT_UP_S else (Act.NOTHING, "")
 
 
-def is_spare(own_name: str, component: Collection[str], arbitrators: int, others: Iterable[MemberState]) -> bool:
+def is_spare(own_name: str, component: Collection[str], arbitrator_count: int, others: Iterable[MemberState]) -> bool:
     """Return whether the healthy members keep a quorum of the primary ``component`` without this member."""
     healthy_count = sum(bool(member.role) and not member.trouble and own_name in member.members for member in others)
-    return healthy_count > 0 and 2 * (healthy_count + arbitrators) > len(component)
+    return healthy_count > 0 and 2 * (healthy_count + arbitrator_count) > len(component)

@@ -1,6 +1,7 @@
 """A background thread for two slow checks of the server: the change that it is stuck on, and unsafe tables.
 
-The server refuses new tables that Galera cannot replicate. Older ones remain, and CREATE TABLE … SELECT gets past it.
+A table is unsafe if it is not InnoDB or has no primary key. The server refuses to create such tables, but older ones
+may exist, and CREATE TABLE … SELECT bypasses that check.
 The same thread keeps the limit for temporary files below the free space of the data disk.
 """
 
@@ -25,13 +26,13 @@ TABLE_SCAN_INTERVAL_S = 30.0
 MAX_LISTED_TABLES = 20
 # The limit for temporary files is a multiple of this, so that it seldom changes.
 TEMPORARY_STEP_BYTES = 32 * 2**20
-_TEMPORARY = """SELECT @@max_tmp_total_space_usage, VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS
+_TEMPORARY_SPACE = """SELECT @@max_tmp_total_space_usage, VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS
     WHERE VARIABLE_NAME = 'TMP_SPACE_USED'"""
 _USER_SCHEMAS = "TABLE_SCHEMA NOT IN ('mysql', 'information_schema', 'performance_schema', 'sys')"
 _TABLES = f"""SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE, COALESCE(TABLE_ROWS, 0) FROM information_schema.TABLES
     WHERE {_USER_SCHEMAS} AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') AND ENGINE IS NOT NULL ORDER BY 1, 2"""  # noqa: S608
 # A unique key on NOT NULL columns also counts as a primary key.
-_KEYED = (
+_TABLES_WITH_KEY = (
     f"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS WHERE {_USER_SCHEMAS} AND COLUMN_KEY = 'PRI'"  # noqa: S608
 )
 _COUNTERS = """SELECT SUM(IF(VARIABLE_NAME LIKE 'WSREP%', VARIABLE_VALUE, 0)),
@@ -49,11 +50,11 @@ _CHANGE = re.compile(
 
 def find_unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
     """Return database, name, engine and rows of all tables that are not InnoDB, or have no key. Raises HostError."""
-    keyed = set(session.rows(_KEYED, TIMEOUT_S))
+    tables_with_key = set(session.rows(_TABLES_WITH_KEY, TIMEOUT_S))
     return [
         (database, table, engine, rows)
         for database, table, engine, rows in session.rows(_TABLES, TIMEOUT_S)
-        if engine != "InnoDB" or (database, table) not in keyed
+        if engine != "InnoDB" or (database, table) not in tables_with_key
     ]
 
 
@@ -75,16 +76,17 @@ def describe_long_change(appliers: Collection[str]) -> str:
 
 
 def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
-    """If temporary files share the data disk, give them half of its free space. Raises HostError, OSError.
+    """Limit temporary files to half of the data disk's free space, if they are on that disk.
 
-    A query that needs more then fails alone, while a full disk would restart the member. ``options`` may set a limit.
+    A query that needs more then fails, instead of filling the disk and so restarting the member. A limit that the
+    user has set in ``options`` is left alone. Raises HostError, OSError.
     """
     folder = Path(options.get("tmpdir", "/tmp").strip("'").partition(":")[0])  # noqa: S108
     # This service has a private /tmp and /var/tmp, on the same disks but without their subfolders.
     device = next(path for path in (folder, *folder.parents) if path.exists()).stat().st_dev
     if "max_tmp_total_space_usage" in options or device != DATA.stat().st_dev:
         return
-    ((limit_bytes, used_bytes),) = session.rows(_TEMPORARY, TIMEOUT_S)
+    ((limit_bytes, used_bytes),) = session.rows(_TEMPORARY_SPACE, TIMEOUT_S)
     share_bytes = (shutil.disk_usage(DATA).free + int(used_bytes)) // 2
     new_limit_bytes = max(share_bytes // TEMPORARY_STEP_BYTES, 1) * TEMPORARY_STEP_BYTES
     if new_limit_bytes != int(limit_bytes):
@@ -94,8 +96,8 @@ def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
 class Survey:
     """The background thread and its results.
 
-    ``applying``: the change that the server has been applying since the previous poll.
-    ``tables``: see `summarize_tables`.
+    - ``slow_change``: the change that the server has been applying since the previous poll, or "".
+    - ``tables``: the unsafe tables that the last scan found.
     """
 
     def __init__(self, parameters: Path) -> None:
@@ -119,11 +121,14 @@ class Survey:
                 self.applying = self._schema_change_count = ""
 
     def _poll(self) -> None:
-        ((position, schema),) = self._session.rows(_COUNTERS, TIMEOUT_S)
+        ((position, schema_change_count),) = self._session.rows(_COUNTERS, TIMEOUT_S)
         is_stalled, self._position = position == self._position, position
         previous_appliers, self._appliers = self._appliers, set(self._session.query(_APPLIERS, TIMEOUT_S))
         self.applying = describe_long_change(previous_appliers & self._appliers) if is_stalled else ""
-        is_due = schema != self._schema_change_count or self.tables.unreplicated
+        is_due = schema_change_count != self._schema_change_count or self.tables.unreplicated
         if is_due and time.monotonic() - self._scanned_at_s > TABLE_SCAN_INTERVAL_S:
             self._scanned_at_s = time.monotonic()
-            self.tables, self._schema_change_count = summarize_tables(find_unsafe_tables(self._session)), schema
+            self.tables, self._schema_change_count = (
+                summarize_tables(find_unsafe_tables(self._session)),
+                schema_change_count,
+            )

@@ -34,7 +34,7 @@ def format_time(unix_time: float) -> str:
 
 
 def assess(facts: GaleraFacts) -> None:
-    """Print how recent this copy and the archive are. Raises HostError for an incomplete copy."""
+    """Print how recent this member's data is, compared with the backups. Raises HostError if the data is unusable."""
     state = state_of(facts, facts.own)
     synced_at = records.read_or(MembershipRecord, facts.seen, MembershipRecord()).last.get(facts.own)
     if (DATA / INCOMPLETE_MARKER_FOLDER).exists() or not (DATA / "grastate.dat").exists() or not synced_at:
@@ -59,22 +59,22 @@ def compare_with_archive(
     """Describe whether the archive has later transactions of this copy's history, or a later history."""
     if not catalog:
         return "there is no archived binlog to compare with"
-    newer = [
+    newer_times = [
         entry.ended
         for entry in catalog
         if (max(entry.after, entry.upto) > last_transaction if entry.history == history else entry.begun > synced_at)
     ]
-    if not newer:
+    if not newer_times:
         return "the archive has nothing newer"
-    until = format_time(max(newer) + 1)
+    restore_time = format_time(max(newer_times) + 1)
     return (
         "THE ARCHIVE IS AHEAD. Its newer commits are not replayed, but stay in the backups. To get them, restore "
-        f"this layer right afterwards: from off-site with --latest and --from, else with --to '{until}+00:00'"
+        f"this layer right afterwards: from off-site with --latest and --from, else with --to '{restore_time}+00:00'"
     )
 
 
 def detach(_facts: GaleraFacts) -> None:
-    """Make the next start begin a new history: lost members may have used the next sequence numbers already."""
+    """Make the next start begin a new history, because lost members may already have used the next commit numbers."""
     # The directory of the server's socket was removed when its unit stopped.
     commands.output(("systemd-tmpfiles", "--create", "mariadb.conf"), 60.0)
     commands.become_user(USER)

@@ -24,7 +24,7 @@ TIMEOUT_S = 20.0
 ROUTERS_S = 0.5
 # New sessions wait at the routers for 5 s at most, and the next writer needs a part of that.
 DRAIN_S = 2.5
-# The server refreshes INNODB_TRX no more often.
+# Polling faster would gain nothing, because the server refreshes INNODB_TRX only every 0.1 s.
 POLL_S = 0.12
 
 
@@ -37,10 +37,10 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
         return "this member is not the writer: no switchover is needed"
     new_writer = choose_successor(states(facts, facts.others), target)
     try:
-        persistent = find_persistent_sessions(session)
+        persistent_ids = find_persistent_sessions(session)
         records.write(facts.leaving, DrainMarker(time.monotonic() + ROUTERS_S + 2 * DRAIN_S))
         time.sleep(ROUTERS_S)
-        busy = drain(session, persistent)
+        busy_count = drain(session, persistent_ids)
         change_writer(session, facts.own, new_writer)
     except HostError:
         files.discard(facts.leaving)
@@ -48,21 +48,21 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
     wait_until(
         f"{new_writer} to become the writer", lambda: state_of(facts, new_writer).role == WRITER, TIMEOUT_S, 0.1
     )
-    # The routers end the sessions that are still here.
-    time.sleep(3 * ROUTERS_S if busy else ROUTERS_S)
-    return f"{new_writer} is the writer now" + (f"; {busy} busy sessions were cut off" if busy else "")
+    # Give the routers time to end the sessions that are still connected to this member.
+    time.sleep(3 * ROUTERS_S if busy_count else ROUTERS_S)
+    return f"{new_writer} is the writer now" + (f"; {busy_count} busy sessions were cut off" if busy_count else "")
 
 
 def choose_successor(others: Mapping[str, MemberState], target: str) -> str:
     """Return the next writer: ``target``, or else the most advanced replica. Raises HostError unless it is synced."""
-    synced = [name for name, member in others.items() if member.role == REPLICA and member.state == SYNCED]
-    if target and target not in synced:
+    synced_replicas = [name for name, member in others.items() if member.role == REPLICA and member.state == SYNCED]
+    if target and target not in synced_replicas:
         raise HostError(f"{target} cannot take over: it is not synced with the cluster")
     if target and others[target].corrupt:
         raise HostError(f"{target} cannot take over: {others[target].corrupt}")
-    if not synced:
+    if not synced_replicas:
         raise HostError("no other member is synced with the cluster, so none can take over")
-    return target or max(synced, key=lambda name: (not others[name].corrupt, others[name].position))
+    return target or max(synced_replicas, key=lambda name: (not others[name].corrupt, others[name].position))
 
 
 def find_persistent_sessions(session: Session) -> set[str]:
@@ -76,16 +76,18 @@ def find_persistent_sessions(session: Session) -> set[str]:
     return session_ids
 
 
-def drain(session: Session, persistent: set[str]) -> int:
-    """Kill ``persistent`` sessions when they are idle, and wait for the others; return how many are left."""
+def drain(session: Session, persistent_ids: set[str]) -> int:
+    """Kill persistent sessions when they are idle, and wait for the others to end; return how many are left."""
     for _ in polls(DRAIN_S, POLL_S):
         is_busy_by_id = list_client_sessions(session)
-        idle = [session_id for session_id in persistent & is_busy_by_id.keys() if not is_busy_by_id[session_id]]
-        for session_id in idle:
+        idle_ids = [
+            session_id for session_id in persistent_ids & is_busy_by_id.keys() if not is_busy_by_id[session_id]
+        ]
+        for session_id in idle_ids:
             kill_session(session, session_id)
-        if not (busy := len(is_busy_by_id) - len(idle)):
+        if not (busy_count := len(is_busy_by_id) - len(idle_ids)):
             break
-    return busy
+    return busy_count
 
 
 if __name__ == "__main__":
