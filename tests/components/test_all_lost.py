@@ -91,7 +91,7 @@ def test_programs_and_design_mean_the_same_files() -> None:
 )
 def test_status_notices_a_storage_without_the_state(age_s: int, note: object, expected: State, fact: str) -> None:
     answer = {"now": 1000 + age_s, "note": {}, "checks": {}, "changed": 1000, "sent": {"s3:blog": note}}
-    found = read_files(Output(0, json.dumps(answer)), saves=False, storages=("s3:blog",))
+    found = read_files(Output(0, json.dumps(answer)), has_files=False, storages=("s3:blog",))
     assert (found.state, found.facts["state"]) == (expected, fact)
 
 
@@ -131,16 +131,16 @@ def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.GaleraFacts:
         yield 0.0
         raise WaitsError
 
-    for name in ("DATA", "FORCED", "EMPTY", "SEED_WANTED", "SEED_NOTE"):
+    for name in ("DATA", "FORCED_BOOTSTRAP_FILE", "START_EMPTY_FILE", "SEED_WANTED", "SEED_PROGRESS_FILE"):
         monkeypatch.setattr(run, name, type(getattr(run, name))(tmp_path / name))
     monkeypatch.setattr(run, "polls", once)
     monkeypatch.setattr(run, "states", lambda *_: {})
     told = dict.fromkeys(facts.GaleraFacts.__dataclass_fields__, "")
     known: dict[str, Any] = told | {
-        "own": "a",
+        "host": "a",
         "members": {"a": ""},
-        "store": "x",
-        "starting": tmp_path / "starting",
+        "store_program": "x",
+        "starting_file": tmp_path / "starting",
     }
     return facts.GaleraFacts(**known)
 
@@ -155,11 +155,11 @@ def test_a_member_without_data_starts_no_cluster_until_it_is_known_to_be_new(
     alone: facts.GaleraFacts, tmp_path: Path
 ) -> None:
     assert waiting(alone).state is State.STARTING
-    (tmp_path / "SEED_NOTE").write_text('{"restores": "the backup of noon"}')
+    (tmp_path / "SEED_PROGRESS_FILE").write_text('{"restores": "the backup of noon"}')
     assert waiting(alone).lasting
-    (tmp_path / "SEED_NOTE").write_text('{"failed": "far does not answer"}')
+    (tmp_path / "SEED_PROGRESS_FILE").write_text('{"failed": "far does not answer"}')
     assert (waiting(alone).state, "far does not answer" in waiting(alone).reason) == (State.DOWN, True)
-    (tmp_path / "SEED_WANTED").rename(tmp_path / "EMPTY")
+    (tmp_path / "SEED_WANTED").rename(tmp_path / "START_EMPTY_FILE")
     assert run.wait_for_turn(alone, BootstrapState(READY)) == ["--wsrep-new-cluster"]
 
 
@@ -192,10 +192,10 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: Event) -> It
         write(tmp_path / "KEYS", app="a signing key")
         paths = {
             restic_settings: "SETTINGS",
-            progress: "LOCK KNOWN",
+            progress: "LOCK RESTORE_STATUS_FOLDER",
             repository: "KEY CACHE",
             receipts: "KEYS",
-            cluster_state: "STATE SENT",
+            cluster_state: "STATE UPLOADS_FILE",
         }
         for module, name in ((module, name) for module, every in paths.items() for name in every.split()):
             monkeypatch.setattr(module, name, tmp_path / name)
@@ -230,7 +230,7 @@ def test_the_newest_state_comes_back_without_the_key_of_the_backups(
         write(tmp_path / "STATE", **contents)
         (tmp_path / "STATE/link").symlink_to(tmp_path / "KEY")
         cluster_state.upload_state()
-        (found,) = records.read(dict[str, cluster_state.Upload], tmp_path / "SENT").values()
+        (found,) = records.read(dict[str, cluster_state.Upload], tmp_path / "UPLOADS_FILE").values()
         return found
 
     assert fetched(server, tmp_path) == {}
@@ -273,5 +273,5 @@ def test_each_empty_folder_gets_its_files_and_none_counts_as_new_while_a_place_i
 def is_due(folder: Path) -> bool:
     """Tell whether `apply` would bring the files back."""
     (step,) = (part for part in design(BLOG).parts[Member("restic", "a")] if isinstance(part, Step))
-    argv = [word.replace(RESTORE_STATUS_FOLDER, f"{folder}/KNOWN") for word in step.unless]
+    argv = [word.replace(RESTORE_STATUS_FOLDER, f"{folder}/RESTORE_STATUS_FOLDER") for word in step.unless]
     return subprocess.run(argv, check=False).returncode != os.EX_OK

@@ -95,7 +95,7 @@ def test_mariadb_retries_after_the_pause_and_not_before(was_retry: bool, pause_s
 @pytest.fixture
 def mariadb(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     """The facts of a member that serves, with two empty repositories; ``uploads`` names those that got something."""
-    facts = SimpleNamespace(own="a", places=["b", "c"], schedule="02:30", uploads=[])
+    facts = SimpleNamespace(host="a", repositories=["b", "c"], schedule="02:30", uploads=[])
     for module in (archive, archive_progress):
         monkeypatch.setattr(module, "FOLDER", tmp_path)
     monkeypatch.setattr(archive, "state_of", lambda *_: MemberState("runs", "replica", cluster="one"))
@@ -112,7 +112,7 @@ def test_mariadb_backs_off_from_the_second_failure(mariadb: Any, monkeypatch: py
 
 
 def test_the_scheduled_backup_of_mariadb_after_a_manual_one_does_nothing(mariadb: Any) -> None:
-    archive_progress.update_progress(places={"b": RepositoryState(), "c": RepositoryState()})
+    archive_progress.update_progress(repositories={"b": RepositoryState(), "c": RepositoryState()})
     archive.main(mariadb, "run")
     after = archive_progress.read_progress()
     archive.main(mariadb, "due")
@@ -122,7 +122,7 @@ def test_the_scheduled_backup_of_mariadb_after_a_manual_one_does_nothing(mariadb
 def test_no_backup_is_claimed_when_the_only_one_that_was_due_fails(
     mariadb: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    archive_progress.update_progress(places={"b": RepositoryState(), "c": RepositoryState(backup=time.time())})
+    archive_progress.update_progress(repositories={"b": RepositoryState(), "c": RepositoryState(backup=time.time())})
     monkeypatch.setattr(archive, "upload", fail)
     assert archive.back_up(mariadb, only_due=True) == {"b": "the disk is full"}
     assert not archive_progress.read_progress().newest_backup
@@ -130,7 +130,7 @@ def test_no_backup_is_claimed_when_the_only_one_that_was_due_fails(
 
 def test_a_repository_that_stays_silent_is_reported(mariadb: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(archive, "read_catalog", lambda _: ((), {"c": "c does not answer"}))
-    archive_progress.update_progress(places={"c": RepositoryState(why="c does not answer", since=NOON)})
+    archive_progress.update_progress(repositories={"c": RepositoryState(why="c does not answer", since=NOON)})
     known = ArchiveProgress(places=archive.archive_binlogs(mariadb, "one"))
     found = read_archive(Output(0, records.to_json({"now": NOON + status.ARCHIVE_LAG_S + 1, "note": known})))
     said = "the binlog has not reached the repository on c since 2026-12-18 12:00 UTC: c does not answer"
@@ -242,7 +242,9 @@ def test_what_never_happened_is_not_late() -> None:
     mariadb = read_archive(
         Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(places={"b": RepositoryState()})}))
     )
-    files = read_files(Output(0, records.to_json({"now": NOON, "note": FilesProgress(), "checks": {}})), saves=True)
+    files = read_files(
+        Output(0, records.to_json({"now": NOON, "note": FilesProgress(), "checks": {}})), has_files=True
+    )
     assert ([*mariadb.warnings], mariadb.facts, files.state) == ([Code.NO_BACKUP_YET], {}, State.OK)
 
 
@@ -269,10 +271,10 @@ def test_a_gap_in_the_binlog_is_reported() -> None:
 def test_a_failed_backup_stands_until_a_later_one_or_another_archivist() -> None:
     last = BackupRun(NOON, 5, {"b": "off", "c": "full"})
     places = {"b": RepositoryState(backup=NOON + 60), "c": RepositoryState(backup=NOON - 60)}
-    assert unresolved_failures(last, places, is_relieved=False) == {"c": "full"}
-    assert not unresolved_failures(last, {}, is_relieved=True)
-    assert unresolved_failures(last, {}, is_relieved=False) == last.wrong
-    assert not unresolved_failures(last, {"d": RepositoryState(backup=NOON - 60)}, is_relieved=False), (
+    assert unresolved_failures(last, places, is_other_responsible=False) == {"c": "full"}
+    assert not unresolved_failures(last, {}, is_other_responsible=True)
+    assert unresolved_failures(last, {}, is_other_responsible=False) == last.wrong
+    assert not unresolved_failures(last, {"d": RepositoryState(backup=NOON - 60)}, is_other_responsible=False), (
         "both have left"
     )
 

@@ -72,7 +72,7 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (root / folder).mkdir(parents=True)
     (root / "config").write_text("config")
     written(root / "keys")
-    for name in ("DAMAGED", "OWED", "SPARE"):
+    for name in ("QUARANTINE", "REINDEX_MARKER", "SPARE_KEYS"):
         monkeypatch.setattr(repair, name, tmp_path / name.lower())
     return root
 
@@ -112,8 +112,8 @@ def test_a_repository_that_was_just_being_made_is_made_anew(repository: Path) ->
 def test_notes_that_were_cut_off_are_forgotten(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "note.json"
     monkeypatch.setattr(progress, "PROGRESS", path)
-    progress.update_progress(newest={"a": 1})
-    progress.update_progress(wrong={"b": "silent"})
+    progress.update_progress(newest_backup_at={"a": 1})
+    progress.update_progress(errors={"b": "silent"})
     assert progress.read_progress() == progress.BackupProgress(newest={"a": 1}, wrong={"b": "silent"})
     for rest in ("", '{"newest": {"a"'):
         path.write_text(rest)

@@ -29,7 +29,7 @@ def test_files_are_kept_hourly_then_daily_and_the_newest_always() -> None:
 def test_a_snapshot_with_a_forged_time_replaces_none() -> None:
     true = [made("new", 1), made("daily", 3.9 * DAY_S)]
     assert gone(true, [made("future", -99 * DAY_S), made("backdated", 3.1 * DAY_S)]) == []
-    full = made("full", HOUR_S, application="", of="galera", what="full")
+    full = made("full", HOUR_S, application="", database="galera", kind="full")
     forged = replace(full, id="forged", begun=NOW + 99 * DAY_S, ended=NOW - 9 * DAY_S)
     assert gone([full], [forged], is_store=True) == []
 
@@ -39,11 +39,15 @@ def test_a_repository_that_was_copied_keeps_its_only_backups() -> None:
 
 
 def test_a_backup_with_far_fewer_files_is_named() -> None:
-    found = [made("long ago", 9 * DAY_S, files=9000), made("whole", DAY_S, files=500), made("empty", 1, files=0)]
+    found = [
+        made("long ago", 9 * DAY_S, file_count=9000),
+        made("whole", DAY_S, file_count=500),
+        made("empty", 1, file_count=0),
+    ]
     seen = count_backed_up_files(found, "a", NOW)
     assert seen == {"app": (0, 500)}
     answer = {"now": NOW, "note": {"newest": {"b": NOW}, "counts": seen}, "checks": {}}
-    warning = read_files(Output(0, json.dumps(answer), ""), saves=True).warnings[Code.BACKUP_SHRUNK]
+    warning = read_files(Output(0, json.dumps(answer), ""), has_files=True).warnings[Code.BACKUP_SHRUNK]
     assert "has 0 files, one of this week had 500" in warning
 
 
@@ -88,7 +92,7 @@ def test_the_running_kernel_and_the_newest_other_one_stay() -> None:
 
 
 def test_a_table_that_the_application_makes_again_ends_no_conversion() -> None:
-    assert is_unfinished(live=True, old=True, new=False, copied=False)
-    assert is_unfinished(live=True, old=True, new=True, copied=True)
-    assert not is_unfinished(live=True, old=True, new=False, copied=True)
-    assert not is_unfinished(live=True, old=False, new=False, copied=False)
+    assert is_unfinished(has_live=True, has_old=True, has_new=False, copied=False)
+    assert is_unfinished(has_live=True, has_old=True, has_new=True, copied=True)
+    assert not is_unfinished(has_live=True, has_old=True, has_new=False, copied=True)
+    assert not is_unfinished(has_live=True, has_old=False, has_new=False, copied=False)

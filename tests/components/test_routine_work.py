@@ -120,7 +120,7 @@ def test_an_inode_that_two_files_had_during_a_backup_is_found(nodes: list[tuple[
         json.dumps({"type": "file", "path": "/srv/x", "inode": inode, "ctime": f"{year}-01-01T00:00:00.123456789Z"})
         for inode, year in nodes
     ]
-    assert local_copy.has_reused_inode(map(str.encode, ["{}", *listing]), "/srv", since=1.3e9) is is_reused
+    assert local_copy.has_reused_inode(map(str.encode, ["{}", *listing]), "/srv", started_at=1.3e9) is is_reused
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,12 @@ from tests.support.file_backups import write
 @pytest.fixture
 def uploads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The folder of an application, with one backup that has the file "old". Now it has only "new"."""
-    paths = {settings: "SETTINGS", progress: "LOCK KNOWN PROGRESS", repository: "KEY CACHE", receipts: "KEYS"}
+    paths = {
+        settings: "SETTINGS",
+        progress: "LOCK RESTORE_STATUS_FOLDER PROGRESS",
+        repository: "KEY CACHE",
+        receipts: "KEYS",
+    }
     for module, name in ((module, name) for module, every in paths.items() for name in every.split()):
         monkeypatch.setattr(module, name, tmp_path / name)
     (tmp_path / "KEY").write_text("the key of the backups")

@@ -198,7 +198,7 @@ def test_a_new_server_follows_no_link_that_another_host_puts_into_a_shared_folde
 def reading() -> Reading:
     """Return what `status` makes of the record."""
     answer = {"now": progress.read_progress().at, "note": json.loads(progress.PROGRESS.read_text()), "checks": {}}
-    return read_files(Output(0, json.dumps(answer), ""), saves=True)
+    return read_files(Output(0, json.dumps(answer), ""), has_files=True)
 
 
 @WITH_RESTIC

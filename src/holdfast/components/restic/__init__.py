@@ -1,4 +1,4 @@
-"""restic: backups of applications' files, stored in the same places as the backups of databases."""
+"""restic: backups of applications' files, stored on the same hosts and storages as the backups of databases."""
 
 from holdfast.components.restic.build import FOLDER, build, data, declare, history
 from holdfast.components.restic.faults import faults

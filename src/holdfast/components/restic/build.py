@@ -40,10 +40,15 @@ STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """Where a repository host accepts one kind of backup. Each has its own CA, so a web host reaches only one.
+    """Where a repository host accepts one kind of backup: of files, or of databases.
 
-    ``name`` is the repository's folder in an off-site storage, ``folder`` its path on a host. A connection to
-    ``port`` starts the server, which listens on the next port. ``prefix`` marks its units and certificates.
+    Each endpoint has its own CA, so a host that has only files cannot reach the backups of databases.
+
+    - ``name``: the repository's folder in an off-site storage.
+    - ``folder``: the repository's path on a host.
+    - ``port``: the port for clients. A connection starts the REST server, which listens on ``port + 1``.
+    - ``purpose``: the name of the CA.
+    - ``prefix``: distinguishes the names of its units and certificate files from those of the other endpoint.
     """
 
     name: str
@@ -52,9 +57,9 @@ class Endpoint:
     purpose: str
     prefix: str = ""
 
-    def unit(self, part: str) -> str:
+    def unit(self, suffix: str) -> str:
         """Return the full name of one of the endpoint's units."""
-        return f"restic-{self.prefix}{part}"
+        return f"restic-{self.prefix}{suffix}"
 
 
 FILES = Endpoint("files", "/var/lib/restic/repository", 8433, "saved-files")
@@ -71,7 +76,10 @@ def _has_repository(spec: Spec, layer: Layer, host: str) -> bool:
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """Declare a member. Applications start after their files are restored, so only their terms are needed."""
+    """Declare a member.
+
+    It needs the terms of the local applications, but does not start after them: they wait for their restored files.
+    """
     host_endpoints = endpoints(spec, layer, host.name)
     return Declaration(
         offers=tuple(_offers(spec, layer, host)),
@@ -173,6 +181,7 @@ def _storage_parts(repository: Repository) -> Iterable[Part]:
 
 
 def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> File:
+    """Return the file with the `ResticSettings` of `service/settings.py`, under their stored keys."""
     applications = (binding.offer.terms for binding in context.bound(KeptFilesTerms))
     bulk_load = next((folder.offer.terms.bulk_load for folder in context.bound(SharedFolderTerms)), ())
     settings = {
@@ -180,8 +189,8 @@ def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Fi
         "days": retention_days(BackupOptions.of(context.layer).keep),
         "places": _repository_settings(context, FILES),
         "stores": [
-            place | {"is_store": True}
-            for place in _repository_settings(context, DATABASES)
+            repository | {"is_store": True}
+            for repository in _repository_settings(context, DATABASES)
             if DATABASES in host_endpoints
         ],
         "applications": {
@@ -209,11 +218,11 @@ def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Fi
 
 def _repository_settings(context: Context, endpoint: Endpoint) -> list[dict[str, object]]:
     """Return the settings of the repositories for one kind of backup, as this host's program reads them."""
-    host, maintained = context.host.name, maintained_repositories(context)
+    host, maintained_here = context.host.name, maintained_repositories(context)
     return [
-        {"place": repository.place, "kept": repository in maintained, "here": repository.host == host}
+        {"place": repository.place, "kept": repository in maintained_here, "here": repository.host == host}
         | _connection_settings(
-            context.spec, repository, endpoint, host, sends_state=repository in maintained and endpoint is FILES
+            context.spec, repository, endpoint, host, sends_state=repository in maintained_here and endpoint is FILES
         )
         for repository in repositories(context.spec, context.layer)
     ]
@@ -222,7 +231,10 @@ def _repository_settings(context: Context, endpoint: Endpoint) -> list[dict[str,
 def _connection_settings(
     spec: Spec, repository: Repository, endpoint: Endpoint, host: str, sends_state: bool
 ) -> dict[str, object]:
-    """Return the settings by which a host reaches a repository. ``sends_state`` adds the state repository."""
+    """Return the settings by which a host reaches a repository.
+
+    With ``sends_state``, they include the location of the repository for the cluster's state.
+    """
     if repository.elsewhere:
         path_prefix = f"{FOLDER}/{repository.number}."
         state_url = storage_settings(repository.elsewhere, f"{folder_of(spec)}/{SEALED}", path_prefix)["repository"]
@@ -243,10 +255,10 @@ def _server_parts(endpoint: Endpoint, address: str) -> Iterable[Part]:
     server, socket = endpoint.unit(SERVER), endpoint.unit(SOCKET)
     # The server does not exit while clients keep connecting, so a change must reload it.
     effects = {SERVER: (server, Effect.RELOAD), SOCKET: (socket, Effect.RESTART)}
-    for part in (REPOSITORY, SERVER, TLS_PROXY, SOCKET):
+    for suffix in (REPOSITORY, SERVER, TLS_PROXY, SOCKET):
         text = render(
             __package__,
-            f"restic-{part}.j2",
+            f"restic-{suffix}.j2",
             endpoint=endpoint,
             address=address,
             folder=FOLDER,
@@ -255,8 +267,8 @@ def _server_parts(endpoint: Endpoint, address: str) -> Iterable[Part]:
             runtime=endpoint.unit("repository"),
             program=PROGRAM,
         )
-        affected, effect = effects.get(part, (socket, Effect.NONE))
-        yield File(f"{UNITS}/{endpoint.unit(part)}", text, unit=affected, effect=effect)
+        affected_unit, effect = effects.get(suffix, (socket, Effect.NONE))
+        yield File(f"{UNITS}/{endpoint.unit(suffix)}", text, unit=affected_unit, effect=effect)
     yield Unit(socket)
 
 
@@ -274,11 +286,18 @@ def data(context: Context) -> tuple[str, ...]:
 
 def history(context: Context) -> History:
     """Return the files to copy from old repositories to new ones, including the spare copies of their keys."""
-    root, digest = "/var/lib/restic", "?" * 64
+    root, hash_pattern = "/var/lib/restic", "?" * 64
     folder_names = [folder.removeprefix(f"{root}/") for folder in data(context)]
-    structure = (f"{name}/{part}" for name in folder_names for part in ("*", "keys/*"))
-    content = tuple(f"{name}/{part}/{digest}" for name in folder_names for part in ("data/*", "index", "snapshots"))
+    structure_patterns = (f"{name}/{part}" for name in folder_names for part in ("*", "keys/*"))
+    content_patterns = tuple(
+        f"{name}/{part}/{hash_pattern}" for name in folder_names for part in ("data/*", "index", "snapshots")
+    )
     configs = tuple(f"{name}/config" for name in folder_names)
     return History(
-        root, "root", ("spare*", "spare*/**/*", *structure, *content), content, configs, lock=f"{root}/lock"
+        root,
+        "root",
+        ("spare*", "spare*/**/*", *structure_patterns, *content_patterns),
+        content_patterns,
+        configs,
+        lock=f"{root}/lock",
     )

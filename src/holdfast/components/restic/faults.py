@@ -10,7 +10,7 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the fault for database repositories on the cluster's own hosts, if there are any."""
-    places = {
+    repository_by_host = {
         repository.host: repository.place
         for context in contexts
         for repository in repositories(context.spec, context.layer)
@@ -20,7 +20,17 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
     def flood(host: str) -> Injection:
         # This backup never ends, so it never becomes a snapshot. The next prune removes its data.
-        endless_backup = (PROGRAM, "keep", places[host], "drill", "log", "drill", "--", "cat", "/dev/urandom")
+        endless_backup = (
+            PROGRAM,
+            "keep",
+            repository_by_host[host],
+            "drill",
+            "log",
+            "drill",
+            "--",
+            "cat",
+            "/dev/urandom",
+        )
         percent = BACKUPS_REFUSED_PERCENT - HEADROOM_PERCENT
         return fill_disk(host, percent, endless_backup, "kept for databases", "the backup was cut off")
 
@@ -30,8 +40,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         "everyone",
         "the backup is aborted, and the database keeps running",
         "a backup has filled the disks of its repositories up to their limit",
-        on_each_host(places, flood),
+        on_each_host(repository_by_host, flood),
         needs=("full_disk",),
         is_drill=True,
     )
-    return (fault,) if places else ()
+    return (fault,) if repository_by_host else ()

@@ -28,34 +28,34 @@ def read_inventory(output: Output) -> tuple[Backups, ...]:
     """Parse the listing into one entry per repository, application and host."""
     if output.exit_code:
         return ()
-    places = [(place, _parse_repository_listing(place)) for place in json.loads(output.stdout)]
-    names = {backups.database for _, place_backups in places for backups in place_backups}
-    empty_places = (
-        Backups(name, place["place"], problem=place["error"])
+    listings = [(listing, _parse_repository_listing(listing)) for listing in json.loads(output.stdout)]
+    names = {backups.database for _, backup_sets in listings for backups in backup_sets}
+    empty_repositories = (
+        Backups(name, listing["place"], problem=listing["error"])
         for name in names
-        for place, place_backups in places
-        if not place_backups
+        for listing, backup_sets in listings
+        if not backup_sets
     )
-    return (*(backups for _, place_backups in places for backups in place_backups), *empty_places)
+    return (*(backups for _, backup_sets in listings for backups in backup_sets), *empty_repositories)
 
 
-def _parse_repository_listing(place: Mapping[str, Any]) -> tuple[Backups, ...]:
-    verified_at = from_unix_time(place["proven"]) if place["proven"] else None
+def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[Backups, ...]:
+    verified_at = from_unix_time(listing["proven"]) if listing["proven"] else None
     by_name: dict[str, list[Backup]] = {}
     faults = {}
-    for backup in place["backups"]:
+    for backup in listing["backups"]:
         name = _backup_set_name(backup["application"], backup["host"])
         by_name.setdefault(name, []).append(parse_full_backup(backup))
         faults[name] = f"backup {backup['id']} {backup['fault']}" if backup.get("fault") else ""
-    # A single backup covers only the moment at which it ended.
+    # The latest restorable time is the start of the newest backup, but never before the end of the first one.
     return tuple(
         Backups(
             name,
-            place["place"],
+            listing["place"],
             tuple(backups),
             max(backups[-1].begun, backups[0].ended),
             proven=verified_at,
-            problem=place["error"],
+            problem=listing["error"],
             fault=faults[name],
         )
         for name, backups in by_name.items()

@@ -9,6 +9,7 @@ from holdfast.model.backup import STATE
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
+# Prints the state files as one JSON object. $0 is the folder of the cluster's state.
 SCRIPT = """cd /var/lib/restic || exit 1
 printf '{"now": %s, "note": ' "$(date +%s)"; cat note.json 2>/dev/null | grep . || echo '{}'
 printf ', "damaged": %s' "$(find damaged -type f 2>/dev/null | wc -l)"
@@ -20,10 +21,15 @@ echo '}'"""
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the state files of backups, verifications and uploads of the cluster's state."""
-    places = state_storages(context)
-    read = partial(read_files, saves=bool(layers_with_files(context.spec, context.host.name)), storages=places)
+    storages = state_storages(context)
+    parser = partial(
+        read_files, has_files=bool(layers_with_files(context.spec, context.host.name)), storages=storages
+    )
     return (
         Probe(
-            "files", ("sh", "-c", SCRIPT, STATE), read, units=(MAINTENANCE_UNIT, *((STATE_UNIT,) if places else ()))
+            "files",
+            ("sh", "-c", SCRIPT, STATE),
+            parser,
+            units=(MAINTENANCE_UNIT, *((STATE_UNIT,) if storages else ())),
         ),
     )

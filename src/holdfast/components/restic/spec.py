@@ -16,8 +16,8 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     source_hosts = source_hosts_of(spec)
     if not source_hosts or not layer.hosts:
         return ()
-    places = {repository.host for repository in repositories(spec, layer) if repository.host}
-    return tuple(sorted(places.union(source_hosts)))
+    repository_hosts = {repository.host for repository in repositories(spec, layer) if repository.host}
+    return tuple(sorted(repository_hosts.union(source_hosts)))
 
 
 def source_hosts_of(spec: Spec) -> tuple[str, ...]:
@@ -35,7 +35,10 @@ def maintained_repositories(context: Context) -> tuple[Repository, ...]:
 
 
 def storage_maintainers(spec: Spec) -> tuple[str, ...]:
-    """Return the hosts that may maintain a storage. That needs all keys, so database hosts are preferred."""
+    """Return the hosts that may maintain an off-site storage.
+
+    Maintenance needs the keys of both files and databases, so hosts that have a database anyway are preferred.
+    """
     return tuple(host for host in source_hosts_of(spec) if has_database(spec, host)) or source_hosts_of(spec)
 
 
@@ -48,13 +51,13 @@ def has_store_access(spec: Spec, layer: Layer, host: str) -> bool:
 
 
 def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
-    """Return the layers whose signing key a host has: its own, and all if it keeps a repository."""
+    """Return the layers whose signing key a host has: all if it stores a repository, otherwise those that it runs."""
     keeps_repository = any(repository.host == host for repository in repositories(spec, layer))
     return layers_with_files(spec) if keeps_repository else layers_with_files(spec, host)
 
 
 def has_outsiders(spec: Spec, layer: Layer, owner: str) -> bool:
-    """Return whether any host can add backups in a layer's name although it neither runs it nor stores them."""
+    """Return whether a host without the signing key of the layer ``owner`` can add backups under its name."""
     others = set(source_hosts_of(spec)).difference(spec.layers[owner].hosts)
     return any(owner not in signed_layers(spec, layer, host) for host in others)
 

@@ -6,38 +6,39 @@ from holdfast.model.parts import literal
 from holdfast.model.storage import S3, OffsiteStorage, Sftp
 
 
-def storage_settings(place: OffsiteStorage, folder: str, path_prefix: str) -> Mapping[str, object]:
+def storage_settings(storage: OffsiteStorage, folder: str, path_prefix: str) -> Mapping[str, object]:
     """Return the address, options and environment for the repository in ``folder`` of a storage.
 
     The paths of the storage's credential files start with ``path_prefix``.
     """
-    match place:
+    match storage:
         case S3():
-            host, _, port = place.endpoint.partition(":")
-            # Self-hosted stores have no DNS name for each bucket.
-            lookup = "dns" if place.endpoint.endswith(".amazonaws.com") else "path"
+            host, _, port = storage.endpoint.partition(":")
+            # Self-hosted S3 servers usually have no DNS name for each bucket, so the bucket goes into the URL's path.
+            lookup = "dns" if storage.endpoint.endswith(".amazonaws.com") else "path"
             return {
                 "address": (host, int(port or 443)),
-                "repository": f"s3:https://{place.endpoint}/{place.bucket}/{folder}",
+                "repository": f"s3:https://{storage.endpoint}/{storage.bucket}/{folder}",
                 "options": [
                     f"--option=s3.bucket-lookup={lookup}",
-                    *([f"--cacert={path_prefix}ca"] if place.ca else []),
+                    *([f"--cacert={path_prefix}ca"] if storage.ca else []),
                 ],
                 "environment": {
-                    "AWS_ACCESS_KEY_ID": literal(place.access_key),
-                    "AWS_DEFAULT_REGION": literal(place.region),
+                    "AWS_ACCESS_KEY_ID": literal(storage.access_key),
+                    "AWS_DEFAULT_REGION": literal(storage.region),
                 },
                 "secrets": {"AWS_SECRET_ACCESS_KEY": f"{path_prefix}secret_key"},
             }
         case Sftp():
-            host, _, port = place.server.partition(":")
+            host, _, port = storage.server.partition(":")
+            login = f"{literal(storage.user)}@{host}"
             ssh = (
                 f"-i {path_prefix}key -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=10 "
                 f"-o UserKnownHostsFile={path_prefix}known_hosts -o ServerAliveInterval=30"
             )
             return {
                 "address": (host, int(port or 22)),
-                "repository": f"sftp://{literal(place.user)}@{host}:{port or 22}/{place.path.rstrip('/')}/{folder}",
+                "repository": f"sftp://{login}:{port or 22}/{storage.path.rstrip('/')}/{folder}",
                 "options": [f"--option=sftp.args={ssh}"],
             }
-    raise TypeError(f"unsupported kind of storage: {place.place}")
+    raise TypeError(f"unsupported kind of storage: {storage.place}")

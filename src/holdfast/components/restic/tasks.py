@@ -13,14 +13,15 @@ from holdfast.model.terms import KeptFilesTerms
 
 def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task, ...]:
     """Return a task that backs up the applications' files now, for every host that has any."""
-    tasks, asked_hosts = [], {context.host.name for context in contexts}
+    tasks, participating_hosts = [], {context.host.name for context in contexts}
     for context in contexts:
         if names := layers_with_files(context.spec, context.host.name):
-            # The first host of an application backs up its shared folders, unless it is left out.
+            # An application's first host backs up its shared folders. If that host takes no part, --shared makes this
+            # host do it.
             first_hosts = {context.spec.layers[name].hosts[0] for name in names}
-            argv = (PROGRAM, "run", *(("--shared",) if first_hosts - asked_hosts else ()))
-            places = " and ".join(repository.place for repository in repositories(context.spec, context.layer))
-            description = f"backup of the files of {' and '.join(names)} on {context.host.name} to {places}"
+            argv = (PROGRAM, "run", *(("--shared",) if first_hosts - participating_hosts else ()))
+            destinations = " and ".join(repository.place for repository in repositories(context.spec, context.layer))
+            description = f"backup of the files of {' and '.join(names)} on {context.host.name} to {destinations}"
             tasks.append(backup_task(context.member, argv, description, "only new data is transferred", requested_at))
     return tuple(tasks)
 

@@ -2,7 +2,7 @@
 
 restic-files run [--shared] back up each application here to every repository; fails if none accepts the backup.
                             --shared: include the shared folders that another host usually backs up
-restic-files upkeep         the same where one is due; fails, and is retried, if any repository fails.
+restic-files upkeep         back up to each repository whose hourly backup is due; fails if any repository fails.
                             Applies the retention to the repositories that this host maintains
 restic-files check          verify those repositories, once a week
 restic-files mend FOLDER    repair a repository on this host after a killed process or a power cut
@@ -16,10 +16,11 @@ restic-files restore APP TARGET [--missing]   restore its files; TARGET is a tim
 For databases that make their own backups:
 restic-files keep REPOSITORY OWNER full|log NAME [KEY=VALUE…] -- COMMAND…   store a command's output, unless it fails
 restic-files keep REPOSITORY OWNER test ID passed=yes|no -- echo   record the restore test of a full backup
-restic-files kept OWNER     its streams in every repository, as JSON
-restic-files bring REPOSITORY ID NAME   print one of these
+restic-files kept OWNER     list the stored outputs (streams) of a database in every repository, as JSON
+restic-files bring REPOSITORY ID NAME   print the contents of one stream
 
-Another site's folder in the storages is read by list, kept and bring with --from FOLDER, and by TARGET@FOLDER.
+To read another site's folder in the off-site storages, add --from FOLDER to `list`, `kept` or `bring`, or give
+`restore` the target as TARGET@FOLDER.
 """
 
 import argparse

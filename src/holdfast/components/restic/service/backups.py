@@ -36,12 +36,14 @@ from .settings import Application, LocalCopy, Repository, read_settings, reposit
 
 UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
-# The last verification of each repository. It has a separate file because it may take hours, and holds no lock.
+# The last verification of each repository. A verification may take hours and does not hold the host's lock, so it
+# cannot write to the main state file.
 CHECKS = ROOT / "checks.json"
+# The tag that holds a backup's `inode_fingerprint`.
 INODES = "inodes"
-# At the top of a folder: files that a restore or an import has not put in place yet.
+# Subfolders that backups exclude. They hold files that a restore or an import has not put in place yet.
 STAGING = (BULK_LOAD_FOLDER, ".import-new")
-# FOLDER… -- COMMAND…
+# Runs a command with symlinks disabled in some folders. Arguments: FOLDER… -- COMMAND…
 NO_SYMLINKS_SCRIPT = (
     'until [ "$1" = -- ]; do mount --rbind -o nosymfollow=recursive "$1" "$1"; shift; done; shift; exec "$@"'
 )
@@ -53,9 +55,9 @@ def back_up(name: str, repositories: Sequence[Repository], *tags: str, lock_wait
     ``lock_wait`` is a ``--retry-lock`` option.
     """
     failures = prepare_all(repositories)
-    ready = [repository for repository in repositories if repository.place not in failures]
+    ready_repositories = [repository for repository in repositories if repository.place not in failures]
     return failures | {
-        place: str(error) for place, error in back_up_to(name, ready, *tags, lock_wait=lock_wait).items()
+        label: str(error) for label, error in back_up_to(name, ready_repositories, *tags, lock_wait=lock_wait).items()
     }
 
 
@@ -71,18 +73,18 @@ def prepare_all(repositories: Sequence[Repository]) -> dict[str, str]:
 
 
 def back_up_to(
-    name: str, ready: Sequence[Repository], *tags: str, lock_wait: str, late_s: float | None = None
+    name: str, repositories: Sequence[Repository], *tags: str, lock_wait: str, overdue_after_s: float | None = None
 ) -> dict[str, HostError]:
     """Back up an application to prepared repositories; return the failures.
 
-    With ``late_s``, also back up shared folders whose usual host has made no backup for that long.
+    If ``overdue_after_s`` is given, also back up shared folders whose usual host has made no backup for that long.
     """
     application, failures = read_settings().applications[name], dict[str, HostError]()
-    for repository in ready:
+    for repository in repositories:
         try:
             back_up_one(application, read_settings().host, repository, lock_wait, (name, *tags))
-            if application.standby and late_s is not None:
-                back_up_as_standby(name, repository, lock_wait, late_s)
+            if application.standby and overdue_after_s is not None:
+                back_up_as_standby(name, repository, lock_wait, overdue_after_s)
         except HostError as error:
             failures[repository.place] = error
     return failures
@@ -103,14 +105,15 @@ def back_up_one(
     excludes = [f"--exclude={folder}/{name}" for folder in folders for name in STAGING]
     arguments = (lock_wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
     parent_id_file = parent_file(repository, tags[0], host)
-    # One backup a day still reads through the mount, so that backups do not depend on a single disk.
+    # Shared folders are read from their copy on the local disk, which is faster. One backup a day reads through the
+    # mount instead, so that backups do not depend on a single disk.
     if application.shared and not local_copy.is_mount_due(parent_id_file) and (copy := current_copy(application)):
-        # Inodes and times differ from those in the mount, so these snapshots have parents of their own.
-        begun, local_parent_id_file = time.time(), parent_file(repository, tags[0], f"{host} local")
+        # The local copy has other inodes and times than the mount, so its snapshots need their own parent snapshot.
+        started_at, local_parent_id_file = time.time(), parent_file(repository, tags[0], f"{host} local")
         wrapper = local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
         result, snapshot_id = make_snapshot(repository, arguments, wrapper, local_parent_id_file)
         # An unreliable snapshot gets no receipt, so it does not count as a backup.
-        if is_complete_read(repository, result) and local_copy.is_reliable(copy, repository, snapshot_id, begun):
+        if is_complete_read(repository, result) and local_copy.is_reliable(copy, repository, snapshot_id, started_at):
             sign_snapshot(repository, lock_wait, tags[0], result, snapshot_id)
             return
     result, snapshot_id = make_snapshot(repository, arguments, no_symlinks_wrapper(application), parent_id_file)
@@ -137,14 +140,15 @@ def make_snapshot(
     repository: Repository, arguments: Sequence[str], wrapper: tuple[str, ...], parent_id_file: Path
 ) -> tuple[commands.Result, str]:
     """Run a backup; return its result and snapshot id (or ""). Updates ``parent_id_file``. Raises HostError."""
-    backup = partial(run, repository, *arguments, by=wrapper)
-    # restic copies unchanged files from a parent snapshot, and by itself might choose a forged one.
+    run_backup = partial(run, repository, *arguments, by=wrapper)
+    # restic takes unchanged files from a parent snapshot. Name the parent, or restic might choose a forged one.
     parent = records.read_or(str, parent_id_file, "")
-    # restic looks up an id prefix in the repository, but takes a full id from its cache.
-    result = backup(f"--parent={parent[:-1]}" if parent else "--force")
+    # Drop the id's last digit. restic looks up a prefix in the repository, which reveals a lost snapshot, whereas it
+    # would take a full id from its cache.
+    result = run_backup(f"--parent={parent[:-1]}" if parent else "--force")
     if parent and not result.stdout and parent[:8] in result.stderr:
         # The repository has lost that snapshot.
-        result = backup("--force")
+        result = run_backup("--force")
     # restic also saves a snapshot of which it could not read all files.
     if result.exit_code not in (0, INCOMPLETE):
         return result, ""
@@ -206,26 +210,29 @@ def no_symlinks_wrapper(application: Application) -> tuple[str, ...]:
     return ("unshare", "--mount", "sh", "-ec", NO_SYMLINKS_SCRIPT, "-", *writable, "--")
 
 
-def back_up_as_standby(name: str, repository: Repository, lock_wait: str, late_s: float) -> None:
-    """Back up an application's shared folders if their usual host has not done so for ``late_s``. Raises HostError.
+def back_up_as_standby(name: str, repository: Repository, lock_wait: str, overdue_after_s: float) -> None:
+    """Back up an application's shared folders if their usual host has not done so for ``overdue_after_s``.
 
-    That host must have backed up these same folders before: until then, new ones are empty or half restored.
+    The usual host must have backed up these same folders at least once. Until then they may be newly created, and
+    still empty or half restored. Raises HostError.
     """
     application = read_settings().applications[name]
-    standby = Application(application.standby, application.user, application.standby)
+    shared_part = Application(application.standby, application.user, application.standby)
     all_snapshots = select_file_backups(list_snapshots(repository))
-    regular = [
+    regular_backups = [
         backup
         for backup in all_snapshots
         if backup.application == name and not backup.undo and not backup.is_standby_backup
     ]
-    end_times = [backup.ended for backup in regular if backup.words.get(INODES) == inode_fingerprint(standby)]
-    if not end_times and not late_s:
+    end_times = [
+        backup.ended for backup in regular_backups if backup.words.get(INODES) == inode_fingerprint(shared_part)
+    ]
+    if not end_times and not overdue_after_s:
         raise HostError(
             f"{repository.place}: only the first host of {name} can make the first backup of its shared files"
         )
-    if end_times and max(end_times) <= time.time() - late_s:
-        back_up_one(standby, read_settings().host + STANDBY_SUFFIX, repository, lock_wait, (name,))
+    if end_times and max(end_times) <= time.time() - overdue_after_s:
+        back_up_one(shared_part, read_settings().host + STANDBY_SUFFIX, repository, lock_wait, (name,))
 
 
 def inode_fingerprint(application: Application) -> str:
@@ -240,10 +247,10 @@ def count_backed_up_files(all_snapshots: Sequence[Snapshot], host: str, now: flo
     host_backups = [
         backup for backup in select_file_backups(all_snapshots) if backup.host == host and not backup.undo
     ]
-    recent = [backup for backup in host_backups if now - backup.ended < WEEK_S]
+    recent_backups = [backup for backup in host_backups if now - backup.ended < WEEK_S]
     return {
-        name: (files, max(backup.files for backup in recent if backup.application == name))
-        for name, files in {backup.application: backup.files for backup in recent}.items()
+        name: (file_count, max(backup.files for backup in recent_backups if backup.application == name))
+        for name, file_count in {backup.application: backup.files for backup in recent_backups}.items()
     }
 
 
@@ -267,7 +274,8 @@ def verify_if_due() -> None:
     for repository in (*read_settings().places, *read_settings().stores):
         previous = read_checks().get(repository.name, RestoreTest())
         period_s = DAY_S if previous.why else WEEK_S
-        # Keep the same sample until it passes: another sample would hide the damage.
+        # The week of the last success selects the sample of the data that is read. So a failed sample is repeated
+        # until it passes; another sample would hide the damage.
         check = partial(verify, repository, int(previous.proven // WEEK_S))
         try:
             if repository.kept and is_due(time.time(), previous.at, period_s) and exists(repository):
@@ -296,13 +304,13 @@ def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
     Version 1.0.0 did not sign backups, so a missing signature is no fault before an application's first signed
     backup. A later unsigned snapshot is forged or unfinished, and is left out.
     """
-    backups, signed = [], set[str]()
+    backups, signed_applications = [], set[str]()
     for snapshot in filter(lambda snapshot: snapshot.application, all_snapshots):
         if snapshot.fault in ("", receipts.INCOMPLETE):
-            signed.add(snapshot.application)
+            signed_applications.add(snapshot.application)
         if snapshot.fault != receipts.UNSIGNED:
             backups.append(snapshot)
-        elif snapshot.application not in signed:
+        elif snapshot.application not in signed_applications:
             backups.append(replace(snapshot, fault=""))
     return backups
 
@@ -310,10 +318,10 @@ def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
 def list_backups(folder: str = "") -> list[dict[str, object]]:
     """Return the backups of files in every repository."""
     checks = {} if folder else read_checks()
-    places = repositories_in_folder(read_settings().places, folder)
+    repositories = repositories_in_folder(read_settings().places, folder)
     damage = {store.place: checks[store.name].why for store in read_settings().stores if store.name in checks}
     checked_listings = (
-        (listing, checks.get(listing.repository.place, RestoreTest())) for listing in list_repositories(places)
+        (listing, checks.get(listing.repository.place, RestoreTest())) for listing in list_repositories(repositories)
     )
     return [
         {
@@ -326,9 +334,11 @@ def list_backups(folder: str = "") -> list[dict[str, object]]:
     ]
 
 
-def snapshots_differ(repository: Repository, present: Snapshot, backup: Snapshot) -> bool:
+def snapshots_differ(repository: Repository, current_files: Snapshot, backup: Snapshot) -> bool:
     """Return whether two snapshots differ in their set of files or in a file's content."""
-    summary = json.loads(restic(repository, "diff", "--json", "--no-lock", present.id, backup.id).splitlines()[-1])
+    summary = json.loads(
+        restic(repository, "diff", "--json", "--no-lock", current_files.id, backup.id).splitlines()[-1]
+    )
     kinds = ("files", "dirs", "others")
     return bool(summary["changed_files"]) or any(
         summary[change][kind] for change in ("added", "removed") for kind in kinds

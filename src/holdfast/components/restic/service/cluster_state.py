@@ -1,6 +1,7 @@
 """Upload the cluster's sealed state to every off-site storage, so that it survives the loss of all servers.
 
-The state contains the key of the backups, so it has a separate repository without a password.
+The state contains the key of the backups, so it must be readable without that key. It is already encrypted with the
+recovery key, and goes into a separate repository without a password.
 """
 
 import json
@@ -22,9 +23,12 @@ SENT = ROOT / "state.json"
 
 @dataclass(frozen=True, slots=True)
 class Upload:
-    """The last upload to a storage: ``version`` of the state, sent ``to`` a repository.
+    """The last successful upload to a storage.
 
-    ``why`` is the error of a later attempt. ``foreign`` means that our key does not open the storage's backups.
+    - ``version``: the modification time of the state that was uploaded.
+    - ``location``: the repository that received it.
+    - ``error``: why a later attempt failed, or "".
+    - ``is_foreign``: that attempt failed because our key does not open the storage's backups.
     """
 
     version: float = 0
@@ -44,7 +48,8 @@ def upload_state() -> None:
         if not storage.state or last_upload == new_upload:
             continue
         try:
-            # Fails unless our key opens the backups: the state there may have the only key that does.
+            # `exists` raises if our key does not open the storage's backups. The state there must not be replaced
+            # then, because it may hold the only key that does.
             if not exists(storage):
                 with host_lock():
                     prepare(storage)
@@ -56,19 +61,19 @@ def upload_state() -> None:
 
 
 def upload(repository: Repository) -> None:
-    """Upload the state, then remove all older snapshots, which a stolen recovery key may open.
+    """Upload the state, and remove all older snapshots. Raises HostError.
 
-    Raises HostError.
+    An older snapshot may be encrypted with a recovery key that was replaced because it was stolen.
     """
     with suppress(NoRepositoryError):
         # No other host writes here, so every lock is stale.
         restic(repository, "unlock", "--remove-all", timeout_s=QUERY_TIMEOUT_S)
-    backup = ("backup", "--json", "--quiet", str(STATE))
+    backup_args = ("backup", "--json", "--quiet", str(STATE))
     try:
-        stdout = restic(repository, *backup)
+        stdout = restic(repository, *backup_args)
     except NoRepositoryError:
         restic(repository, "init")
-        stdout = restic(repository, *backup)
+        stdout = restic(repository, *backup_args)
     new_id = json.loads(stdout.splitlines()[-1])["snapshot_id"]
     snapshots = json.loads(restic(repository, "snapshots", "--json"))
     if old_ids := [snapshot["id"] for snapshot in snapshots if snapshot["id"] != new_id]:

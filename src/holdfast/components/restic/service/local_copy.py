@@ -18,9 +18,10 @@ from .settings import LocalCopy, Repository
 CHECK_TIMEOUT_S = 60.0
 # The kernel dates files by a coarse clock.
 CLOCK_TOLERANCE_S = 1.0
-# COPY MOUNT COMMAND…
+# Runs a command with the copy mounted over the shared folder. Arguments: COPY MOUNT_POINT COMMAND…
 BIND_MOUNT_SCRIPT = 'mount --bind -o ro "$1" "$2"; shift 2; exec "$@"'
-# Hides the trusted.* attributes with which the shared folder's engine manages its copy. No restore may set them.
+# Hides the trusted.* extended attributes, with which the shared folder's engine manages its copy. If a backup
+# contained them, a restore would set them.
 WITHOUT_TRUSTED_ATTRIBUTES = ("setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin")
 
 
@@ -49,14 +50,15 @@ def is_mount_due(parent_file: Path) -> bool:
 
 
 def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, started_at: float) -> bool:
-    """Return whether a snapshot of the copy is reliable.
+    """Return whether a snapshot of the local copy can count as a backup. Raises HostError.
 
-    ``started_at`` is its start in Unix time. Raises HostError.
+    It can if no file has reused an inode during the backup, and the copy is still current. ``started_at`` is the
+    start of the backup in Unix time.
     """
     read_fd, write_fd = os.pipe()
     with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, "rb") as listing:
         is_reused = pool.submit(has_reused_inode, listing, copy.mounted, started_at - CLOCK_TOLERANCE_S)
-        # A reader that has failed must not leave restic waiting.
+        # Close the pipe when the reader ends. If the reader fails, restic would otherwise block on the full pipe.
         is_reused.add_done_callback(lambda _: listing.close())
         with os.fdopen(write_fd, "wb") as pipe:
             check_result(repository, run(repository, "ls", "--json", "--no-lock", snapshot_id, stdout=pipe))
@@ -66,18 +68,20 @@ def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, start
     return is_current(copy)
 
 
-def has_reused_inode(listing: Iterable[bytes], folder: str, since: float) -> bool:
-    """Return whether a file changed after ``since`` (Unix time) shares its inode, given `restic ls --json` output.
+def has_reused_inode(listing: Iterable[bytes], folder: str, started_at: float) -> bool:
+    """Return whether a file that changed after ``started_at`` (Unix time) has the same inode as another file.
 
-    Each file of a copy has a second link, so restic restores files with one inode as hard links. A file that is
-    created during the backup may get the inode of one that was saved and then deleted, and would get its contents.
+    ``listing`` is the output of `restic ls --json`. The shared folder's engine keeps a second hard link to each file
+    of the local copy, so restic treats files with the same inode as hard links of each other. A file that is created
+    during the backup may get the inode of a file that was saved and then deleted. A restore would then give it the
+    deleted file's contents.
     """
     older_inodes, newer_inodes = array("Q"), list[int]()
     for node in map(json.loads, listing):
         if node.get("type") == "file" and node["path"].startswith(f"{folder}/"):
-            if datetime.fromisoformat(node["ctime"]).timestamp() >= since:
+            if datetime.fromisoformat(node["ctime"]).timestamp() >= started_at:
                 newer_inodes.append(node["inode"])
             else:
                 older_inodes.append(node["inode"])
-    distinct = set(newer_inodes)
-    return len(distinct) < len(newer_inodes) or not distinct.isdisjoint(older_inodes)
+    distinct_inodes = set(newer_inodes)
+    return len(distinct_inodes) < len(newer_inodes) or not distinct_inodes.isdisjoint(older_inodes)

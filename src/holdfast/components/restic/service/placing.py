@@ -29,7 +29,7 @@ NOGROUP = 65534
 
 
 class Difference(NamedTuple):
-    """What restic would do to one file. A restore may hold millions of these."""
+    """What restic would do to one file. This is a tuple to save memory, as a restore may list millions of files."""
 
     action: str
     item: str
@@ -46,26 +46,28 @@ def restore_via_staging(
     folder: Path,
     options: tuple[str, ...],
     owner: os.stat_result,
-    bulk_load: tuple[str, ...] = (),
+    bulk_load_command: tuple[str, ...] = (),
     snapshot_bytes: int = 0,
 ) -> None:
     """Restore files into the folder of an application that may be running, without root writing to that folder.
 
-    The application could redirect root with a symlink. So restic restores the differing files to a staging folder,
-    and the application's user moves them. ``bulk_load`` is the command that copies a whole directory into a shared
+    The application could redirect root's writes with a symlink. So restic restores the differing files to a staging
+    folder, and the application's user moves them. ``bulk_load_command`` copies a whole directory into a shared
     folder. ``snapshot_bytes`` is the size of all folders in the snapshot, if known.
-
     Raises HostError; NoSpaceError is raised before any file is changed.
     """
-    if bulk_load:
-        # Left by a restore that was killed.
+    if bulk_load_command:
+        # Remove the files that a killed restore may have left.
         run_as_owner(owner, folder, lambda: remove_path(Path(BULK_LOAD_FOLDER)))
     # Only one restore runs at a time, so these were left by one that was killed.
     for leftover in ROOT.glob(f"{STAGING_PREFIX}*"):
         remove_path(leftover)
-    # If the snapshot does not fit, this folder's part of it still may.
-    is_whole = snapshot_bytes > 0 and is_empty(folder) and not space_shortage(snapshot_bytes, ROOT, folder)
-    changes = [] if is_whole else list_differences(repository, *restore_args, "--target", str(folder), *options)
+    # An empty folder gets the whole snapshot without a slow comparison. If the whole snapshot is too large for the
+    # disk, the comparison runs anyway, because this folder's part of it may still fit.
+    restores_everything = snapshot_bytes > 0 and is_empty(folder) and not space_shortage(snapshot_bytes, ROOT, folder)
+    changes = (
+        [] if restores_everything else list_differences(repository, *restore_args, "--target", str(folder), *options)
+    )
     deleted_paths = [entry.item for entry in changes if entry.action == "deleted"]
     size_bytes = sum(entry.size_bytes for entry in changes if entry.action in ("restored", "updated"))
     if shortage := space_shortage(size_bytes, ROOT, folder):
@@ -75,7 +77,7 @@ def restore_via_staging(
     del changes
     with TemporaryDirectory(dir=ROOT, prefix=STAGING_PREFIX) as temp_dir:
         (staging := Path(temp_dir, "files")).mkdir()
-        if is_whole:
+        if restores_everything:
             restic(repository, *restore_args, "--quiet", "--target", str(staging))
         elif patterns:
             Path(temp_dir, "patterns").write_text("".join(f"{pattern}\n" for pattern in patterns))
@@ -90,12 +92,14 @@ def restore_via_staging(
             )
         commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", staging), DATA_STALL)
         is_loaded = (
-            bool(bulk_load) and not is_empty(staging) and try_bulk_load(bulk_load, staging, folder / BULK_LOAD_FOLDER)
+            bool(bulk_load_command)
+            and not is_empty(staging)
+            and try_bulk_load(bulk_load_command, staging, folder / BULK_LOAD_FOLDER)
         )
 
         def publish() -> None:
             if is_loaded:
-                # Done as the owner, who could have replaced the folder with a symlink.
+                # Root must not enter this folder: the application could have replaced it with a symlink.
                 os.chdir(folder / BULK_LOAD_FOLDER)
             move_into_folder(folder, deleted_paths, only_missing="--overwrite=never" in options)
             if is_loaded:
@@ -131,7 +135,7 @@ def list_differences(repository: Repository, *arguments: str) -> list[Difference
     read_fd, write_fd = os.pipe()
     with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, encoding="utf-8", errors="replace") as output:
         parser = pool.submit(parse_differences, output)
-        # A reader that has failed must not leave restic waiting.
+        # Close the pipe when the parser ends. If the parser fails, restic would otherwise block on the full pipe.
         parser.add_done_callback(lambda _: output.close())
         with os.fdopen(write_fd, "wb") as pipe:
             result = run(repository, *arguments, "--dry-run", "--json", "-vv", stdout=pipe)
@@ -160,16 +164,17 @@ def include_patterns(entries: list[Difference]) -> list[str]:
 
     restic tries every pattern on every file, so a directory without unchanged files gets a single pattern.
     """
-    unchanged = (PurePath(entry.item) for entry in entries if entry.action == "unchanged")
-    keeps_files = {PurePath("/"), *(parent for path in unchanged for parent in path.parents)}
+    unchanged_paths = (PurePath(entry.item) for entry in entries if entry.action == "unchanged")
+    folders_with_unchanged = {PurePath("/"), *(parent for path in unchanged_paths for parent in path.parents)}
     paths = (PurePath(entry.item) for entry in entries if entry.action in ("restored", "updated"))
     roots = set[PurePath]()
     for path in paths:
-        if path not in keeps_files:
-            roots.add(next(root for root in (*reversed(path.parents), path) if root not in keeps_files))
+        if path not in folders_with_unchanged:
+            roots.add(next(root for root in (*reversed(path.parents), path) if root not in folders_with_unchanged))
     if roots and not any(entry.action == "unchanged" for entry in entries):
         return ["/*"]
-    # These characters cannot be escaped safely. A pattern that matches too much only restores more of the backup.
+    # Special characters cannot be escaped safely, so they become wildcards. That is harmless: a pattern that matches
+    # too much only restores more of the backup.
     return sorted(re.sub(r"[^\w./-]", "?", str(root)) for root in roots)
 
 
@@ -183,7 +188,7 @@ def run_as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) 
         try:
             os.chdir(folder)
             os.setgroups([])
-            # A shared folder belongs to the group root.
+            # A shared folder belongs to the group root (0), which the child must not run as.
             os.setgid(owner.st_gid or NOGROUP)
             os.setuid(owner.st_uid)
             work()

@@ -19,14 +19,25 @@ BEGUN = "begun"
 
 @dataclass(frozen=True, slots=True)
 class BackupProgress:
-    """The state of this host's backups and restores. ``at`` is the start of the last backup round.
+    """The state of this host's backups and restores. Times are Unix times.
 
-    By repository: the start of its ``newest`` backup, its last error (``wrong``), its last prune (``thinned``).
-    By application: when the backup for ``undo`` was saved, when it was last ``restored``, the start of a ``slow``
-    backup that is still running, and a file that its last backup ``left_out``.
-    ``counts`` is the result of `backups.count_backed_up_files`.
-    ``unfinished`` is the application whose restore was interrupted.
-    ``folders`` are the folders of the last round that tried every repository.
+    - ``round_started_at``: the start of the last round of backups.
+    - ``interrupted_restore``: the application whose restore has begun but not ended, or "".
+    - ``folders``: the folders of the last round that tried every repository.
+
+    By repository:
+
+    - ``newest_backup_at``: the start of its newest backup.
+    - ``errors``: why its last backup failed.
+    - ``pruned_at``: when it was last pruned.
+
+    By application:
+
+    - ``undo_saved_at``: when the backup was made that `--undo` returns to.
+    - ``restored_at``: when its files were last restored.
+    - ``file_counts``: see `backups.count_backed_up_files`.
+    - ``running_since``: the start of a slow backup that has not ended yet.
+    - ``excluded_files``: one oversized file that its last backup left out.
     """
 
     at: float = 0
@@ -65,12 +76,15 @@ def interrupted_folders(name: str) -> list[str]:
 
 
 def has_complete_files(name: str) -> bool:
-    """Return whether an application's files are complete. If not, an empty folder could become the newest backup."""
+    """Return whether an application's files are complete on this host.
+
+    Until they are, no backup may be made: an empty folder would become the newest backup.
+    """
     return (KNOWN / name).exists() and not interrupted_folders(name)
 
 
 def application_lock(name: str) -> Path:
-    """Return the lock file of an application. A backup that has outlasted its turn holds only this lock."""
+    """Return the lock file of an application. A slow backup keeps it after its round has released `host_lock`."""
     return LOCK.with_name(f"lock-{name}")
 
 

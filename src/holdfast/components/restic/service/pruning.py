@@ -1,8 +1,9 @@
-"""Pruning that a client cannot turn against the data.
+"""Prune a repository so that a malicious client cannot cause the loss of data.
 
-A client may only add files. But it can add packs of garbage, and an index that says they hold blobs that exist
-already. Of such duplicates restic keeps any one, unread, and deletes the others. So the packs of a repository on this
-host keep a second hard link until it is certain that none of them was needed.
+A client may only add files. But it can add pack files full of garbage, with an index that claims they hold blobs
+which already exist. When restic prunes, it keeps any one of such duplicates without reading it, and deletes the
+others. So each pack of a repository on this host gets a second hard link before a prune. The links are removed only
+when it is certain that no deleted pack was needed.
 """
 
 import shutil
@@ -17,7 +18,10 @@ from .settings import Repository
 
 
 def prune(repository: Repository, *options: str) -> None:
-    """Delete data that no snapshot needs. Raises HostError, also after restoring packs because of damage."""
+    """Delete data that no snapshot needs.
+
+    Raises HostError. If the prune has damaged the repository, the deleted packs are put back first.
+    """
     arguments = (RETENTION_LOCK_WAIT, "prune", "--verbose", *options)
     if not repository.here:
         restic(repository, *arguments)

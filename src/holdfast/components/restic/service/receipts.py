@@ -24,7 +24,10 @@ def sign(application: str, snapshot_id: str, *, is_complete: bool) -> dict[str, 
 
 
 def is_genuine(application: str, tags: Mapping[str, str], *, without_key: bool) -> bool:
-    """Return whether a receipt's signature is valid, or ``without_key`` if this host lacks the signing key."""
+    """Return whether a receipt's signature is valid.
+
+    If this host lacks the application's signing key, the result is ``trust_without_key``.
+    """
     # The name comes from the snapshot, so it must be validated before it is used as a path.
     if application not in (path.name for path in KEYS.glob("*")):
         return without_key

@@ -16,8 +16,12 @@ from .progress import ROOT
 from .repository import CACHE, SHORT_LOCK_WAIT, remove_stale_locks, restic
 from .settings import Repository, read_settings
 
-# The quarantine; a marker that the index must be rebuilt; a spare copy of the indispensable config and keys.
-DAMAGED, OWED, SPARE = ROOT / "damaged", ROOT / "index-owed", ROOT / "spare"
+# The folder to which damaged files are moved.
+DAMAGED = ROOT / "damaged"
+# Exists while the repository's index must be rebuilt.
+OWED = ROOT / "index-owed"
+# A spare copy of the repository's config and keys, without which none of its data can be read.
+SPARE = ROOT / "spare"
 # Every file but the config is named by the SHA-256 of its content. Small files are verified here. Data files are
 # only checked for being empty; the weekly verification finds other damage.
 METADATA_FOLDERS, DATA_FOLDER = ("keys", "locks", "snapshots", "index"), "data"
@@ -38,7 +42,7 @@ def repair(folder: str = "") -> None:
 
 
 def remove_unused_caches() -> None:
-    """Remove the caches of repositories that have moved, and of earlier versions. restic touches one at each use."""
+    """Remove the caches that restic has not used for a week, such as those of repositories that have moved."""
     for cache in (*Path(CACHE).glob("*/*"), *Path(CACHE).glob("*")):
         if SHA256_NAME.fullmatch(cache.name) and time.time() - cache.stat().st_mtime > WEEK_S:
             shutil.rmtree(cache, ignore_errors=True)
@@ -49,7 +53,7 @@ def repair_one(repository: Repository, root: Path) -> None:
     rebuild_marker, spare = (
         path.with_name(f"{path.name}-databases") if repository.is_store else path for path in (OWED, SPARE)
     )
-    entry = None
+    quarantine_entry = None
     for file in find_damaged_files(root):
         if file.parent.name == "locks":
             file.unlink(missing_ok=True)
@@ -57,10 +61,10 @@ def repair_one(repository: Repository, root: Path) -> None:
         print(f"{file} is damaged: moved to {DAMAGED}")
         if file.relative_to(root).parts[0] in INDEXED:
             files.replace(rebuild_marker, "")
-        entry = entry or quarantine.add_entry(DAMAGED)
+        quarantine_entry = quarantine_entry or quarantine.add_entry(DAMAGED)
         with suppress(FileNotFoundError):
-            files.move(file.resolve(), entry / f"{file.parent.name}-{file.name}")
-    if entry:
+            files.move(file.resolve(), quarantine_entry / f"{file.parent.name}-{file.name}")
+    if quarantine_entry:
         quarantine.trim(DAMAGED)
     if not sync_spare_keys(root, spare):
         return

@@ -27,7 +27,7 @@ from .settings import Repository
 ENGINE, CACHE = "restic", "/var/cache/restic"
 KEY, STORE_KEY = "/etc/restic/key", "/etc/restic/databases.key"
 CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
-# Another host initialises the repository right after its first start.
+# How long to wait for a new repository, which the host that maintains it initialises soon after its first start.
 INIT_TIMEOUT_S = 60
 # restic's exit codes: there is no repository, it is locked, some files could not be read.
 NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
@@ -36,16 +36,17 @@ UNDO = "undo"
 # Appended to the name of a host that backs up shared folders on behalf of their usual host.
 STANDBY_SUFFIX = " (shared)"
 VANISHED = "no such file or directory"
-# ESTALE, with the path. A name that is not UTF-8 arrives changed, and would seem to be gone.
+# Matches an ESTALE error, and captures its path. Paths with U+FFFD do not match: restic has replaced bytes that are
+# not UTF-8 in them, so the file would wrongly seem to be deleted.
 STALE = re.compile(
     r"error: (?:(?:incomplete metadata for|failed to save|readdirnames) /.+: |openfile for readdirnames failed: )?"
     r"(?:lstat|stat|open|read|readdirent|xattr\.list) (/[^\ufffd]+): stale NFS file handle"
 )
 # A frame of the stack trace that restic prints after an unexpected error: a function, then its source location.
 STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
-# A backup waits while old ones are pruned. A restore does not.
+# How long restic waits for a locked repository. A backup waits long enough for a prune to end; a restore does not.
 LONG_LOCK_WAIT, SHORT_LOCK_WAIT = "--retry-lock=15m", "--retry-lock=5s"
-# No backup of this host's files begins while `forget` or `prune` waits. Their unit tries again.
+# The wait of `forget` and `prune` is short, because it delays this host's backups. Their unit retries later.
 RETENTION_LOCK_WAIT = "--retry-lock=30s"
 # A check reads one of this many parts of an off-site repository.
 SAMPLES = 20
@@ -61,13 +62,14 @@ class LockedError(HostError):
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A snapshot: either the files of an ``application``, or a stream ``of`` a database.
+    """A snapshot: either the files of an ``application``, or a stream of a ``database`` (see `streams.py`).
 
-    ``undo`` marks files that were saved before a restore. A stream has a ``name``, and its kind ``what`` is "full",
-    "log" or "test". ``words`` holds the other KEY=VALUE tags.
-
-    ``fault`` is the reason why the snapshot is unreliable. ``tested`` is the end of its last restore test, or 0.
-    ``attachments`` are the ids of the snapshots that hold its receipt and test results, and expire with it.
+    - ``is_undo``: the files were saved just before a restore.
+    - ``kind`` and ``name``: a stream's kind ("full", "log" or "test") and its file name.
+    - ``tags``: the other KEY=VALUE tags.
+    - ``fault``: why the snapshot is unreliable, or "".
+    - ``tested_at``: the end of its last restore test, or 0.
+    - ``attachments``: the ids of the snapshots that hold its receipt and test results. They expire with it.
     """
 
     id: str
@@ -110,15 +112,16 @@ def run(
     by: tuple[str, ...] = (),
     stdout: commands.Stream = commands.PIPE,
 ) -> commands.Result:
-    """Run restic behind the command prefix ``by``.
+    """Run restic, with the command prefix ``wrapper``.
 
-    Raises HostError if unreachable, NoRepositoryError, LockedError.
+    Raises HostError if the repository is unreachable, NoRepositoryError, or LockedError.
     """
     check_reachable(repository)
     key = f"--password-file={STORE_KEY if repository.is_store else KEY}"
     key = "--insecure-no-password" if repository.sealed else key
     tls = map("{}={}".format, ("--cacert", "--tls-client-cert"), repository.certificates or ())
-    # A repository that was copied has the id of its origin: in one cache, each would evict the files of the other.
+    # Each repository has its own cache. A copied repository has the same id as its original, so in a common cache
+    # each would evict the files of the other.
     flags = (key, f"--cache-dir={CACHE}/{repository.place}", *tls, *repository.options)
     argv = (*by, ENGINE, "--repo", repository.repository, *flags, *arguments)
     secrets = {name: Path(path).read_text().strip() for name, path in repository.secrets.items()}
@@ -180,9 +183,10 @@ def extract_error_lines(stderr: str) -> list[str]:
 
 
 def is_harmless(error: str) -> bool:
-    """Return whether a backup misses no content despite this error. Files may be deleted while it runs.
+    """Return whether a backup is complete despite this error, as it is if a file was deleted while it ran.
 
-    A shared folder returns ESTALE for a file that another host has deleted, and an empty one whose creation failed.
+    A shared folder returns ESTALE for a file that another host has deleted. It also does so for an empty file whose
+    creation has failed.
     """
     if not (stale := STALE.fullmatch(error)):
         return VANISHED in error
@@ -194,7 +198,7 @@ def is_harmless(error: str) -> bool:
 
 
 def parent_file(repository: Repository, application: str, host: str) -> Path:
-    """Return the file with the id of the last snapshot that this host has made under these names."""
+    """Return the file with the id of the last snapshot that was made here with this application and host name."""
     return Path(CACHE, repository.place, f"parent {application} {host}")
 
 
@@ -220,9 +224,9 @@ def exists(repository: Repository) -> bool:
 
 
 def check_data(repository: Repository, sample: int = 0) -> None:
-    """Compare the data with their checksums; off-site only one sample, as reading may cost money.
+    """Compare the data with their checksums. Raises HostError.
 
-    Raises HostError.
+    Of an off-site repository only the part numbered ``sample`` is read, because reading may cost money.
     """
     subset = f"--read-data-subset={sample % SAMPLES + 1}/{SAMPLES}"
     # Without a lock, so that backups can continue.
@@ -280,31 +284,32 @@ def list_snapshots(repository: Repository) -> list[Snapshot]:
         entries = json.loads(fetch_snapshots_json(repository)) or []
     except NoRepositoryError:
         return []
-    backups, attached = dict[str, Snapshot](), defaultdict[str, list[Snapshot]](list)
+    backups, attachments = dict[str, Snapshot](), defaultdict[str, list[Snapshot]](list)
     for entry in entries:
         if all(entry.get(key) for key in ("tags", "summary", "paths")):
             snapshot = parse_snapshot(entry)
-            if subject := snapshot.words.get("receipt", snapshot.name[:8] if snapshot.what == "test" else ""):
-                attached[subject].append(snapshot)
+            if backup_id := snapshot.words.get("receipt", snapshot.name[:8] if snapshot.what == "test" else ""):
+                attachments[backup_id].append(snapshot)
             else:
                 backups[entry["id"]] = snapshot
     annotated = (
-        with_receipts(backup, attached[full_id], repository)
+        with_receipts(backup, attachments[full_id], repository)
         if backup.application
-        else with_tests(backup, attached[backup.id])
+        else with_tests(backup, attachments[backup.id])
         for full_id, backup in backups.items()
     )
     return sorted(annotated, key=lambda backup: backup.begun)
 
 
-def with_receipts(backup: Snapshot, attached: Sequence[Snapshot], repository: Repository) -> Snapshot:
+def with_receipts(backup: Snapshot, attachments: Sequence[Snapshot], repository: Repository) -> Snapshot:
     """Return a backup of files with the fault that its receipt, or the lack of one, shows."""
     fault = backup.fault or receipts.UNSIGNED
-    for receipt in attached:
-        # A host without the key only lists snapshots, or expires them in a storage where a forger could delete too.
+    for receipt in attachments:
+        # A host without the signing key trusts the receipts of a remote repository. It only lists those snapshots, or
+        # expires them in an off-site storage, where a forger could delete them anyway.
         if receipts.is_genuine(backup.application, receipt.words, without_key=not repository.here):
             fault = "" if receipt.words.get("complete") == "yes" else receipts.INCOMPLETE
-    return replace(backup, fault=fault, attachments=tuple(receipt.id for receipt in attached))
+    return replace(backup, fault=fault, attachments=tuple(receipt.id for receipt in attachments))
 
 
 def with_tests(backup: Snapshot, tests: Sequence[Snapshot]) -> Snapshot:
@@ -323,11 +328,11 @@ def fetch_snapshots_json(repository: Repository) -> str:
     one hung repository delay the archiving to all others.
     """
     while True:
-        before = cached_snapshots()
+        cached_before = cached_snapshots()
         try:
             return restic(repository, "snapshots", "--json", "--no-lock", timeout_s=QUERY_TIMEOUT_S)
         except TimedOutError:
-            if cached_snapshots() <= before:
+            if cached_snapshots() <= cached_before:
                 raise
 
 
@@ -339,16 +344,18 @@ def cached_snapshots() -> set[Path]:
 def parse_snapshot(entry: dict[str, Any]) -> Snapshot:
     """Return a snapshot from restic's JSON."""
     summary, tags, paths = entry["summary"], entry["tags"], tuple(entry["paths"])
-    begun, ended = (
+    started_at, ended_at = (
         datetime.fromisoformat(timestamp).timestamp() for timestamp in (entry["time"], summary["backup_end"])
     )
     sizes = (summary["total_bytes_processed"], summary["data_added_packed"])
     fault = receipts.REPAIRED if entry.get("original") else ""
-    snapshot = Snapshot(entry["short_id"], entry.get("hostname", ""), begun, ended, paths, *sizes, fault=fault)
+    snapshot = Snapshot(
+        entry["short_id"], entry.get("hostname", ""), started_at, ended_at, paths, *sizes, fault=fault
+    )
     tag_values = dict(tag.partition("=")[::2] for tag in tags if "=" in tag)
     if "=" not in tags[0]:
-        files = summary.get("total_files_processed", 0)
-        return replace(snapshot, application=tags[0], undo=UNDO in tags[1:], files=files, words=tag_values)
+        file_count = summary.get("total_files_processed", 0)
+        return replace(snapshot, application=tags[0], undo=UNDO in tags[1:], files=file_count, words=tag_values)
     return replace(
         snapshot,
         of=tag_values.pop("of", ""),

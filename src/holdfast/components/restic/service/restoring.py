@@ -51,11 +51,11 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
         folder for folder in application.folders if folder in interrupted_folders(name) or is_empty(Path(folder))
     )
     if empty_folders and (choice := find_newest_backup(name, may_be_empty)):
-        parts = list(split_by_source(name, choice, replace(application, folders=empty_folders), math.inf))
-        refuse_unverified(parts)
+        sources = list(split_by_source(name, choice, replace(application, folders=empty_folders), math.inf))
+        refuse_unverified(sources)
         set_restore_status(name, *empty_folders)
-        notes = [note for part in parts for note in restore_folders(*part, only_missing=False, was_empty=True)]
-        notes += add_newer_files(name, parts, math.inf, only_missing=False)
+        notes = [note for source in sources for note in restore_folders(*source, only_missing=False, was_empty=True)]
+        notes += add_newer_files(name, sources, math.inf, only_missing=False)
         print(
             f"the files of {name} are those of {format_utc_second(choice[1].begun)}, from {choice[0].place}",
             *notes,
@@ -66,12 +66,16 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
 
 
 def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | None:
-    """Return an application's newest backup, or None if it has none or that one was rejected. Raises HostError."""
+    """Return an application's newest backup; None if it has none, or an operator has rejected that backup.
+
+    Raises HostError if a repository does not answer, unless ``may_be_empty`` is set.
+    """
     for _ in polls(UNREACHABLE_TIMEOUT_S, 1.0):
         repository_listings = list_repositories(read_settings().places)
         errors = [listing.error for listing in repository_listings if listing.error]
         if not errors or may_be_empty:
-            # The clock of a new server may be behind all backups.
+            # Also consider backups that seem to lie in the future, because the clock of a new server may be behind.
+            # They win only if they are more trustworthy, so the rank is compared without its time.
             choices = filter(
                 None, (find_best_backup(name, repository_listings, before) for before in (time.time(), math.inf))
             )
@@ -92,9 +96,9 @@ def is_unverified(backup: Snapshot) -> bool:
     return (may_be_forged or backup.fault == REPAIRED) and not (ROOT / f"accept-{backup.id}").exists()
 
 
-def refuse_unverified(parts: Iterable[RestoreSource]) -> None:
+def refuse_unverified(sources: Iterable[RestoreSource]) -> None:
     """Raise HostError if a restore would use a backup that `is_unverified`."""
-    for repository, backup, _ in parts:
+    for repository, backup, _ in sources:
         if is_unverified(backup):
             raise HostError(
                 f"backup {backup.id} of {format_utc_second(backup.begun)} on {repository.place} {backup.fault}. "
@@ -103,13 +107,22 @@ def refuse_unverified(parts: Iterable[RestoreSource]) -> None:
             )
 
 
-def add_newer_files(name: str, parts: Iterable[RestoreSource], before: float, only_missing: bool) -> Iterator[str]:
-    """Restore the newest later incomplete backup on top of the restored one; yield notes. Raises HostError."""
-    for repository, restored, application in parts:
-        later = (backup for backup in list_snapshots(repository) if restored.begun < backup.begun <= before)
-        expected_key = (name, restored.host, False, INCOMPLETE)
+def add_newer_files(
+    name: str, sources: Iterable[RestoreSource], latest_time: float, only_missing: bool
+) -> Iterator[str]:
+    """Add files from an incomplete backup that is newer than the restored one, but not newer than ``latest_time``.
+
+    Yields notes for the operator. Raises HostError.
+    """
+    for repository, restored_backup, application in sources:
+        later_backups = (
+            backup for backup in list_snapshots(repository) if restored_backup.begun < backup.begun <= latest_time
+        )
+        expected_key = (name, restored_backup.host, False, INCOMPLETE)
         incomplete = [
-            backup for backup in later if (backup.application, backup.host, backup.undo, backup.fault) == expected_key
+            backup
+            for backup in later_backups
+            if (backup.application, backup.host, backup.undo, backup.fault) == expected_key
         ]
         if incomplete:
             restore_folders(repository, incomplete[-1], application, only_missing, delete=False)
@@ -163,44 +176,50 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     if target == UNDO and name not in undo_times:
         raise HostError(f"the files of {name} were never restored here")
     keyword_times = {"latest": time.time(), UNDO: undo_times.get(name)}
-    until = keyword_times.get(target) or datetime.fromisoformat(target).timestamp()
-    repository, backup = choice = resolve_target(name, target, until, folder)
-    parts = list(split_by_source(name, choice, application, until))
-    refuse_unverified(parts)
-    # Also after an interrupted restore: the application has taken uploads since.
-    saved = save_undo_backup(name, repository, only_missing)
+    latest_time = keyword_times.get(target) or datetime.fromisoformat(target).timestamp()
+    repository, backup = choice = resolve_target(name, target, latest_time, folder)
+    sources = list(split_by_source(name, choice, application, latest_time))
+    refuse_unverified(sources)
+    # Save the current files even when resuming a restore, because the application may have received uploads since.
+    undo_backup = save_undo_backup(name, repository, only_missing)
     saved_at = time.time()
     is_recent = saved_at - undo_times.get(name, 0) < REPEATED_WITHIN_S
     is_resumed = read_progress().unfinished == name
-    if saved and not folder and not is_resumed and not snapshots_differ(repository, saved, backup):
-        update_progress(undo=undo_times if is_recent else undo_times | {name: saved_at})
+    if undo_backup and not folder and not is_resumed and not snapshots_differ(repository, undo_backup, backup):
+        update_progress(undo_saved_at=undo_times if is_recent else undo_times | {name: saved_at})
         finish_restore(
             name, f"nothing was restored: the files of {name} are those of {format_utc_second(backup.begun)} already"
         )
         return
-    # `restic diff` cannot compare across repositories.
-    is_repeated = is_recent and (is_resumed or (folder and all(is_in_place(*part) for part in parts)))
-    # A repeated undo must find the same backup, and a half-restored folder must not become the state to undo to.
+    # For another site's backup, a dry run shows whether the files are in place: `restic diff` cannot compare
+    # snapshots of different repositories.
+    is_repeated = is_recent and (is_resumed or (folder and all(is_in_place(*source) for source in sources)))
+    # Keep the backup that --undo returns to in two cases. An undo that is interrupted must find the same backup when
+    # it is repeated. And a repeated restore must not make --undo return to half-restored files.
     keeps_undo = target == UNDO or is_repeated
-    update_progress(undo=undo_times if keeps_undo else undo_times | {name: saved_at}, unfinished=name)
-    notes = [note for part in parts for note in restore_folders(*part, only_missing)]
-    notes += add_newer_files(name, parts, until, only_missing)
+    update_progress(
+        undo_saved_at=undo_times if keeps_undo else undo_times | {name: saved_at}, interrupted_restore=name
+    )
+    notes = [note for source in sources for note in restore_folders(*source, only_missing)]
+    notes += add_newer_files(name, sources, latest_time, only_missing)
     if is_resumed and not only_missing:
         moment = datetime.fromtimestamp(saved_at, UTC).isoformat()
         notes.append(f"uploads since the interrupted restore come back with --missing --to {moment}")
     set_restore_status(name)
     if target == UNDO:
-        update_progress(undo=undo_times | {name: saved_at})
+        update_progress(undo_saved_at=undo_times | {name: saved_at})
     relation = "were compared with" if only_missing else "are"
     message = f"the files of {name} {relation} those of {format_utc_second(backup.begun)}"
     finish_restore(name, "; ".join((f"{message}, from {repository.place}", *notes)))
 
 
-def resolve_target(name: str, target: str, until: float, folder: str) -> tuple[Repository, Snapshot]:
+def resolve_target(name: str, target: str, latest_time: float, folder: str) -> tuple[Repository, Snapshot]:
     """Return the backup for a target. A time may also select a backup made before a restore. Raises HostError."""
     repository_listings = list_repositories(repositories_in_folder(read_settings().places, folder))
-    kinds = {"latest": (False,), UNDO: (True,)}.get(target, (False, True))
-    if choices := [choice for undo in kinds if (choice := find_best_backup(name, repository_listings, until, undo))]:
+    undo_flags = {"latest": (False,), UNDO: (True,)}.get(target, (False, True))
+    if choices := [
+        choice for undo in undo_flags if (choice := find_best_backup(name, repository_listings, latest_time, undo))
+    ]:
         return max(choices, key=lambda pair: backup_rank(pair[1]))
     errors = "".join(f"; {listing.error}" for listing in repository_listings if listing.error)
     raise HostError(f"found no backup of the files of {name} on this host that is that old{errors}")
@@ -209,8 +228,8 @@ def resolve_target(name: str, target: str, until: float, folder: str) -> tuple[R
 def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> Snapshot | None:
     """Back up the current files to every repository; return the snapshot in ``repository``, if it was made.
 
-    Raises HostError if all repositories fail, unless only ``only_missing`` files are restored, which overwrites
-    nothing.
+    Raises HostError if all repositories fail. With ``only_missing`` that is no error, because the restore will
+    overwrite nothing.
     """
     repositories = read_settings().places
     failures = back_up(name, repositories, UNDO, lock_wait=SHORT_LOCK_WAIT)
@@ -226,7 +245,7 @@ def is_in_place(repository: Repository, backup: Snapshot, application: Applicati
     """Return whether a restore would add, change and delete no file. Raises HostError."""
     arguments = (lock_option(repository), "restore", "--overwrite=always", "--delete")
     return all(
-        # Directories and links are always "restored".
+        # restic reports directories and links as "restored" even if they already exist.
         change.action in ("unchanged", "restored") and os.path.lexists(folder + change.item)
         for folder in application.folders
         if folder in backup.paths
@@ -236,7 +255,7 @@ def is_in_place(repository: Repository, backup: Snapshot, application: Applicati
 
 def finish_restore(name: str, message: str) -> None:
     """Record that a restore has ended, and print ``message``."""
-    update_progress(unfinished="", restored=read_progress().restored | {name: time.time()})
+    update_progress(interrupted_restore="", restored_at=read_progress().restored | {name: time.time()})
     print(message)
 
 
@@ -261,10 +280,11 @@ def restore_folders(
     was_empty: bool = False,
     delete: bool = True,
 ) -> list[str]:
-    """Restore the files of a backup, or only the ``only_missing`` ones; return notes for the operator.
+    """Restore an application's folders from a backup; return notes for the operator. Raises HostError.
 
-    ``was_empty``: any files in the folders come from an interrupted restore, and may be half written.
-    ``delete``: remove the files that the backup lacks. Raises HostError.
+    - ``only_missing``: leave existing files untouched.
+    - ``was_empty``: any files in the folders come from an interrupted restore, and may be half written.
+    - ``delete``: remove the files that the backup lacks.
     """
     state_dir, notes = Path("/var/lib", application.user), list[str]()
     for folder in application.folders:
@@ -289,7 +309,7 @@ def restore_folders(
         if state_dir.exists() and (owner := state_dir.lstat()).st_uid:
             restore_via_staging(repository, restore_args, Path(folder), options, owner, bulk_load, backup.data_bytes)
             continue
-        # The application has never run here, but writes to a shared folder from other hosts.
+        # The application has never run on this host, but its other hosts may be writing to a shared folder.
         if bulk_load:
             with suppress(NoSpaceError):
                 restore_via_staging(

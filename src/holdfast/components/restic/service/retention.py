@@ -1,7 +1,8 @@
 """Retention: which backups of files, and which streams of databases, have expired.
 
-Clients write the times of their snapshots, and a client may be an intruder. So a snapshot whose time differs from
-its arrival replaces no other one. Nor does one with a fault: unsigned, incomplete, repaired, or failed in a test.
+A snapshot expires only when newer ones supersede it. Clients write the times of their snapshots, and a client may be
+an intruder. So a snapshot whose time differs from the time of its arrival never supersedes another. Neither does a
+snapshot with a fault: one that is unsigned, incomplete or repaired, or has failed a restore test.
 """
 
 import time
@@ -26,7 +27,8 @@ KEEP_ALL_S = 2 * DAY_S
 def expire(repository: Repository) -> None:
     """Forget expired snapshots; prune once a day, and whenever disk space is short. Raises HostError."""
     now, all_snapshots, prune_times = time.time(), list_snapshots(repository), read_progress().thinned
-    # On a full disk, time without backups must count towards the retention: only expiry lets backups resume.
+    # Periods without backups usually do not count towards the retention. On a full disk they must count, because
+    # backups can resume only after old ones have expired.
     clean_times = (
         [] if refusal_reason(repository) else [snapshot.ended for snapshot in all_snapshots if not snapshot.fault]
     )
@@ -43,7 +45,7 @@ def expire(repository: Repository) -> None:
         prune(repository, "--max-repack-size=0")
     elif is_due(now, prune_times.get(repository.name, 0), DAY_S):
         prune(repository)
-        update_progress(thinned=prune_times | {repository.name: now})
+        update_progress(pruned_at=prune_times | {repository.name: now})
 
 
 def arrival_times(repository: Repository) -> dict[str, float]:
@@ -53,84 +55,97 @@ def arrival_times(repository: Repository) -> dict[str, float]:
 
 
 def find_expired(
-    all_snapshots: Sequence[Snapshot], arrived: Mapping[str, float], now: float, keep_s: float, *, is_store: bool
+    all_snapshots: Sequence[Snapshot], arrived_at: Mapping[str, float], now: float, keep_s: float, *, is_store: bool
 ) -> list[str]:
     """Return the ids of all snapshots that have expired. ``is_store``: the repository is that of databases."""
-    since = now - keep_s
-    timely = [
+    cutoff = now - keep_s
+    plausible_snapshots = [
         snapshot
         for snapshot in all_snapshots
-        if has_plausible_times(snapshot, min(arrived.get(snapshot.id, snapshot.ended), now))
+        if has_plausible_times(snapshot, min(arrived_at.get(snapshot.id, snapshot.ended), now))
     ]
-    # In a copied repository all times are suspect, so its backups stay until there are newer ones.
+    # A snapshot with implausible times expires only once a plausible one is newer than its arrival. That protects a
+    # repository that was copied to a new host, where all arrival times are wrong.
     if is_store:
-        bases = stream_bases(timely, since)
-        untimely = (stream for stream in all_snapshots if stream not in timely)
-        suspect_ids = [stream.id for stream in untimely if arrived.get(stream.id, now) < bases.get(stream.of, 0)]
-        return [*expired_streams(timely, since), *suspect_ids]
-    clean = [snapshot for snapshot in timely if not snapshot.fault]
-    newest = {series_key(snapshot): snapshot.ended for snapshot in sorted(clean, key=lambda snapshot: snapshot.ended)}
+        base_times = stream_bases(plausible_snapshots, cutoff)
+        implausible_streams = (stream for stream in all_snapshots if stream not in plausible_snapshots)
+        suspect_ids = [
+            stream.id
+            for stream in implausible_streams
+            if arrived_at.get(stream.id, now) < base_times.get(stream.of, 0)
+        ]
+        return [*expired_streams(plausible_snapshots, cutoff), *suspect_ids]
+    clean_snapshots = [snapshot for snapshot in plausible_snapshots if not snapshot.fault]
+    newest_by_series = {
+        series_key(snapshot): snapshot.ended
+        for snapshot in sorted(clean_snapshots, key=lambda snapshot: snapshot.ended)
+    }
     suspect_ids = [
         snapshot.id
         for snapshot in all_snapshots
-        if snapshot.application and snapshot not in clean
-        if arrived.get(snapshot.id, snapshot.ended) < min(since, newest.get(series_key(snapshot), 0))
+        if snapshot.application and snapshot not in clean_snapshots
+        if arrived_at.get(snapshot.id, snapshot.ended) < min(cutoff, newest_by_series.get(series_key(snapshot), 0))
     ]
-    return [*expired_files(clean, keep_s), *suspect_ids]
+    return [*expired_files(clean_snapshots, keep_s), *suspect_ids]
 
 
-def has_plausible_times(snapshot: Snapshot, arrived: float) -> bool:
+def has_plausible_times(snapshot: Snapshot, arrived_at: float) -> bool:
     """Return whether the times of a snapshot match the time of its arrival."""
-    return snapshot.begun <= snapshot.ended + SKEW_S and abs(snapshot.ended - arrived) <= SKEW_S
+    return snapshot.begun <= snapshot.ended + SKEW_S and abs(snapshot.ended - arrived_at) <= SKEW_S
 
 
 def series_key(snapshot: Snapshot) -> tuple[str, ...]:
-    """Return the key that is shared by all snapshots that replace each other."""
+    """Return the key of a snapshot's series. Within a series, newer snapshots supersede older ones."""
     return (snapshot.of,) if snapshot.of else (snapshot.application, snapshot.host, str(snapshot.undo))
 
 
 def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]:
-    """Return the ids of expired file backups. Ages count from the newest backup of a series, so that one stays.
+    """Return the ids of expired file backups.
 
-    The ages of a standby host's backups count from the newest backup that has the same folders.
+    A backup's age is measured from the newest backup of its series, which therefore never expires. For the backups of
+    a standby host, it is measured from the newest backup of the same folders, whichever host made it.
     """
     backups = sorted((backup for backup in all_snapshots if backup.application), key=lambda backup: backup.ended)
-    newest = {series_key(backup): backup.ended for backup in backups}
-    by_folder = {path: backup.ended for backup in backups if not backup.undo for path in backup.paths}
-    newest |= {
-        series_key(backup): min(by_folder.get(path, 0) for path in backup.paths)
+    newest_by_series = {series_key(backup): backup.ended for backup in backups}
+    newest_by_folder = {path: backup.ended for backup in backups if not backup.undo for path in backup.paths}
+    newest_by_series |= {
+        series_key(backup): min(newest_by_folder.get(path, 0) for path in backup.paths)
         for backup in backups
         if backup.is_standby_backup
     }
-    daily = {(series_key(backup), backup.ended // DAY_S): backup.id for backup in backups}
+    last_of_day = {(series_key(backup), backup.ended // DAY_S): backup.id for backup in backups}
     return [
         backup.id
         for backup in backups
-        if (age_s := newest[series_key(backup)] - backup.ended) > KEEP_ALL_S
-        and (age_s > keep_s or daily[series_key(backup), backup.ended // DAY_S] != backup.id)
+        if (age_s := newest_by_series[series_key(backup)] - backup.ended) > KEEP_ALL_S
+        and (age_s > keep_s or last_of_day[series_key(backup), backup.ended // DAY_S] != backup.id)
     ]
 
 
-def stream_bases(streams: Iterable[Snapshot], since: float) -> dict[str, float]:
-    """Return, by database, the start of the newest clean full backup that ended by ``since``.
+def stream_bases(streams: Iterable[Snapshot], cutoff: float) -> dict[str, float]:
+    """Return, by database, the start of the newest clean full backup that ended by ``cutoff``.
 
     A database whose last restore test failed is left out: it is unknown which of its untested backups are clean.
     """
-    fulls = sorted((stream for stream in streams if stream.what == FULL), key=lambda full: full.begun)
-    last_fault = {full.of: full.fault for full in sorted(fulls, key=lambda full: full.tested) if full.tested}
+    full_backups = sorted((stream for stream in streams if stream.what == FULL), key=lambda backup: backup.begun)
+    last_fault = {
+        backup.of: backup.fault for backup in sorted(full_backups, key=lambda backup: backup.tested) if backup.tested
+    }
     return {
-        full.of: full.begun for full in fulls if full.ended <= since and not (full.fault or last_fault.get(full.of))
+        backup.of: backup.begun
+        for backup in full_backups
+        if backup.ended <= cutoff and not (backup.fault or last_fault.get(backup.of))
     }
 
 
-def expired_streams(all_snapshots: Iterable[Snapshot], since: float) -> list[str]:
-    """Return the ids of the streams that are not needed to recover to any time after ``since``.
+def expired_streams(all_snapshots: Iterable[Snapshot], cutoff: float) -> list[str]:
+    """Return the ids of the streams that are not needed to recover to any time after ``cutoff``.
 
     Recovery needs the full backup that `stream_bases` names, and all binlog from its start on. A binlog file is
     uploaded again as it grows, and only its last upload counts.
     """
     streams = sorted((stream for stream in all_snapshots if stream.of), key=lambda stream: stream.begun)
-    bases = stream_bases(streams, since)
+    base_times = stream_bases(streams, cutoff)
     last_uploads = {
         (stream.of, stream.host, stream.name): stream.id
         for stream in streams
@@ -139,6 +154,6 @@ def expired_streams(all_snapshots: Iterable[Snapshot], since: float) -> list[str
     return [
         stream.id
         for stream in streams
-        if stream.begun < bases.get(stream.of, 0)
+        if stream.begun < base_times.get(stream.of, 0)
         or last_uploads.get((stream.of, stream.host, stream.name), stream.id) != stream.id
     ]

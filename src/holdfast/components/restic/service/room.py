@@ -1,6 +1,7 @@
-"""A repository on a host takes no backups while its disk is nearly full: a database may need the rest.
+"""Refuse backups while a repository's disk is nearly full, because a database may need the remaining space.
 
-The repository's host watches its disk while it serves, and creates a marker file that clients can request.
+The repository's host watches its disk while the REST server runs. When the disk is nearly full, it creates a marker
+file, whose existence clients check over HTTP.
 """
 
 import http.client

@@ -1,8 +1,9 @@
 """Rounds of backups, in which the applications of a host take turns.
 
-An application controls how long its backup takes: sparse files and hard links cost it no disk space. So a backup
-that outlasts its turn continues in parallel with later backups and rounds. It is not aborted: restic would read
-everything again, and the first backup of a large folder would never end.
+An application can make its backup take arbitrarily long, with sparse files or hard links that need no disk space.
+That must not delay the other applications. So a backup that outlasts its turn continues in parallel with later
+backups and rounds. It is not aborted: restic would then start over, and the first backup of a large folder would
+never end.
 """
 
 import time
@@ -26,7 +27,8 @@ from .settings import Repository, read_settings
 
 # After this long without a backup of a shared folder, the second host makes one.
 LATE_S = 1.5 * HOUR_S
-# Longer than `LONG_LOCK_WAIT`, or all applications would pile up behind a locked repository.
+# The length of a turn. It exceeds `LONG_LOCK_WAIT`, so that a backup reports a locked repository within its turn, and
+# the remaining applications can skip that repository.
 TURN_S = 20 * 60.0
 # The pause between rounds while a backup is running: the timer does not start a unit that is still active.
 PAUSE_S = 5 * 60.0
@@ -34,7 +36,7 @@ PAUSE_S = 5 * 60.0
 
 @dataclass(frozen=True, slots=True)
 class BackupOutcome:
-    """The ``failures`` of an application's backup, by repository, and a file that it has excluded, if any."""
+    """The failures of an application's backup by repository, and one oversized file that it has left out, or ""."""
 
     failures: dict[str, HostError]
     excluded_file: str
@@ -48,19 +50,19 @@ class RunningBackup:
     outcome: Future[BackupOutcome] = field(default_factory=Future)
 
 
-def start_backup(name: str, ready: Sequence[Repository], late_s: float) -> RunningBackup:
+def start_backup(name: str, repositories: Sequence[Repository], overdue_after_s: float) -> RunningBackup:
     """Start the backup of an application in a background thread."""
     backup = RunningBackup(time.time())
 
     def work() -> None:
         try:
             with locks.hold_lock(application_lock(name), DATA_TIMEOUT_S):
-                left_out = find_oversized_file(read_settings().applications[name])
-                failures = back_up_to(name, ready, lock_wait=LONG_LOCK_WAIT, late_s=late_s)
-            backup.outcome.set_result(BackupOutcome(failures, left_out))
+                excluded_file = find_oversized_file(read_settings().applications[name])
+                failures = back_up_to(name, repositories, lock_wait=LONG_LOCK_WAIT, overdue_after_s=overdue_after_s)
+            backup.outcome.set_result(BackupOutcome(failures, excluded_file))
         except Exception as error:
             backup.outcome.set_result(
-                BackupOutcome({repository.place: HostError(f"{name}: {error}") for repository in ready}, "")
+                BackupOutcome({repository.place: HostError(f"{name}: {error}") for repository in repositories}, "")
             )
 
     run_in_background(work)
@@ -68,65 +70,73 @@ def start_backup(name: str, ready: Sequence[Repository], late_s: float) -> Runni
 
 
 def run_round(
-    running: dict[str, RunningBackup], repositories: Sequence[Repository], late_s: float = LATE_S
+    running_backups: dict[str, RunningBackup], repositories: Sequence[Repository], overdue_after_s: float = LATE_S
 ) -> dict[str, str]:
     """Give each application its turn, and record the finished backups. Returns the failures, by repository.
 
-    ``running`` holds the backups that have outlasted their turn; it is updated. The caller holds `host_lock`.
+    ``running_backups`` holds the backups that have outlasted their turn, and is updated in place. The caller holds
+    `host_lock`.
     """
-    begun, folders, failures = time.time(), folders_to_back_up(), prepare_all(repositories)
-    ready = [repository for repository in repositories if repository.place not in failures]
+    started_at, folders, failures = time.time(), folders_to_back_up(), prepare_all(repositories)
+    ready_repositories = [repository for repository in repositories if repository.place not in failures]
     for name in filter(has_complete_files, read_settings().applications):
-        if ready and name not in running:
-            running[name] = backup = start_backup(name, ready, late_s)
+        if ready_repositories and name not in running_backups:
+            running_backups[name] = backup = start_backup(name, ready_repositories, overdue_after_s)
             if wait([backup.outcome], TURN_S).done:
                 errors = backup.outcome.result().failures
-                ready = [
-                    repository for repository in ready if not isinstance(errors.get(repository.place), LockedError)
+                ready_repositories = [
+                    repository
+                    for repository in ready_repositories
+                    if not isinstance(errors.get(repository.place), LockedError)
                 ]
-    ended = {name: running.pop(name).outcome.result() for name in list(running) if running[name].outcome.done()}
-    for outcome in ended.values():
-        failures = {place: str(error) for place, error in outcome.failures.items()} | failures
-    succeeded = {repository.place: begun for repository in repositories if repository.place not in failures}
+    outcomes = {
+        name: running_backups.pop(name).outcome.result()
+        for name in list(running_backups)
+        if running_backups[name].outcome.done()
+    }
+    for outcome in outcomes.values():
+        failures = {label: str(error) for label, error in outcome.failures.items()} | failures
+    succeeded = {repository.place: started_at for repository in repositories if repository.place not in failures}
     previous, names = read_progress(), read_settings().applications.keys()
-    untried = {repository.place for repository in read_settings().places} - succeeded.keys()
-    slow = {name: begun_at for name, begun_at in previous.slow.items() if name in names - ended.keys()}
-    left_out = previous.left_out | {name: result.excluded_file for name, result in ended.items()}
+    not_succeeded = {repository.place for repository in read_settings().places} - succeeded.keys()
+    earlier_starts = {name: begun_at for name, begun_at in previous.slow.items() if name in names - outcomes.keys()}
+    excluded_files = previous.left_out | {name: result.excluded_file for name, result in outcomes.items()}
     update_progress(
-        at=begun,
-        newest=previous.newest | succeeded,
-        wrong={place: reason for place, reason in previous.wrong.items() if place in untried} | failures,
-        slow={name: slow_backup.started_at for name, slow_backup in running.items()} | slow,
-        left_out={name: path for name, path in left_out.items() if path and name in names},
+        round_started_at=started_at,
+        newest_backup_at=previous.newest | succeeded,
+        errors={label: reason for label, reason in previous.wrong.items() if label in not_succeeded} | failures,
+        running_since={name: slow_backup.started_at for name, slow_backup in running_backups.items()}
+        | earlier_starts,
+        excluded_files={name: path for name, path in excluded_files.items() if path and name in names},
         folders=folders if len(repositories) == len(read_settings().places) else previous.folders,
     )
     updated_repositories = [repository for repository in repositories if repository.place in succeeded and names]
     for listing in list_repositories(updated_repositories[:1]):
-        update_progress(counts=count_backed_up_files(listing.snapshots, read_settings().host, time.time()))
+        update_progress(file_counts=count_backed_up_files(listing.snapshots, read_settings().host, time.time()))
     return failures
 
 
-def back_up_all(repositories: Sequence[Repository], late_s: float = LATE_S) -> dict[str, str]:
+def back_up_all(repositories: Sequence[Repository], overdue_after_s: float = LATE_S) -> dict[str, str]:
     """Back up all applications of this host, however long that takes. Returns the failures, by repository."""
-    running = dict[str, RunningBackup]()
+    running_backups = dict[str, RunningBackup]()
     with host_lock():
-        failures = run_round(running, repositories, late_s)
-    if running:
-        wait([backup.outcome for backup in running.values()])
+        failures = run_round(running_backups, repositories, overdue_after_s)
+    if running_backups:
+        wait([backup.outcome for backup in running_backups.values()])
         with host_lock():
-            failures = run_round(running, ()) | failures
+            failures = run_round(running_backups, ()) | failures
     return failures
 
 
 def run_maintenance() -> bool:
     """Run due work until no backup is running; return whether the last round succeeded. Raises HostError."""
-    running = dict[str, RunningBackup]()
+    running_backups = dict[str, RunningBackup]()
     while True:
         with host_lock():
-            is_ok = run_due_work(running)
-        if not running:
+            is_ok = run_due_work(running_backups)
+        if not running_backups:
             return is_ok
-        wait([backup.outcome for backup in running.values()], PAUSE_S)
+        wait([backup.outcome for backup in running_backups.values()], PAUSE_S)
 
 
 def folders_to_back_up() -> frozenset[str]:
@@ -145,28 +155,33 @@ def due_repositories() -> list[Repository]:
     if folders_to_back_up() - state.folders:
         return list(repositories)
     # A repository whose last backup failed is due at once; otherwise that failure would be forgotten.
-    newest = {place: begun_at for place, begun_at in state.newest.items() if place not in state.wrong}
-    return [repository for repository in repositories if is_due(time.time(), newest.get(repository.place, 0), HOUR_S)]
+    backup_times = {label: begun_at for label, begun_at in state.newest.items() if label not in state.wrong}
+    return [
+        repository
+        for repository in repositories
+        if is_due(time.time(), backup_times.get(repository.place, 0), HOUR_S)
+    ]
 
 
-def run_due_work(running: dict[str, RunningBackup]) -> bool:
+def run_due_work(running_backups: dict[str, RunningBackup]) -> bool:
     """Make the hourly backups that are due and apply the retention; return whether all succeeded.
 
     Raises HostError.
     """
-    if not running:
+    if not running_backups:
         repair()
         remove_unused_caches()
     for store in read_settings().stores:
-        # This comes first because database backups wait for it. Their hosts report an unreachable store.
+        # Initialise the repositories of databases first, because database backups wait for them. Errors are ignored
+        # here: the database hosts report a repository that they cannot reach.
         with suppress(HostError):
             if store.kept:
                 prepare(store)
-    failures = run_round(running, due_repositories())
+    failures = run_round(running_backups, due_repositories())
     is_ok = not failures
-    # Stores first: a long backup of files, also of another host, keeps the other repositories locked.
+    # Expire the backups of databases first, because a long backup on any host keeps a repository of files locked.
     for repository in (*read_settings().stores, *read_settings().places):
-        is_unlocked = repository.is_store or not (running or repository.place in failures)
+        is_unlocked = repository.is_store or not (running_backups or repository.place in failures)
         try:
             # Retention always runs on a full repository, to free space.
             if repository.kept and (is_unlocked or refusal_reason(repository)):

@@ -10,13 +10,17 @@ SETTINGS = Path("/etc/restic/files.json")
 
 @dataclass(frozen=True, slots=True)
 class Repository:
-    """A repository. ``place`` is its display name, ``repository`` its location for restic.
+    """A restic repository, and how this host reaches it.
 
-    ``secrets`` maps environment variables to the files with their values. ``certificates`` are the files of its CA
-    and of this host, if it is on another host. ``here``: it is on this host's disk. ``kept``: this host creates,
-    prunes and verifies it. ``state`` is the adjacent repository for the cluster's state, which is already ``sealed``
-    and so has no password. ``is_store``: it is the place's second repository, which holds the backups of databases
-    and has its own key.
+    - ``label``: the name of its host or storage, as messages show it.
+    - ``location``: its path or URL for restic.
+    - ``is_maintained_here``: this host creates, prunes and verifies it.
+    - ``is_local``: it is on this host's disk.
+    - ``certificates``: the files of its CA and of this host's identity, if it is on another host.
+    - ``secrets``: maps environment variables to the files with their values.
+    - ``state_location``: the location of the repository for the cluster's state in the same storage, or "".
+    - ``is_sealed``: it holds the cluster's state, which is already encrypted, and so it has no password.
+    - ``is_store``: it holds the backups of databases instead of files, and has its own key.
     """
 
     place: str
@@ -40,11 +44,12 @@ class Repository:
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """An application's ``folders`` to back up, their owner ``user``, and the subset that is ``shared`` by hosts.
+    """An application whose ``folders`` are backed up. They belong to the system user ``user``.
 
-    ``standby``: shared folders that this host backs up only while their usual host does not.
-    ``has_outsiders``: hosts that are not trusted with these files can write to the repositories.
-    ``bulk_load``: see `SharedFolderTerms`.
+    - ``shared_folders``: those of the folders that all its hosts share.
+    - ``standby_folders``: shared folders that this host backs up only while their usual host does not.
+    - ``has_untrusted_writers``: hosts that are not trusted with these files can write to the repositories.
+    - ``bulk_load_command``: copies a whole directory into a shared folder; see `SharedFolderTerms`.
     """
 
     folders: tuple[str, ...]
@@ -57,7 +62,10 @@ class Application:
 
 @dataclass(frozen=True, slots=True)
 class LocalCopy:
-    """A local copy at ``path`` of the folder ``mounted``. It is complete if the command ``is_current`` succeeds."""
+    """A directory on this host's disk that has the same files as the shared folder at ``mount_point``.
+
+    ``check_command`` succeeds if the copy has all changes.
+    """
 
     path: str
     mounted: str
@@ -66,7 +74,7 @@ class LocalCopy:
 
 @dataclass(frozen=True, slots=True)
 class ResticSettings:
-    """The host's settings. ``days`` is the retention; ``places`` hold files; ``stores`` (if any) hold databases."""
+    """This host's settings. ``database_repositories`` is empty on a host without access to database backups."""
 
     host: str
     days: int

@@ -1,4 +1,7 @@
-"""Streams of databases that make their own backups: a full backup, or a binlog file, each as one snapshot."""
+"""Streams: the uploads of databases that make their own backups.
+
+A stream is the output of a command, such as a full backup or a binlog file, stored as one snapshot.
+"""
 
 from collections.abc import Iterable
 
@@ -20,38 +23,38 @@ from .settings import Repository, read_settings, repositories_in_folder
 FULL = "full"
 
 
-def upload(place: str, owner: str, kind: str, name: str, extra_tags: Iterable[str], command: Iterable[str]) -> None:
+def upload(label: str, owner: str, kind: str, name: str, extra_tags: Iterable[str], command: Iterable[str]) -> None:
     """Store a command's output, unless the command fails. ``extra_tags`` are KEY=VALUE pairs. Raises HostError."""
-    repository = find_store(place)
+    repository = find_store(label)
     tags = ",".join((f"of={owner}", f"what={kind}", *extra_tags))
     source = ("--stdin-filename", name, "--stdin-from-command", "--", *command)
-    # If the repository is locked, the next run archives the binlog.
-    wait = LONG_LOCK_WAIT if kind == FULL else SHORT_LOCK_WAIT
-    backup = ("backup", "--quiet", "--host", read_settings().host, "--tag", tags, *source)
+    # Binlog does not wait long for a locked repository, because the next run archives it anyway.
+    lock_wait = LONG_LOCK_WAIT if kind == FULL else SHORT_LOCK_WAIT
+    backup_args = ("backup", "--quiet", "--host", read_settings().host, "--tag", tags, *source)
     try:
-        restic(repository, wait, *backup)
+        restic(repository, lock_wait, *backup_args)
     except NoRepositoryError:
         # Two concurrent initialisations would leave the repository with a mismatched key.
         with host_lock():
             prepare(repository)
-        restic(repository, wait, *backup)
+        restic(repository, lock_wait, *backup_args)
 
 
-def download(place: str, snapshot: str, name: str, folder: str = "") -> None:
+def download(label: str, snapshot_id: str, name: str, folder: str = "") -> None:
     """Print a stream. Raises HostError."""
-    repository = find_store(place, folder)
-    check_result(repository, run(repository, "dump", "--quiet", "--no-lock", snapshot, f"/{name}", stdout=None))
+    repository = find_store(label, folder)
+    check_result(repository, run(repository, "dump", "--quiet", "--no-lock", snapshot_id, f"/{name}", stdout=None))
 
 
 def list_streams(owner: str, folder: str = "") -> list[dict[str, object]]:
-    """Return the streams of a database in every place."""
-    places = list[dict[str, object]]()
-    for store in list_repositories(repositories_in_folder(read_settings().stores, folder)):
-        streams = [snapshot for snapshot in store.snapshots if snapshot.of == owner]
+    """Return the streams of the database ``owner`` in every repository."""
+    listings = list[dict[str, object]]()
+    for listing in list_repositories(repositories_in_folder(read_settings().stores, folder)):
+        streams = [snapshot for snapshot in listing.snapshots if snapshot.of == owner]
         # A binlog that a repair has shortened counts as missing, and is archived again.
         streams = [stream for stream in streams if stream.what == FULL or not stream.fault]
-        places.append({"place": store.repository.place, "kept": streams, "error": store.error})
-    return places
+        listings.append({"place": listing.repository.place, "kept": streams, "error": listing.error})
+    return listings
 
 
 def find_store(name: str, folder: str = "") -> Repository:
