@@ -61,7 +61,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def build_mirror_settings(context: Context) -> dict[str, object]:
-    """Return the fields of `MirrorSettings` in `service/copying.py`."""
+    """Return the `MirrorSettings` of `service/copying.py`, under their stored keys."""
     spec, layer = context.spec, context.layer
     assert spec.other
     return {
@@ -71,9 +71,9 @@ def build_mirror_settings(context: Context) -> dict[str, object]:
         "local_copy": _shared_folder(context).local_copy,
         "run": f"{REPORTS}/{layer.name}",
         "owners": {
-            path.rpartition("/")[2]: application_uid(site)
-            for site in applications_using(spec, layer)
-            for path in shared_folder_paths(spec, site).values()
+            path.rpartition("/")[2]: application_uid(application)
+            for application in applications_using(spec, layer)
+            for path in shared_folder_paths(spec, application).values()
         },
         "far": {name: spec.host(name).address for name in spec.other.layers[layer.name].hosts},
         "port": PORT,
@@ -82,7 +82,11 @@ def build_mirror_settings(context: Context) -> dict[str, object]:
 
 
 def forget_sites(context: Context) -> tuple[str, ...]:
-    """Return the command that removes the mirror's state. Its term would block the first terms of later sites."""
+    """Return the command that removes the mirror's state, after a site was removed.
+
+    If a second site is added later, its terms start at 1 again. The mirror would ignore them as long as its state
+    holds a higher term.
+    """
     return ("rm", "-f", "--", *(f"{mount_point(context.layer.name)}/.mirror.{suffix}" for suffix in ("json", "lock")))
 
 

@@ -9,7 +9,7 @@ from holdfast.model.site_state import REPORTS
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the mirror's probe. The lag of the files is reported in the site's reading instead."""
+    """Return the mirror's probe. It does not report how far the copy lags: the probe of the whole site does that."""
     layer = context.layer.name
     script = (
         f"systemctl is-active {SERVER} {MIRROR}; grep -s . {REPORTS}/{layer}/failure; "

@@ -1,6 +1,7 @@
-"""files_mirror SETTINGS: closes, mirrors or opens the shared folder, as the term demands.
+"""files_mirror SETTINGS: keep the shared folder open at the site in charge, and mirror it at the standby site.
 
-Every host of a site reports the folder's state. The host that holds the lock in the folder does the work.
+The standby site's folder is closed, which means that applications cannot enter it. Every host of a site reports the
+folder's state. Only the host that holds the lock in the folder closes, mirrors and opens it.
 """
 
 import os
@@ -24,9 +25,11 @@ from .steps import FolderState, Step, latest_generation, next_step, origin_of
 
 # At the top of the shared folder, where only root writes.
 STATE, LOCK = Path(".mirror.json"), Path(".mirror.lock")
+# The modes of the shared folder's top directory.
 OPEN, CLOSED = 0o755, 0o750
 # Other hosts cache modes and small files for a second, and writes in progress need time to finish.
 SETTLE_S = 3.0
+# The pause between two passes of rsync.
 PAUSE_S = 5.0
 
 
@@ -58,8 +61,12 @@ def take_step(
     term: Term,
     passes: dict[str, PassHistory],
 ) -> FolderState:
-    """Perform a step and return the new state. For ``passes`` see `copy`. Raises HostError, OSError."""
-    # Force a full pass. This matters most for the last pass of a switch.
+    """Perform a step and return the new state. Raises HostError, OSError.
+
+    ``sources`` has the reports of the hosts to copy from. ``passes`` is each folder's history, and is updated in
+    place.
+    """
+    # Clearing the history forces a full pass. That matters most for the last pass before this site takes over.
     if step is not Step.COPY or not state.follows:
         passes.clear()
 
@@ -71,7 +78,7 @@ def take_step(
         set_mode(CLOSED)
         time.sleep(SETTLE_S)
         return replace(state, term=term.number, is_open=False, follows=False)
-    begun = time.time()
+    started_at = time.time()
     if sources:
         host, source = random.choice(list(sources.items()))  # noqa: S311
         generation = latest_generation(sources.values())
@@ -89,7 +96,7 @@ def take_step(
             ) from error
         state = replace(state, origin=origin_of(source), generation=generation)
     if step is Step.COPY:
-        return replace(state, follows=True, until=begun)
+        return replace(state, follows=True, until=started_at)
     generation = (term.number, 0) if term.lost else state.generation
     return FolderState(term.number, opened=term.number, origin=state.origin, generation=generation)
 
@@ -97,13 +104,16 @@ def take_step(
 def find_due_step(
     settings: MirrorSettings, last_step_at: float
 ) -> tuple[Step, Mapping[str, Report], FolderState, Term] | None:
-    """Report, update the folder's mode and generation, and return the step that is due. Raises HostError, OSError."""
+    """Return the step that is due, with its sources, the folder's state and the term; None if no step is due.
+
+    Also reports the folder's state, and updates its mode and generation. Raises HostError, OSError.
+    """
     state, view = report_and_read_view(settings)
-    far_reports = view.reports(settings.layer, settings.far)
-    step, sources = next_step(settings.site, view.term, state, far_reports)
+    remote_reports = view.reports(settings.layer, settings.far)
+    step, sources = next_step(settings.site, view.term, state, remote_reports)
     if step is not Step.CLOSE:
         set_mode(OPEN if state.is_open else CLOSED)
-    if step is Step.WAIT and state.is_copied(far_reports.values()):
+    if step is Step.WAIT and state.is_copied(remote_reports.values()):
         lost_term, pass_count = state.generation
         # A full disk must not stop the reports.
         with suppress(OSError):
@@ -111,7 +121,7 @@ def find_due_step(
     if step is Step.WAIT or (step is Step.COPY and state.follows and time.monotonic() - last_step_at < PAUSE_S):
         Path(settings.run, "failure").unlink(missing_ok=True)
         return None
-    return step, {host: far_reports[host] for host in sources}, state, view.term
+    return step, {host: remote_reports[host] for host in sources}, state, view.term
 
 
 def run_steps(settings: MirrorSettings) -> None:
@@ -132,7 +142,8 @@ def run_steps(settings: MirrorSettings) -> None:
 
 def reconcile(settings: MirrorSettings) -> None:
     """Perform the steps if the lock is free; otherwise report the state once. Raises HostError, OSError."""
-    # Relative paths fail when the mount disappears. Absolute ones would lead to the empty mount point.
+    # Work with relative paths, which fail if the folder is unmounted. Absolute paths would then silently lead into
+    # the empty mount point.
     os.chdir(settings.root)
     if Path().stat().st_dev == Path("..").stat().st_dev:
         raise HostError(f"{settings.root} is not mounted")

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 OUT_FORMAT = "--out-format=item %i %n"
 ITEM = re.compile(rb"item (.{11}) (.+?)/?\n")
 ESCAPE = re.compile(rb"\\#([0-3][0-7]{2})")
-# rsync compares every name with every listed path. Above this number, a full pass is no slower.
+# rsync compares every file name with every listed path. With more paths than this, a full pass is just as fast.
 MAX_PATHS = 10_000
 
 

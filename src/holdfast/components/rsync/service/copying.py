@@ -18,12 +18,16 @@ from holdfast.host.waiting import FOREVER
 
 from .changes import OUT_FORMAT, Changes, file_list, include_rules, parse_changes
 
-# nogroup. It may pass through a closed folder, and no application is in it.
+# The group nogroup, as which rsync writes. This group may enter a closed folder, and no application belongs to it.
 GROUP = 65534
-REPLACED, LOST, RETENTION_S = Path(".replaced"), "lost-", 7 * 86400
+# Files that the mirror deletes or overwrites are kept in this folder for `RETENTION_S`, in a subfolder for each hour.
+REPLACED, RETENTION_S = Path(".replaced"), 7 * 86400
+# The prefix of the subfolders with files that this site had when it was declared lost. They never expire.
+LOST = "lost-"
 # Files replaced within this time are deleted only on a full disk, so that a mass deletion can be noticed first.
 MIN_RETENTION_S = 86400
-# An application may delete its last few files. With this many here, an empty source has more likely lost them.
+# If the source is empty while this site has at least this many files, the source has probably lost them. With fewer
+# files, the application may simply have deleted them.
 MANY_FILES = 10
 # rsync's exit codes when a file was deleted while it ran, and when it has skipped deletions.
 VANISHED, DELETIONS_SKIPPED = 24, 25
@@ -32,7 +36,8 @@ PARTIAL_FAILURE_CODES = (11, 23, DELETIONS_SKIPPED)
 LIST_TIMEOUT_S = 60.0
 TICK_S = 0.5
 FULL_PASS_OPTIONS = ("--recursive", "--delete-delay")
-# Quick passes are used only if a full pass takes SLOW_PASS_S. A full one then runs every FULL_EVERY_S, for safety.
+# A quick pass compares the sites' local copies instead of their mounts. Quick passes are used only if a full pass
+# takes at least `SLOW_PASS_S`. Even then, a full pass runs every `FULL_EVERY_S` for safety.
 SLOW_PASS_S, FULL_EVERY_S = 2.0, 6 * 3600.0
 
 
@@ -50,10 +55,13 @@ class SuspectSourceError(HostError):
 
 @dataclass(frozen=True, slots=True)
 class MirrorSettings:
-    """The mirror's settings. ``run`` is the folder for reports.
+    """The mirror's settings.
 
-    ``owners`` maps shared folders to their users' UIDs, and ``far`` maps the other site's hosts to addresses.
-    ``local_copy`` is a directory on this host's disk with the same files as ``root``.
+    - ``root``: the mount point of the shared folder.
+    - ``owner_uids``: maps each application's folder to the UID of its user.
+    - ``remote_hosts``: name → address of the other site's hosts.
+    - ``tls_options``: socat's options for the certificates.
+    - ``local_copy``: a directory on this host's disk with the same files as ``root``.
     """
 
     site: str
@@ -69,7 +77,12 @@ class MirrorSettings:
 
 @dataclass(frozen=True, slots=True)
 class PassHistory:
-    """When a folder's last full pass ended (`time.monotonic`), how long it took, and what the last pass updated."""
+    """The earlier passes over one folder.
+
+    - ``full_pass_ended_s``: when the last full pass ended (`time.monotonic`).
+    - ``full_pass_duration_s``: how long that pass took.
+    - ``updated_paths``: the paths that the last pass of any kind updated.
+    """
 
     full_at: float
     full_s: float
@@ -92,8 +105,11 @@ class RsyncResult:
 class Transfer:
     """The transfer of one folder to this site.
 
-    ``command`` is rsync with the options of every run; ``backup_options`` holds further options for runs that write.
-    ``source`` and ``target`` are the mounted folders, ``local_source`` and ``local_target`` their copies on disk.
+    - ``command``: rsync with the options of every run.
+    - ``backup_options``: further options for runs that write.
+    - ``source``, ``target``: the mounted folders of the other site and of this site.
+    - ``local_source``, ``local_target``: their copies on the hosts' own disks.
+    - ``on_tick``, ``allow_empty_source``: see `mirror_folders`.
     """
 
     name: str
@@ -109,7 +125,7 @@ class Transfer:
 
     def write(self, *options: str, tolerated: Collection[int] = ()) -> RsyncResult:
         """Run rsync between the mounted folders. Returns and raises as `_run`."""
-        # To the nanosecond: a file may change twice in one second and keep its size.
+        # Compare times to the nanosecond, because a file may change twice in one second and keep its size.
         argv = (*self.command, *self.backup_options, "--modify-window=-1", *options, self.source, self.target)
         return _run(argv, self.environment, self.on_tick, tolerated)
 
@@ -129,10 +145,11 @@ def copy(
 ) -> None:
     """Mirror every folder from ``source``, a host of the other site. Raises HostError, OSError.
 
-    ``on_tick`` is called every `TICK_S`, and aborts the copy by raising. ``passes`` is the history by folder, and is
-    updated; a folder without an entry gets a full pass. ``lost_term`` is the term in which this site was declared
-    lost, if it may have files that the other site never received; these are kept until an operator deletes them.
-    A source without any file raises SuspectSourceError unless ``may_empty`` is set.
+    - ``on_tick``: called every `TICK_S`. It aborts the copy by raising.
+    - ``passes``: each folder's history, updated in place. A folder without an entry gets a full pass.
+    - ``lost_term``: the term in which this site was declared lost, if it may have files that the other site never
+      received. Those files are kept until an operator deletes them.
+    - ``allow_empty_source``: accept a source without any file, instead of raising SuspectSourceError.
     """
     connect_command = (
         f"socat - OPENSSL:{settings.far[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls}"
@@ -140,14 +157,15 @@ def copy(
     _prune_replaced(on_tick)
     # A second attempt must not overwrite the files that the first one has saved.
     backup_root = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _format_hour(time.time()))
-    incomplete = list[HostError]()
+    errors = list[HostError]()
     for name, owner in settings.owners.items():
         command = (
             *("rsync", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
             # A larger file is sparse, and its holes would travel as zeros. (--sparse spares only the disk, and
             # writes every file by the kilobyte: too slow for a shared folder.)
             f"--max-size={shutil.disk_usage('.').total}",
-            # Root reads the key, but must not write where an application can create symlinks.
+            # rsync starts as root to read the TLS key. It writes as the owner, because the application can create
+            # symlinks.
             f"--copy-as={owner}:{GROUP}",
         )
         transfer = Transfer(
@@ -170,9 +188,9 @@ def copy(
                 passes[name] = history
         except (IncompleteError, SuspectSourceError) as error:
             # A failure in one application's folder must not stop the others.
-            incomplete.append(error)
-    if incomplete:
-        raise incomplete[0]
+            errors.append(error)
+    if errors:
+        raise errors[0]
 
 
 def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory | None:
@@ -181,11 +199,13 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
         # A list of files can fail where a full pass does not, such as for a name with a backslash and a wildcard.
         with suppress(RsyncError):
             # Recopy the last pass's updates: the comparison misses a change within two seconds of another.
-            copied = _copy_only(transfer, replace(changes, updated=changes.updated | history.updated))
-            return replace(history, updated=copied.updated) if copied else None
-    begun = time.monotonic()
-    updated = _copy_all(transfer)
-    return None if updated is None else PassHistory(time.monotonic(), time.monotonic() - begun, updated)
+            copied_changes = _copy_only(transfer, replace(changes, updated=changes.updated | history.updated))
+            return replace(history, updated=copied_changes.updated) if copied_changes else None
+    started_s = time.monotonic()
+    updated_paths = _copy_all(transfer)
+    return (
+        None if updated_paths is None else PassHistory(time.monotonic(), time.monotonic() - started_s, updated_paths)
+    )
 
 
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:

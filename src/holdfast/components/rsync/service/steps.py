@@ -16,10 +16,13 @@ Generation = tuple[int, int]
 class FolderState:
     """The state of a site's shared folder, common to all hosts of the site.
 
-    ``term``: the term in which it was last opened or closed. ``follows``: the last copy in that term was complete.
-    ``until``: when the last complete copy began (Unix time). ``opened``: the last term in which it was in charge.
-    ``origin`` identifies the folder from which these files descend; a copy inherits it. A copy also inherits
-    ``generation``, and only then does the source increment it. So a source that was rolled back is behind its copy.
+    - ``term``: the term in which the folder was last opened or closed.
+    - ``is_following``: the last copy from the other site in that term was complete.
+    - ``copied_until``: when the last complete copy began (Unix time).
+    - ``last_open_term``: the last term in which this site was in charge.
+    - ``origin``: identifies the folder from which these files descend. A copy inherits it.
+    - ``generation``: a copy inherits this too, and the source increments it only after it was copied. So a source
+      with a lower generation than its copy must have been rolled back.
     """
 
     term: int = 0
@@ -33,7 +36,8 @@ class FolderState:
     def report(self) -> Report:
         """Return the report for the other hosts."""
         details = {"origin": self.origin, "generation": list(self.generation)}
-        # A new folder is open until its first step, even at the standby site, where the gate blocks uploads.
+        # A new folder is open until its first step, even at the standby site. It takes no writes then, because the
+        # applications there do not serve.
         writes = self.is_open and self.term > 0
         return Report(self.term, writes, not self.is_open, self.follows, [self.opened], self.until, details)
 
@@ -45,9 +49,9 @@ class FolderState:
         """Return whether the folder has neither been in charge nor received a complete copy."""
         return not (self.until or self.opened)
 
-    def is_copied(self, far: Iterable[Report]) -> bool:
+    def is_copied(self, remote_reports: Iterable[Report]) -> bool:
         """Return whether the folder is in charge, and the other site has copied its current generation."""
-        followers = [report for report in far if report.follows and origin_of(report) == self.origin]
+        followers = [report for report in remote_reports if report.follows and origin_of(report) == self.origin]
         return self.is_open and bool(followers) and latest_generation(followers) == self.generation
 
 
@@ -61,11 +65,13 @@ def origin_of(report: Report) -> str:
     return str(report.details.get("origin", ""))
 
 
-def next_step(site: str, term: Term, state: FolderState, far: Mapping[str, Report]) -> tuple[Step, tuple[str, ...]]:
-    """Return the next step, and the hosts that it may copy from. ``far`` has the other site's reports, by host.
+def next_step(
+    site: str, term: Term, state: FolderState, remote_reports: Mapping[str, Report]
+) -> tuple[Step, tuple[str, ...]]:
+    """Return the next step, and the hosts that it may copy from. ``remote_reports`` is keyed by host.
 
-    A copy also deletes, so its source must be the newer side: a folder that was opened in this term, or one that was
-    closed in order to hand over.
+    A copy also deletes files, so its source must be the newer side: a folder that was opened in this term, or one
+    that was closed in order to hand over.
     """
     is_in_charge = term.site == site
     if term.number < state.term:
@@ -74,7 +80,7 @@ def next_step(site: str, term: Term, state: FolderState, far: Mapping[str, Repor
         return Step.CLOSE, ()
     if is_in_charge and (state.is_open or term.lost):
         return Step.WAIT if state.is_open and state.term == term.number else Step.OPEN, ()
-    current_reports = {host: report for host, report in far.items() if report.term == term.number}
+    current_reports = {host: report for host, report in remote_reports.items() if report.term == term.number}
     sources = tuple(
         host for host, report in current_reports.items() if (report.fenced if is_in_charge else report.writes)
     )
@@ -82,5 +88,6 @@ def next_step(site: str, term: Term, state: FolderState, far: Mapping[str, Repor
         return Step.WAIT, ()
     if not is_in_charge:
         return Step.COPY, sources
-    # If a switch was reverted halfway, the other folder was never open since this one closed: no copy is needed.
+    # The other site's position is its ``last_open_term``. If a switch was reverted halfway, that folder has not been
+    # open since this one was closed, so no copy is needed.
     return (Step.COPY_AND_OPEN, sources) if current_reports[sources[0]].position > [state.opened] else (Step.OPEN, ())
