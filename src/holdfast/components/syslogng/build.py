@@ -12,7 +12,7 @@ from holdfast.model.terms import LogFileTerms, LogStoreTerms
 
 NAME = "syslogng"
 FOLDER = f"/etc/{NAME}"
-# Longer lines are truncated. Log servers accept 1 MB, and escaping doubles each quotation mark.
+# Longer lines are truncated. That leaves room for JSON escaping within the 1 MB that log servers accept.
 LINE_MAX_BYTES = 300_000
 
 
@@ -22,7 +22,10 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Need the log servers and any local log files. Lines wait in the journal until a server accepts them."""
+    """Declare the need for the log servers and any local log files.
+
+    The sender need not start after the servers, because lines wait in the journal until a server accepts them.
+    """
     files = Need("log-file", scope="here", first=False, optional=True, flow=False)
     return Declaration(needs=(Need("log-store", first=False), files))
 

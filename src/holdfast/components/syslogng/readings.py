@@ -16,8 +16,8 @@ def read_statistics(output: Output) -> Reading:
     statistics = dict(zip(sections[::2], sections[1::2], strict=True))
     if not statistics or not all("SourceName;" in text for text in statistics.values()):
         raise ValueError(output.stdout[:200])
-    dropped = {server: sum(map(int, _DROPPED.findall(text))) for server, text in statistics.items()}
-    if lost := {server: count for server, count in dropped.items() if count}:
-        reason = ", ".join(f"{count} lines were not accepted by {server}" for server, count in lost.items())
+    dropped_counts = {server: sum(map(int, _DROPPED.findall(text))) for server, text in statistics.items()}
+    if lost_counts := {server: count for server, count in dropped_counts.items() if count}:
+        reason = ", ".join(f"{count} lines were not accepted by {server}" for server, count in lost_counts.items())
         return Reading(State.DEGRADED, reason=reason, remedy="journalctl on that host still shows them")
     return Reading(State.OK)
