@@ -18,9 +18,9 @@ NAME = "victorialogs"
 FOLDER = f"/etc/{NAME}"
 SERVER, MAINTENANCE_PROGRAM = f"{LIBRARY}/victoria-logs", f"{LIBRARY}/{NAME}-upkeep"
 UNIT, TIMER, MAINTENANCE_UNIT = f"{NAME}.service", f"{NAME}-upkeep.timer", f"{NAME}-upkeep.service"
-# One file for each hour.
+# The archive has one compressed file for each hour.
 ARCHIVE = f"/var/lib/{NAME}-archive"
-# Each day has a folder of its own.
+# The server's live data, with one folder for each day.
 PARTITIONS = f"/var/lib/{NAME}/partitions"
 LOGIN, PASSWORD = "holdfast", "logs/password"
 # The URL names the fields that hold a line's time, message and origin.
@@ -30,7 +30,7 @@ BUILD_TIMEOUT_S = 1800.0
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Offer log storage to every host, and need the other server to fetch missing lines from."""
+    """Offer log storage to every host. A log server needs the other one, from which it fetches missing lines."""
     store = Offer(LogStoreTerms(path=INSERT_PATH, user=LOGIN, secret=PASSWORD), PORT)
     archive = Offer(KeptFilesTerms(layer.name, folders=(ARCHIVE,), user=NAME), PORT)
     offers = (store, archive) if is_archived(spec) else (store,)
@@ -104,8 +104,12 @@ def _maintenance_parts(context: Context) -> Iterable[Part]:
 
 
 def history(context: Context) -> History:
-    """Return the archive to copy. Live lines are backfilled, as hosts also send a new server their journals."""
-    # The program is passed inline, as a leaving host is not upgraded. The lock excludes the run of a killed apply.
+    """Return how a leaving server's logs reach a new one: its archive is copied, and its live lines are backfilled.
+
+    Copying the live data as files would duplicate lines, because hosts also send their journals to a new server.
+    """
+    # The program's source is passed as an argument, because a leaving host may have an older version installed. The
+    # lock waits for a backfill that a killed apply has left running.
     python = ("env", f"--chdir={LIBRARY}", "python3", "-BEs", "-c", program_source(__package__, "upkeep"))
     backfill = ("runuser", "-u", NAME, "--", "flock", ARCHIVE, *python, FOLDER, f"{context.host.name}:{PORT}")
     return History(ARCHIVE, NAME, ("[0-9]*", "[0-9]*/*.gz"), lock=ARCHIVE, backfill=backfill)

@@ -8,7 +8,7 @@ from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the probes for the server's metrics and for damaged data that was put aside."""
+    """Return the probes for the server's metrics and for damaged data that was quarantined."""
     url = f"https://{context.host.name}:{PORT}/metrics"
     argv = ("curl", "--config", f"{FOLDER}/curl", url)
     return (

@@ -10,6 +10,7 @@ from holdfast.model.finding import Finding, Severity
 from holdfast.model.spec import Layer, Options, Spec
 from holdfast.model.storage import Days
 
+# The disk space of a typical line, after compression.
 LINE_BYTES = 50
 # A rule of thumb: even a quiet server writes a line a second.
 QUIET_LINES_PER_DAY = 86_400

@@ -36,7 +36,8 @@ FORM_CONTENT_TYPE = "application/x-www-form-urlencoded"
 LINES_CONTENT_TYPE = "application/stream+json"
 # New lines become searchable after a short delay, and not in order.
 SETTLED_S = 15.0
-# For a source that this server has no lines of, lines older than this are assumed not to be on their way.
+# If this server has no line at all from a source, it fetches only that source's lines that are older than this. Newer
+# ones may still be on their way.
 SILENT_S = 86400.0
 # A host retries a server every ten seconds, so after this long without new lines it has nothing more to send.
 STALLED_S = 30.0
@@ -79,7 +80,7 @@ class LogServerClient:
             connection.close()
 
     def counts(self, condition: str, step_s: int) -> dict[tuple[Source, int], int]:
-        """Return the number of matching lines per source and interval of ``step_s``, keyed by its start."""
+        """Count the matching lines in intervals of ``step_s``. The keys are (source, start of the interval)."""
         rows = map(json.loads, self.lines(f"{condition} | stats by (_time:{step_s}s, host, file) count() n"))
         return {(source_of(row), int(parse_timestamp(row["_time"]))): int(row["n"]) for row in rows}
 
@@ -120,40 +121,45 @@ def _normalize_line(line: bytes) -> str:
     return json.dumps(json.loads(line), sort_keys=True)
 
 
-def copy_missing_lines(local: LogServerClient, remote: LogServerClient, ends: dict[Source, float]) -> int:
-    """Copy missing lines from ``remote`` to ``local``, up to each source's time in ``ends``. Return the count."""
-    local_hours, copied = local.counts("*", HOUR_S), 0
+def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_times: dict[Source, float]) -> int:
+    """Copy missing lines from ``remote`` to ``local``, up to each source's end time. Return their number."""
+    local_hours, copied_count = local.counts("*", HOUR_S), 0
     for (source, begin_s), count in sorted(remote.counts("*", HOUR_S).items()):
-        end_s = min(begin_s + HOUR_S, ends.get(source, time.time() - SILENT_S))
+        end_s = min(begin_s + HOUR_S, end_times.get(source, time.time() - SILENT_S))
         if local_hours.get((source, begin_s), 0) >= count or end_s <= begin_s:
             continue
-        hour = span_condition(source, begin_s, end_s)
-        local_minutes, remote_minutes = local.counts(hour, MINUTE_S), remote.counts(hour, MINUTE_S)
+        hour_condition = span_condition(source, begin_s, end_s)
+        local_minutes, remote_minutes = (
+            local.counts(hour_condition, MINUTE_S),
+            remote.counts(hour_condition, MINUTE_S),
+        )
         if not local_minutes and remote_minutes:
-            local.insert(remote.lines(hour))
-            copied += sum(remote_minutes.values())
+            local.insert(remote.lines(hour_condition))
+            copied_count += sum(remote_minutes.values())
             continue
         for key in sorted(remote_minutes):
             if local_minutes.get(key, 0) < remote_minutes[key]:
-                minute = span_condition(source, key[1], min(key[1] + MINUTE_S, end_s))
-                lines = list(find_missing(local.lines(minute), remote.lines(minute)))
+                minute_condition = span_condition(source, key[1], min(key[1] + MINUTE_S, end_s))
+                lines = list(find_missing(local.lines(minute_condition), remote.lines(minute_condition)))
                 local.insert(lines)
-                copied += len(lines)
-    return copied
+                copied_count += len(lines)
+    return copied_count
 
 
-def backfill(new: LogServerClient, old: LogServerClient) -> None:
+def backfill(new_server: LogServerClient, old_server: LogServerClient) -> None:
     """Copy an old server's lines to a new one, after the hosts have sent it the lines that they still have."""
-    ends, reached, changed_s = old.newest(), dict[Source, float](), 0.0
+    end_times, last_progress, changed_s = old_server.newest(), dict[Source, float](), 0.0
     # The loop ends because the journals are finite.
     for elapsed_s in polls(FOREVER, SETTLED_S / 3):
-        newest = new.newest()
-        if (progress := {source: min(end_s, newest.get(source, 0)) for source, end_s in ends.items()}) != reached:
-            reached, changed_s = progress, elapsed_s
-        if elapsed_s - changed_s >= (SETTLED_S if reached == ends else STALLED_S):
+        newest_times = new_server.newest()
+        if (
+            progress := {source: min(end_s, newest_times.get(source, 0)) for source, end_s in end_times.items()}
+        ) != last_progress:
+            last_progress, changed_s = progress, elapsed_s
+        if elapsed_s - changed_s >= (SETTLED_S if last_progress == end_times else STALLED_S):
             break
     # End times are exclusive, so add a millisecond to include the last line.
-    copy_missing_lines(new, old, {source: end_s + 0.001 for source, end_s in ends.items()})
+    copy_missing_lines(new_server, old_server, {source: end_s + 0.001 for source, end_s in end_times.items()})
 
 
 def archive_hours(server: LogServerClient, folder: Path, now_s: float) -> None:
@@ -166,11 +172,12 @@ def archive_hours(server: LogServerClient, folder: Path, now_s: float) -> None:
         begin = datetime.fromtimestamp(begin_s, UTC)
         day = folder / f"{begin:%F}"
         path = day / f"{begin:%H}.{count}.jsonl.gz"
-        # The first hour may have been cut off by the query.
+        # Skip the current hour, which is unfinished, and the first hour, which the query may have cut off.
         if begin_s >= end_s or begin_s < now_s - 2 * DAY_S + HOUR_S:
             continue
         old_paths = list(day.glob(f"{begin:%H}.[0-9]*.jsonl.gz"))
-        # A file may come from a former host or a backup, and have lines that this server never got.
+        # Keep an existing file that has at least as many lines. It may come from a former host or a backup, and have
+        # lines that this server never received.
         if any(int(old_path.name.split(".")[1]) >= count for old_path in old_paths):
             continue
         with files.replacing(path, 0o640) as temporary, gzip.open(temporary, "wb") as file:
@@ -203,11 +210,11 @@ def main() -> None:
             sys.exit(f"its log lines did not reach {sys.argv[2]}: {error}. Apply again when both servers run")
         return
     for address in settings["others"]:
-        other, host = LogServerClient(address, folder), address.partition(":")[0]
+        other_server, host = LogServerClient(address, folder), address.partition(":")[0]
         try:
-            settled = {source: newest_s - SETTLED_S for source, newest_s in server.newest().items()}
-            if copied := copy_missing_lines(server, other, settled):
-                print(f"{copied} lines that were missing here came from {host}", flush=True)
+            end_times = {source: newest_s - SETTLED_S for source, newest_s in server.newest().items()}
+            if copied_count := copy_missing_lines(server, other_server, end_times):
+                print(f"{copied_count} lines that were missing here came from {host}", flush=True)
         except (OSError, HTTPException) as error:
             print(f"the lines here cannot be compared with those of {host}: {error}", flush=True)
     if retention := settings["archive"]:
