@@ -335,12 +335,12 @@ def test_an_application_is_asked_under_the_name_that_visitors_use(options: str, 
         ("\n301 https://www.shop.example/up", State.OK, ""),
         ("\n301 https://shop.example/up", State.DOWN, "must trust the header X-Forwarded-Proto"),
         ("Who?\n400 ", State.DOWN, "answers 400: Who? (requested with Host: shop.example; if the application"),
-        ("Not Found\n404 ", State.DOWN, "if its health check has another path, set health"),
+        ("Not Found\n404 ", State.DOWN, "if its health check has another path, set the option `health`"),
         ("\n503 ", State.DOWN, "its health path /up answers 503: no text"),
     ],
 )
 def test_an_answer_to_a_visitor_is_health_and_a_circle_is_not(answer: str, state: State, reason: str) -> None:
-    reading = read_health(Output(0, answer), name="shop.example", path="/up")
+    reading = read_health(Output(0, answer), host_header="shop.example", path="/up")
     assert reading.state is state
     assert reason in reading.reason
 

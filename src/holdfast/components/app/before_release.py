@@ -19,7 +19,10 @@ from holdfast.model.terms import LocalSqlTerms
 
 
 def before_release_package_parts(context: Context, runner: str) -> Iterator[Part]:
-    """Yield the parts of `before_release` for a package. A design has no package version, so the command counts."""
+    """Yield the parts that run the ``before_release`` command of an application that is a Debian package.
+
+    A design does not know the package's version, so the command runs again only if it or the package's name changes.
+    """
     layer, options = context.layer, AppOptions.of(context.layer)
     if options.package and options.before_release:
         digest = sha256(f"{options.package}\n{options.before_release}".encode()).hexdigest()
@@ -98,8 +101,11 @@ def _settings_file(layer: Layer) -> str:
 
 
 def _state_file(context: Context) -> str:
-    """Return the file that records releases without a database: in the first folder, if any, which is restorable."""
-    # The image decides who owns a container's folders.
+    """Return the file that records releases if no database does.
+
+    It lies in the application's first local data folder, if there is one, so that it is restored with the data.
+    """
+    # A container's folders are not used, because its image decides who owns them.
     layer = context.layer
     local_folders = () if AppOptions.of(layer).image else local_data_folders(context.spec, layer)
     return f"{next(iter(local_folders), install_dir(layer))}/.released"

@@ -75,9 +75,9 @@ BUILDER = UntrustedUser(User("nobody"))
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """Offer HTTP to the edge, and need the local routes to the current leaders of database and caches."""
+    """Declare that the application offers HTTP to the edge, and needs local routes to its database and caches."""
     options = AppOptions.of(layer)
-    # Of the servers behind the routes only the names and passwords are needed.
+    # The application connects through the local router. From the servers themselves it needs only the login.
     database_needs = (
         Need("local-sql", options.database, scope="here", optional=True),
         Need("sql", options.database, optional=True, flow=False, account=database_account(layer)),
@@ -87,14 +87,14 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         for cache_layer in spec.caches_of(layer)
         for need in (Need("local-cache", cache_layer.name, scope="here"), Need("cache", cache_layer.name, flow=False))
     )
-    health_host, closed = health_check_host(spec, layer, host), is_awaiting_import(spec, layer)
-    terms = HttpTerms(options.health, health_host, options.domains, options.path, closed, options.page_cache_s)
+    health_host, is_closed = health_check_host(spec, layer, host), is_awaiting_import(spec, layer)
+    terms = HttpTerms(options.health, health_host, options.domains, options.path, is_closed, options.page_cache_s)
     shard_needs = tuple(Need("cache-shard", layer=name) for name in shard_layers_by_variable(spec, layer).values())
     # On a new server the application's files are restored before it starts.
     file_needs = (Need("saved-files", scope="here", optional=True, flow=False),) if options.files else ()
     shared_layers = sorted({*options.shared_files(spec).values()})
     shared_needs = tuple(Need("shared-folder", name, scope="here", flow=False) for name in shared_layers)
-    # The application trusts what the edge reports about visitors.
+    # The port is unauthenticated: the application believes the headers in which the edge describes the visitor.
     offers = (Offer(terms, port_of(layer), unauthenticated=True), *_backup_offers(spec, layer, host))
     worker_needs = lock_needs(layer)
     mail_needs = (Need("mail", scope="here"),) if mail_mode_of(spec, layer) else ()
@@ -109,8 +109,8 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def _untrusted_user(spec: Spec, layer: Layer) -> UntrustedUser:
     ids = container_id_range(layer) if AppOptions.of(layer).image else None
-    uses = ("local-sql", "local-cache", "cache-shard", *(("mail",) if mail_mode_of(spec, layer) else ()))
-    return UntrustedUser(application_user(layer), uses, ids, layer.name, blocked_mail_ports(spec, layer))
+    allowed_services = ("local-sql", "local-cache", "cache-shard", *(("mail",) if mail_mode_of(spec, layer) else ()))
+    return UntrustedUser(application_user(layer), allowed_services, ids, layer.name, blocked_mail_ports(spec, layer))
 
 
 def application_user(layer: Layer) -> User:

@@ -24,7 +24,7 @@ SOURCE_OPTIONS = ("build", "build_packages", "build_secrets")
 # Options that do not apply to a container image.
 NON_IMAGE_OPTIONS = ("build", "build_packages", "build_secrets", "packages", "php", "settings")
 
-# Variables that the layer sets itself; a second value would conflict.
+# Variables that Holdfast sets for the application; a second value would conflict.
 RESERVED_VARIABLES = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL", "HOST", "PORT")
 
 
@@ -32,7 +32,7 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Return the problems in the options of an application."""
     errors = (
         *_check_name(layer),
-        *_check_origin(spec, layer),
+        *_check_code_source(spec, layer),
         *_check_port(layer),
         *_check_environment(spec, layer),
         *_check_database(spec, layer),
@@ -42,7 +42,7 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         *errors,
         *_check_cache(spec, layer),
         *_check_domains(spec, layer),
-        *_check_ids(spec, layer),
+        *_check_container_ids(spec, layer),
         *_check_files(spec, layer),
     )
 
@@ -76,8 +76,8 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[Problem]:
         if folder not in options.files:
             yield _problem_at(layer, "local", f"{folder} is not among the folders under files", "add it to files")
     for outer, inner in permutations(options.files, 2):
-        # A PHP site could replace the inner folder with a symlink. systemd would mount its target, also for root's
-        # commands. (Other applications have no mounts below a folder that they can write to.)
+        # A PHP site could replace the inner folder with a symlink. systemd would then mount the link's target,
+        # also for the unit's commands that run as root. (Other applications have no mounts below a writable folder.)
         if inner.startswith(f"{outer}/") and options.php:
             hint = f"name only {outer}, or only folders inside it"
             yield _problem_at(
@@ -88,19 +88,21 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[Problem]:
             yield _problem_at(layer, "files", f"{inner} is inside the shared folder {outer}", hint)
 
 
-def _check_ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Refuse applications whose containers would have the same users."""
+def _check_container_ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+    """Refuse applications whose containers would get the same range of user IDs."""
     id_range = AppOptions.of(layer).image and container_id_range(layer)
-    others = [other for other in spec.of_kind(layer.kind) if other.name < layer.name and AppOptions.of(other).image]
+    other_apps = [
+        other for other in spec.of_kind(layer.kind) if other.name < layer.name and AppOptions.of(other).image
+    ]
     message = "the containers of layers {} and {} would have the same user IDs, which are derived from their names"
     return tuple(
         Problem(("layers", layer.name), message.format(other.name, layer.name), "choose another name", on_key=True)
-        for other in others
+        for other in other_apps
         if container_id_range(other) == id_range
     )
 
 
-def _check_origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+def _check_code_source(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     options = AppOptions.of(layer)
     if options.package and source(layer):
         other_key = "source" if options.source else "image"
@@ -202,22 +204,25 @@ def _is_system_library(path: str) -> bool:
 
 
 def _check_database(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    known, chosen = [database.name for database in spec.of_kind("database")], AppOptions.of(layer).database
-    names = " or ".join(known)
-    if chosen and chosen not in (*known, NO_DATABASE):
-        hint = f"write {names}" if known else "add one under layers, or remove this"
-        yield _problem_at(layer, "database", f"there is no database {quote_input(chosen)}", hint)
-    elif not chosen and len(known) > 1:
+    database_names, chosen_name = (
+        [database.name for database in spec.of_kind("database")],
+        AppOptions.of(layer).database,
+    )
+    names = " or ".join(database_names)
+    if chosen_name and chosen_name not in (*database_names, NO_DATABASE):
+        hint = f"write {names}" if database_names else "add one under layers, or remove this"
+        yield _problem_at(layer, "database", f"there is no database {quote_input(chosen_name)}", hint)
+    elif not chosen_name and len(database_names) > 1:
         message = f"layer {layer.name} does not say which database it uses: {names}"
-        yield Problem(("layers", layer.name), message, f"for example database: {known[0]}")
+        yield Problem(("layers", layer.name), message, f"for example database: {database_names[0]}")
 
 
 def _check_cache(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    known = sorted({cache.name_in_file for cache in spec.of_kind("cache")})
-    chosen = AppOptions.of(layer).cache
-    if chosen and chosen not in (*known, NO_CACHE):
-        hint = f"write {' or '.join(known)}" if known else "add one under layers, or remove this"
-        yield _problem_at(layer, "cache", f"there is no cache {quote_input(chosen)}", hint)
+    cache_names = sorted({cache.name_in_file for cache in spec.of_kind("cache")})
+    chosen_name = AppOptions.of(layer).cache
+    if chosen_name and chosen_name not in (*cache_names, NO_CACHE):
+        hint = f"write {' or '.join(cache_names)}" if cache_names else "add one under layers, or remove this"
+        yield _problem_at(layer, "cache", f"there is no cache {quote_input(chosen_name)}", hint)
 
 
 def _check_domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
@@ -227,11 +232,11 @@ def _check_domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
         reason = "several applications can only be told apart by domain" if others else "path requires a domain"
         message = f"layer {layer.name} has no domains: {reason}"
         yield Problem(("layers", layer.name), message, f"for example domains: [{layer.name}.example.org]")
-    taken = {
+    owner_by_route = {
         (name, AppOptions.of(other).path): other.name for other in others for name in AppOptions.of(other).domains
     }
     for name in options.domains:
-        owner = taken.get((name, options.path), "")
+        owner = owner_by_route.get((name, options.path), "")
         if owner:
             conflict = f"{name}{options.path} is already routed to layer {owner}"
             yield _problem_at(layer, "domains", conflict, "give another name, or a path below it")

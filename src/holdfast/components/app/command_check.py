@@ -9,7 +9,7 @@ from holdfast.model.fields import duration_seconds, quote_input
 from holdfast.model.finding import Finding
 from holdfast.model.spec import Layer
 
-# Each entry: a pattern for the option, a pattern for its command, the harm, and the remedy.
+# Each entry: a pattern for the option, a pattern for the command in it, the harm, and the remedy.
 _MISTAKES = (
     (
         "command|workers.*",
@@ -88,7 +88,7 @@ _SCHEDULER = re.compile(r"celery .*(?<= )(beat|--beat|-B)( |$)|artisan schedule:
 
 
 def _field_pattern(number: str) -> str:
-    """Return the pattern of one field of a calendar event: any, or a list of numbers and ranges with steps."""
+    """Return the pattern of one field of a calendar event: ``*``, or a list of numbers and ranges with steps."""
     item = rf"({number})(\.\.({number}))?(/0*[1-9]\d*)?"
     return rf"(\*|{item}(,{item})*)"
 
@@ -122,11 +122,11 @@ def command_weaknesses(layer: Layer) -> Iterator[Finding]:
     scripts = {f"build.{index}": script for index, script in enumerate(options.build)}
     scripts["before_release"] = options.before_release
     mistakes = _MISTAKES if options.image else (*_MISTAKES, *_MISTAKES_OUTSIDE_CONTAINERS)
-    for option, line in (commands_by_option(options) | scripts).items():
+    for option, command in (commands_by_option(options) | scripts).items():
         find_problems = script_findings if option in scripts else command_findings
-        yield from find_problems(line, f"{prefix}.{option}")
+        yield from find_problems(command, f"{prefix}.{option}")
         for option_pattern, pattern, harm, remedy in mistakes:
-            if re.fullmatch(option_pattern, option) and re.search(pattern, line):
+            if re.fullmatch(option_pattern, option) and re.search(pattern, command):
                 yield Finding(harm, f"{prefix}.{option}", remedy)
     if (ports := _PORT.findall(options.command)) and str(port_of(layer)) not in ports:
         message = f"the command listens on port {ports[0]}, but requests go to {port_of(layer)}"

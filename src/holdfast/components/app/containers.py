@@ -46,9 +46,9 @@ def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
     options = AppOptions.of(layer)
     if options.source and not options.image.endswith(ARCHIVE_SUFFIXES) and not read(options.image):
         raise ValueError(f"it has no {options.image}")
-    # Layers are saved uncompressed, so that those that a server already has need not be sent again.
+    # Image layers are saved uncompressed. A server can then recognise the data that it already has.
     save = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_IMAGE_TAG}"
-    finish = (_CHECK, *_login_commands(options), _fetch_command(layer), "find . -mindepth 1 -delete", save)
+    final_commands = (_CHECK, *_login_commands(options), _fetch_command(layer), "find . -mindepth 1 -delete", save)
     description = options.image if options.source else "an image"
     secrets = (REGISTRY_PASSWORD,) if options.registry else ()
     # By default podman would keep the password, for any later root session to use.
@@ -56,7 +56,7 @@ def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
     return Recipe(
         install_dir(layer),
         PACKAGES,
-        finish=finish,
+        finish=final_commands,
         environment=auth_env,
         secrets=secrets,
         on_server=True,
@@ -79,7 +79,7 @@ def _fetch_command(layer: Layer) -> str:
         return f"podman pull --quiet {image} && podman tag {image} {_IMAGE_TAG}"
     if options.image.endswith(ARCHIVE_SUFFIXES):
         return f'podman tag "$(podman load --quiet --input={image} | {_LOADED_NAME_FILTER} | head -n 1)" {_IMAGE_TAG}'
-    # RUN lines get the user IDs of the application's containers, because root may connect to anything on this host.
+    # RUN lines use the user IDs of the application's containers: the firewall would let root connect to anything.
     users = " ".join(f"--userns-{kind}-map=0:{container_id_range(layer)[0]}:{IDS_PER_APP}" for kind in ("uid", "gid"))
     # If the registry is unreachable, the cached base image is good enough.
     return f"{_NO_IDMAP} podman build --network=host {users} --pull=newer --tag={_IMAGE_TAG} --file={image} ."

@@ -30,7 +30,10 @@ def generated_secret_name(layer: Layer, variable: str) -> str:
 
 
 def container_only_variables(layer: Layer) -> dict[str, str]:
-    """Return the container's variables that podman itself must not get: they may name a folder of the container."""
+    """Return the variables that are passed to the container only, and are not set for podman itself.
+
+    Podman runs as root, and these variables could make it load files from a folder that the container can write to.
+    """
     options = AppOptions.of(layer)
     return {
         name: text
@@ -41,7 +44,7 @@ def container_only_variables(layer: Layer) -> dict[str, str]:
 
 def environment_variables(context: Context) -> dict[str, str]:
     """Return the environment, quoted as systemd reads an ``EnvironmentFile``."""
-    provided = {
+    cluster_variables = {
         "HOST": context.host.address,
         "PORT": str(port_of(context.layer)),
         **_cache_variables(context),
@@ -50,8 +53,10 @@ def environment_variables(context: Context) -> dict[str, str]:
             for name, layer in shard_layers_by_variable(context.spec, context.layer).items()
         },
     }
-    quoted = {name: systemd_value(text) for name, text in {**_common_variables(context), **provided}.items()}
-    return dict(sorted((quoted | _operator_variables(context)).items()))
+    quoted_variables = {
+        name: systemd_value(text) for name, text in {**_common_variables(context), **cluster_variables}.items()
+    }
+    return dict(sorted((quoted_variables | _operator_variables(context)).items()))
 
 
 def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
@@ -61,10 +66,10 @@ def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
 
 def _common_variables(context: Context) -> dict[str, str]:
     options, container_only = AppOptions.of(context.layer), container_only_variables(context.layer)
-    configured = {name: literal(text) for name, text in options.environment.items() if name not in container_only}
-    configured |= {name: value(generated_secret_name(context.layer, name)) for name in options.secrets}
-    # An engine may set further variables for its address. The user's own values take precedence.
-    return _database_variables(context) | configured
+    user_variables = {name: literal(text) for name, text in options.environment.items() if name not in container_only}
+    user_variables |= {name: value(generated_secret_name(context.layer, name)) for name in options.secrets}
+    # The database engine defines variables such as DB_HOST. The user's own values take precedence.
+    return _database_variables(context) | user_variables
 
 
 def _operator_variables(context: Context) -> dict[str, str]:
@@ -87,7 +92,8 @@ def _database_variables(context: Context) -> dict[str, str]:
         leader_port, replica_port = route.terms.plain_ports
         login = replace(login, leader_port=leader_port, replica_port=replica_port, authority="")
     if terms.stand_in and context.spec.rotation is Phase.ACCEPT:
-        # The next phase changes the account's password first, and only then the application, which starts later.
+        # The next phase of the rotation changes the account's password before it restarts the application. So the
+        # application logs in with a substitute account for now, which already has the new password.
         login = replace(
             login, stand_in=terms.stand_in(account), password=value(new_value_name(terms.secret(account)))
         )

@@ -8,8 +8,8 @@ from holdfast.model.probes import Output
 from holdfast.model.quoting import shell_argv
 from holdfast.model.spec import Layer
 
-# Cap the address space at its current size, so that every further allocation fails. Only the soft limit is set, and
-# as the application's own user, who may raise it again. Arguments: unit, user.
+# Cap the address space at its current size, so that every further allocation fails. The script sets only the soft
+# limit, and runs as the application's own user, who may raise that limit again. Arguments: unit, user.
 _STARVE = """
 set -eu
 pid=$(systemctl show --property=MainPID --value "$1")
@@ -32,7 +32,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     hosts = {context.host.name for context in contexts}
     layer = contexts[0].layer
     if AppOptions.of(layer).image or AppOptions.of(layer).php:
-        # The main process is podman, which has its own limits, or one of several, and the others are not limited.
+        # The fault limits only the unit's main process. In a container or a PHP site, other processes do the work.
         return ()
     return (
         Fault(

@@ -65,9 +65,10 @@ def php_parts(context: Context) -> Iterator[Part]:
     # The option is relative to the release; for a package it is absolute.
     root = posixpath.normpath(posixpath.join(release, options.php))
     # A staging copy may run files that it has written, except in the upload folders of its original.
-    original = context.spec.layers.get(layer.owner, layer)
+    original_layer = context.spec.layers.get(layer.owner, layer)
     uploads = [
-        mount_point for _, mount_point in php_mounts(context.spec, original, f"{install_dir(original)}/current")
+        mount_point
+        for _, mount_point in php_mounts(context.spec, original_layer, f"{install_dir(original_layer)}/current")
     ]
     uploads += options.writable
     template_vars = {
@@ -92,7 +93,8 @@ def php_parts(context: Context) -> Iterator[Part]:
         **template_vars,
     )
     yield _config_file(layer, "apache.conf", apache_conf)
-    # One for the first page, which may run a migration. A custom health path is requested four times a second.
+    # The number of PHP processes for health checks. By default one is enough, for the probe of the first page (which
+    # may run a migration). A custom health path needs more, because it is requested four times a second.
     checks = 1 if options.health == DEFAULT_HEALTH_PATH else 4
     yield _config_file(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **template_vars))
     yield from _ini_parts(context)
@@ -107,13 +109,13 @@ def php_parts(context: Context) -> Iterator[Part]:
     if template_vars["preload"]:
         yield _config_file(layer, "uploads.php", render(__package__, "uploads.php.j2"))
     template_vars["memory"] = f"{memory_budget.PROGRAM} {layer.name}"
-    in_package = folders_in_code(layer) if options.package else ()
+    package_folders = folders_in_code(layer) if options.package else ()
     start_script = render(
         __package__,
         "php.sh.j2",
         root=root,
         uploads=uploads,
-        in_package=in_package,
+        in_package=package_folders,
         translator=translator,
         **template_vars,
     )
@@ -142,10 +144,10 @@ def php_mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str],
 
 
 def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the command that refuses a release with a symlink in the path of a mount point; () without mounts.
+    """Return the command that fails if a mount point's path in the release has a symlink, or () without mounts.
 
-    A build may have created that link. systemd would mount the site's files at its target, also for root's commands,
-    so a check in the unit would come too late.
+    A build may have created such a link. systemd would mount the site's files at the link's target, also for the
+    unit's commands that run as root, so a check inside the unit would come too late.
     """
     source = spec.sources.get(layer.name)
     paths = [mount_point.removeprefix("/").split("/") for _, mount_point in php_mounts(spec, layer, "")]
@@ -156,9 +158,10 @@ def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def purge_cache(layer: Layer) -> tuple[str, ...]:
-    """Return the command that deletes the pages in WordPress's page cache; () without one.
+    """Return the command that deletes the pages in WordPress's page cache, or () if there is no such cache.
 
-    Plugins also keep rules, scripts and fonts there, and an empty index.html against listings. Those stay.
+    Plugins also keep rules, scripts and fonts there, and an empty index.html that prevents directory listings. The
+    command does not delete those files.
     """
     folders = [
         f"{app_data_dir(layer)}/{folder}/" for folder in AppOptions.of(layer).files if folder.endswith(PAGE_CACHE)

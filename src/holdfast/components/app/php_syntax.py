@@ -1,4 +1,7 @@
-"""Find code that Debian's PHP no longer runs, without PHP: the operator's computer may lack that version."""
+"""Find code that Debian's version of PHP no longer runs.
+
+The search uses regular expressions, because the operator's computer may not have that version of PHP.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -7,7 +10,7 @@ from functools import lru_cache
 
 VERSION = "8.4"
 # Comments, strings, and the text between ?> and <?. No branch backtracks once it has begun, so time stays linear.
-_NO_CODE = re.compile(
+_NON_CODE = re.compile(
     r"""
     (?= [/\#'"`<?_] | \A ) (?:
       (?P<text> (?:\A|\?>) .*? (?:<\?(?:php\b|=|(?=\s))|\Z) | __halt_compiler .* )
@@ -21,7 +24,7 @@ _NO_CODE = re.compile(
 # Code that tests for a PHP feature before it uses it.
 _FEATURE_TEST = re.compile(r"function_exists|is_callable|extension_loaded|PHP_(MAJOR_)?VERSION|phpversion")
 _VARIABLE = re.compile(r"(\$\w+|->\w+|\])\Z")
-_NO_CALL = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z")
+_NON_CALL_PREFIX = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +67,7 @@ def mask_non_code(text: str, keep_strings: bool = False) -> str:
     def blank(match: re.Match[str]) -> str:
         return match[0] if keep_strings and match.lastgroup not in ("comment", "text") else " " * len(match[0])
 
-    return _NO_CODE.sub(blank, text)
+    return _NON_CODE.sub(blank, text)
 
 
 def line_at(text: str, position: int) -> int:
@@ -76,7 +79,7 @@ def find_calls(text: str, pattern: str) -> Iterator[re.Match[str]]:
     """Yield the calls of built-in functions that match ``pattern``. Methods of the same name are skipped."""
     for match in re.finditer(rf"{pattern}(?= ?\()", text):
         start = match.start()
-        if not _NO_CALL.search(text[max(start - 16, 0) : start]) and mask_non_code(text)[start] != " ":
+        if not _NON_CALL_PREFIX.search(text[max(start - 16, 0) : start]) and mask_non_code(text)[start] != " ":
             yield match
 
 

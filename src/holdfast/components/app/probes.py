@@ -18,7 +18,10 @@ from holdfast.model.spec import Layer
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Probe the health path. If PHP itself answers it, probe the first page too: a release may have broken it."""
+    """Return the probes of the health path, the workers and the jobs.
+
+    In a PHP site the default health path runs none of the site's code, so the site's first page is probed too.
+    """
     options = AppOptions.of(context.layer)
     health = _http_probe(context, "health", options.health, read_health)
     pages = (
@@ -29,15 +32,15 @@ def probes(context: Context) -> tuple[Probe, ...]:
     return (health, *pages, *_worker_probes(context.layer))
 
 
-def _http_probe(context: Context, probe: str, path: str, reader: Callable[..., Reading]) -> Probe:
+def _http_probe(context: Context, probe_name: str, path: str, reader: Callable[..., Reading]) -> Probe:
     """Return a probe that sends the request that an edge host would send for an HTTPS visitor."""
     host_header = health_check_host(context.spec, context.layer, context.host)
     headers = ("--header", f"Host: {host_header}", "--header", "X-Forwarded-Proto: https")
     output_options = ("--silent", "--show-error", "--write-out", "\n%{http_code} %{redirect_url}")
     url = f"http://{context.host.address}:{port_of(context.layer)}{path}"
-    read = partial(reader, name=host_header, path=path)
+    read = partial(reader, host_header=host_header, path=path)
     return Probe(
-        probe,
+        probe_name,
         ("curl", *output_options, *headers, "--globoff", url),
         read,
         (app_unit(context.layer),),

@@ -20,36 +20,39 @@ _CURL_ERRORS = {
 }
 # Statuses with which applications reject an unknown Host. 404 may also mean an unknown path.
 _WRONG_HOST_STATUSES = {"400", "403", "404", "421"}
-_DOMAIN_HINT = "if the application does not accept that name, set domains"
-_PATH_HINT = "if its health check has another path, set health"
+_DOMAIN_HINT = "if the application does not accept that name, set the option `domains`"
+_PATH_HINT = "if its health check has another path, set the option `health`"
 _REDIRECT_LOOP = (
     "its health path redirects HTTPS requests to HTTPS again, in a loop: "
     "the application must trust the header X-Forwarded-Proto"
 )
 
 
-def read_health(output: Output, name: str, path: str) -> Reading:
-    """Read a response body, followed by a line with status and redirect URL. ``name`` is the ``Host`` sent."""
+def read_health(output: Output, host_header: str, path: str) -> Reading:
+    """Read curl's output: the response body, followed by a line with the status and the redirect URL.
+
+    ``host_header`` and ``path`` are those of the request.
+    """
     if output.exit_code:
         return Reading(State.DOWN, reason=_CURL_ERRORS.get(output.exit_code, output.stderr.strip() or "no answer"))
     body, _, last_line = output.stdout.rpartition("\n")
-    status, _, target = last_line.partition(" ")
+    status, _, redirect_url = last_line.partition(" ")
     facts = {"status": status}
-    if target == f"https://{name}{path}":
+    if redirect_url == f"https://{host_header}{path}":
         return Reading(State.DOWN, reason=_REDIRECT_LOOP, facts=facts)
     if status.startswith(("2", "3")):
         return Reading(State.OK, facts=facts)
     first_line = next(iter(body.strip().splitlines()), "")[:_LINE_MAX]
     advice = f"{_PATH_HINT}; {_DOMAIN_HINT}" if status == "404" else _DOMAIN_HINT
-    hint = f" (requested with Host: {name}; {advice})" if status in _WRONG_HOST_STATUSES else ""
+    hint = f" (requested with Host: {host_header}; {advice})" if status in _WRONG_HOST_STATUSES else ""
     return Reading(
         State.DOWN, reason=f"its health path {path} answers {status}: {first_line or 'no text'}{hint}", facts=facts
     )
 
 
-def read_page(output: Output, name: str, path: str) -> Reading:
+def read_page(output: Output, host_header: str, path: str) -> Reading:
     """Read the response of a site's first page. A 4xx is healthy: the page may need a login, or not exist."""
-    reading = read_health(output, name, path)
+    reading = read_health(output, host_header, path)
     if reading.facts.get("status", "").startswith("4"):
         return Reading(State.OK, facts=reading.facts)
     return replace(reading, reason=reading.reason.replace("its health path", "its page"))
@@ -111,8 +114,8 @@ def _job_warnings(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[CodedWarnin
             )
             continue
         if last_run.get("ended") and (last_run["result"] != "success" or last_run["status"] not in ("", "0")):
-            failed = f"job {name} failed at {_format_time(last_run['began'])} on {last_run['host']}"
-            yield Code.JOB_FAILED, f"{failed} (exit code {last_run['status']})"
+            failure = f"job {name} failed at {_format_time(last_run['began'])} on {last_run['host']}"
+            yield Code.JOB_FAILED, f"{failure} (exit code {last_run['status']})"
         if last_run.get("left_out"):
             yield (
                 Code.JOB_OVERRAN,

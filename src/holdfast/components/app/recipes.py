@@ -1,4 +1,4 @@
-"""Derive from the files in an application's directory how it is installed."""
+"""Work out how to install an application from the files in its source directory."""
 
 import json
 import re
@@ -23,16 +23,20 @@ _PIP = ".venv/bin/pip install --no-input --disable-pip-version-check -r requirem
 _COMPOSER = "composer install --no-dev --no-interaction --no-progress --optimize-autoloader"
 
 
-def recipe(layer: Layer, read: FileReader) -> Recipe | None:
+def recipe(layer: Layer, read_file: FileReader) -> Recipe | None:
     """Return the recipe that builds a release, or None if the directory needs no build.
 
     Raises ValueError for a file that cannot be parsed; the message begins with the file's name.
     """
     options = AppOptions.of(layer)
     if options.image:
-        return container_recipe(layer, read)
+        return container_recipe(layer, read_file)
     languages = (
-        [candidate for candidate in (_python_recipe(read), _node_recipe(read), _composer_recipe(read)) if candidate]
+        [
+            candidate
+            for candidate in (_python_recipe(read_file), _node_recipe(read_file), _composer_recipe(read_file))
+            if candidate
+        ]
         if options.install
         else []
     )
@@ -54,11 +58,11 @@ def recipe(layer: Layer, read: FileReader) -> Recipe | None:
     )
 
 
-def _python_recipe(read: FileReader) -> Recipe | None:
-    """Return the recipe for Python, if any. Debian's packages stay visible, so that nothing is installed twice."""
-    if text := read("requirements.txt"):
-        manifest, inputs = "requirements.txt", _read_requirements(text, read)
-    elif requirements := _project_dependencies(read("pyproject.toml")):
+def _python_recipe(read_file: FileReader) -> Recipe | None:
+    """Return the recipe for Python, if any. The venv can import Debian's packages, so pip need not install them."""
+    if text := read_file("requirements.txt"):
+        manifest, inputs = "requirements.txt", _read_requirements(text, read_file)
+    elif requirements := _project_dependencies(read_file("pyproject.toml")):
         manifest = "pyproject.toml"
         inputs = {"requirements.txt": "".join(f"{requirement}\n" for requirement in requirements)}
     else:
@@ -67,7 +71,7 @@ def _python_recipe(read: FileReader) -> Recipe | None:
     return Recipe("", ("python3-venv",), install, inputs, what=manifest)
 
 
-def _read_requirements(text: str, read: FileReader) -> dict[str, str]:
+def _read_requirements(text: str, read_file: FileReader) -> dict[str, str]:
     """Return requirements.txt and the files that it includes, recursively, if they are within the directory."""
     contents, pending = {"requirements.txt": text}, _INCLUDE.findall(text)
     while pending:
@@ -76,7 +80,7 @@ def _read_requirements(text: str, read: FileReader) -> dict[str, str]:
             name not in contents
             and not name.startswith("/")
             and ".." not in name.split("/")
-            and (included := read(name))
+            and (included := read_file(name))
         ):
             contents[name] = included
             pending += _INCLUDE.findall(included)
@@ -92,8 +96,8 @@ def _project_dependencies(text: str) -> list[str]:
     return dependencies
 
 
-def _node_recipe(read: FileReader) -> Recipe | None:
-    text = read("package.json")
+def _node_recipe(read_file: FileReader) -> Recipe | None:
+    text = read_file("package.json")
     if not text:
         return None
     try:
@@ -101,19 +105,25 @@ def _node_recipe(read: FileReader) -> Recipe | None:
     except ValueError as error:
         raise ValueError(f"package.json: {error}") from None
     names = ("package.json", "package-lock.json", ".npmrc")
-    inputs = {name: content for name in names if (content := read(name))}
+    inputs = {name: content for name in names if (content := read_file(name))}
     install = "npm ci --no-fund" if "package-lock.json" in inputs else "npm install --no-fund"
-    # Build tools do not belong on the servers, so a build installs its own copy of all dependencies.
+    # The servers get only the production dependencies. A build also needs the development tools, so it replaces the
+    # link node_modules with its own complete installation.
     has_build = "build" in package.get("scripts", {})
     finish = ("rm -f node_modules", install, "npm run build") if has_build else ()
     return Recipe("", ("npm",), (f"{install} --omit=dev",), inputs, finish, what="package.json")
 
 
-def _composer_recipe(read: FileReader) -> Recipe | None:
-    """Return the recipe for Composer, if any. A shipped vendor/ without a lock stays: Composer would upgrade it."""
-    if read("vendor/autoload.php") and not read("composer.lock"):
+def _composer_recipe(read_file: FileReader) -> Recipe | None:
+    """Return the recipe for Composer, if the source needs one.
+
+    A source that has vendor/ but no composer.lock is left as it is, because Composer would upgrade its packages.
+    """
+    if read_file("vendor/autoload.php") and not read_file("composer.lock"):
         return None
-    return Recipe("", ("composer",), finish=(_COMPOSER,), what="composer.json") if read("composer.json") else None
+    return (
+        Recipe("", ("composer",), finish=(_COMPOSER,), what="composer.json") if read_file("composer.json") else None
+    )
 
 
 def interpreter_packages(command: str) -> tuple[str, ...]:

@@ -12,8 +12,9 @@ from holdfast.model.templates import program_source, render
 
 # How long a start that copies a host's files into a shared folder may go without progress.
 MERGE_STALL_S = 3600
-# The application can keep its report file, or stop the program that reads it. Neither may fail a run, so an attempt
-# counts as done for a minute, by a marker file that root owns ($0).
+# The merge leaves a report file for the operator, and a step prints and deletes it. A hostile application could
+# prevent the deletion, or freeze the printing program, and that must not make `apply` fail. So each attempt touches
+# a marker file that root owns ($0), and the step counts as done for one minute afterwards.
 _PRINT_REPORT = 'timeout -s KILL 20 "$@"; touch "$0"'
 _NO_REPORT_PENDING = (
     'for own; do [ ! -f "$own.untold" ] || find "$0" -mmin -1 2>/dev/null | grep -q . || exit 1; done'
@@ -33,16 +34,19 @@ def shared_parts(context: Context) -> Iterator[Part]:
     template_vars = {"name": app_name(layer), "sites": bool(context.spec.sites)}
     text = render(__package__, "folders.sh.j2", folders=links.items(), **template_vars)
     yield File(_sharing_program(context), program_source(__package__, "sharing"), mode=0o755)
-    # It belongs to no unit: `before_release` needs it before any unit changes.
+    # This file is tied to no unit, so that it is installed early: `before_release` needs it before any unit changes.
     yield File(folder_wait_program(context), text, mode=0o755)
-    mark = f"/run/holdfast-{app_name(layer)}.told"
-    report_command = ("sh", "-c", _PRINT_REPORT, mark, *_as_user(context, "tell", *links))
-    unless = ("sh", "-c", _NO_REPORT_PENDING, mark, *links)
-    yield Step(f"tell which files of {layer.name} are shared now", report_command, unless)
+    marker_file = f"/run/holdfast-{app_name(layer)}.told"
+    report_command = ("sh", "-c", _PRINT_REPORT, marker_file, *_as_user(context, "tell", *links))
+    done_check = ("sh", "-c", _NO_REPORT_PENDING, marker_file, *links)
+    yield Step(f"tell which files of {layer.name} are shared now", report_command, done_check)
 
 
 def sharing_check_command(context: Context) -> tuple[str, ...]:
-    """Return the command that refuses unshareable folders while the application still runs; () without folders."""
+    """Return the command that fails if a folder cannot be shared, or () if there are no shared folders.
+
+    It runs before the application is stopped, so a refusal causes no outage.
+    """
     links = _shared_links(context)
     return _as_user(context, "check", *chain(*links.items())) if links else ()
 

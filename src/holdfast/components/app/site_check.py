@@ -14,7 +14,8 @@ from holdfast.model.finding import Finding
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.tree import Tree
 
-# Files at the top of a site, or named like a copy of it. Others further down are downloads, or belong to a plugin.
+# Matches files that may be a copy of the site: those in its top folder, and those with "backup", "dump" or "export"
+# in their path. Other archives are assumed to be downloads, or to belong to a plugin.
 _COPY = r"(?i)([^/]*|(?!wp-content/(plugins|themes)/|(.*/)?vendor/).*(backup|dump|export).*)\."
 _ARCHIVE = re.compile(_COPY + r"(7z|rar|tar|tgz|zip|tar\.\w+)")
 _DUMP = re.compile(_COPY + r"(dump|sql|wpress)(\.(bz2|gz|xz|zst))?")
@@ -44,36 +45,45 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
     if not options.php:
         return
     scripts = {name: tree.read(name) for name in tree.names if name.endswith(".php") and not _NOT_RUN.search(name)}
-    rules = {name: tree.read(name) for name in tree.names if posixpath.basename(name) in (".htaccess", ".user.ini")}
-    faults = (
+    config_files = {
+        name: tree.read(name) for name in tree.names if posixpath.basename(name) in (".htaccess", ".user.ini")
+    }
+    problems = (
         *find_obsolete_code(scripts),
-        *_find_old_paths(layer, scripts, rules),
-        *(fault for name, text in rules.items() for fault in _check_directives(spec, layer, name, text)),
+        *_find_old_paths(layer, scripts, config_files),
+        *(problem for name, text in config_files.items() for problem in _check_directives(spec, layer, name, text)),
         *_check_sessions(spec, layer, scripts),
         *_check_mail(spec, layer, scripts),
     )
-    yield from _group_findings(options.source, faults)
+    yield from _group_findings(options.source, problems)
     yield from _find_site_copies(layer, tree.names)
     yield from _check_folders(spec, layer, tree.names)
     yield from _find_exposed_folders(layer, tree.names)
     yield from _find_sqlite_files(spec, layer, tree)
 
 
-def _group_findings(source: str, faults: Iterable[SourceProblem]) -> Iterator[Finding]:
-    """Merge equal faults within one plugin, one library or the rest into one finding: old code has dozens."""
+def _group_findings(source: str, problems: Iterable[SourceProblem]) -> Iterator[Finding]:
+    """Merge the repetitions of a problem into one finding, because old code has dozens.
+
+    Each plugin or library gets its own finding, and all remaining files share one.
+    """
     groups: dict[tuple[str, ...], list[SourceProblem]] = {}
-    for fault in faults:
-        groups.setdefault((*_THIRD_PARTY_FOLDER.findall(fault[0])[:1], fault[2]), []).append(fault)
-    for (name, line, message, fault_remedy), *duplicates in groups.values():
+    for problem in problems:
+        groups.setdefault((*_THIRD_PARTY_FOLDER.findall(problem[0])[:1], problem[2]), []).append(problem)
+    for (name, line, message, problem_remedy), *duplicates in groups.values():
         plugin = re.match(r"(?:.*/)?wp-content/(?:plugins|themes)/([^/]+)/", name)
-        remedy = f"update {plugin[1]}, or {fault_remedy}" if plugin and message.startswith("PHP") else fault_remedy
+        remedy = (
+            f"update {plugin[1]}, or {problem_remedy}" if plugin and message.startswith("PHP") else problem_remedy
+        )
         if message.startswith("PHP") and re.search(r"\bwp-(admin|includes)/", name):
             remedy = "update WordPress"
         location = f"{posixpath.normpath(f'{source}/{name}')}:{line}"
         yield Finding(message + (f" (and in {len(duplicates)} more)" if duplicates else ""), location, remedy)
 
 
-def _find_old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str, str]) -> Iterator[SourceProblem]:
+def _find_old_paths(
+    layer: Layer, scripts: Mapping[str, str], config_files: Mapping[str, str]
+) -> Iterator[SourceProblem]:
     message = "{} is a path of the old server"
     for name, text in scripts.items():
         if "vendor/" in name:
@@ -87,7 +97,7 @@ def _find_old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str
             ):
                 remedy = _NO_LOG_FILE if match[0].endswith("log") else "build it from __DIR__"
                 yield name, line_at(text, position), message.format(quote_input(match[0])), remedy
-    for name, text in rules.items():
+    for name, text in config_files.items():
         for line in htaccess.parse_directives(text):
             rule_match = not htaccess.SETS_MANAGED_SETTING.match(line.text) and _OLD_PATH.search(line.text)
             if rule_match and line.text[0] != ";" and line.text[rule_match.start() - 1] in " \t'\"=:":
@@ -96,7 +106,10 @@ def _find_old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str
 
 
 def _is_only_mentioned(text: str, position: int) -> bool:
-    """Return whether a path is not opened as it is: it ends a longer path, is compared, or is one of many guesses."""
+    """Return whether the code only mentions the path at ``position``, and does not open it.
+
+    That is assumed if the path is appended to another string, is compared with something, or is in a list of paths.
+    """
     return bool(re.search(r"(\.|==|!=|/.,|strpos\([^()]*,)\s*.\Z", text[max(position - 60, 0) : position]))
 
 
@@ -168,14 +181,14 @@ def _find_site_copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
     """Yield archives and dumps in the document root that look like copies of the site."""
     options = AppOptions.of(layer)
     root_prefix = "" if options.php == "." else f"{options.php}/"
-    served = [
+    served_paths = [
         name.removeprefix(root_prefix)
         for name in names
         if name.startswith(root_prefix) and not name.startswith(f"{root_prefix}.")
     ]
     dangers = {_ARCHIVE: "anybody can download {}", _DUMP: "every release copies {} to the servers (Apache hides it)"}
     for pattern, danger in dangers.items():
-        if copies := [path for path in served if pattern.fullmatch(path)]:
+        if copies := [path for path in served_paths if pattern.fullmatch(path)]:
             message = danger.format(quote_input(copies[0]) + (f" and {len(copies) - 1} more" if copies[1:] else ""))
             location = posixpath.normpath(f"{options.source}/{root_prefix}{copies[0]}")
             yield Finding(message, location, "move copies of the site out of its folder")

@@ -13,10 +13,10 @@ from holdfast.model.finding import Finding
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.tree import Tree
 
-_LOGIN_KEY = re.compile(
+_PRIVATE_KEY_FILE = re.compile(
     r"(?!(.*/)?(tests?|vendor)/)(.*/)?(id_(rsa|ecdsa|ed25519)|ssh_host_\w+_key|\.aws/credentials)"
 )
-# An interpreter and its script, unless that comes with the dependencies.
+# Matches an interpreter followed by a script, except for scripts that are installed with the dependencies.
 _SCRIPT = re.compile(
     r"(?:bash|node|perl|php|python3?|ruby|sh) (?:\./)?(?!vendor/|node_modules/)"
     r"(\w[\w/.-]*\.(?:m?js|php|pl|py|rb|sh))(?!\S)"
@@ -28,17 +28,18 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     options, location = AppOptions.of(layer), f"layers.{layer.name}"
     site_findings = tuple(site_weaknesses(spec, layer, tree))
     yield from site_findings
-    # A framework starts sessions in code that only the build fetches. WordPress keeps logins in cookies.
+    # Assume that a PHP site uses sessions even if no file starts one: a framework does so in code that only the build
+    # fetches. WordPress is the exception, because it keeps logins in cookies.
     is_wordpress = any(posixpath.basename(name) in ("wp-config.php", "wp-load.php") for name in tree.names)
     is_reported = any(finding.what == LOCAL_SESSIONS for finding in site_findings)
     has_code = options.build or any(name.endswith(".php") for name in (*tree.names, *tree.links))
     if options.php and has_code and not (is_wordpress or is_reported) and (remedy := session_remedy(spec, layer)):
         yield Finding(LOCAL_SESSIONS, location, remedy)
-    if key := next(filter(_LOGIN_KEY.fullmatch, tree.names), ""):
+    if key := next(filter(_PRIVATE_KEY_FILE.fullmatch, tree.names), ""):
         message = f"every release copies the private key {quote_input(key)} to the servers"
         yield Finding(message, f"{location}.source", "move it out of the application's folder")
     yield from _check_dotenv(options, tree, f"{location}.source")
-    # A build may create any file.
+    # Missing files are reported only if there is no build, because a build may create any file.
     if options.php and not options.build:
         yield from _check_document_root(options, tree, f"{location}.php")
     if not (options.build or options.image or "package.json" in tree.names):
@@ -58,7 +59,7 @@ def _check_dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Fi
 
 
 def _check_document_root(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
-    """Yield a document root that is missing, or that lies above the real one."""
+    """Yield a finding if the option ``php`` names no folder, or a folder above the site's real document root."""
     indexes = (name for name in (*tree.names, *tree.links) if posixpath.basename(name) in ("index.php", "index.html"))
     roots = sorted((posixpath.dirname(name) or "." for name in indexes), key=lambda root: (root.count("/"), root))
     usual_roots = [root for root in roots if root in ("public", "public_html", "htdocs", "web", "webroot", "www")]

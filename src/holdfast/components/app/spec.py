@@ -32,17 +32,17 @@ PackageFolder = Annotated[str, matching(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+", "a f
 
 VolumePath = Annotated[str, matching(r"(/[^/@\x00-\x1f]+)+", "a path such as /data, without a / at its end")]
 
-# The default health path.
+# The URL path that health checks request, unless the option ``health`` names another.
 DEFAULT_HEALTH_PATH = "/healthz"
 
 
-# The secret for the image's registry. The application never receives it.
+# The name of the secret that holds the password for the image's registry. The application never receives it.
 REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (its name)
 
 # An application that is not called app listens on a port in this range, derived from its name.
 FIRST_PORT, PORT_COUNT = 8100, 900
 # A container's users, root included, are unprivileged on the host: each application has its own range of IDs. The
-# ranges begin where systemd and Debian use none (systemd's UIDS-GIDS page).
+# ranges lie in an area that neither systemd nor Debian uses (see systemd's UIDS-GIDS page).
 FIRST_ID, IDS_PER_APP, ID_RANGES = 0x70000000, 0x10000, 4095
 
 
@@ -54,7 +54,7 @@ RegistryLogin = Annotated[str, matching(r"([A-Za-z0-9][^\s/@]*@[a-z0-9.:-]+)?", 
 Calendar = Annotated[str, matching(r"[A-Za-z0-9*:/,.~ -]+", "a time such as 03:00, hourly or Mon 08:00")]
 # The value of ``database`` for an application that needs none.
 NO_DATABASE = "none"
-# Where root pins the folders of applications, out of their reach.
+# Root bind-mounts the data folders of applications here, where an application cannot replace them with symlinks.
 PINNED_ROOT = "/run/app-folders"
 
 
@@ -201,7 +201,10 @@ class AppOptions(SiteOptions):
     )
 
     def memory_percent(self, _host: str) -> int:
-        """Return a quarter. PHP is limited to its share; for other programs it is only kept free."""
+        """Return the application's share of a host's memory.
+
+        PHP is limited to this share. Other programs are not limited: the share is only left free for them.
+        """
         return 25
 
     def lacks_tls(self, database: str) -> bool:
@@ -273,7 +276,10 @@ def is_awaiting_import(spec: Spec, layer: Layer) -> bool:
 
 
 def health_check_host(spec: Spec, layer: Layer, host: Host) -> str:
-    """Return the ``Host`` header for health checks: a visitor's if known, as some applications refuse others."""
+    """Return the ``Host`` header for health checks.
+
+    This is a name that visitors use, if one is known, because some applications refuse all other names.
+    """
     names = requestable_names(AppOptions.of(layer).domains)
     return next(iter(names), "") or spec.entry.visitor_host_header or f"{host.address}:{port_of(layer)}"
 
@@ -286,7 +292,7 @@ def shard_layers_by_variable(spec: Spec, site: Layer) -> dict[str, str]:
 
 
 def cache_layers_by_variable(spec: Spec, layer: Layer) -> dict[str, str]:
-    """Map the URL variable of each of an application's caches to its layer. The first is also CACHE_URL."""
+    """Map each variable that holds a cache's URL to that cache's layer. CACHE_URL is added for the first cache."""
     cache_layers = spec.caches_of(layer)
     variables = {f"{cache.name_in_file.upper().replace('-', '_')}_URL": cache.name for cache in cache_layers}
     return {"CACHE_URL": cache_layers[0].name, **variables} if cache_layers else {}

@@ -36,7 +36,7 @@ from holdfast.model.terms import SharedFolderTerms
 
 # Within this time after a site switch, the old site has signalled its workers to stop.
 SWITCH_NOTICE_S = 3
-# For services and one-off commands alike: both run the same plugins.
+# The sandbox applies to services and to one-off commands, because both run the application's untrusted code.
 SANDBOX = (
     "NoNewPrivileges=yes",
     "CapabilityBoundingSet=",
@@ -71,11 +71,12 @@ def render_app_unit(context: Context, name: str, command: str, **overrides: obje
     container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
     command = container_command(context, container, command) if container else command
     if context.spec.sites and "owner" in overrides:
-        # Web servers run at both sites, but get requests at only one. Workers and jobs would act without requests.
+        # Only the units of workers and jobs have an "owner". They must wait until their site is in charge.
+        # A web server need not wait: at the standby site it gets no requests, and so does nothing.
         stop_s = float(str(overrides["stop_s"]))
         command = f"{GATE} {stop_s + SWITCH_NOTICE_S if 'single' in overrides else 0:g} {stop_s:g} {command}"
     title = f"The application{'' if layer.name == 'app' else f' {layer.name}'} (by Holdfast)"
-    # The web server may exit while its database is down, and visitors are waiting for its restart.
+    # The pause between restarts is short: a web server may exit while its database is down, and visitors wait.
     defaults = {"title": title, "stop_s": 10, "pause_max": "10s", "ended": exit_hook_path(layer)}
     return render(
         __package__,
@@ -87,8 +88,8 @@ def render_app_unit(context: Context, name: str, command: str, **overrides: obje
         mounts=_mounts(context, f"{install_dir(layer)}/current"),
         scratch=scratch_folders(layer),
         sockets=SOCKET_DIR if AppOptions.of(layer).php else "",
-        pins=_pins(context),
-        pin=_pin_program(layer),
+        pins=_safe_mount_paths(context),
+        pin=_mount_program(layer),
         shared=folder_wait_program(context),
         shared_by=[binding.offer.terms.unit for binding in context.bound(SharedFolderTerms)],
         shared_root=ROOT,
@@ -111,8 +112,8 @@ def ports_drop_in(context: Context, name: str) -> File:
 
     It is a separate file that applies from the next start, so adding a layer does not restart all applications.
     """
-    foreign = [port for port in context.outgoing.ports if port != port_of(context.layer)]
-    return File(f"/etc/systemd/system/{name}.d/ports.conf", render(__package__, "ports.conf.j2", ports=foreign))
+    other_ports = [port for port in context.outgoing.ports if port != port_of(context.layer)]
+    return File(f"/etc/systemd/system/{name}.d/ports.conf", render(__package__, "ports.conf.j2", ports=other_ports))
 
 
 def exit_hook_path(layer: Layer) -> str:
@@ -124,7 +125,7 @@ def render_runner_script(context: Context) -> str:
     """Return the program that runs one command with the application's user, environment and programs."""
     layer = context.layer
     template_vars: dict[str, object] = {"user": app_name(layer), "environment": environment_file(layer)}
-    template_vars |= {"pin": _pin_program(layer)}
+    template_vars |= {"pin": _mount_program(layer)}
     if AppOptions.of(layer).image:
         template_vars["volume_check"] = shlex.join(volume_check_command(layer))
         options = literal(" ".join(container_options(context)))
@@ -138,7 +139,7 @@ def render_runner_script(context: Context) -> str:
         "run.sh.j2",
         installed=DEPENDENCY_BIN_DIRS,
         mounts=mount_pairs,
-        pins=_pins(context),
+        pins=_safe_mount_paths(context),
         **template_vars,
     )
 
@@ -147,8 +148,11 @@ def _mounts(context: Context, release: str) -> tuple[tuple[str, str], ...]:
     return (*php_mounts(context.spec, context.layer, release), *writable_mounts(context.spec, context.layer))
 
 
-def _pins(context: Context) -> dict[str, str]:
-    """Map each mounted folder inside the application's state folder to the path at which root pins it."""
+def _safe_mount_paths(context: Context) -> dict[str, str]:
+    """Map each mounted folder inside the application's state folder to the path at which root bind-mounts it.
+
+    Units mount the folder from that path, because the application could replace the original with a symlink.
+    """
     layer = context.layer
     data_prefix = f"{app_data_dir(layer)}/"
     inner_folders = (folder for folder, _ in _mounts(context, "") if folder.startswith(data_prefix))
@@ -158,13 +162,13 @@ def _pins(context: Context) -> dict[str, str]:
     }
 
 
-def _pin_program(layer: Layer) -> str:
+def _mount_program(layer: Layer) -> str:
     return f"/usr/local/lib/holdfast/{app_name(layer)}-mounts"
 
 
 def pin_program_parts(context: Context) -> tuple[File, ...]:
-    """Return the program that pins the application's mounted folders, if there are any."""
-    layer, pins = context.layer, _pins(context)
+    """Return the program that bind-mounts the application's folders below `SAFE_MOUNT_ROOT`, if it has any."""
+    layer, safe_paths = context.layer, _safe_mount_paths(context)
     template_vars = {"name": app_name(layer), "pinned": f"{PINNED_ROOT}/{app_name(layer)}"}
     if AppOptions.of(layer).image:
         volume_vars = {
@@ -174,11 +178,11 @@ def pin_program_parts(context: Context) -> tuple[File, ...]:
         }
         return (
             File(
-                _pin_program(layer), render(__package__, "volume.sh.j2", **template_vars, **volume_vars), mode=0o755
+                _mount_program(layer), render(__package__, "volume.sh.j2", **template_vars, **volume_vars), mode=0o755
             ),
         )
-    text = render(__package__, "mounts.sh.j2", pins=pins, scratch=scratch_folders(layer), **template_vars)
-    return (File(_pin_program(layer), text, mode=0o755),) if pins else ()
+    text = render(__package__, "mounts.sh.j2", pins=safe_paths, scratch=scratch_folders(layer), **template_vars)
+    return (File(_mount_program(layer), text, mode=0o755),) if safe_paths else ()
 
 
 def quote_for_systemd(command: str) -> str:

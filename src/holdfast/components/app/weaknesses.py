@@ -18,7 +18,7 @@ LOCAL_SESSIONS = "PHP's sessions stay on one server, so visitors lose their logi
 _DEVELOPMENT = "this is for development: error pages may show code and secrets to visitors"
 _USE_CLUSTER_URLS = "have the application read DATABASE_URL or CACHE_URL"
 # Patterns of NAME=value, their harm, and the remedy.
-_VARIABLES = (
+_VARIABLE_MISTAKES = (
     (r"((APP|DJANGO|FLASK|WP)_)?DEBUG=(1|on|true|yes)", _DEVELOPMENT, "set it to false"),
     (r"(APP|FLASK|NODE|RACK|RAILS|ASPNETCORE)_ENV\w*=(dev\w*|local)", _DEVELOPMENT, "set it to production"),
     (
@@ -45,7 +45,7 @@ _VARIABLES = (
         "use a folder that is named under files",
     ),
 )
-_ON_SEVERAL_HOSTS = (
+_MULTI_HOST_MISTAKES = (
     (r"\w+=sqlite3?(:.*)?", "each host would have an SQLite database of its own", "use the cluster's database"),
     (
         r"SESSION_(DRIVER|STORE|TYPE)=(file|filesystem|memory)",
@@ -82,7 +82,7 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 
 def is_for_development(name: str, text: str) -> bool:
     """Return whether a variable switches on a framework's debug mode."""
-    patterns = (pattern for pattern, harm, _ in _VARIABLES if harm == _DEVELOPMENT)
+    patterns = (pattern for pattern, harm, _ in _VARIABLE_MISTAKES if harm == _DEVELOPMENT)
     return any(re.fullmatch(pattern, f"{name}={text}", re.IGNORECASE) for pattern in patterns)
 
 
@@ -90,17 +90,20 @@ def session_remedy(spec: Spec, layer: Layer) -> str:
     """Return the steps that make all hosts of a PHP site share its sessions, or "" if they already do."""
     if len(layer.hosts) < 2 or cache_layers_by_variable(spec, layer):
         return ""
-    chosen, known = AppOptions.of(layer).cache, spec.of_kind("cache")
-    steps = [f"remove cache: {chosen}"] if chosen else []
-    if not known:
+    chosen_cache, caches = AppOptions.of(layer).cache, spec.of_kind("cache")
+    steps = [f"remove cache: {chosen_cache}"] if chosen_cache else []
+    if not caches:
         steps.append("add cache: {} under layers")
-    elif all(isinstance(cache.options, ShardedOptions) for cache in known):
+    elif all(isinstance(cache.options, ShardedOptions) for cache in caches):
         steps.append("add sessions: {kind: cache} under layers: a sharded cache does not keep them")
     return ", and ".join(steps)
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return the cost of losing members. Any survivor can serve, but unshared files are lost with their host."""
+    """Return the cost of losing members.
+
+    Any remaining host can serve visitors, but files that are not shared are lost with their host.
+    """
     options = AppOptions.of(context.layer)
     if not loss.surviving_hosts:
         return Outage(UNTIL_REPAIRED, "no application answers")
@@ -125,7 +128,7 @@ def _check_image_tag(layer: Layer) -> tuple[Finding, ...]:
 
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[Finding]:
     options, prefix = AppOptions.of(layer), f"layers.{layer.name}"
-    mistakes = (*_VARIABLES, *_ON_SEVERAL_HOSTS) if len(layer.hosts) > 1 else _VARIABLES
+    mistakes = (*_VARIABLE_MISTAKES, *_MULTI_HOST_MISTAKES) if len(layer.hosts) > 1 else _VARIABLE_MISTAKES
     for name, text in options.environment.items():
         for pattern, harm, remedy in mistakes:
             if re.fullmatch(pattern, f"{name}={text}", re.IGNORECASE):
@@ -139,12 +142,14 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding("its mail never leaves the host", f"{prefix}.mail", "remove it to go live", Severity.LOW)
     if spec.of_kind("database") and options.database != NO_DATABASE:
         for option, names in (("environment", options.environment), ("secrets", options.secrets)):
-            if overridden := ", ".join(name for name in _DATABASE_LOGIN if name in names):
-                message = f"this replaces the cluster's {overridden}: the application may not reach its database"
+            if overridden_names := ", ".join(name for name in _DATABASE_LOGIN if name in names):
+                message = (
+                    f"this replaces the cluster's {overridden_names}: the application may not reach its database"
+                )
                 yield Finding(
                     message,
                     f"{prefix}.{option}",
-                    f"remove {overridden}; for a database elsewhere, add database: none",
+                    f"remove {overridden_names}; for a database elsewhere, add database: none",
                 )
 
 
@@ -194,25 +199,25 @@ def _check_sharing(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     three_hosts = spec.spread_over_zones((), (host.name for host in spec.hosts), 3)
     hosts = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
     first_step = "a third host, and " if len(three_hosts) < 3 else ""
-    share = f"add {first_step}uploads: {{kind: files{hosts}}} under layers"
+    sharing_remedy = f"add {first_step}uploads: {{kind: files{hosts}}} under layers"
     if options.image:
-        share = "keep a container's uploads in the database or an object storage"
-    remedy = f"{share}; or if that is intended, local: [{folders}]"
+        sharing_remedy = "keep a container's uploads in the database or an object storage"
+    remedy = f"{sharing_remedy}; or if that is intended, local: [{folders}]"
     return (Finding(message, f"layers.{layer.name}.files", remedy),)
 
 
 def _check_restore_queries(spec: Spec) -> tuple[Finding, ...]:
     """Report restore-test queries for a database that no application has: the test would skip them."""
-    known = sorted(map(database_account, spec.of_kind("app")))
+    database_names = sorted(map(database_account, spec.of_kind("app")))
     return tuple(
         Finding(
             f"no application has a database called {quote_input(name)}: the restore test may never run this query",
             f"layers.{layer.name}.check",
-            f"write one of {', '.join(known)}",
+            f"write one of {', '.join(database_names)}",
         )
         for layer in spec.of_kind("backup")
         for name in BackupOptions.of(layer).check
-        if name not in known
+        if name not in database_names
     )
 
 

@@ -1,6 +1,7 @@
 """An application's background programs: workers on every host or on one at a time, and scheduled jobs.
 
-Single workers and jobs belong to one target, which the guard of one host starts: see `service/single.py`.
+A *single* worker runs on one host at a time, as jobs do. Both belong to one systemd target. Each host runs a *guard*
+(`service/single.py`), and the guard that holds a lock in the dcs starts that target.
 """
 
 import json
@@ -17,9 +18,10 @@ from holdfast.model.templates import program_source, render
 from holdfast.model.terms import LockTerms
 
 SYSTEMD_DIR = "/etc/systemd/system"
-# How long a job that outlasted the wait may take to stop and record its result, even on a busy host; and how long a
-# restart may take when it has no worker to wait for.
-JOB_STOP_S, RESTART_S = 30, 120
+# How long a job may take to stop and record its result once a restart no longer waits for it, even on a busy host.
+JOB_STOP_S = 30
+# How long a restart may take when it has no worker to wait for.
+RESTART_S = 120
 # The longest delay before a worker that keeps exiting is restarted.
 RESTART_DELAY_MAX = "1min"
 
@@ -128,12 +130,12 @@ def guard_parts(context: Context) -> Iterator[Part]:
     yield guard_file
     yield Directory(folder, mode=0o700)
     # A separate folder: the guard of a former version needs its certificates until it has released the lock.
-    tls = f"{folder}/tls"
-    yield from _certificates(context.host.name, tls)
+    tls_dir = f"{folder}/tls"
+    yield from _certificates(context.host.name, tls_dir)
     settings = {
         "lock": layer.name,
         "host": context.host.name,
-        "tls": tls,
+        "tls": tls_dir,
         "endpoints": [f"{broker.host.address}:{broker.offer.port}" for broker in _brokers_local_first(context)],
         "target": target_name(layer),
         # The guard restarts when a module that it imports changes.
@@ -186,7 +188,7 @@ def _certificates(host: str, folder: str) -> Iterator[Part]:
     names = {"ca.crt": "pki/ca/lock.crt", "host.crt": f"pki/lock/{host}.crt", "host.key": f"pki/lock/{host}.key"}
     yield Directory(folder, mode=0o700)
     for name, content in names.items():
-        # Read again for each connection.
+        # The guard reads these files again for each connection, so a change needs no restart.
         yield File(f"{folder}/{name}", value(content), mode=0o600, sensitive=name.endswith("key"))
 
 

@@ -1,4 +1,7 @@
-"""Folders that a package writes to. The application's own folder is mounted over each; the package's is unchanged."""
+"""Folders that a Debian package writes to.
+
+A folder of the application is mounted over each of them, so the package's own folder stays unchanged.
+"""
 
 import re
 from collections.abc import Iterator
@@ -8,16 +11,17 @@ from holdfast.components.app.spec import AppOptions, app_data_dir
 from holdfast.model.folders import shared_folder_paths
 from holdfast.model.spec import Layer, Problem, Spec
 
-# Root's commands in the application's units also see the mounts, so allow only trees without system programs or
-# settings.
+# Commands that run as root in the application's units see the mounts too. Mount points are therefore allowed only in
+# directory trees that hold no programs or settings of the system.
 ROOTS = ("/usr/share", "/var/cache", "/var/lib", "/var/log", "/var/spool")
-_SYSTEM = re.compile(r"(apt|dbus|debconf|dpkg|holdfast.*|journal|pam|private|python3?|systemd)")
+_SYSTEM_FOLDER = re.compile(r"(apt|dbus|debconf|dpkg|holdfast.*|journal|pam|private|python3?|systemd)")
 
 
 def writable_mounts(spec: Spec, layer: Layer) -> tuple[tuple[str, str], ...]:
     """Return the application's folders, each with its mount point in the package.
 
-    A path that ends in an entry of ``files`` gets that folder; any other gets a scratch folder.
+    If a mount point's path ends in a folder that the option ``files`` lists, that data folder is mounted there.
+    Every other mount point gets a scratch folder.
     """
     shared_folders = shared_folder_paths(spec, layer)
     entries = {path: _files_entry(layer, path) for path in AppOptions.of(layer).writable}
@@ -36,11 +40,14 @@ def scratch_folders(layer: Layer) -> dict[str, str]:
 def folders_in_code(layer: Layer) -> tuple[str, ...]:
     """Return the folders under ``files`` that a PHP site finds in its release, or in its package's document root.
 
-    A folder that the option "writable" places elsewhere is not among them: visitors could download its files.
+    A folder that the option ``writable`` mounts elsewhere is left out, because in the document root visitors could
+    download its files.
     """
     options = AppOptions.of(layer)
-    placed = {_files_entry(layer, path) for path in options.writable}
-    return tuple(folder for folder in options.files if options.php and folder != "." and folder not in placed)
+    mounted_elsewhere = {_files_entry(layer, path) for path in options.writable}
+    return tuple(
+        folder for folder in options.files if options.php and folder != "." and folder not in mounted_elsewhere
+    )
 
 
 def _files_entry(layer: Layer, path: str) -> str:
@@ -66,23 +73,23 @@ def check_writable_paths(spec: Spec, layer: Layer) -> Iterator[Problem]:
         )
         return
     engines = tuple(other.engine for other in spec.layers.values() if other.kind != layer.kind)
-    family = options.package.partition("-")[0]
-    # Services own folders in /var/lib, so a document root there must be the package's, too.
+    package_prefix = options.package.partition("-")[0]
+    # Other services keep their data in /var/lib, so a document root there must also belong to the package.
     root = [options.php] if options.package and options.php.startswith("/var/lib/") else []
     for path, key in (dict.fromkeys(root, "php") | dict.fromkeys(options.writable, "writable")).items():
         name = _folder_below_root(path)
-        if not name.startswith(family) or name.startswith(engines) or _SYSTEM.fullmatch(name):
+        if not name.startswith(package_prefix) or name.startswith(engines) or _SYSTEM_FOLDER.fullmatch(name):
             hint = f"it must be in {', '.join(ROOTS[:-1])} or {ROOTS[-1]}, in a folder named after the package"
             yield Problem((*option_path[:2], key), f"{path} does not belong to package {options.package} alone", hint)
-    public = [path for path in options.writable if options.php and path.startswith(f"{options.php}/")]
-    published = {_files_entry(layer, path): path for path in public if _files_entry(layer, path)}
+    public_paths = [path for path in options.writable if options.php and path.startswith(f"{options.php}/")]
+    public_by_entry = {_files_entry(layer, path): path for path in public_paths if _files_entry(layer, path)}
     for path in options.writable:
-        if path not in public and (twin := published.get(_files_entry(layer, path))):
-            message = f"{path} and {twin} would be the same folder, and visitors can read the second one"
+        if path not in public_paths and (public_path := public_by_entry.get(_files_entry(layer, path))):
+            message = f"{path} and {public_path} would be the same folder, and visitors can read the second one"
             yield Problem(option_path, message, "give one of them its own entry under files, with more of its path")
     # The application could turn the path to the inner folder into a symlink, and root would mount at its target.
-    in_site = [f"{options.php}/{folder}" for folder in folders_in_code(layer)]
-    for outer, inner in permutations((*options.writable, *in_site), 2):
+    site_folders = [f"{options.php}/{folder}" for folder in folders_in_code(layer)]
+    for outer, inner in permutations((*options.writable, *site_folders), 2):
         if f"{inner}/".startswith(f"{outer}/") and {outer, inner} & {*options.writable}:
             yield Problem(option_path, f"{inner} is writable already, as part of {outer}", "name only one of them")
             return

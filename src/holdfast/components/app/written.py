@@ -30,15 +30,22 @@ _WRITTEN_FILE = re.compile(
 
 
 def written_folders(names: Collection[str], root: str = ".") -> tuple[str, ...]:
-    """Return the folders that belong under `files`, sorted. ``root``: the document root among the ``names``."""
-    name_set, written = set(names), set[str]()
+    """Return the folders that belong under `files`, sorted.
+
+    ``names`` are the paths of all files in the source, and ``root`` is the document root within the source.
+    """
+    name_set, folders_found = set(names), set[str]()
     for prefix in {"", "" if root == "." else f"{root}/"}:
-        written |= {
+        folders_found |= {
             prefix + folder
             for marker, folders in _FOLDERS_BY_MARKER.items()
             if prefix + marker in name_set
             for folder in folders
         }
         matches = (_WRITTEN_FILE.match(name, len(prefix)) for name in names if name.startswith(prefix))
-        written |= {prefix + (match[1] or match[2]) for match in matches if match}
-    return tuple(sorted(folder for folder in written if not any(folder.startswith(f"{other}/") for other in written)))
+        folders_found |= {prefix + (match[1] or match[2]) for match in matches if match}
+    return tuple(
+        sorted(
+            folder for folder in folders_found if not any(folder.startswith(f"{other}/") for other in folders_found)
+        )
+    )

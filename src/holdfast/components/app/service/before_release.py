@@ -24,9 +24,9 @@ from holdfast.host import commands, records
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, retry_call
 
-# The pauses before a migration that gave way to other sessions is retried.
+# A migration may be cancelled so that it does not block other sessions. These are the pauses before its retries.
 PAUSES_S = (5, 10, 20, 30, 45, 60, 60, 60, 60)
-# Exit codes of the database's watcher: nothing happened, the migration gave way, it kept customers waiting.
+# The exit codes of the watcher, a program that observes the migration's locks in the database.
 NO_LOCK_CONFLICT, CANCELLED_FOR_LOCK, BLOCKED_TOO_LONG = 0, 3, 4
 # How long a query may take, and how long recording a release is retried.
 QUERY_TIMEOUT_S, RECORD_TIMEOUT_S = 120.0, 60.0
@@ -34,9 +34,13 @@ QUERY_TIMEOUT_S, RECORD_TIMEOUT_S = 120.0, 60.0
 
 @dataclass(frozen=True, slots=True)
 class BeforeReleaseSettings:
-    """``runner`` starts a command as the application, with the variables in the file ``environment``.
+    """The settings of this program.
 
-    ``database`` is the program that records releases in the database. If it is "", they are recorded in ``file``.
+    - ``runner``: the program that starts a command as the application.
+    - ``environment_file``: the file with the command's environment variables.
+    - ``database_program``: the program that records releases in the database, or "" if there is none.
+    - ``history_file``: the file that records releases if there is no such program.
+    - ``longest_lock_s``: how long a migration may block other sessions.
     """
 
     application: str
@@ -141,7 +145,10 @@ class DatabaseHistory:
 def run(
     settings: BeforeReleaseSettings, history: DatabaseHistory | FileHistory, release: str, folder: str, command: str
 ) -> None:
-    """Run the command unless it already ran, retry it if it gave way, and record its success. Raises HostError."""
+    """Run the command unless it has already run for this release, and record its success.
+
+    The command is retried if the watcher cancelled it because of a lock conflict. Raises HostError.
+    """
     if release in history.read():
         print("the command has already run for this release")
         return
@@ -169,13 +176,13 @@ def run_once(
     """Run the command once. Return its exit code and that of the database's watcher."""
     environment = os.environ | {"HOLDFAST_ENVIRONMENT": settings.environment, "HOLDFAST_UNIT": current_unit()}
     argv = [settings.runner, folder, "sh", "-ec", command]
-    # The enclosing unit has the timeout.
+    # No timeout is needed here: the systemd unit that runs this program has one.
     migrate = partial(commands.run, argv, FOREVER, env=environment, stdout=None, stderr=None)
     if isinstance(history, FileHistory):
         return migrate().exit_code, NO_LOCK_CONFLICT
     # Use the database's own clock: anything that starts there from now on may belong to the command.
-    watch = [*history.argv, "watch", history.now(), str(settings.longest_lock_s)]
-    with commands.spawn(watch, FOREVER, stdin=commands.PIPE, stdout=None, stderr=None) as watcher:
+    watch_argv = [*history.argv, "watch", history.now(), str(settings.longest_lock_s)]
+    with commands.spawn(watch_argv, FOREVER, stdin=commands.PIPE, stdout=None, stderr=None) as watcher:
         exit_code = migrate().exit_code
         assert watcher.stdin
         watcher.stdin.close()

@@ -1,16 +1,16 @@
 #!/usr/bin/python3 -Es
 """Make `.htaccess` files work as they did at a hosting provider. Runs at a site's start, as the site's user.
 
-htaccess ROOT APACHE_CONF FOLDER WRITTEN…
+htaccess ROOT APACHE_CONF FOLDER WRITABLE_FOLDER……
 
-It writes FOLDER/htaccess.conf for Apache, and FOLDER/htaccess.ini for PHP. It reads nothing in the folders WRITTEN,
-where a visitor may have uploaded such a file.
+It writes FOLDER/htaccess.conf for Apache, and FOLDER/htaccess.ini for PHP. It reads nothing in the writable
+folders, where a visitor may have uploaded a `.htaccess` file.
 
 - `%{HTTPS}` describes Apache's own connection, and no directive changes that. So a file that tests it becomes a
   `<Directory>` section, which tests how the visitor came to the edge.
 - `php_value` and `php_flag` need PHP as an Apache module. They become settings of PHP-FPM.
-- An uploaded file can read variables, which often hold passwords. FOLDER/uploads.conf undoes `SetEnv` in the folders
-  WRITTEN, and FOLDER/variables names the environment variables that Apache needs.
+- An uploaded `.htaccess` file can read variables, which often hold passwords. So FOLDER/uploads.conf undoes `SetEnv`
+  in the writable folders, and FOLDER/variables lists the only environment variables that Apache needs.
 """
 
 import os
@@ -29,15 +29,15 @@ VISITOR_HTTPS_RULES = (
     "SetEnvIf Request_URI ^ VISITOR_HTTPS=off\nSetEnvIf X-Forwarded-Proto ^https$ VISITOR_HTTPS=on\n"
 )
 # Names that need no quoting in either file.
-_PLAIN = re.compile(r"[\w.+@-]+")
+_PLAIN_NAME = re.compile(r"[\w.+@-]+")
 _READS_VARIABLE = re.compile(r"""(?i)(?:\$\{|env:|env\(\s*['"])(\w+)""")
 _SETS_VARIABLE = re.compile(r"""(?im)^\s*SetEnv\s+['"]?([\w.:-]+)""")
-# Prints the settings that a directory may change. Some removed settings would keep PHP from starting.
+# Prints the settings that a directory may change. An obsolete setting could keep PHP from starting.
 LIST_CHANGEABLE = 'foreach (ini_get_all() as $name => $info) if ($info["access"] & INI_PERDIR) echo $name, "\\n";'
 
 
 def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collection[str]) -> str:
-    """Return a file's PHP settings in ini syntax. The document root's must come first: they have no section."""
+    """Return a file's PHP settings in ini syntax. Those of the document root get no section, so they go first."""
     applicable = (
         setting for setting in parse_php_settings(text) if setting.name in changeable and _should_apply(setting)
     )
@@ -57,11 +57,11 @@ def _quote(value: str) -> str:
     return '"' + re.sub(r'(["\\$])', r"\\\1", value) + '"'
 
 
-def to_directory_section(folder: Path, text: str, known: Collection[str]) -> str:
+def to_directory_section(folder: Path, text: str, known_directives: Collection[str]) -> str:
     """Return a `<Directory>` section that replaces a file. Unknown directives are skipped, as in `.htaccess`."""
 
     def is_known(line: str) -> bool:
-        return re.split(r"[\s>]", line.replace("</", "<", 1))[0].lower() in known
+        return re.split(r"[\s>]", line.replace("</", "<", 1))[0].lower() in known_directives
 
     known_lines = (
         directive.text
@@ -73,45 +73,55 @@ def to_directory_section(folder: Path, text: str, known: Collection[str]) -> str
     return f'{block}<Directory "{folder}/*">\nAllowOverride All Nonfatal=Unknown\n</Directory>\n'
 
 
-def find_htaccess_files(folder: Path, writable: Collection[str]) -> Iterator[tuple[Path, str]]:
+def find_htaccess_files(folder: Path, writable_folders: Collection[str]) -> Iterator[tuple[Path, str]]:
     """Yield each folder that has a `.htaccess` file, with the file's text, parents first."""
     with os.scandir(folder) as entries:
         sorted_entries = sorted(entries, key=lambda entry: (entry.name != ".htaccess", entry.name))
     for entry in sorted_entries:
         if entry.name == ".htaccess" and entry.is_file():
             yield folder, Path(entry).read_text(encoding="utf-8", errors="surrogateescape")
-        elif entry.is_dir(follow_symlinks=False) and entry.path not in writable and _PLAIN.fullmatch(entry.name):
+        elif (
+            entry.is_dir(follow_symlinks=False)
+            and entry.path not in writable_folders
+            and _PLAIN_NAME.fullmatch(entry.name)
+        ):
             with suppress(PermissionError):
-                yield from find_htaccess_files(Path(entry), writable)
+                yield from find_htaccess_files(Path(entry), writable_folders)
 
 
-def hide_variables(rules: str, output: Path, writable: Collection[str]) -> None:
+def hide_variables(rules: str, output: Path, writable_folders: Collection[str]) -> None:
     """Write the two files that hide variables from uploaded rules. ``rules`` is the text of the site's own files."""
     unset = "".join(f"UnsetEnv {name}\n" for name in _SETS_VARIABLE.findall(rules))
-    _write(output / "uploads.conf", "".join(f'<Directory "{folder}">\n{unset}</Directory>\n' for folder in writable))
+    _write(
+        output / "uploads.conf",
+        "".join(f'<Directory "{folder}">\n{unset}</Directory>\n' for folder in writable_folders),
+    )
     _write(output / "variables", "".join(f"{name}\n" for name in _READS_VARIABLE.findall(rules)))
 
 
-def main(root: Path, conf: str, output: Path, writable: Collection[str]) -> None:
+def main(root: Path, conf: str, output: Path, writable_folders: Collection[str]) -> None:
     """Write all files. A section that Apache refuses is left out, and its file stays in force. Raises HostError."""
-    texts = dict(find_htaccess_files(root, writable))
-    hide_variables("\n".join(texts.values()), output, writable)
-    if selected := {folder: text for folder, text in texts.items() if any(parse_php_settings(text))}:
+    texts = dict(find_htaccess_files(root, writable_folders))
+    hide_variables("\n".join(texts.values()), output, writable_folders)
+    if matching_texts := {folder: text for folder, text in texts.items() if any(parse_php_settings(text))}:
         changeable = commands.output(("php", "-r", LIST_CHANGEABLE), TIMEOUT_S).split()
         _write(
             output / "htaccess.ini",
-            "".join(format_ini_settings(folder, root, text, changeable) for folder, text in selected.items()),
+            "".join(format_ini_settings(folder, root, text, changeable) for folder, text in matching_texts.items()),
         )
-    if selected := {folder: text for folder, text in texts.items() if HTTPS.search(text)}:
+    if matching_texts := {folder: text for folder, text in texts.items() if HTTPS.search(text)}:
         directive_list = commands.output((APACHE, "-e", "error", "-f", conf, "-L"), TIMEOUT_S)
-        known, accepted = set(re.findall(r"(?m)^[^\s>]+", directive_list.lower())), VISITOR_HTTPS_RULES
-        for folder, text in selected.items():
-            candidate = accepted + to_directory_section(folder, text, known)
+        known_directives, accepted_conf = (
+            set(re.findall(r"(?m)^[^\s>]+", directive_list.lower())),
+            VISITOR_HTTPS_RULES,
+        )
+        for folder, text in matching_texts.items():
+            candidate = accepted_conf + to_directory_section(folder, text, known_directives)
             _write(output / "htaccess.conf", candidate)
             if (result := commands.run((APACHE, "-e", "error", "-f", conf, "-t"), TIMEOUT_S)).ok:
-                accepted = candidate
+                accepted_conf = candidate
             else:
-                _write(output / "htaccess.conf", accepted)
+                _write(output / "htaccess.conf", accepted_conf)
                 print(f"%{{HTTPS}} stays off in {folder}/.htaccess: {result.failure}", file=sys.stderr)
 
 

@@ -1,9 +1,9 @@
 #!/usr/bin/python3 -Es
 """Turn a host's local folder into a shared one. Runs as the application's own user.
 
-sharing check OWN SHARED [OWN SHARED …]     fail with the reason if a folder cannot be shared
-sharing merge OWN SHARED [OWN SHARED …]     copy the files there, and leave a link; the application is stopped
-sharing tell OWN …                          print the report of `merge`, once
+sharing check LOCAL SHARED [LOCAL SHARED …]    fail with the reason if a folder cannot be shared
+sharing merge LOCAL SHARED [LOCAL SHARED …]    copy LOCAL into SHARED and leave a link, while the application is down
+sharing tell LOCAL …                           print the report of `merge`, once
 """
 
 import filecmp
@@ -20,20 +20,20 @@ from holdfast.host import files
 from holdfast.host.errors import HostError
 
 SQLITE_MAGIC, SQLITE_MIN_PAGE_BYTES = b"SQLite format 3\0", 512
-# Holdfast's own record of the releases that ran here.
-NOT_SHARED = ".released"
+# Holdfast's own record of the releases that ran on this host. It is not copied into the shared folder.
+RELEASE_RECORD = ".released"
 REPORT_LENGTH_MAX = 2000
 
 
-def check(local_folder: Path, shared: Path) -> None:
+def check(local_folder: Path, shared_folder: Path) -> None:
     """Raise HostError if sharing would damage or hide files. Raises OSError for a file that cannot be read."""
     if not os.path.lexists(local_folder):
         return
     if local_folder.is_symlink():
         old_target = local_folder.readlink()
-        if old_target != shared and old_target.is_dir() and any(old_target.iterdir()):
+        if old_target != shared_folder and old_target.is_dir() and any(old_target.iterdir()):
             raise HostError(
-                f"the files of {local_folder} are in {old_target}, but would now be expected in {shared}. "
+                f"the files of {local_folder} are in {old_target}, but would now be expected in {shared_folder}. "
                 "Put `files` back into its former order, "
                 f"or move them there and remove the link {local_folder} on every host"
             )
@@ -51,7 +51,7 @@ def check(local_folder: Path, shared: Path) -> None:
 
 
 def is_sqlite(path: Path) -> bool:
-    """Return whether a file is an SQLite database. Most are ruled out by size; any may vanish meanwhile."""
+    """Return whether a file is an SQLite database. A file that has vanished meanwhile is not."""
     with suppress(FileNotFoundError):
         file_stat = path.lstat()
         if stat.S_ISREG(file_stat.st_mode) and file_stat.st_size % SQLITE_MIN_PAGE_BYTES == 0:
@@ -65,53 +65,53 @@ def walk(folder: Path) -> Iterator[Path]:
     if not folder.is_dir():
         return
     for path in sorted(folder.iterdir()):
-        if path.name != NOT_SHARED:
+        if path.name != RELEASE_RECORD:
             yield path
             if not path.is_symlink():
                 yield from walk(path)
 
 
-def merge(local_folder: Path, shared: Path) -> None:
-    """Copy a local folder's files into the shared folder, and replace it with a link to that."""
+def merge(local_folder: Path, shared_folder: Path) -> None:
+    """Copy a local folder's files into the shared folder, and replace it with a link to the shared one."""
     if not local_folder.is_symlink():
         files.remove_empty(local_folder)
         if local_folder.is_dir():
-            copy_and_set_aside(local_folder, shared)
-    if not local_folder.is_symlink() or local_folder.readlink() != shared:
-        files.link(local_folder, str(shared))
+            copy_and_set_aside(local_folder, shared_folder)
+    if not local_folder.is_symlink() or local_folder.readlink() != shared_folder:
+        files.link(local_folder, str(shared_folder))
 
 
-def copy_and_set_aside(local_folder: Path, shared: Path) -> None:
+def copy_and_set_aside(local_folder: Path, shared_folder: Path) -> None:
     """Copy a local folder's files into the shared one, then rename it. Safe to repeat after an interruption."""
-    check(local_folder, shared)
+    check(local_folder, shared_folder)
     names = (local_folder.with_name(f"{local_folder.name}.before-sharing{number or ''}") for number in count())
     old_copy = next(candidate for candidate in names if not os.path.lexists(candidate))
     try:
-        shared.stat()
+        shared_folder.stat()
     except PermissionError:
-        # A standby site's folder is closed, and its mirror would delete what was copied there.
+        # At a standby site the shared folder is inaccessible. It mirrors the other site, so copies would be deleted.
         report = (
             f"{local_folder} is shared now, but this site is the standby: this host's files are only in {old_copy}."
         )
     else:
-        report = copy_tree(local_folder, shared, old_copy)
+        report = copy_tree(local_folder, shared_folder, old_copy)
     with suppress(HostError, OSError):
         files.replace(report_file(local_folder), f"{report}\n".encode(errors="replace"))
     files.move(local_folder, old_copy)
 
 
-def copy_tree(local_folder: Path, shared: Path, old_copy: Path) -> str:
+def copy_tree(local_folder: Path, shared_folder: Path, old_copy: Path) -> str:
     """Copy a local folder's files into the shared one, and return a report for the operator."""
     differing = [
         path.relative_to(local_folder)
         for path in walk(local_folder)
-        if not copy_entry(path, shared / path.relative_to(local_folder))
+        if not copy_entry(path, shared_folder / path.relative_to(local_folder))
     ]
     report = f"{local_folder} is shared now. This host's files are also in {old_copy}: delete that after checking."
     if differing:
         report += f" Other hosts had different files under {len(differing)} of its names, such as {differing[0]}."
         report += " The newer ones are shared."
-    files.flush(shared)
+    files.flush(shared_folder)
     return report
 
 
@@ -131,16 +131,16 @@ def copy_entry(path: Path, target: Path) -> bool:
             return target.readlink() == path.readlink()
         target.symlink_to(path.readlink())
     elif stat.S_ISREG(source_stat.st_mode):
-        same = not target_stat or filecmp.cmp(path, target, shallow=False)
-        if not target_stat or (not same and target_stat.st_mtime_ns < source_stat.st_mtime_ns):
-            # Not files.copy, which lists the whole folder for each file.
+        is_identical = not target_stat or filecmp.cmp(path, target, shallow=False)
+        if not target_stat or (not is_identical and target_stat.st_mtime_ns < source_stat.st_mtime_ns):
+            # files.copy is not used here, because it lists the whole folder for each file.
             draft = target.with_name(f".sharing-{os.uname().nodename}")
             draft.unlink(missing_ok=True)
             shutil.copyfile(path, draft)
             draft.chmod(source_stat.st_mode & 0o777)
             os.utime(draft, ns=(source_stat.st_atime_ns, source_stat.st_mtime_ns))
             files.move(draft, target)
-        return same
+        return is_identical
     return True
 
 
@@ -165,8 +165,8 @@ def main(verb: str, *arguments: str) -> None:
         for local_folder in paths:
             print_report(report_file(local_folder))
         return
-    for local_folder, shared in zip(paths[::2], paths[1::2], strict=True):
-        {"check": check, "merge": merge}[verb](local_folder, shared)
+    for local_folder, shared_folder in zip(paths[::2], paths[1::2], strict=True):
+        {"check": check, "merge": merge}[verb](local_folder, shared_folder)
 
 
 if __name__ == "__main__":

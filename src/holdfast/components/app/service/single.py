@@ -24,13 +24,16 @@ from holdfast.host.peers import client_tls_context
 from holdfast.host.waiting import FOREVER
 
 Data = dict[str, Any]
-# The lease's lifetime, the interval of renewals, and the time after the last renewal at which all units are killed.
-# (An attempt takes up to `REQUEST_TIMEOUT_S` for each broker.)
-LEASE_S, RENEW_S, FENCE_AFTER_S = 10, 2.0, 5.0
+# The lifetime of the lease, and the interval between renewals.
+LEASE_S, RENEW_S = 10, 2.0
+# All units are killed if no renewal has succeeded for this long. This leaves a margin before the lease expires,
+# because an attempt to renew takes up to `REQUEST_TIMEOUT_S` for each broker.
+FENCE_AFTER_S = 5.0
 # How often the other guards try to take the lock.
 POLL_S = 2.0
 REQUEST_TIMEOUT_S, CALENDAR_TIMEOUT_S = 0.6, 60.0
-# Taking the lock costs two disk writes in the dcs, and if the response is lost it stays taken until the lease ends.
+# Taking the lock gets a longer timeout: it needs two disk writes in the dcs, and if the response is missed, the lock
+# stays taken until the lease ends.
 TAKE_TIMEOUT_S = 2.0
 # The unit properties that `status` reports.
 UNIT_PROPERTIES = "Id,ActiveState,SubState,NRestarts,ExecMainStatus"
@@ -47,7 +50,13 @@ class Job(NamedTuple):
 
 
 class GuardSettings(NamedTuple):
-    """The ``lock`` and how to reach its brokers, and the ``target`` with the ``units`` that run on one host only."""
+    """The guard's settings.
+
+    - ``lock``: the name of the lock.
+    - ``tls_dir``: the folder with the guard's certificates.
+    - ``endpoints``: the addresses of the brokers, the services through which guards reach the dcs.
+    - ``target``: the systemd target that groups the ``units`` that run on one host only.
+    """
 
     lock: str
     host: str
@@ -98,7 +107,7 @@ class LockStore:
 
 def systemctl(*arguments: str) -> str:
     """Run systemctl and return stdout. Raises HostError if it cannot start: the guard's exit then kills all units."""
-    # A stop waits for a job as long as its unit allows; the watchdog ends a guard that hangs.
+    # No timeout: `systemctl stop` waits for a running job, and systemd's watchdog ends a guard that hangs.
     result = commands.systemctl(*arguments, timeout_s=FOREVER)
     return result.stdout_or_raise() if result.exit_code == commands.NOT_FOUND else result.stdout
 
@@ -110,18 +119,18 @@ def log(text: str) -> None:
 
 def watch(settings: GuardSettings) -> None:
     """Take the lock whenever it is free, until this service stops."""
-    store, stopping = LockStore(settings), threading.Event()
-    signal.signal(signal.SIGTERM, lambda *_: stopping.set())
+    store, stop_requested = LockStore(settings), threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: stop_requested.set())
     # Kill whatever a previous guard left running: another host may have taken over already.
     systemctl("kill", "--signal=KILL", *settings.units)
     systemctl("stop", settings.target)
     notify("READY=1")
-    while not stopping.is_set():
+    while not stop_requested.is_set():
         notify("WATCHDOG=1")
         with suppress(DcsError):
             if lease := store.take():
-                hold_lease(store, settings, lease, stopping)
-        stopping.wait(POLL_S)
+                hold_lease(store, settings, lease, stop_requested)
+        stop_requested.wait(POLL_S)
 
 
 def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stopping: threading.Event) -> None:
@@ -213,7 +222,10 @@ def start_record(last_run: Data, calendar: str, now: datetime) -> Data:
 
 
 def end_record(last_run: Data, calendar: str, now: datetime) -> Data:
-    """Return the fields to add when a job ends. ``left_out`` is a due time that it missed by still running."""
+    """Return the fields to add when a job ends.
+
+    If the job missed its next start because it was still running, the key ``left_out`` holds that start time.
+    """
     due = next_due(calendar, datetime.fromisoformat(last_run["began"])) if "began" in last_run else now
     return {"ended": now.isoformat()} | ({"left_out": due.isoformat()} if due < now else {})
 
@@ -226,9 +238,11 @@ def status(settings: GuardSettings) -> Data:
     blocks = systemctl("show", f"--property={UNIT_PROPERTIES}", *units).split("\n\n") if units else []
     unit_states = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in blocks]
     jobs = {name: json.loads(store.read(f"jobs/{name}") or "{}") for name in settings.jobs}
-    active = {unit_state["Id"] for unit_state in unit_states if unit_state["ActiveState"] in ("activating", "active")}
-    busy = {name: job.stop_within_s for name, job in settings.jobs.items() if job.unit in active}
-    return {"host": host, "here": host == settings.host, "units": unit_states, "jobs": jobs, "busy": busy}
+    active_units = {
+        unit_state["Id"] for unit_state in unit_states if unit_state["ActiveState"] in ("activating", "active")
+    }
+    running_jobs = {name: job.stop_within_s for name, job in settings.jobs.items() if job.unit in active_units}
+    return {"host": host, "here": host == settings.host, "units": unit_states, "jobs": jobs, "busy": running_jobs}
 
 
 def main() -> None:

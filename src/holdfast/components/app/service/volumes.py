@@ -3,7 +3,7 @@
 
 volumes CONTAINER [ALLOWED_PATH…] IMAGE_FOLDER
 
-The image that the container runs now counts too, since the new one would replace it.
+The image that is running now is checked too, because replacing it with the new one would erase its volumes.
 """
 
 import json
@@ -39,31 +39,35 @@ def _read_blob(image: Path, digest: str) -> Any:
     return json.loads((image / "blobs" / digest.replace(":", "/")).read_bytes())
 
 
-def refuse_volumes(container: str, allowed: Collection[str], new: set[str], running: set[str]) -> None:
+def refuse_volumes(
+    container: str, allowed_paths: Collection[str], new_volumes: set[str], running_volumes: set[str]
+) -> None:
     """Raise HostError, with instructions, if the new or the running image has a volume that is not allowed."""
     state_dir = f"/var/lib/{container}"
-    erased = sorted((new | running) - {state_dir, *allowed})
-    if not erased:
+    erased_paths = sorted((new_volumes | running_volumes) - {state_dir, *allowed_paths})
+    if not erased_paths:
         return
-    lines = [f"the image declares VOLUME {json.dumps(erased)}, and every restart or reboot erases the files there."]
-    if at_risk := [path for path in erased if path in running and path.isprintable()]:
+    lines = [
+        f"the image declares VOLUME {json.dumps(erased_paths)}, and every restart or reboot erases the files there."
+    ]
+    if at_risk := [path for path in erased_paths if path in running_volumes and path.isprintable()]:
         lines.append("The container was not restarted. Save its files now, on each host:")
         for path in at_risk:
-            # Not straight into the application's folder, where root could follow a link.
-            copy = ("podman", "cp", f"{container}:{path}", f"/root/{container}{path.replace('/', '-')}")
-            lines.append(f"  {shlex.join(copy)}")
+            # The copy goes to /root: in the application's folder, root could be made to follow a symlink.
+            copy_argv = ("podman", "cp", f"{container}:{path}", f"/root/{container}{path.replace('/', '-')}")
+            lines.append(f"  {shlex.join(copy_argv)}")
     lines.append(f"Configure the application to keep its data in {state_dir}, and move any saved files there.")
-    lines.append(f"Then add to its layer: discard_volumes: {json.dumps(sorted({*allowed, *erased}))}")
+    lines.append(f"Then add to its layer: discard_volumes: {json.dumps(sorted({*allowed_paths, *erased_paths}))}")
     raise HostError("\n".join(lines))
 
 
 def main(container: str, *arguments: str) -> None:
     """Check a release, and the live one if its container may be running. Raises HostError."""
-    *allowed, image = arguments
-    live = Path("/opt/holdfast", container, "current")
+    *allowed_paths, image = arguments
+    live_image = Path("/opt/holdfast", container, "current")
     state = commands.systemctl("show", "--value", "--property=ActiveState", f"{container}.service").stdout_or_raise()
-    running = read_volumes(live) if state.strip() == "active" else set()
-    refuse_volumes(container, allowed, read_volumes(Path(image)), running)
+    running_volumes = read_volumes(live_image) if state.strip() == "active" else set()
+    refuse_volumes(container, allowed_paths, read_volumes(Path(image)), running_volumes)
 
 
 if __name__ == "__main__":
