@@ -33,16 +33,20 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_
 UNIT, USER = "nginx.service", "www-data"
 CONFIG = "/etc/nginx/nginx.conf"
 CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
-# The name of a staging copy is appended.
+# The password file of a staging copy is this prefix followed by the copy's name.
 HTPASSWD_PREFIX = "/etc/nginx/htpasswd-"
 RELOAD, RESTART = "/usr/local/lib/holdfast/edge-reload", "/usr/local/lib/holdfast/edge-restart"
 CONNECTION_LIMIT_RULES, RESTART_HOLD_RULES = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
-# Limits of a restart: for requests in flight to finish, and for new connections to wait.
-DRAIN_S, HOLD_S = 2, 5
+# How long a restart waits for requests in flight.
+DRAIN_S = 2
+# How long new connections may be held back during a restart.
+HOLD_S = 5
 # This file exists while a reload or restart is imminent.
 CLOSING_FLAG = "/run/holdfast-edge/closing"
-# The first file exists while the disk is too full for uploads. The second grows by a byte with each upload.
-DISK_FULL_FLAG, UPLOAD_TRIGGER = "/run/holdfast-edge/no-room", "/run/holdfast-uploaded"
+# This file exists while the disk is too full for uploads.
+DISK_FULL_FLAG = "/run/holdfast-edge/no-room"
+# This file grows by a byte with each upload, which starts a check of the free space.
+UPLOAD_TRIGGER = "/run/holdfast-uploaded"
 DISK_CHECK, DISK_CHECK_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
 # An internal server name: health checks test the public port without taking a path from the application.
 LOCAL_NAME = "edge.holdfast.internal"
@@ -72,8 +76,8 @@ MAX_OLD_WORKER_SETS = 4
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Offer the public ports 443 and 80, and require the edge hosts' balancers, which lead to the applications."""
-    # The local health check of the public port, and the unit that must outlive its dependents.
+    """Offer the public ports 443 and 80, and require the load balancers that pass requests to the applications."""
+    # These terms tell other components how to check the public port, and which unit to stop only after their own.
     terms = EntryTerms(LOCAL_NAME, "/live", HTTP_PORT, unit=UNIT, certificate=CERTIFICATE, key=KEY)
     entries = (Offer(terms, HTTPS_PORT, public=True), Offer(terms, HTTP_PORT, public=True))
     # nginx also works without an application: it answers 502 until one is up.
@@ -225,25 +229,34 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
 def _balancer_values(context: Context) -> dict[str, object]:
     """Return the template values for the local balancer and for the balancers of the other hosts."""
     balancers = context.bound(BalancerTerms)
-    local = next(balancer for balancer in balancers if balancer.host == context.host)
-    others = [(balancer.host.address, balancer.offer.port) for balancer in balancers if balancer != local]
-    return {"balancers": others, "sockets": local.offer.terms.sockets, "changing": local.offer.terms.changing}
+    local_binding = next(balancer for balancer in balancers if balancer.host == context.host)
+    other_balancers = [
+        (balancer.host.address, balancer.offer.port) for balancer in balancers if balancer != local_binding
+    ]
+    return {
+        "balancers": other_balancers,
+        "sockets": local_binding.offer.terms.sockets,
+        "changing": local_binding.offer.terms.changing,
+    }
 
 
 def _page_cache_values(context: Context) -> dict[str, object]:
-    """Return the lifetime of cached pages by application, and the distinct ones: nginx needs a location for each."""
+    """Return each application's lifetime of cached pages, and the distinct lifetimes.
+
+    nginx needs a separate ``location`` block for each lifetime.
+    """
     lifetimes_s = {app.server.component: app.offer.terms.page_cache_s for app in context.bound(HttpTerms)}
-    enabled = {application: lifetime_s for application, lifetime_s in lifetimes_s.items() if lifetime_s}
-    return {"page_caches": enabled, "page_lifetimes_s": sorted(set(enabled.values()))}
+    cached_apps = {application: lifetime_s for application, lifetime_s in lifetimes_s.items() if lifetime_s}
+    return {"page_caches": cached_apps, "page_lifetimes_s": sorted(set(cached_apps.values()))}
 
 
 def _certificate_values(context: Context) -> dict[str, object]:
     """Return the paths of the served certificate, its key, and the folder of ACME challenge responses."""
     by_host = {binding.host.name: binding for binding in context.bound(PublicCertificateTerms)}
-    local = by_host.get(context.host.name)
-    if local is None:
+    local_binding = by_host.get(context.host.name)
+    if local_binding is None:
         return {"certificate": CERTIFICATE, "key": KEY, "challenges": ""}
-    return asdict(local.offer.terms)
+    return asdict(local_binding.offer.terms)
 
 
 def served_certificate_path(context: Context) -> str:

@@ -49,7 +49,8 @@ while read -r pid; do
     [ "$pid" = "$main" ] || kill -s "$1" "$pid" || [ ! -e "/proc/$pid" ]
 done < "/sys/fs/cgroup$group/cgroup.procs"
 """
-# Logged in full, 3,300 such requests would take 250 MB: more than the last 3 % of a lab's disk.
+# Sends very long requests. If nginx logged them in full, 3,300 of them would take 250 MB, which is more than the 3 %
+# of a lab's disk that this fault leaves free.
 _FLOOD = """
 import contextlib, http.client, itertools, ssl, sys, time
 link = http.client.HTTPSConnection("127.0.0.1", int(sys.argv[1]), context=ssl._create_unverified_context())

@@ -19,18 +19,19 @@ class Listeners:
 
     @property
     def ipv6_pattern(self) -> str:
-        """A glob that matches `ipv6_file` only if the kernel has IPv6; otherwise that file would keep nginx down.
+        """A glob that matches `ipv6_file` only if the kernel has IPv6, for use in an ``include`` directive.
 
-        This needs no check before each start and reload, and stays correct if the host boots with another setting.
+        Without IPv6, nginx would fail to start if it included that file. Unlike a check at installation, the glob
+        stays correct if the host later boots with IPv6 switched on or off.
         """
         return f"/proc/sys/net/ipv[6]/../../../..{self.ipv6_file}"
 
 
 def site_listeners(options: NginxOptions) -> Listeners:
     """Return the listeners of the server block that serves all sites."""
-    plain = (str(HTTP_PORT), *((f"{PROXY_HTTP_PORT} proxy_protocol",) if options.proxy_protocol else ()))
+    http_listeners = (str(HTTP_PORT), *((f"{PROXY_HTTP_PORT} proxy_protocol",) if options.proxy_protocol else ()))
     return Listeners(
-        tuple(f"{listener} {_SOCKET_OPTIONS}" for listener in (*_tls_listeners(options), *plain)),
+        tuple(f"{listener} {_SOCKET_OPTIONS}" for listener in (*_tls_listeners(options), *http_listeners)),
         f"{FOLDER}/ipv6-sites.conf",
     )
 
@@ -50,6 +51,9 @@ def public_ports(options: NginxOptions) -> tuple[int, ...]:
 
 
 def admissions(options: NginxOptions) -> tuple[Admission, ...]:
-    """Open the PROXY protocol's ports to trusted proxies. Such a port takes nothing else, so 443 and 80 are plain."""
+    """Return the firewall rules that open the ports of the PROXY protocol to the trusted proxies.
+
+    These are separate ports, because a port that expects that protocol accepts no ordinary connections.
+    """
     ports = (PROXY_HTTPS_PORT, PROXY_HTTP_PORT) if options.proxy_protocol else ()
     return tuple(Admission(port, options.trusted_proxies, "load balancers: PROXY protocol") for port in ports)

@@ -18,7 +18,10 @@ def files(layer: Layer) -> Mapping[str, str]:
 
 
 def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime) -> tuple[Problem | Finding, ...]:
-    """Return current and upcoming problems with the certificate and the keys. ``texts``: the files, by option."""
+    """Return current and upcoming problems with the certificate and the keys.
+
+    ``texts`` maps each option that names a file to that file's contents.
+    """
     announce, dns = NginxOptions.of(layer).announce, NginxOptions.of(layer).acme_dns
     key_formats = {"acme_dns.key": key_files.TSIG if dns and dns.server else key_files.ANY}
     if announce and announce.dns:

@@ -18,6 +18,6 @@ def probes(context: Context) -> tuple[Probe, ...]:
     # The user's own certificate lacks the internal name, so only the handshake is checked.
     connect_options = ("--insecure", "--resolve", f"{LOCAL_NAME}:443:127.0.0.1")
     argv = ("curl", "--silent", "--show-error", "--fail", "--write-out", _WRITE_OUT, *connect_options, url)
-    users_own = isinstance(context.options, NginxOptions) and bool(context.options.certificate)
-    read = partial(read_front, certificate=served_certificate_path(context), is_user_supplied=users_own)
+    is_user_supplied = isinstance(context.options, NginxOptions) and bool(context.options.certificate)
+    read = partial(read_front, certificate=served_certificate_path(context), is_user_supplied=is_user_supplied)
     return (Probe("front", argv, read, (UNIT,), LOCAL_REQUEST_TIMEOUT_S),)

@@ -11,9 +11,9 @@ _ACTIVE = re.compile(r"Active connections: (\d+)")
 _TOTALS = re.compile(r"^ (\d+) (\d+) (\d+) $", re.MULTILINE)
 # The server's time, and the validity of the first certificate of the chain, which is the server's.
 _DATES = re.compile(r"(?ms)^Date:\w+, (.+?) GMT$.*?^Start date:(.+?) GMT$.*?^Expire date:(.+?) GMT$")
-# Long enough for the user to get a new one.
+# Warn this many days before a user-supplied certificate expires, which leaves time to get a new one.
 WARN_USER_DAYS = 30
-# Automatic renewal starts with a third of the lifetime left. With this fraction left, it has been failing a while.
+# Automatic renewal starts with a third of the lifetime left. If only this fraction is left, renewal is failing.
 WARN_LIFETIME_FRACTION = 0.28
 _CURL_ERRORS = {
     7: "nothing listens on port 443",
@@ -46,8 +46,8 @@ def read_front(output: Output, certificate: str, is_user_supplied: bool) -> Read
     if is_user_supplied:
         facts["days until the certificate that browsers see ends"] = str(days_left)
     is_overdue = days_left < CERTIFICATE_WARN_DAYS and end - now < (end - begin) * WARN_LIFETIME_FRACTION
-    expiring = days_left < WARN_USER_DAYS if is_user_supplied else is_overdue
-    warnings = {Code.CERTIFICATE_EXPIRING: expiry_warning} if expiring else {}
+    should_warn = days_left < WARN_USER_DAYS if is_user_supplied else is_overdue
+    warnings = {Code.CERTIFICATE_EXPIRING: expiry_warning} if should_warn else {}
     if "Uploads:refused" in output.stdout:
         warnings[Code.UPLOADS_REFUSED] = (
             f"it takes no uploads while its disk is over {UPLOADS_REFUSED_PERCENT} % full"

@@ -12,7 +12,12 @@ PURPOSE = RelayTerms.kind
 
 @dataclass(frozen=True, slots=True)
 class Relay:
-    """The relay's settings for the template. ``edges``: the addresses of the other site's edge hosts."""
+    """The relay's settings for the template.
+
+    - ``edges``: the addresses of the other site's edge hosts.
+    - ``authority``: the certificate of the CA that signs the relays' certificates.
+    - ``in_charge``, ``standby``: the marker files that exist while this site has that role.
+    """
 
     edges: tuple[str, ...]
     port: int = PORT

@@ -15,7 +15,8 @@ from holdfast.model.floating_address import find_vip_error
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import EntryOptions, Layer, Problem, Spec
 
-# Assumed, not measured: how soon a load balancer drops a dead host, with the check of docs/how-to/real-servers.md.
+# How soon a load balancer stops using a dead host, given the health check in docs/how-to/real-servers.md.
+# This value is assumed, not measured.
 BALANCER_FAILOVER_S = 15.0
 # Top-level domains that exist in private networks only.
 _PRIVATE_DOMAINS = {"corp", "example", "home", "internal", "intranet", "invalid", "lan", "local", "localhost", "test"}
@@ -106,8 +107,8 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 
 
 def _check_vip(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    fault = find_vip_error(spec.by_site[0])
-    return (Problem(("layers", layer.name, "vip"), *fault),) if fault else ()
+    vip_error = find_vip_error(spec.by_site[0])
+    return (Problem(("layers", layer.name, "vip"), *vip_error),) if vip_error else ()
 
 
 def _check_certificate(layer: Layer) -> Iterator[Problem]:
@@ -115,9 +116,9 @@ def _check_certificate(layer: Layer) -> Iterator[Problem]:
     if options.certificate and options.acme:
         yield Problem((*path, "acme"), "a certificate of your own and acme are both given", "leave one of them out")
     elif bool(options.certificate) != bool(options.key):
-        given, missing = ("certificate", "key") if options.certificate else ("key", "certificate")
+        given_option, missing_option = ("certificate", "key") if options.certificate else ("key", "certificate")
         hint = "give both, or none (the cluster's own CA then signs)"
-        yield Problem((*path, given), f"{given} is given without {missing}", hint)
+        yield Problem((*path, given_option), f"{given_option} is given without {missing_option}", hint)
 
 
 def _check_dns_challenge(spec: Spec, layer: Layer) -> Iterator[Problem]:
@@ -205,7 +206,10 @@ def _find_strict_limits(options: NginxOptions) -> Iterator[tuple[str, str, str]]
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return the outage that a loss of members causes. The floating address's component accounts for its move."""
+    """Return the outage that a loss of members causes.
+
+    The time that the floating address needs to move is not included: the component that moves it reports that.
+    """
     options = NginxOptions.of(context.layer)
     if not loss.surviving_hosts:
         return Outage(UNTIL_REPAIRED, "no visitor gets in")

@@ -12,7 +12,7 @@ from holdfast.model.domains import covers
 from holdfast.model.finding import Finding
 from holdfast.model.spec import EntryOptions, Layer, Problem
 
-# Long enough to get a new certificate.
+# Warn this long before a certificate expires, which leaves time to get a new one.
 EXPIRY_WARNING = timedelta(days=30)
 # OpenSSL rejects smaller keys at Debian's security level.
 RSA_BITS_MIN = 2048
@@ -21,7 +21,10 @@ RSA_BITS_MIN = 2048
 def check_certificate(
     texts: Mapping[str, str], layer: Layer, required_names: tuple[str, ...], now: datetime
 ) -> tuple[Problem | Finding, ...]:
-    """Return current and upcoming problems with a certificate and its key. ``texts``: both files, by option."""
+    """Return current and upcoming problems with a certificate and its key.
+
+    ``texts`` maps the options ``certificate`` and ``key`` to the contents of their files.
+    """
     try:
         chain = x509.load_pem_x509_certificates(texts["certificate"].encode())
     except ValueError:
@@ -47,7 +50,7 @@ def _option_problem(layer: Layer, option: str, message: str, hint: str) -> Probl
 
 def _format_hint(texts: Mapping[str, str]) -> str:
     if "PRIVATE KEY-----" in texts["certificate"]:
-        return "it holds a private key: is it the file for key?"
+        return "it holds a private key: did you mean it for the option `key`?"
     return "a PEM file begins with -----BEGIN CERTIFICATE-----; openssl x509 converts other formats"
 
 
@@ -113,8 +116,10 @@ def _check_names(certificate: x509.Certificate, layer: Layer, required_names: tu
         names = [name.lower() for name in alternative_names.get_values_for_type(x509.DNSName)]
     except (ValueError, x509.ExtensionNotFound):
         names = []
-    missing = [name for name in required_names if not covers(names, name.lower())]
-    if missing:
-        covered = ", ".join(names[:5]) or "no name"
-        message = f"the certificate is for {covered}, not for {', '.join(missing)}: browsers refuse the site"
+    missing_names = [name for name in required_names if not covers(names, name.lower())]
+    if missing_names:
+        covered_names = ", ".join(names[:5]) or "no name"
+        message = (
+            f"the certificate is for {covered_names}, not for {', '.join(missing_names)}: browsers refuse the site"
+        )
         yield Finding(message, f"layers.{layer.name}.certificate", "get one that has all names of the sites")
