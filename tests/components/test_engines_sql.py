@@ -15,7 +15,7 @@ import pytest
 
 from holdfast.components import haproxy, postgres
 from holdfast.components.etcd.readings import read_etcd
-from holdfast.components.haproxy.build import _quoted
+from holdfast.components.haproxy.build import _quote_for_haproxy
 from holdfast.components.haproxy.readings import read_haproxy
 from holdfast.components.postgres.defaults import LOOP_WAIT_S, RETRY_TIMEOUT_S, TTL_S, dynamic_configuration
 from holdfast.components.postgres.readings import read_postgres
@@ -361,7 +361,7 @@ def test_a_session_waits_while_not_exactly_one_leads() -> None:
 
 
 def test_words_of_a_check_cannot_leave_their_quotes() -> None:
-    assert _quoted('PING "x" $HOME \\\r\n') == '"PING \\"x\\" \\$HOME \\\\\\r\\n"'
+    assert _quote_for_haproxy('PING "x" $HOME \\\r\n') == '"PING \\"x\\" \\$HOME \\\\\\r\\n"'
 
 
 def statistics(**up: str) -> Output:

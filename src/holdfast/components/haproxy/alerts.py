@@ -4,7 +4,8 @@ from holdfast.model.alert import Alert
 from holdfast.model.monitoring import Chart
 
 _LEADER = 'proxy=~"sql_leader.*"'
-# A router counts whole seconds (0.5 s are lost), and starts when its checks notice: 1.25 s after a failure.
+# The downtime that a router fails to count in each outage. Its checks need 1.25 s to notice a failure, and its
+# counter has whole seconds, which loses another 0.5 s on average.
 _UNCOUNTED_S = 1.75
 _DOWNTIME = f"increase(haproxy_backend_downtime_seconds_total{{{_LEADER}}}[2m])"
 _DOWN_COUNT = f"increase(haproxy_backend_check_up_down_total{{{_LEADER}}}[2m])"

@@ -16,11 +16,11 @@ from holdfast.model.terms import CacheTerms, LocalCacheTerms, LocalSqlTerms, Ter
 LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
 # A database with a custom name gets one of these pairs of ports, derived from the name.
 FIRST_PORT, PORT_PAIRS = 7000, 200
-# The same for its relay, if it has one.
+# The leader port of the default database's relay, and the first port for the relays of databases with custom names.
 RELAY_PORT, FIRST_RELAY_PORT = 5003, 27000
-# The same for caches, each with one port.
+# A cache with a custom name gets one port from this range, derived from the name.
 FIRST_CACHE_PORT, CACHE_PORTS = 20000, 6000
-# The limit for visitors, which leaves capacity for database and cache sessions.
+# The limit on visitors' connections, which leaves capacity for database and cache sessions.
 WEB_CONNECTIONS = 16384
 UNIT = "haproxy.service"
 CONFIG = "/etc/haproxy/haproxy.cfg"
@@ -28,17 +28,18 @@ TLS = "/etc/haproxy/tls"
 SESSIONS_PROGRAM = "/etc/haproxy/sessions.lua"
 SERVERS_PROGRAM = "/etc/haproxy/servers.lua"
 STATISTICS_SOCKET = "/run/haproxy/statistics.sock"
-# On one site a connection takes 1 ms; a dead host does not answer at all.
+# The connect timeout can be short: within a site, connecting takes 1 ms, and a dead host does not answer at all.
 CONNECT_MS = 250
-# For the leader at two sites. HAProxy counts a check's TLS handshake as connecting: three round trips.
+# The connect timeout for the leader's backend if there are two sites. HAProxy counts a check's TLS handshake as part
+# of connecting, which then takes three round trips between the sites.
 FAR_CONNECT_MS = 1000
 # How long a check waits for its answer, once it is connected.
 CHECK_TIMEOUT_S = 2
-# Longer than a database or a cache takes to fail over.
+# How long a new connection waits for a leader. This is longer than a database or a cache takes to fail over.
 LEADER_WAIT_MS = 5000
-# Left on each database server for its own programs, backups and administrators.
+# The number of sessions that each database server keeps free for its own programs, backups and administrators.
 RESERVED_SESSIONS = 10
-# A lower limit for a host would not fit a typical connection pool.
+# The lowest session limit that a host gets. Less would be too little for a typical connection pool.
 MIN_SESSIONS = 10
 
 
@@ -53,7 +54,11 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Cache:
-    """A cache, for the template. ``suffix``: the suffix of its backend's name; "" for the default cache."""
+    """A cache, for the template.
+
+    - ``suffix``: the suffix of its backend's name, or "" for the default cache.
+    - ``checks``: the steps of the health check, each a text to send and the expected response.
+    """
 
     suffix: str
     port: int
@@ -63,10 +68,13 @@ class Cache:
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database, for the template. ``suffix``: the suffix of its backends' names; "" for the default database.
+    """A database, for the template.
 
-    ``all_write``: every server takes writes, and they are tried in list order. ``remote_servers``: the other site's
-    servers, used only while one of them is the leader. ``max_sessions``: this host's session limit per server.
+    - ``suffix``: the suffix of its backends' names, or "" for the default database.
+    - ``leader``, ``replica``: the checks that tell whether a server has that role.
+    - ``all_write``: whether every server takes writes. The servers are then tried in the order of the list.
+    - ``remote_servers``: the other site's servers, which are used only while one of them is the leader.
+    - ``max_sessions``: how many sessions this host may open on each server.
     """
 
     suffix: str
@@ -136,7 +144,7 @@ def _caches(spec: Spec, host: str = "") -> tuple[Layer, ...]:
 
 
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
-    """Need every ``sql``, ``cache`` and ``http`` server, and offer routes to them on the local host."""
+    """Declare a need for every database, cache and application server, and offer local routes to them."""
     offers: list[Offer[Terms]] = []
     needs: list[Need] = []
     ports: list[int] = []
@@ -247,9 +255,9 @@ def _metrics_tls_files(host: str) -> tuple[File, ...]:
 
 
 def _sessions_program(spec: Spec) -> str:
-    # By then a connection attempt that began just before has failed, too.
     connect_ms = FAR_CONNECT_MS if spec.sites else CONNECT_MS
-    # A server that is not the leader is checked once per connect timeout.
+    # Two of the program's waits slightly exceed the connect timeout. After "connect_ms", any connection attempt in
+    # progress has failed. Within "glance_ms", each server that is not the leader has been checked once more.
     timings = {"wait_ms": LEADER_WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
     return render(__package__, "sessions.lua.j2", check_s=CHECK_TIMEOUT_S, **timings)
 
@@ -267,7 +275,7 @@ def _configuration(context: Context) -> str:
         statistics=STATISTICS_SOCKET,
         metrics=f"{context.host.address}:{METRICS_PORT}" if context.spec.of_kind("metrics") else "",
         databases=list(routed_databases(context)),
-        quoted=_quoted,
+        quoted=_quote_for_haproxy,
         caches=[_cache(context, layer) for layer in _caches(context.spec, context.host.name)],
         servers_program=SERVERS_PROGRAM,
         spellings=web.HEADER_SPELLINGS,
@@ -281,7 +289,7 @@ def _web_configuration(context: Context) -> str:
     return render(
         __package__,
         "web.cfg.j2",
-        quoted=_quoted,
+        quoted=_quote_for_haproxy,
         address=context.host.address,
         health_port=web.HEALTH_PORT,
         web_port=web.WEB_PORT,
@@ -311,10 +319,17 @@ def routed_databases(context: Context) -> Iterator[Database]:
             if terms.all_write:
                 bindings.sort(key=lambda binding: binding.host != context.host)
             servers = _servers(binding for binding in bindings if binding.host.site == context.host.site)
-            far = _servers(binding for binding in bindings if binding.host.site != context.host.site)
+            remote_servers = _servers(binding for binding in bindings if binding.host.site != context.host.site)
             session_limit = sessions_per_host(terms.max_sessions, len(context.spec.hosts_of("app")))
             yield Database(
-                suffix, *ports_of(layer), servers, terms.leader, terms.replica, terms.all_write, far, session_limit
+                suffix,
+                *ports_of(layer),
+                servers,
+                terms.leader,
+                terms.replica,
+                terms.all_write,
+                remote_servers,
+                session_limit,
             )
 
 
@@ -328,10 +343,10 @@ def _servers(bindings: Iterable[Binding[Terms]]) -> list[Server]:
 
 
 def _quote_check_exchange(send: str, expect: str) -> tuple[str, str]:
-    return _quoted(f"{send}\r\n"), _quoted(expect)
+    return _quote_for_haproxy(f"{send}\r\n"), _quote_for_haproxy(expect)
 
 
-def _quoted(text: str) -> str:
+def _quote_for_haproxy(text: str) -> str:
     """Return a text as a double-quoted, escaped word of HAProxy's configuration."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("$", "\\$")
     return '"' + escaped.replace("\r", "\\r").replace("\n", "\\n") + '"'

@@ -13,10 +13,18 @@ from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe
 def probes(context: Context) -> tuple[Probe, ...]:
     """Query the router's statistics, over a socket that only root may open."""
     argv = ("curl", "-sS", "--unix-socket", STATISTICS_SOCKET, "http://localhost/;csv")
-    drained = Probe("drained", ("sh", "-c", f"ls -A {DRAINED_DIR} 2>/dev/null; echo listed"), read_drained)
-    all_write = [f"sql_leader{database.suffix}" for database in routed_databases(context) if database.all_write]
-    statistics = Probe("haproxy", argv, partial(read_haproxy, all_write=all_write), (UNIT,), LOCAL_REQUEST_TIMEOUT_S)
-    router_probes = (statistics, drained) if is_edge(context.spec, context.host) else (statistics,)
+    drained_probe = Probe("drained", ("sh", "-c", f"ls -A {DRAINED_DIR} 2>/dev/null; echo listed"), read_drained)
+    multi_writer_backends = [
+        f"sql_leader{database.suffix}" for database in routed_databases(context) if database.all_write
+    ]
+    statistics_probe = Probe(
+        "haproxy",
+        argv,
+        partial(read_haproxy, multi_writer_backends=multi_writer_backends),
+        (UNIT,),
+        LOCAL_REQUEST_TIMEOUT_S,
+    )
+    router_probes = (statistics_probe, drained_probe) if is_edge(context.spec, context.host) else (statistics_probe,)
     if units := tuple(map(relay_unit, relayed_databases(context.spec, context.host.name))):
         return (
             *router_probes,

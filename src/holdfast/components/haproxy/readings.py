@@ -10,20 +10,30 @@ from holdfast.model.probes import Output, Reading, State
 _DISPLAY_NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}
 
 
-def read_haproxy(output: Output, all_write: Collection[str] = ()) -> Reading:
-    """Read which servers of each backend are up. ``all_write``: backends in which every server takes writes."""
+def read_haproxy(output: Output, multi_writer_backends: Collection[str] = ()) -> Reading:
+    """Read which servers of each backend are up.
+
+    In ``multi_writer_backends`` every server takes writes, so it is normal that several of them are up.
+    """
     if output.exit_code or not output.stdout.startswith("# pxname"):
         return Reading(State.DOWN, reason=output.no_answer_message)
     backends = _parse_backends(output.stdout)
-    up = {backend: sorted(name for name, is_up in servers.items() if is_up) for backend, servers in backends.items()}
-    used = {backend: servers[:1] if backend in all_write else servers for backend, servers in up.items()}
+    up_servers = {
+        backend: sorted(name for name, is_up in servers.items() if is_up) for backend, servers in backends.items()
+    }
+    servers_in_use = {
+        backend: servers[:1] if backend in multi_writer_backends else servers
+        for backend, servers in up_servers.items()
+    }
     problems = "; ".join(
-        problem for backend in up if (problem := _describe_problem(backend, used[backend], len(backends[backend])))
+        problem
+        for backend in up_servers
+        if (problem := _describe_problem(backend, servers_in_use[backend], len(backends[backend])))
     )
-    facts = {_display_name(backend): ", ".join(servers) for backend, servers in up.items()}
+    facts = {_display_name(backend): ", ".join(servers) for backend, servers in up_servers.items()}
     # Not a fault of the balancer: the application's own probe reports the problem.
-    if unavailable := _unavailable_web_servers(output.stdout):
-        facts["out of use"] = unavailable
+    if unavailable_servers := _unavailable_web_servers(output.stdout):
+        facts["out of use"] = unavailable_servers
     return Reading(State.DEGRADED if problems else State.OK, reason=problems, facts=facts)
 
 
@@ -61,34 +71,34 @@ def _unavailable_web_servers(text: str) -> str:
     )
 
 
-def _describe_problem(backend: str, up: list[str], total: int) -> str:
+def _describe_problem(backend: str, up_servers: list[str], server_count: int) -> str:
     kind, _, layer = backend.partition("-")
     if kind == "sql_replicas":
         # A single server is the leader and has no replica.
-        return "" if up or total == 1 else f"no {layer or 'database'} replica is reachable"
+        return "" if up_servers or server_count == 1 else f"no {layer or 'database'} replica is reachable"
     role = f"{layer or 'database'} leader" if kind == "sql_leader" else f"{layer or 'cache'} primary"
-    if not up:
+    if not up_servers:
         return f"no {role} is reachable"
-    return "" if len(up) == 1 else f"{' and '.join(up)} both say they are the {role}"
+    return "" if len(up_servers) == 1 else f"{' and '.join(up_servers)} both say they are the {role}"
 
 
 def read_relays(output: Output, units: Sequence[str]) -> Reading:
     """Read the state of each relay's unit."""
     if len(states := output.stdout.split()) != len(units):
         return Reading(State.UNKNOWN, reason=output.no_answer_message)
-    if inactive := [unit for unit, state in zip(units, states, strict=True) if state != "active"]:
+    if inactive_units := [unit for unit, state in zip(units, states, strict=True) if state != "active"]:
         return Reading(
-            State.DEGRADED, reason=f"{inactive[0]} does not run: applications without TLS have no database"
+            State.DEGRADED, reason=f"{inactive_units[0]} does not run: applications without TLS have no database"
         )
     return Reading(State.OK)
 
 
 def read_drained(output: Output) -> Reading:
     """Read which servers an operator or an apply has drained."""
-    *drained, last_word = output.stdout.split() or [""]
+    *drained_servers, last_word = output.stdout.split() or [""]
     if last_word != "listed":
         return Reading(State.UNKNOWN, reason=output.stderr.strip() or "the drained servers cannot be listed")
-    if drained:
-        names = ", ".join(drained)
+    if drained_servers:
+        names = ", ".join(drained_servers)
         return Reading(State.DEGRADED, reason=f"taken out of use: {names}", facts={"drained": names})
     return Reading(State.OK)

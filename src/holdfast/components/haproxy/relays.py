@@ -24,7 +24,7 @@ def relay_unit(layer: Layer) -> str:
 
 
 def parts(layer: Layer, text: str, routes: dict[int, int]) -> tuple[Part, ...]:
-    """Return the relay of a database. ``text``: its program. ``routes``: the target port for each listening port."""
+    """Return the parts of a database's relay. ``routes`` maps each listening port to its target port."""
     program = File(f"{LIBRARY}/{USER}-{layer.name}", text, mode=0o755)
     command = (
         program.path,

@@ -8,21 +8,24 @@ from holdfast.model.parts import literal
 from holdfast.model.spec import Host, Spec
 from holdfast.model.terms import BalancerTerms, HttpTerms
 
-# The port on which hosts report their applications' health, and the port for the edges on other hosts.
-HEALTH_PORT, WEB_PORT = 7902, 7906
+# The port on which a host reports the health of its applications.
+HEALTH_PORT = 7902
+# The port on which the balancer accepts requests from the edges of other hosts.
+WEB_PORT = 7906
 USER = "haproxy"
-# The sockets for this host's edge: one for any server, and one for each application host.
+# The Unix sockets through which this host's edge sends requests: one lets the balancer choose any server, and one
+# for each application host leads to that host.
 SOCKETS = "/run/haproxy/web"
 DRAIN_PROGRAM = "/usr/local/lib/holdfast/edge-drain"
 LEAVE_PROGRAM = "/usr/local/lib/holdfast/edge-leave"
 RUN_DIR = "/run/holdfast-edge"
-# The same folder inside the balancer's chroot, and the path of the markers as the balancer sees it.
+# Where `RUN_DIR` is mounted inside the balancer's chroot, and the path of `DRAINED_DIR` as the balancer sees it.
 CHROOT_RUN_DIR, CHROOT_DRAINED_DIR = "/var/lib/haproxy/edge", "/edge/drained"
 # Marker files: a server gets no new requests while a file with its name exists here.
 DRAINED_DIR = f"{RUN_DIR}/drained"
 # This marker exists while servers are changed one by one, so that two releases may be in use.
 CHANGING_FLAG = f"{RUN_DIR}/changing"
-# A balancer that does not run gets no requests anyway.
+# Sends a command to the balancer. A failure is ignored, because a balancer that does not run gets no requests.
 _ADMIN_SCRIPT = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
 # Some programs recognise headers only in this spelling. The balancer would lowercase all names.
 HEADER_SPELLINGS = (
@@ -65,7 +68,10 @@ def is_edge(spec: Spec, host: Host) -> bool:
 
 
 def declare(spec: Spec, host: Host) -> Declaration:
-    """Need all application servers on an edge host, and elsewhere only the local ones, for health checks."""
+    """Declare the needs for application servers.
+
+    An edge host needs all of them. Any other host needs only its own, to check their health.
+    """
     if not spec.of_kind("edge"):
         return Declaration()
     peers = (Peer(HEALTH_PORT, "whether applications are well"),)
@@ -113,7 +119,7 @@ def _application(context: Context, bindings: list[tuple[str, Binding[HttpTerms]]
 def drain(context: Context, server: Member) -> Drain | None:
     """Return the commands that drain and undrain one application server on this edge host, without a reload.
 
-    Returns None if ``server`` is no application, or this is no edge host.
+    Returns None if ``server`` is not an application, or this is not an edge host.
     """
     named_binding = next((pair for pair in servers(context).items() if pair[1].server == server), None)
     if named_binding is None or not is_edge(context.spec, context.host):
@@ -135,7 +141,7 @@ def drain_host(context: Context) -> Drain | None:
         for check_name in ("first", "second")
     ]
 
-    def set_to(state: str) -> tuple[str, ...]:
+    def set_state_command(state: str) -> tuple[str, ...]:
         return ("sh", "-c", _ADMIN_SCRIPT, "; ".join(f"set server {check} state {state}" for check in checks))
 
-    return Drain(set_to("maint"), set_to("ready")) if checks else None
+    return Drain(set_state_command("maint"), set_state_command("ready")) if checks else None
