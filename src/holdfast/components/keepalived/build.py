@@ -21,14 +21,15 @@ WATCH_UNIT, WATCH_SETTINGS_FILE = "vip-watch.service", "/etc/holdfast/vip.json"
 RUN_DIR = HOLDER_FILE.rpartition("/")[0]
 INTERFACE_FILE = "/run/holdfast-vip.conf"
 VRRP_PROTOCOL, PEER_PORT = 112, 7905
-# The first standby takes over after twelve missed adverts plus the skew, 0.25 s; each further one 0.08 s later. With
-# equal timeouts two take over within a millisecond, and neighbours may cache the one that yields. Many short
-# intervals, not three of 0.1 s: with 30 % loss each way, three adverts in a row are lost every other second.
+# The first standby takes over after twelve missed adverts plus VRRP's skew time, 0.25 s in all. Each further standby
+# waits 0.08 s longer: with equal timeouts two would take over at once, and neighbours might cache the one that then
+# yields. The usual three intervals (of 0.1 s) are too few: with 30 % packet loss each way, three adverts in a row are
+# lost every other second.
 ADVERT_INTERVAL_S = 0.02
 SILENT_ADVERTS, STEP_ADVERTS = 12, 4
 # How long no host has the address after its holder died; measured: 0.5 to 0.8 s.
 MOVE_S = 1.0
-# Further time until the provider is called: the new holder first confirms its role and looks up its location.
+# Further time until the provider is called: the new holder first confirms its role and asks where the address is.
 PROVIDER_CALL_DELAY_S = 2.0
 # A host that has been silent this long no longer counts as an edge host. A host that gave up the address because
 # another seemed to hold it tries again after this time.
@@ -36,8 +37,8 @@ PEER_MEMORY_S = 90.0
 # Interval of the holder's gratuitous ARP, by rank. Two holders that are cut off from each other, but not from
 # clients, must not announce in step: the wrong one could then always announce last.
 ARP_INTERVALS_S = (2, 3, 5, 7, 11)
-# The first host's priority, the holder's bonus, and the penalty for a failed check. A holder always outranks a
-# returning host, and every healthy host outranks a failing one (at least 20 against at most 20).
+# The first host's VRRP priority, the holder's bonus, and the penalty for a failed check. With these values a holder
+# always outranks a host that returns. A healthy host has a priority of at least 20, and a failing one at most 20.
 FIRST_PRIORITY, HOLDER_BONUS, FAILED_CHECK_PENALTY = 120, 100, 200
 
 
@@ -67,11 +68,11 @@ def outage(context: Context, loss: Loss) -> Outage:
 
 def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
     """Reject an RTO that is shorter than the time to move the address through the provider."""
-    takes_s, promised_s = address_move_s(spec), spec.promises.rto_s
-    if not spec.entry.moved_by_provider or len(spec.hosts_of("edge")) == 1 or takes_s <= promised_s:
+    move_s, promised_s = address_move_s(spec), spec.promises.rto_s
+    if not spec.entry.moved_by_provider or len(spec.hosts_of("edge")) == 1 or move_s <= promised_s:
         return ()
-    message = f"rto is {promised_s:g} s, but no visitor gets in for up to {takes_s:g} s when the address must move"
-    hint = f"promise {takes_s:g}s or more; or lower announce.takes, if your provider is faster"
+    message = f"rto is {promised_s:g} s, but no visitor gets in for up to {move_s:g} s when the address must move"
+    hint = f"promise {move_s:g}s or more; or lower announce.takes, if your provider is faster"
     return (Problem(("promises", "rto"), message, hint),)
 
 

@@ -25,7 +25,7 @@ MILESTONES = (Milestone("route", UNIT, r"Entering MASTER STATE"),)
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    by_host = {context.host.name: context for context in contexts}
+    context_by_host = {context.host.name: context for context in contexts}
     return (
         Fault(
             "keepalived-adverts",
@@ -33,7 +33,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "the address stays where it is: the holder still answers the other hosts' UDP queries",
             "VRRP (protocol 112) is blocked between {hosts} and the other edge hosts, all else passes",
-            lambda targets, _hypervisor: _block_adverts(by_host, targets),
+            lambda targets, _hypervisor: _block_adverts(context_by_host, targets),
             ("C11",),
         ),
         Fault(
@@ -42,17 +42,17 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "clients find the new holder as soon as their neighbour tables forget the old one",
             "the floating address moved, but neighbours still have the old holder's hardware address",
-            on_each_member(by_host, _block_announcements),
+            on_each_member(context_by_host, _block_announcements),
             ("C12",),
         ),
     )
 
 
-def _block_adverts(by_host: dict[str, Context], targets: Targets) -> tuple[Injection, ...]:
+def _block_adverts(context_by_host: dict[str, Context], targets: Targets) -> tuple[Injection, ...]:
     return tuple(
         _block_adverts_on(name, senders, name in targets.hosts)
-        for name in by_host
-        if (senders := _blocked_senders(by_host, targets, name))
+        for name in context_by_host
+        if (senders := _blocked_senders(context_by_host, targets, name))
     )
 
 
@@ -62,7 +62,7 @@ def _block_adverts_on(host: str, senders: tuple[str, ...], is_holder: bool) -> I
     if not is_holder:
         return injection
     # Only the holder sends adverts, so its own filter may have nothing to drop.
-    evidence = tuple(replace(original, read=read_advert_filter) for original in injection.evidence)
+    evidence = tuple(replace(item, read=read_advert_filter) for item in injection.evidence)
     return replace(injection, evidence=evidence)
 
 
@@ -72,11 +72,11 @@ def read_advert_filter(output: Output) -> str:
     return read_dropped(output) or ("no other host sends adverts" if has_rules else "")
 
 
-def _blocked_senders(by_host: dict[str, Context], targets: Targets, host: str) -> tuple[str, ...]:
+def _blocked_senders(context_by_host: dict[str, Context], targets: Targets, host: str) -> tuple[str, ...]:
     """Return the addresses whose adverts ``host`` drops: all other hosts if it is a target, else the targets."""
     return tuple(
         context.host.address
-        for name, context in by_host.items()
+        for name, context in context_by_host.items()
         if name != host and {name, host} & set(targets.hosts)
     )
 

@@ -8,8 +8,9 @@ HOLDER, STANDBY = "holder", "standby"
 def read_vrrp(output: Output) -> Reading:
     """Return the reading for the probe's ``key=value`` lines.
 
-    ``unit``, ``watch``: the systemd states of keepalived and vip-watch. ``address``: the interface that has the
-    floating address, if any. ``why``: the reason why this host must not hold the address, if any.
+    - ``unit``, ``watch``: the systemd states of keepalived and of vip-watch.
+    - ``address``: the interface that has the floating address, if any.
+    - ``why``: the reason why this host must not hold the address, if any.
     """
     facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
     if output.exit_code or "unit" not in facts:

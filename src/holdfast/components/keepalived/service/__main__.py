@@ -30,10 +30,16 @@ ROUTES = Path("/proc/net/fib_trie")
 
 
 class VipWatchSettings(NamedTuple):
-    """Settings of vip-watch. ``port``, ``name`` (the Host header) and ``path`` define the edge's health check.
+    """The settings of vip-watch. The field names are the keys of its settings file.
 
-    ``hosts``: the addresses of all edge hosts, by name. ``apart``: visitors may arrive on a different interface than
-    traffic between hosts. ``moved_within_s``: the duration of a move by the provider; 0 without a provider.
+    - ``folder``: the folder of the files that it shares with keepalived.
+    - ``port``, ``name``, ``path``: the port, Host header and URL path of the edge's health check.
+    - ``host``: the name of this host.
+    - ``hosts``: the addresses of all edge hosts, by name.
+    - ``memory_s``: how long a silent peer still counts as an edge host.
+    - ``router``: the VRRP router ID.
+    - ``apart``: whether visitors may arrive on a different interface than the traffic between hosts.
+    - ``moved_within_s``: how long the provider takes to move the address, or 0 without a provider.
     """
 
     folder: str
@@ -132,7 +138,10 @@ class HolderState:
         self._since_s = time.monotonic() if held else None
 
     def held_s(self) -> float | None:
-        """Return how long this host has held the address; None if it is gone (a killed keepalived sends no event)."""
+        """Return how long this host has held the address, or None if it does not hold it.
+
+        The kernel is asked too, because a keepalived that was killed reports no state change.
+        """
         if self._since_s is None or not is_local_address(self._address):
             return None
         return time.monotonic() - self._since_s
@@ -151,19 +160,19 @@ def track_holder(pipe: Path, holder_file: Path, holding: HolderState) -> None:
 
 def make_health_reporter(path: Path, recovery_message: str, failure_message: str) -> Callable[[bool], None]:
     """Return a callback that writes the health state for keepalived (1: failed), and logs changes."""
-    reported: list[bool] = []
+    past_reports: list[bool] = []
 
     def report(healthy: bool) -> None:
         write_flag(path, not healthy)
-        if reported or not healthy:
+        if past_reports or not healthy:
             log_message(recovery_message if healthy else failure_message)
-        reported.append(healthy)
+        past_reports.append(healthy)
 
     return report
 
 
 def report_yield(folder: Path, reason: str) -> None:
-    """Signal to keepalived that this host must yield the address (empty ``reason``: need not), and log why."""
+    """Tell keepalived whether this host must yield the address, and log it. It must if there is a ``reason``."""
     (folder / "why").write_text(f"{reason}\n" if reason else "")
     write_flag(folder / "yields", bool(reason))
     log_message(
@@ -205,19 +214,19 @@ def main(settings: VipWatchSettings) -> None:
     check = partial(is_edge_answering, port, settings.name, settings.path)
     start_vital_thread(lambda: check_forever(check, HealthStreak(EDGE_FALL, EDGE_RISE), EDGE_EVERY_S, report))
     holder_file = folder / "holder"
-    holding = HolderState(
+    holder_state = HolderState(
         settings.vip, bool(settings.moved_within_s) and holder_file.exists() and holder_file.read_text() == "0\n"
     )
     own_name, hosts = settings.host, settings.hosts
     if len(hosts) > 1:
-        memory_s, others = settings.memory_s, [host for host in hosts if host != own_name]
+        memory_s, peer_names = settings.memory_s, [host for host in hosts if host != own_name]
         gateway = make_witness(settings)
-        peers = Peers(own_name, others, holding.held_s, memory_s, gateway)
+        peers = Peers(own_name, peer_names, holder_state.held_s, memory_s, gateway)
         sockets = PeerSockets(peers, hosts, settings.peer_port, settings.router, open_advert_socket(), Pings(gateway))
         start_vital_thread(
             lambda: poll_peers_forever(sockets, partial(report_yield, folder), partial(write_flag, folder / "alone"))
         )
-    track_holder(folder / "news", holder_file, holding)
+    track_holder(folder / "news", holder_file, holder_state)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
 """Use the gateway as a witness when a host reaches no other edge host: is it the last survivor, or cut off?
 
 If all others are dead, this host must serve. If it is cut off, another host holds the address by now. The gateway
-answers pings unless this host is cut off from clients too. And its replies to the floating address go to the host
-that it takes for the holder, as client traffic does.
+answers pings unless this host is cut off from clients too. A ping from the floating address tells more: the
+gateway sends the reply, like client traffic, to the host that it believes to be the holder.
 """
 
 import os
@@ -17,20 +17,25 @@ ROUTES = Path("/proc/net/route")
 _ECHO_REQUEST, _ECHO_REPLY, _ICMP_HEADER = 8, 0, struct.Struct("!BBHHH")
 # This many replies to the floating address may be lost by chance, on top of the general packet loss.
 TOLERATED_LOSSES = 5
-# The reply timeout, and the ping interval in normal operation. Those pings show that the gateway answers at all.
-REPLY_TIMEOUT_S, IDLE_PING_INTERVAL_S = 0.5, 5.0
-# A takeover happens promptly. What happens to an isolated host after this time is no takeover.
+REPLY_TIMEOUT_S = 0.5
+# The ping interval in normal operation. These pings establish whether the gateway answers pings at all.
+IDLE_PING_INTERVAL_S = 5.0
+# Another host takes over within this time after this host became isolated. Replies lost later have another cause.
 TAKEOVER_S = 10.0
-# A separate uplink is pinged every UPLINK_EVERY_S. It is sound after UPLINK_S of replies, and lost after UPLINK_S of
-# silence. GAP_S of silence already ends "sound", so if the gateway fails for all hosts, none looks better.
-UPLINK_EVERY_S, GAP_S, UPLINK_S = 0.5, 2.5, 4.5
+# The ping interval if visitors arrive on a separate interface, the uplink.
+UPLINK_EVERY_S = 0.5
+# An uplink counts as healthy after `UPLINK_SETTLE_S` of replies, and as lost after as much silence. It stops being
+# healthy sooner, after `MAX_GAP_S`, so that if the gateway fails for all hosts, none of them looks better.
+GAP_S, UPLINK_S = 2.5, 4.5
 
 
 class Witness(Enum):
     """The result of the pings.
 
-    UNKNOWN: no conclusion, as when the gateway never answers. SILENT: it has stopped answering. WELL: it answers.
-    ELSEWHERE: traffic for the floating address goes to another host.
+    - ``UNKNOWN``: there is no conclusion, for example because the gateway never answers pings.
+    - ``SILENT``: the gateway has stopped answering.
+    - ``WELL``: the gateway answers.
+    - ``ELSEWHERE``: traffic for the floating address goes to another host.
     """
 
     UNKNOWN, SILENT, WELL, ELSEWHERE = range(4)
@@ -49,16 +54,19 @@ class Uplink:
         self.last_s = now_s
 
     def is_healthy(self, now_s: float) -> bool:
-        """Return whether the gateway has answered steadily for at least UPLINK_S."""
+        """Return whether the gateway has answered steadily for at least `UPLINK_SETTLE_S`."""
         return now_s - self.last_s < GAP_S and self.last_s - self.first_s >= UPLINK_S
 
     def is_lost(self, now_s: float) -> bool:
-        """Return whether the gateway has been silent for at least UPLINK_S."""
+        """Return whether the gateway has been silent for at least `UPLINK_SETTLE_S`."""
         return now_s - self.last_s >= UPLINK_S
 
 
 class Gateway:
-    """Counts pings and replies since the last contact with a peer, for the host's own and the floating address."""
+    """Counts pings and replies since the last contact with a peer, for the host's own and the floating address.
+
+    After another host seems to have taken over, the verdict stays ``ELSEWHERE`` for ``takeover_memory_s``.
+    """
 
     def __init__(self, own_address: str, vip: str, rest_s: float, uplink: Uplink | None = None) -> None:
         self.own_address, self.vip, self.rest_s, self.uplink = own_address, vip, rest_s, uplink
@@ -82,44 +90,46 @@ class Gateway:
     def pings_to_send(self, gateway: str, holds: bool, silent: bool) -> dict[str, tuple[str, str]]:
         """Return the pings to send as (source, target), keyed by the address for which their replies count.
 
-        ``silent``: no adverts arrive. On a separate uplink the kernel chooses the source, because that gateway has no
-        route to the address that the hosts use among themselves.
+        On a separate uplink the source is left to the kernel, because that gateway has no route to the address that
+        the hosts use among themselves.
         """
         gateway_ping = {self.own_address: ("" if self.uplink else self.own_address, gateway)}
         return gateway_ping | ({self.vip: (self.vip, gateway)} if holds else {})
 
     def reachability(self, now_s: float, since_s: float) -> Witness:
         """Return whether the gateway answers this host. Only replies after ``since_s`` count."""
-        own_s = self.last_reply_s[self.own_address]
-        if not own_s or own_s < self.last_peer_contact_s - 2 * IDLE_PING_INTERVAL_S:
+        own_reply_s = self.last_reply_s[self.own_address]
+        if not own_reply_s or own_reply_s < self.last_peer_contact_s - 2 * IDLE_PING_INTERVAL_S:
             return Witness.UNKNOWN
-        if own_s < max(since_s, now_s - REPLY_TIMEOUT_S):
+        if own_reply_s < max(since_s, now_s - REPLY_TIMEOUT_S):
             # If the gateway fell silent long after the peers did, that is a second, unrelated failure.
-            return Witness.SILENT if own_s < self.last_peer_contact_s + REPLY_TIMEOUT_S + 1 else Witness.UNKNOWN
+            return Witness.SILENT if own_reply_s < self.last_peer_contact_s + REPLY_TIMEOUT_S + 1 else Witness.UNKNOWN
         return Witness.WELL
 
     def verdict(self, now_s: float, since_s: float, held_s: float | None) -> Witness:
         """Return the current verdict of the witness. Only replies after ``since_s`` count."""
         if (verdict := self.reachability(now_s, since_s)) is not Witness.WELL:
             return verdict
-        vip_s = self.last_reply_s[self.vip]
+        vip_reply_s = self.last_reply_s[self.vip]
         # One reply while this host was the holder proves that the gateway answers the floating address at all.
         if (
             held_s is not None
-            and now_s - held_s < vip_s
+            and now_s - held_s < vip_reply_s
             and now_s - max(self.last_peer_contact_s, now_s - held_s) < TAKEOVER_S
         ):
-            missed = {address: asked - self.replies[address] for address, asked in self.pings_sent.items()}
-            if missed[self.vip] > 2 * missed[self.own_address] + TOLERATED_LOSSES:
+            lost_replies = {
+                address: sent_count - self.replies[address] for address, sent_count in self.pings_sent.items()
+            }
+            if lost_replies[self.vip] > 2 * lost_replies[self.own_address] + TOLERATED_LOSSES:
                 self.elsewhere_s = now_s
         return Witness.ELSEWHERE if self.elsewhere_s and now_s - self.elsewhere_s < self.rest_s else Witness.WELL
 
 
 class RoutedGateway(Gateway):
-    """The witness for an address that a provider routes, and takes up to ``rest_s`` to move.
+    """The witness for an address that a provider routes, and needs up to ``takeover_memory_s`` to move.
 
-    There, the gateway's replies to the floating address arrive late or never, but a standby can ping that address.
-    ``is_here`` returns whether the address is on an interface of this host.
+    At such a provider, the gateway's replies to the floating address arrive late or never. Instead, a standby pings
+    the floating address itself. ``is_vip_local`` returns whether that address is on an interface of this host.
     """
 
     def __init__(
@@ -131,17 +141,18 @@ class RoutedGateway(Gateway):
     def pings_to_send(self, gateway: str, holds: bool, silent: bool) -> dict[str, tuple[str, str]]:
         """Return the ping to the gateway, plus one to the floating address while no adverts arrive."""
         # If the address is configured on this host, as some providers advise, the host would answer its own ping.
-        elsewhere = silent and not self.is_here()
-        return super().pings_to_send(gateway, False, silent) | ({self.vip: ("", self.vip)} if elsewhere else {})
+        should_ping_vip = silent and not self.is_here()
+        return super().pings_to_send(gateway, False, silent) | ({self.vip: ("", self.vip)} if should_ping_vip else {})
 
     def verdict(self, now_s: float, since_s: float, held_s: float | None) -> Witness:
         """Return the current verdict, from the replies of the gateway and of the floating address."""
-        served_s = self.last_reply_s[self.vip]
-        if held_s is None and served_s > self.last_peer_contact_s and now_s - served_s < self.rest_s:
+        last_served_s = self.last_reply_s[self.vip]
+        if held_s is None and last_served_s > self.last_peer_contact_s and now_s - last_served_s < self.rest_s:
             return Witness.ELSEWHERE
         if held_s is not None and now_s - held_s < self.last_peer_contact_s:
             self.elsewhere_s = self.last_peer_contact_s
-        # An isolated holder cannot see whether a peer takes over. Until a move could be complete, majority decides.
+        # An isolated holder cannot see whether a peer takes over. So there is no verdict until a move could be
+        # complete, and until then the majority of hosts decides.
         in_doubt = self.elsewhere_s and now_s - self.elsewhere_s < self.rest_s
         verdict = self.reachability(now_s, since_s)
         return Witness.UNKNOWN if in_doubt and verdict is Witness.WELL else verdict
@@ -159,13 +170,13 @@ class Pings:
         self.targets: dict[str, str] = {}
 
     def send(self, holds: bool, silent: bool) -> None:
-        """Send the pings that `Gateway.questions` returns."""
+        """Send the pings that `Gateway.pings_to_send` returns."""
         if (address := parse_default_gateway(ROUTES.read_text())) != self.address:
             self.address, self.sockets = address, {}
-        questions = self.gateway.pings_to_send(address, holds, silent) if address else {}
+        pings = self.gateway.pings_to_send(address, holds, silent) if address else {}
         # Late replies to pings that are no longer sent must not count.
-        self.sockets = {name: sock for name, sock in self.sockets.items() if name in questions}
-        for name, (source, target) in questions.items():
+        self.sockets = {name: sock for name, sock in self.sockets.items() if name in pings}
+        for name, (source, target) in pings.items():
             self.gateway.pings_sent[name] += 1
             with suppress(OSError):
                 if name not in self.sockets:

@@ -1,8 +1,8 @@
 """UDP queries between edge hosts: which hosts are alive, and which one holds the address.
 
 Only the holder sends adverts. A standby that misses them cannot distinguish a dead holder from a dead link, and the
-holder does not notice that they are lost. So every host also answers UDP queries. These pass where adverts are
-dropped, and let a third host report the holder when the link between two hosts is cut.
+holder does not notice that they are lost. So every host also answers UDP queries. Queries still get through if only
+adverts are dropped. And if the link between two hosts is cut, a third host can report which of them is the holder.
 """
 
 import select
@@ -17,27 +17,36 @@ from .quorum import EdgeView, reason_to_yield
 
 VRRP, RESIGN_PRIORITY = 112, 0
 QUERY, ANSWER_PREFIX = b"who holds?", "holds"
-# Appended to the answer by a host whose uplink is sound.
+# Appended to the answer by a host whose uplink is healthy.
 UPLINK_SOUND_SUFFIX = " +uplink"
-# Adverts come every 0.02 s, and the first standby takes over after 0.25 s of silence. The peers must have answered by
-# then. Adverts are read in batches, to avoid a wake-up for each: a host queries its peers when no advert came between
-# two reads (0.08 to 0.12 s), and decides 0.05 s later.
+# Adverts come every 0.02 s, and keepalived on the first standby takes over after 0.25 s without one. This program
+# must have its peers' answers by then. It reads adverts in batches, to avoid waking up for each. If none came between
+# two reads (0.08 to 0.12 s after the last advert), it queries the peers, and decides 0.05 s later.
 ADVERT_POLL_S, SILENT_S = 0.04, 0.07
-# An older advert is no proof of a holder, so no peer still reports a dead holder when a standby decides.
+# A host reports a holder only this long after its last advert, so it forgets a dead one before a standby decides.
 FRESH_S = 0.08
-# The grace periods of a new situation, and how long an answer stays valid. A holder gives up a little later than
-# others take over: both peers may have been busy, and a slow link has a round trip of 0.4 s.
-HOLDER_GRACE_S, STANDBY_GRACE_S, ANSWER_VALID_S = 0.9, 0.05, 0.25
-# Query intervals: while adverts arrive (only to count the peers), as the holder, and in doubt: fast during the
-# period below, then slow. With 30 % packet loss, every second query goes unanswered.
-IDLE_QUERY_S, HOLDER_QUERY_S, FAST_QUERY_S, SLOW_QUERY_S = 1.0, 0.2, 0.02, 0.1
+# How long a host waits for answers after its `Situation` has changed. A holder waits longer, and so gives up a little
+# later than a standby takes over: both of its peers may be busy, and a slow link has a round trip of 0.4 s.
+HOLDER_GRACE_S, STANDBY_GRACE_S = 0.9, 0.05
+# How long a standby relies on a peer's answer.
+ANSWER_VALID_S = 0.25
+# The query interval of a standby that receives adverts (it only counts its peers), and that of the holder.
+IDLE_QUERY_S, HOLDER_QUERY_S = 1.0, 0.2
+# When adverts or answers are missing, a host sends queries at the fast interval for `FAST_QUERY_PERIOD_S`, and then
+# at the slow one. It needs many attempts, because with 30 % packet loss every second query goes unanswered.
+FAST_QUERY_S, SLOW_QUERY_S = 0.02, 0.1
 FAST_QUERY_PERIOD_S = 10.0
 # If the loop is late by more than this, the host was stalled and its data on the peers is stale.
 STALL_S = 0.1
 
 
 class Situation(Enum):
-    """A host's situation: it receives adverts, it holds the address, or the holder's adverts have stopped."""
+    """A host's situation.
+
+    - ``HEARS``: it is a standby, and receives the holder's adverts.
+    - ``HOLDS``: it holds the address.
+    - ``SILENT``: it is a standby, and the holder's adverts have stopped.
+    """
 
     HEARS, HOLDS, SILENT = range(3)
 
@@ -69,7 +78,7 @@ class Peers:
         self.adverts: dict[str, tuple[float, float]] = {}
         self.answers: dict[str, tuple[float, dict[str, float]]] = {}
         self.last_answer_s: dict[str, float] = {}
-        # When each peer last reported a sound uplink.
+        # When each peer last reported a healthy uplink.
         self.healthy_uplink_s: dict[str, float] = {}
 
     def record_advert(self, holder: str, priority: int, now_s: float) -> None:
@@ -98,12 +107,12 @@ class Peers:
         )
 
     def holders(self, now_s: float) -> dict[str, float]:
-        """Return the holders that this host observes directly, including itself, with their seconds as holder."""
+        """Return the holders that this host observes directly, including itself, and for how long each has held."""
         held_s = self.held_s()
-        advertised = {
+        remote_holders = {
             holder: now_s - first_s for holder, (first_s, last_s) in self.adverts.items() if now_s - last_s < FRESH_S
         }
-        return advertised if held_s is None else {self.own_name: held_s} | advertised
+        return remote_holders if held_s is None else {self.own_name: held_s} | remote_holders
 
     def reset_after_stall(self, now_s: float) -> None:
         """Start over after this host was stalled: earlier observations are stale."""
@@ -113,11 +122,11 @@ class Peers:
     def judge(self, now_s: float) -> str | None:
         """Return the reason why this host must not hold the address, "" if it may, or None if undecided."""
         held_s, last_s = self.held_s(), max((last_s for _, last_s in self.adverts.values()), default=0.0)
-        silent = now_s - last_s >= SILENT_S
+        is_silent = now_s - last_s >= SILENT_S
         if held_s is not None:
             situation = Situation.HOLDS
         else:
-            situation = Situation.SILENT if silent else Situation.HEARS
+            situation = Situation.SILENT if is_silent else Situation.HEARS
         if situation is not self.situation:
             self.situation, self.since_s, self.answers = situation, now_s, {}
         grace_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_GRACE_S, Situation.HOLDS: HOLDER_GRACE_S}[
@@ -126,20 +135,22 @@ class Peers:
         if now_s - self.since_s < grace_s:
             return None
         answers = self._recent_answers(now_s)
-        witness = Witness.UNKNOWN if answers else self.gateway.verdict(now_s, self.since_s, held_s)
+        gateway_verdict = Witness.UNKNOWN if answers else self.gateway.verdict(now_s, self.since_s, held_s)
         view = EdgeView(
             held_s,
-            not silent,
+            not is_silent,
             answers,
             self._count_known_hosts(now_s),
-            witness,
+            gateway_verdict,
             self._peers_with_better_uplink(now_s),
         )
         return reason_to_yield(self.own_name, view)
 
     def _peers_with_better_uplink(self, now_s: float) -> tuple[str, ...]:
-        lost = self.gateway.uplink and self.gateway.uplink.is_lost(now_s)
-        return tuple(peer for peer, at_s in sorted(self.healthy_uplink_s.items()) if lost and now_s - at_s < GAP_S)
+        is_uplink_lost = self.gateway.uplink and self.gateway.uplink.is_lost(now_s)
+        return tuple(
+            peer for peer, at_s in sorted(self.healthy_uplink_s.items()) if is_uplink_lost and now_s - at_s < GAP_S
+        )
 
     def _recent_answers(self, now_s: float) -> Mapping[str, Mapping[str, float]]:
         max_age_s = HOLDER_GRACE_S if self.situation is Situation.HOLDS else ANSWER_VALID_S
@@ -166,7 +177,7 @@ class Peers:
 
 
 def format_answer(holders: Mapping[str, float]) -> str:
-    """Format an answer: the holders of the address, with their seconds as holder."""
+    """Format an answer: each holder of the address, and for how many seconds it has held it."""
     return " ".join([ANSWER_PREFIX, *(f"{holder}={held_s:.3f}" for holder, held_s in sorted(holders.items()))])
 
 
@@ -235,24 +246,24 @@ class PeerSockets:
         """Answer queries and receive answers for ``duration_s``."""
         deadline_s = time.monotonic() + duration_s
         while (remaining_s := deadline_s - time.monotonic()) > 0:
-            for ready in select.select([self.listener, *self.peer_by_socket], [], [], remaining_s)[0]:
+            for ready_socket in select.select([self.listener, *self.peer_by_socket], [], [], remaining_s)[0]:
                 try:
-                    data, sender = ready.recvfrom(2048)
+                    data, sender = ready_socket.recvfrom(2048)
                 except ConnectionRefusedError:
-                    self._record_refusal(ready)
+                    self._record_refusal(ready_socket)
                 except OSError:
                     continue
                 else:
-                    self._handle_datagram(ready, data, sender)
+                    self._handle_datagram(ready_socket, data, sender)
 
     def _record_refusal(self, peer_socket: socket.socket) -> None:
         """Record an empty answer: the peer is alive, but its service is not listening, as during a restart."""
         self.peers.record_answer(self.peer_by_socket[peer_socket], "", time.monotonic())
 
-    def _handle_datagram(self, ready: socket.socket, data: bytes, sender: tuple[str, int]) -> None:
+    def _handle_datagram(self, ready_socket: socket.socket, data: bytes, sender: tuple[str, int]) -> None:
         now_s = time.monotonic()
-        if ready is not self.listener:
-            self.peers.record_answer(self.peer_by_socket[ready], data.decode("ascii", "replace"), now_s)
+        if ready_socket is not self.listener:
+            self.peers.record_answer(self.peer_by_socket[ready_socket], data.decode("ascii", "replace"), now_s)
         elif data == QUERY and sender[0] in self.names:
             with suppress(OSError):
                 self.listener.sendto(self.peers.answer(now_s).encode(), sender)
@@ -270,9 +281,10 @@ def poll_peers_forever(
 ) -> None:
     """Query the peers, answer them and judge the situation, forever.
 
-    On a change, ``report`` gets the reason to yield the address (or ""), and ``report_alone`` whether all are silent.
+    The callbacks are called on each change. ``report`` gets the reason to yield the address, or "" if there is none.
+    ``report_alone`` gets whether no peer answers.
     """
-    peers, asked_s, reported_reason, last_loop_s, alone = sockets.peers, 0.0, "", time.monotonic(), False
+    peers, last_query_s, reported_reason, last_loop_s, is_alone = sockets.peers, 0.0, "", time.monotonic(), False
     while True:
         now_s = time.monotonic()
         sockets.read_pending()
@@ -282,11 +294,11 @@ def poll_peers_forever(
         if reason is not None and bool(reason) != bool(reported_reason):
             report(reason)
             reported_reason = reason
-        if alone != (now_s - peers.gateway.last_peer_contact_s > GAP_S):
-            report_alone(alone := not alone)
-        if now_s - asked_s >= peers.query_interval_s(now_s):
+        if is_alone != (now_s - peers.gateway.last_peer_contact_s > GAP_S):
+            report_alone(is_alone := not is_alone)
+        if now_s - last_query_s >= peers.query_interval_s(now_s):
             sockets.query_peers()
-            asked_s = now_s
+            last_query_s = now_s
         last_loop_s = now_s
         sockets.serve(
             min(

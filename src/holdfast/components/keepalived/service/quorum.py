@@ -5,7 +5,8 @@ from dataclasses import dataclass
 
 from .gateway import Witness
 
-# Two holders that receive each other's adverts agree within milliseconds. On a slow link, reports of them lag.
+# A holder yields to another only if that one has held the address for this long. Two holders that receive each
+# other's adverts settle the conflict within milliseconds, but on a slow link peers may still report both afterwards.
 SETTLED_S = 1.0
 
 
@@ -13,11 +14,13 @@ SETTLED_S = 1.0
 class EdgeView:
     """One edge host's current view of the others.
 
-    ``held_s``: how long it has held the address; None on a standby. ``receives_adverts``: another host's adverts
-    arrive. ``peer_reports``: for each responding peer, the holders that it reports (itself, or senders of adverts)
-    and their seconds as holder. ``host_count``: the number of edge hosts seen recently, including this one.
-    ``witness``: the result of the gateway pings, if no peer responds. ``peers_with_uplink``: peers with a working
-    uplink, if this host has lost its own.
+    - ``held_s``: how long this host has held the address, or None on a standby.
+    - ``receives_adverts``: whether another host's adverts arrive.
+    - ``peer_reports``: for each peer that answers, the holders that it knows of, and how long each has held the
+      address. A peer knows of itself, and of hosts whose adverts it receives.
+    - ``host_count``: the number of edge hosts seen recently, including this one.
+    - ``gateway_verdict``: the result of pinging the gateway. It is used only if no peer answers.
+    - ``peers_with_uplink``: the peers that have a working uplink, if this host has lost its own.
     """
 
     held_s: float | None
@@ -45,8 +48,10 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
     for reporter, holders in sorted(view.peer_reports.items()):
         for holder, held_s in sorted(holders.items()):
             # Neighbours follow the latest announcement, so the more recent of two holders stays.
-            younger = view.held_s is None or (held_s >= SETTLED_S and (held_s, holder) < (view.held_s, own_name))
-            if holder != own_name and younger:
+            is_more_recent = view.held_s is None or (
+                held_s >= SETTLED_S and (held_s, holder) < (view.held_s, own_name)
+            )
+            if holder != own_name and is_more_recent:
                 source = "by its own report" if reporter == holder else f"reported by {reporter}"
                 return f"{holder} holds the address ({source}), but its adverts do not arrive here"
     return ""
@@ -58,7 +63,12 @@ def _isolation_reason(view: EdgeView) -> str:
             Witness.SILENT: "this host reaches neither another edge host nor the gateway: it is cut off",
             Witness.ELSEWHERE: "this host reaches no other edge host, and the gateway routes the address elsewhere",
         }.get(view.witness, "")
-    # Without a witness the majority serves. Half is enough: two holders are better than none.
-    reached, others = len(view.peer_reports), view.host_count - 1
-    in_minority = 2 * (1 + reached) < view.host_count
-    return f"this host reaches only {reached} of {others} other edge hosts: it is cut off" if in_minority else ""
+    # Without a verdict from the gateway, a host may serve if it is among at least half of the hosts. Exactly half is
+    # enough, because two holders are better than none.
+    reached_count, peer_count = len(view.peer_reports), view.host_count - 1
+    in_minority = 2 * (1 + reached_count) < view.host_count
+    return (
+        f"this host reaches only {reached_count} of {peer_count} other edge hosts: it is cut off"
+        if in_minority
+        else ""
+    )
