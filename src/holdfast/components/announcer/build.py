@@ -24,7 +24,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Start after the edge, so that the first apply directs no traffic to a closed port."""
+    """Declare that the announcer starts after the edge, so that the first apply sends no traffic to a closed port."""
     return Declaration(needs=(Need("entry", flow=False),))
 
 
@@ -63,9 +63,10 @@ def check_interval(announce: Announce) -> str:
 
 
 def settings(context: Context, announce: Announce) -> dict[str, object]:
-    """Return the fields of the program's `AnnouncerSettings`."""
+    """Return the JSON form of the program's `AnnouncerSettings`."""
     vip, other_site = context.spec.entry.vip, context.spec.other
-    # An address that only this site has must follow its holder at the standby site, too.
+    # Normally only the site in charge announces. But if each site has its own floating address at a provider, each
+    # site announces its address, even while it is the standby.
     follows_term = other_site and not (announce.provider and other_site.entry.vip != vip)
     return {
         "state": STATE,

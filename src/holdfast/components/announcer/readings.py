@@ -7,7 +7,11 @@ _REMEDY = "check announce in the cluster file, and its key; then holdfast apply"
 
 
 def read_hook(output: Output) -> Reading:
-    """Read ``triggers=`` (unit states), and ``announce=`` and ``dry-run=`` (each one's error, once it has run)."""
+    """Read the probe's ``key=value`` lines.
+
+    - ``triggers``: the states of the timers and the path unit that start the announcer.
+    - ``announce``, ``dry-run``: the last error of that subcommand, or "". The line is missing until it has run.
+    """
     facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
     if output.exit_code or "triggers" not in facts:
         return Reading(State.UNKNOWN, reason=output.stderr.strip() or "no answer")

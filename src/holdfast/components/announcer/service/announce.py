@@ -1,6 +1,6 @@
 """``announce announce|dry-run SETTINGS``: direct traffic here if it belongs here, or test whether that would work.
 
-The error of either command stays in a file of the same name in the state folder, until the command succeeds.
+If a subcommand fails, its error is kept in the state folder, in a file named after the subcommand, until it succeeds.
 """
 
 import re
@@ -17,18 +17,19 @@ from .hook import Hook
 from .providers import PROVIDERS, ApiError, DigitalOcean, Hetzner
 from .settings import AnnouncerSettings
 
-# A busy holder may lose the floating address for a moment. That should not cause a move at the provider.
+# A new holder waits this long before it calls the provider. It may have got the address only because the real holder
+# was busy for a moment.
 SETTLE_S = 1.0
-# Hetzner Cloud allows a request a second for a whole project, and two hosts may wait for a move at once.
+# The polling interval. Hetzner Cloud allows one request per second and project, and two hosts may be polling at once.
 POLL_S = 2.0
-# An unknown API may allow as few as 50 moves an hour.
+# The longest pauses between attempts. The user's hook gets a longer one: its API may allow only 50 moves an hour.
 LONGEST_PAUSE_S, LONGEST_PAUSE_OF_HOOK_S, LONGEST_RETRY_AFTER_S = 30.0, 120.0, 300.0
-# An isolated host waits this long before it takes back an address that another host took from it. Not for ever: the
-# others may have died since.
+# An isolated host waits this long before it takes back an address that another host took from it. It must not wait
+# for ever, because the other hosts may have died since.
 RECLAIM_DELAY_S = 90.0
 # Every API refuses a call now and then. Only this many failures in a row are reported.
 REPORT_AFTER_FAILURES = 5
-# All but HostError result from a response that differs from the provider's documentation.
+# The errors other than HostError are raised by a response that differs from the provider's documentation.
 ANNOUNCE_ERRORS = (HostError, LookupError, TypeError, ValueError)
 
 
@@ -57,7 +58,10 @@ def provider_api(settings: AnnouncerSettings) -> Hetzner | DigitalOcean:
 
 
 def must_not_reclaim(settings: AnnouncerSettings, done_file: Path) -> bool:
-    """Return whether this host is isolated and recently had the address. If that is gone, another host is alive."""
+    """Return whether this host must not take the address back yet.
+
+    That is so if it is isolated and had the address recently: if the address has gone, a live host has taken it.
+    """
     alone_file = Path(settings.alone)
     is_alone = alone_file.exists() and alone_file.read_text().strip() == "1"
     return settings.can_locate_address and is_alone and time.time() - done_file.stat().st_mtime < RECLAIM_DELAY_S
@@ -69,7 +73,10 @@ def make_mover(settings: AnnouncerSettings, term: str) -> Hetzner | DigitalOcean
 
 
 def address_stays(settings: AnnouncerSettings, term: str) -> bool:
-    """Return whether the address stays here for as long as a move takes: the former holder may have ordered one."""
+    """Return whether the address stays here for as long as a move takes.
+
+    The former holder may have requested a move that is still in progress.
+    """
 
     def is_gone() -> bool:
         return current_claim(settings) != term or not make_mover(settings, term).is_here()
@@ -143,17 +150,17 @@ def try_announce(settings: AnnouncerSettings) -> bool:
     """
     term, key_file = current_claim(settings), Path(settings.key)
     count_file, report_file = Path(settings.state, "failures"), Path(settings.state, "announce")
-    key_used = key_file.read_text()
+    key_text = key_file.read_text()
     try:
         announce(settings, term)
     except ANNOUNCE_ERRORS as error:
-        failures, reason = records.read_or(int, count_file, 0) + 1, format_error(settings, error)
-        count_file.write_text(str(failures))
-        report_file.write_text(reason if failures >= REPORT_AFTER_FAILURES else "")
+        failure_count, reason = records.read_or(int, count_file, 0) + 1, format_error(settings, error)
+        count_file.write_text(str(failure_count))
+        report_file.write_text(reason if failure_count >= REPORT_AFTER_FAILURES else "")
         print(f"announce failed: {reason}", flush=True)
-        wait_s = backoff_s(settings, failures, error)
+        wait_s = backoff_s(settings, failure_count, error)
         holds_within(
-            lambda: (current_claim(settings), key_file.read_text()) != (term, key_used), wait_s, interval_s=0.5
+            lambda: (current_claim(settings), key_file.read_text()) != (term, key_text), wait_s, interval_s=0.5
         )
         return False
     count_file.unlink(missing_ok=True)

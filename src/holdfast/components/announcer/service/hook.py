@@ -19,28 +19,31 @@ class Hook:
     term: str
 
     def is_here(self) -> bool:
-        """Return whether traffic is known to come here. Exit code 1 means no; a higher one is an error."""
-        return bool(self.settings.is_here) and self._run(("sh", "-ec", self.settings.is_here), answers=(0, 1)) == 0
+        """Return whether traffic is known to come here. The user's command exits with 0 for yes and 1 for no."""
+        return (
+            bool(self.settings.is_here)
+            and self._run(("sh", "-ec", self.settings.is_here), valid_exit_codes=(0, 1)) == 0
+        )
 
     def move(self) -> None:
         """Direct traffic here."""
-        self._change(self.settings.command, dry=False)
+        self._change(self.settings.command, is_dry_run=False)
 
     def has_arrived(self) -> bool:
         """Return whether the move is complete. Without an ``is_here`` command, it is assumed to be."""
         return not self.settings.is_here or self.is_here()
 
     def dry_run(self) -> None:
-        """Test the key without changing anything."""
-        self._change(self.settings.dry_run, dry=True)
+        """Test whether the configured credentials allow a move, without changing anything."""
+        self._change(self.settings.dry_run, is_dry_run=True)
 
-    def _change(self, command: str, dry: bool) -> None:
+    def _change(self, command: str, is_dry_run: bool) -> None:
         if self.settings.dns:
-            self._run(("nsupdate", "-v", "-k", self.settings.key), nsupdate_script(self.settings, dry))
+            self._run(("nsupdate", "-v", "-k", self.settings.key), nsupdate_script(self.settings, is_dry_run))
         else:
             self._run(("sh", "-ec", command))
 
-    def _run(self, argv: tuple[str, ...], stdin: str = "", answers: tuple[int, ...] = (0,)) -> int:
+    def _run(self, argv: tuple[str, ...], stdin: str = "", valid_exit_codes: tuple[int, ...] = (0,)) -> int:
         environment = os.environ | {
             "HOLDFAST_SITE": self.settings.site,
             "HOLDFAST_TERM": self.term,
@@ -48,19 +51,20 @@ class Hook:
             "HOLDFAST_ADDRESS": self.settings.addresses[0],
             "HOLDFAST_KEY_FILE": self.settings.key,
         }
-        # In its own process group, so the timeout also kills its children, which might move the address much later.
+        # The command gets its own process group, so that a timeout also kills its children. Otherwise they might move
+        # the address much later.
         result = commands.run(argv, self.settings.timeout_s, feed=stdin, env=environment, process_group=0).as_text()
-        if result.exit_code not in answers:
+        if result.exit_code not in valid_exit_codes:
             raise HostError((result.stderr or result.stdout).strip() or f"exit code {result.exit_code}")
         return result.exit_code
 
 
-def nsupdate_script(settings: AnnouncerSettings, dry: bool) -> str:
+def nsupdate_script(settings: AnnouncerSettings, is_dry_run: bool) -> str:
     """Return the input of nsupdate: one atomic update for each name, as they may be in different zones."""
     lines = [f"server {settings.dns}"]
     for name in settings.names:
         additions = (f"update add {name}. {TTL_S} A {address}" for address in settings.addresses)
         # Deleting a record that does not exist changes nothing, but needs the same key and the same permission.
-        lines += [f"update delete {name}. A 0.0.0.0"] if dry else [f"update delete {name}. A", *additions]
+        lines += [f"update delete {name}. A 0.0.0.0"] if is_dry_run else [f"update delete {name}. A", *additions]
         lines.append("send")
     return "\n".join(lines) + "\n"

@@ -1,6 +1,6 @@
 """Minimal clients for the floating addresses of Hetzner Cloud and DigitalOcean.
 
-The providers' own tools are not used: three calls do not justify them, and only one of the two is in Debian.
+The providers' own tools are not used: only three API calls are needed, and Debian has only one of the two tools.
 """
 
 import http.client
@@ -18,7 +18,7 @@ TIMEOUT_S = 10.0
 
 
 class ApiError(HostError):
-    """An API returned an error. ``retry_s`` is its Retry-After header, or 0 without one."""
+    """An API returned an error. ``retry_after_s`` is its Retry-After header, or 0 without one."""
 
     def __init__(self, message: str, retry_s: float) -> None:
         super().__init__(message)

@@ -7,9 +7,15 @@ from dataclasses import dataclass
 class AnnouncerSettings:
     """The options of ``announce``, and facts about this host.
 
-    ``in_charge``: the file that holds the term while this site is in charge; "" if that does not matter. ``holder``:
-    the file that records whether this host holds the floating address; "" if no other host could. ``alone``: the
-    file that records whether it reaches no other edge host. ``addresses``: where traffic must go.
+    - ``state_dir``: the folder in which the announcer keeps its results.
+    - ``key_file``: the file with the API token or DNS key.
+    - ``in_charge_file``: holds the term while this site is in charge. It is "" if the site's role does not matter.
+    - ``holder_file``: records whether this host holds the floating address. It is "" if no other host could.
+    - ``alone_file``: records whether this host reaches no other edge host.
+    - ``addresses``: the addresses to which traffic must go.
+    - ``move_duration_s``: how long the provider takes to move the address.
+    - ``command``, ``is_here_command``, ``dry_run_command``: the user's shell commands, or "".
+    - ``dns_server``, ``domains``: the name server to update, if any, and the names to update there.
     """
 
     state: str
