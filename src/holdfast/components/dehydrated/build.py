@@ -75,7 +75,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def settings(context: Context) -> dict[str, object]:
-    """Return the fields of the program's `AcmeSettings`."""
+    """Return the JSON form of the program's `AcmeSettings`."""
     spec, options = context.spec, EntryOptions.of(context.layer)
     edge, dns = context.bound(EntryTerms)[0].offer.terms, options.acme_dns
     hosts = (*context.peers, *map(spec.host, spec.other.hosts_of("edge") if spec.other else ()))

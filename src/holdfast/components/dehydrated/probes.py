@@ -5,7 +5,8 @@ from holdfast.components.dehydrated.readings import read_public
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
-# The public certificate is linked by a bare file name, the one from the cluster's own CA by a path.
+# The link's target tells which certificate is in use. It is a bare file name for the public certificate, and a path
+# with slashes for the certificate from the cluster's own CA.
 _PROBE_SCRIPT = f"readlink {CERTIFICATE} | grep -q / && echo own; cat {FAILURE_FILE} 2>/dev/null; true"
 
 

@@ -7,7 +7,10 @@ _RETRY_REMEDY = "it is tried again every hour; systemctl start edge-acme on that
 
 
 def read_public(output: Output) -> Reading:
-    """Parse the probe: the line ``own`` if the cluster's own CA signed the certificate, then the last error."""
+    """Read the probe's output.
+
+    Its first line is ``own`` if the cluster's own CA signed the certificate. The rest is the last renewal's error.
+    """
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=output.stderr.strip() or "no answer")
     lines = output.stdout.splitlines()

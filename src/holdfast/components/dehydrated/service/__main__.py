@@ -29,7 +29,7 @@ def main(settings_file: str, verb: str, *args: str) -> None:
     settings = records.read(AcmeSettings, Path(settings_file))
     match verb:
         case "begin":
-            # Before the edge starts, so that a new host never shows visitors the cluster's own certificate.
+            # This runs before the edge starts, so that a new host serves its peers' public certificate at once.
             exchange.survey_peers(settings)
             store.link_internal_certificate(settings)
         case "renew":

@@ -11,7 +11,7 @@ from holdfast.host.errors import HostError
 from .certificates import DUE_FRACTION, Bundle, parse_bundle
 from .settings import AcmeSettings
 
-# With DNS-01 this includes the wait for all name servers.
+# How long an order may take. With DNS-01 this includes the wait for all name servers.
 ORDER_TIMEOUT_S = 900.0
 TIMEOUT_S = 120.0
 
@@ -73,7 +73,10 @@ def extract_failure_reason(result: commands.Result) -> str:
 
 
 def _certificate_folder(settings: AcmeSettings) -> Path:
-    """Return a folder per authority and generation, so that no test or stolen certificate counts as current."""
+    """Return the folder for certificates of the configured authority and generation.
+
+    Separate folders ensure that a certificate from a test authority, or one with a stolen key, is not used again.
+    """
     suffix = f"-{crc32(settings.authority.encode()):08x}" if settings.authority else ""
     suffix += f"-{settings.generation}" if settings.generation else ""
     return settings.state / "certs" / f"edge{suffix}"

@@ -67,22 +67,25 @@ def choose_best_certificate(
     now: float,
     generation: str = "",
 ) -> IssuedCertificate | None:
-    """Return the certificate to serve: prefer the current generation, then not urgent, most names, and newest.
+    """Return the certificate to serve, or None if no candidate is usable.
 
-    Names rank above age. Otherwise a host that missed an apply and the others would keep ordering in turn, each for
-    its own list of names.
+    The criteria, in order: it is of the current generation, its renewal is not urgent, it covers the most domains,
+    and it is the newest. Domains rank above age because hosts can have different lists of them, if one missed an
+    apply. Those hosts would otherwise keep ordering in turn, each for its own list.
     """
 
-    def rank(issued: IssuedCertificate) -> tuple[bool, bool, int, float, str]:
+    def rank(certificate: IssuedCertificate) -> tuple[bool, bool, int, float, str]:
         return (
-            issued.bundle.generation == generation,
-            issued.remaining_fraction(now) > URGENT_FRACTION,
-            len(issued.covered_domains(domains)),
-            issued.begin,
-            issued.bundle.chain,
+            certificate.bundle.generation == generation,
+            certificate.remaining_fraction(now) > URGENT_FRACTION,
+            len(certificate.covered_domains(domains)),
+            certificate.begin,
+            certificate.bundle.chain,
         )
 
-    usable = (
-        issued for issued in candidates if issued.bundle.authority == authority and issued.covered_domains(domains)
+    usable_certificates = (
+        certificate
+        for certificate in candidates
+        if certificate.bundle.authority == authority and certificate.covered_domains(domains)
     )
-    return max(usable, key=rank, default=None)
+    return max(usable_certificates, key=rank, default=None)

@@ -57,7 +57,7 @@ def follow_cnames(dns: DnsSettings, record: Record) -> Record:
     name = record.name
     for _ in range(MAX_CNAMES):
         target = _resolve_cname(dns, name)
-        # A wildcard's CNAME delegates nothing: it stops answering for a name that has a record.
+        # Ignore a CNAME that comes from a wildcard: once the name has its own TXT record, the wildcard won't apply.
         if not target or target == _resolve_cname(dns, f"{UNUSED_LABEL}.{name.partition('.')[2]}"):
             return replace(record, name=name)
         name = target
@@ -65,7 +65,10 @@ def follow_cnames(dns: DnsSettings, record: Record) -> Record:
 
 
 def _resolve_cname(dns: DnsSettings, name: str) -> str:
-    """Return a name's CNAME target, or "". Falls back to the resolver: the server may have only the target zone."""
+    """Return a name's CNAME target, or "".
+
+    If the configured server has none, the resolver is asked, because that server may serve only the target's zone.
+    """
     targets = (_dig((dns.server,), name, "CNAME") if dns.server else None) or _dig((), name, "CNAME")
     return targets[0].lower().removesuffix(".") if targets and _NAME.fullmatch(targets[0]) else ""
 

@@ -1,4 +1,4 @@
-"""Edge hosts exchange their certificates, and whether they are about to order one.
+"""Edge hosts exchange their certificates, and whether they are about to order one (their *flag*; see `renewal`).
 
 The private key travels only in these messages. Both sides authenticate with a certificate that only edge hosts have.
 """
@@ -15,7 +15,7 @@ from .certificates import Bundle, IssuedCertificate
 from .settings import AcmeSettings
 
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
-# A concurrent reply that checks the flag also holds the lock for a moment.
+# The flag is checked by trying its lock. Wait briefly, because a concurrent check also holds that lock for a moment.
 FLAG_CHECK_TIMEOUT_S = 0.3
 
 
@@ -43,13 +43,13 @@ def survey_peers(settings: AcmeSettings) -> Survey:
         peers.client_tls_context(settings.tls),
     )
 
-    def ask(host: str) -> Message:
+    def query_peer(host: str) -> Message:
         address = settings.peers[host]
         with peers.dial((address, settings.port), address, context, CONNECT_TIMEOUT_S) as link:
             peers.send(link, local_message)
             return next(peers.receive(Message, link, ANSWER_TIMEOUT_S))
 
-    answers, unreachable = peers.query_peers(settings.peers, ask)
+    answers, unreachable = peers.query_peers(settings.peers, query_peer)
     certificate = store.adopt(settings, [answer.bundle for answer in answers.values()])
     return Survey(
         certificate, frozenset(host for host, answer in answers.items() if answer.is_ordering), frozenset(unreachable)
@@ -62,13 +62,13 @@ def serve(settings: AcmeSettings, connection: socket.socket) -> None:
 
 
 def _reply(settings: AcmeSettings, link: ssl.SSLSocket) -> None:
-    offered = next(peers.receive(Message, link, CONNECT_TIMEOUT_S))
-    # Check the flag first: once it is down, the certificate that was ordered under it is on disk.
+    peer_message = next(peers.receive(Message, link, CONNECT_TIMEOUT_S))
+    # Check the flag first: if it is down, any order has finished, and its certificate is already on disk.
     is_ordering = _is_ordering(settings)
     local_message = _make_message(store.find_best_certificate(settings), is_ordering)
     peers.send(link, local_message)
-    if offered.bundle not in (None, local_message.bundle):
-        store.adopt(settings, [offered.bundle])
+    if peer_message.bundle not in (None, local_message.bundle):
+        store.adopt(settings, [peer_message.bundle])
 
 
 def _is_ordering(settings: AcmeSettings) -> bool:

@@ -14,14 +14,17 @@ Names = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class NameSelection:
-    """The names that stay in the certificate (``retained``), those to add, and those that do not resolve."""
+    """The names that stay in the certificate, those to add, and those that do not resolve."""
 
     retained: Names
     new: Names
     unresolved: Names
 
     def orders(self, is_due: bool) -> tuple[Names, ...]:
-        """Return the orders to try until one succeeds. A new name that points elsewhere must not block a renewal."""
+        """Return the lists of names to order, to be tried in turn until one succeeds.
+
+        The second list omits the new names, so that a new name that points to another server cannot block a renewal.
+        """
         full_order = (self.retained + self.new,) if self.new else ()
         renewal = (self.retained,) if is_due and self.retained else ()
         return tuple(map(_drop_redundant_names, full_order + renewal))
@@ -35,20 +38,21 @@ def _drop_redundant_names(names: Names) -> Names:
 def classify_names(
     domains: Iterable[str], covered: Collection[str], has_time: bool, resolves: Callable[[str], bool | None]
 ) -> NameSelection:
-    """Classify the domains as kept, new or unknown. ``resolves`` returns None if DNS does not answer.
+    """Classify the domains as retained, new or unresolved.
 
-    A name that no longer exists makes the authority refuse the whole order. It is dropped once ``has_time`` is false,
-    that is, when the certificate must be replaced urgently.
+    ``covered_names`` are those in the present certificate. ``resolves`` returns None if DNS does not answer.
+    A name that no longer exists makes the authority refuse the whole order. Such a name is dropped once ``has_time``
+    is false, that is, when the certificate must be replaced urgently.
     """
-    retained, new, unknown = list[str](), list[str](), list[str]()
+    retained_names, new_names, unresolved_names = list[str](), list[str](), list[str]()
     for name in domains:
         if name in covered and (has_time or resolves(name) is not False):
-            retained.append(name)
+            retained_names.append(name)
         elif resolves(name):
-            new.append(name)
+            new_names.append(name)
         else:
-            unknown.append(name)
-    return NameSelection(tuple(retained), tuple(new), tuple(unknown))
+            unresolved_names.append(name)
+    return NameSelection(tuple(retained_names), tuple(new_names), tuple(unresolved_names))
 
 
 def exists_in_dns(name: str) -> bool | None:

@@ -1,7 +1,7 @@
 """One renewal run on one host: get the cluster's certificate from a peer, or order it for all hosts.
 
-Hosts take turns by Lamport's one-bit algorithm: raise a flag, then check the flags of the others. This needs no
-leader and no dcs, so it works with two hosts and across sites, and a host's flag is released when the host dies.
+Hosts take turns by Lamport's one-bit algorithm: raise a flag, then check the flags of the others. The flag is a file
+lock, so it is released when its host dies. This needs no leader and no dcs, so it works with two hosts and two sites.
 """
 
 import time
@@ -18,7 +18,8 @@ from .exchange import Survey
 from .names import Names, NameSelection, classify_names, exists_in_dns
 from .settings import AcmeSettings
 
-# An unreachable host may have the certificate, and only be booting or in the middle of an apply.
+# How long to wait for an unreachable host before ordering. It may have the certificate, and only be booting or in the
+# middle of an apply.
 SILENCE_S = 60.0
 TURN_TIMEOUT_S = 1200.0
 LOOK_S, RETRY_S = 5.0, 15.0
@@ -54,13 +55,16 @@ def renew(settings: AcmeSettings) -> str:
         return _describe_missing_names(selection)
     for _ in polls(TURN_TIMEOUT_S, RETRY_S):
         with locks.hold_lock(settings.ordering_lock, TURN_TIMEOUT_S):
-            if (shortfall := _take_turn(settings)) is not None:
-                return shortfall
+            if (message := _take_turn(settings)) is not None:
+                return message
     raise TimedOutError(f"other edge hosts have been ordering for {TURN_TIMEOUT_S:g} s")
 
 
 def _take_turn(settings: AcmeSettings) -> str | None:
-    """Order, unless another host has done so meanwhile. Returns None if this host must give way."""
+    """Order a certificate, unless another host has done so meanwhile.
+
+    Returns the same message as `renew`, or None if this host must give way to another.
+    """
     for waited_s in polls(TURN_TIMEOUT_S, LOOK_S):
         peer_survey = exchange.survey_peers(settings)
         selection, orders = _plan_orders(settings, peer_survey)
@@ -82,13 +86,13 @@ def _take_turn(settings: AcmeSettings) -> str | None:
 
 def _plan_orders(settings: AcmeSettings, peer_survey: Survey) -> tuple[NameSelection, tuple[Names, ...]]:
     now, certificate = time.time(), peer_survey.certificate
-    # An intruder may have planted a certificate of another generation, or have its key. Serve it only until renewal.
+    # An intruder may have planted a certificate of another generation, or have its key. So it is replaced now.
     is_distrusted = certificate is not None and certificate.bundle.generation != settings.generation
     # With DNS-01 a name does not have to resolve yet.
-    exists: Callable[[str], bool | None] = (lambda _: True) if settings.dns else exists_in_dns
-    covered = certificate.covered_domains(settings.names) if certificate else ()
+    resolves: Callable[[str], bool | None] = (lambda _: True) if settings.dns else exists_in_dns
+    covered_names = certificate.covered_domains(settings.names) if certificate else ()
     has_time = certificate is not None and certificate.remaining_fraction(now) > URGENT_FRACTION
-    selection = classify_names(settings.names, covered, has_time and not is_distrusted, exists)
+    selection = classify_names(settings.names, covered_names, has_time and not is_distrusted, resolves)
     return selection, selection.orders(is_distrusted or is_due(peer_survey, len(settings.peers) + 1, now))
 
 
@@ -105,7 +109,7 @@ def _order_with_fallback(settings: AcmeSettings, orders: tuple[Names, ...]) -> s
 
 
 def _describe_missing_names(selection: NameSelection) -> str:
-    unknown = ", ".join(selection.unresolved)
+    unresolved_names = ", ".join(selection.unresolved)
     if not selection.retained + selection.new:
-        return f"none of the domains resolves: {unknown}"
-    return f"cannot resolve {unknown}: the certificate covers the other domains" if unknown else ""
+        return f"none of the domains resolves: {unresolved_names}"
+    return f"cannot resolve {unresolved_names}: the certificate covers the other domains" if unresolved_names else ""

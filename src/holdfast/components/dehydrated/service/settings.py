@@ -6,7 +6,7 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class DnsSettings:
-    """How to set a TXT record: by dynamic updates to ``server``, or by ``command``. Both use the file ``key``."""
+    """How to set a TXT record: by dynamic updates to ``server``, or by ``command``. Both use ``key_file``."""
 
     server: str
     command: str
@@ -15,7 +15,7 @@ class DnsSettings:
 
 @dataclass(frozen=True, slots=True)
 class EdgeSettings:
-    """The edge's unit, the certificate and key that it reads, and the pair from the cluster's own CA."""
+    """The edge's unit, the certificate and key that it reads, and the internal ones from the cluster's own CA."""
 
     unit: str
     certificate: Path
@@ -28,9 +28,13 @@ class EdgeSettings:
 class AcmeSettings:
     """The settings of one edge host.
 
-    ``peers``: the address of every other edge host, at both sites. ``tls``: the folder with the credentials for them.
-    ``authority``: the ACME directory URL, "" for Let's Encrypt. ``config``: dehydrated's configuration file.
-    ``generation``: changes with `replace` and `rotate`; a certificate of another generation is replaced.
+    - ``peers``: the address of every other edge host, at both sites.
+    - ``tls_dir``: the folder with the certificates by which edge hosts authenticate each other.
+    - ``names``: the domains that the certificate must cover.
+    - ``authority``: the URL of the ACME directory, or "" for Let's Encrypt.
+    - ``config_file``: dehydrated's configuration file.
+    - ``generation``: a value that changes when a host is replaced or the secrets are rotated. A certificate that was
+      ordered in another generation is replaced.
     """
 
     host: str

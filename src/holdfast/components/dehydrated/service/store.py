@@ -14,13 +14,13 @@ LOCK, TIMEOUT_S = "store.lock", 120.0
 
 
 def find_best_certificate(settings: AcmeSettings, offered: Iterable[Bundle | None] = ()) -> IssuedCertificate | None:
-    """Return the best of this host's certificates and the ``offered`` ones. Raises HostError.
+    """Return the best of this host's certificates and ``peer_bundles``. Raises HostError.
 
     The last ordered certificate counts even if the power failed before it was installed.
     """
     bundles = {_read_installed(settings), authority.read_last_ordered(settings), *offered}
-    intact = filter(None, map(parse_bundle, filter(None, bundles)))
-    return choose_best_certificate(intact, settings.authority, settings.names, time.time(), settings.generation)
+    certificates = filter(None, map(parse_bundle, filter(None, bundles)))
+    return choose_best_certificate(certificates, settings.authority, settings.names, time.time(), settings.generation)
 
 
 def adopt(settings: AcmeSettings, offered: Iterable[Bundle | None] = ()) -> IssuedCertificate | None:
@@ -49,12 +49,12 @@ def link_internal_certificate(settings: AcmeSettings) -> None:
 
 def _install(edge: EdgeSettings, bundle: Bundle) -> None:
     """Install a bundle. Key and certificate link to one file, so a power cut cannot leave a mismatched pair."""
-    combined, paths = _combined_pem(edge), (edge.key, edge.certificate)
-    if not combined.exists() and all(path.exists() for path in paths):
-        files.replace(combined, "\n".join(path.read_text() for path in paths), mode=0o600)
+    combined_file, paths = _combined_pem(edge), (edge.key, edge.certificate)
+    if not combined_file.exists() and all(path.exists() for path in paths):
+        files.replace(combined_file, "\n".join(path.read_text() for path in paths), mode=0o600)
     for path in paths:
-        files.link(path, combined.name)
-    files.replace(combined, f"{bundle.key}\n{bundle.chain}", mode=0o600)
+        files.link(path, combined_file.name)
+    files.replace(combined_file, f"{bundle.key}\n{bundle.chain}", mode=0o600)
     commands.systemctl("try-reload-or-restart", edge.unit).stdout_or_raise()
 
 
