@@ -63,7 +63,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_account_parts(service) if service else ()),
         File(f"{FOLDER}/sender-domains", _render_sender_table(context.spec)),
         File(f"{FOLDER}/exim4.conf", _render_configuration(context), unit=relay, effect=Effect.RESTART),
-        # Run for each mail, so adding or removing an application needs no restart.
+        # Exim runs this script for each mail, so adding or removing an application needs no restart.
         File(ADMIT, _render_admission_script(context), mode=0o755),
         File(SENDMAIL, render(__package__, "sendmail.sh.j2", port=SMTP_PORT), mode=0o755),
         *(Link(path, SENDMAIL) for path in SENDMAIL_PATHS),

@@ -11,7 +11,12 @@ STUCK_AFTER_S = 300
 
 
 def read_relay(output: Output) -> Reading:
-    """Parse the status: a connection error (``silent``), whether the queue ``runner`` is active, ``queued`` mail."""
+    """Read the JSON that the subcommand ``status`` prints.
+
+    - ``silent``: the error from connecting to the relay, or "" if it answers.
+    - ``runner``: whether the timer that runs the queues is active.
+    - ``queued``: a summary of the mail of each application in each state.
+    """
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=output.stderr.strip()[-200:] or "no answer")
     status = json.loads(output.stdout)

@@ -1,7 +1,7 @@
 """Manage Exim's queues, one for each application and purpose: ``send.shop``, ``held.shop``, ``catch.shop``.
 
-The commands are those of `MailTerms`, ``status`` for the probe, and ``run`` for the timer. Each drops root privileges
-before it reads the spool.
+The subcommands are those that `MailTerms` describes, plus ``status`` for the probe and ``run`` for the timer. Each
+drops root privileges before it reads the spool.
 """
 
 import json
@@ -106,29 +106,31 @@ def describe_entry(entry: SpoolEntry) -> QueuedMail:
     )
 
 
-def run_exim_on(options: tuple[str, ...], selected: Iterable[SpoolEntry]) -> None:
+def run_exim_on(options: tuple[str, ...], entries: Iterable[SpoolEntry]) -> None:
     """Run Exim with ``options`` on messages. Exim skips those that are being delivered or have left the queue."""
     by_queue: dict[str, list[str]] = {}
-    for entry in selected:
+    for entry in entries:
         by_queue.setdefault(entry.queue, []).append(entry.id)
     for queue, ids in by_queue.items():
         commands.run((EXIM, f"-qG{queue}", *options, *ids), TEST_TIMEOUT_S)
 
 
-def retry(selected: list[SpoolEntry]) -> None:
+def retry(entries: list[SpoolEntry]) -> None:
     """Make the next queue run try the messages, regardless of earlier attempts."""
-    run_exim_on(("-Mt",), (entry for entry in selected if entry.state is MailState.REFUSED))
-    held = [entry for entry in selected if entry.state is MailState.HELD]
-    for application in {entry.application for entry in held}:
-        run_exim_on(("-MG", f"send.{application}"), (entry for entry in held if entry.application == application))
+    run_exim_on(("-Mt",), (entry for entry in entries if entry.state is MailState.REFUSED))
+    held_entries = [entry for entry in entries if entry.state is MailState.HELD]
+    for application in {entry.application for entry in held_entries}:
+        run_exim_on(
+            ("-MG", f"send.{application}"), (entry for entry in held_entries if entry.application == application)
+        )
     for hints in SPOOL.glob("db/retry*"):
         files.discard(hints)
 
 
-def drop(selected: list[SpoolEntry]) -> None:
+def drop(entries: list[SpoolEntry]) -> None:
     """Delete messages. Raises HostError if any remains."""
-    run_exim_on(("-Mrm",), selected)
-    if remaining_ids := [entry.id for entry in selected if entry.header.exists()]:
+    run_exim_on(("-Mrm",), entries)
+    if remaining_ids := [entry.id for entry in entries if entry.header.exists()]:
         raise HostError(f"not deleted, because delivery is in progress: {', '.join(remaining_ids[:3])}")
 
 
@@ -137,7 +139,7 @@ def shorten_logs() -> None:
     for log in SPOOL.glob("*.*/msglog/*"):
         with suppress(OSError):
             if log.stat().st_size > LOG_MAX_BYTES:
-                # In place: Exim may be appending to it, or remove it.
+                # Edit the file in place, because Exim may be appending to it, or may remove it.
                 with log.open("r+b") as file:
                     tail = file.read()[-LOG_MAX_BYTES // 2 :]
                     file.seek(0)
@@ -207,9 +209,9 @@ def deliver_test(message_id: str) -> None:
     raise HostError(failure or "the mail service does not answer")
 
 
-def show(selected: list[SpoolEntry]) -> None:
+def show(entries: list[SpoolEntry]) -> None:
     """Print messages as their application wrote them."""
-    for entry in selected:
+    for entry in entries:
         commands.run((EXIM, f"-qG{entry.queue}", "-Mvc", entry.id), TEST_TIMEOUT_S, stdout=None).stdout_or_raise()
 
 
