@@ -42,64 +42,71 @@ LIMITS = ("CPUWeight=20", "IOWeight=20", "MemoryMax=1G", "OOMScoreAdjust=500")
 PHP_CHILDREN = 6
 
 
-def place(spec: Spec, site: Layer) -> tuple[str, ...]:
+def place(spec: Spec, production: Layer) -> tuple[str, ...]:
     """Return the host of an application's copy, for as long as the application runs there."""
-    staging = spec.stagings.get(site.name)
-    return (staging.host,) if staging and staging.host in site.hosts and not find_obstacle(spec, site) else ()
+    staging = spec.stagings.get(production.name)
+    return (
+        (staging.host,)
+        if staging and staging.host in production.hosts and not find_obstacle(spec, production)
+        else ()
+    )
 
 
-def find_obstacle(spec: Spec, site: Layer) -> str:
+def find_obstacle(spec: Spec, production: Layer) -> str:
     """Return why an application cannot have a staging copy, or "" if it can."""
-    options = AppOptions.of(site)
-    reasons = {
-        "staging does not work with two sites yet": spec.sites,
-        "staging needs a layer edge": not spec.of_kind("edge"),
-        f"staging needs a source directory, and {site.name} is a package or a container": options.image
-        or not options.source,
-        f"the copy would be called {StagingNames(site).member}, which is the name of a layer": StagingNames(
-            site
-        ).member
-        in spec.layers,
-        f"the copy's user {StagingNames(site).user} would have more than 32 characters": len(StagingNames(site).user)
-        > 32,
-    }
-    return next((reason for reason, applies in reasons.items() if applies), "")
+    options, names = AppOptions.of(production), StagingNames(production)
+    if spec.sites:
+        return "staging does not work with two sites yet"
+    if not spec.of_kind("edge"):
+        return "staging needs a layer edge"
+    if options.image or not options.source:
+        return f"staging needs a source directory, and {production.name} is a package or a container"
+    if names.member in spec.layers:
+        return f"the copy would be called {names.member}, which is the name of a layer"
+    if len(names.user) > 32:
+        return f"the copy's user {names.user} would have more than 32 characters"
+    return ""
 
 
-def production_domains(spec: Spec, site: Layer) -> tuple[str, ...]:
+def production_domains(spec: Spec, production: Layer) -> tuple[str, ...]:
     """Return the domains or addresses under which visitors reach production, the longest first."""
-    domains = [domain for domain in AppOptions.of(site).domains if not is_wildcard(domain)]
+    domains = [domain for domain in AppOptions.of(production).domains if not is_wildcard(domain)]
     edges = (spec.host(host).external_address for host in spec.hosts_of("edge"))
     return tuple(sorted(domains or [spec.entry.visitor_host_header or next(edges)], key=len, reverse=True))
 
 
-def _domain(spec: Spec, site: Layer) -> str:
-    return spec.stagings[site.name].domain
+def _domain(spec: Spec, production: Layer) -> str:
+    return spec.stagings[production.name].domain
 
 
-def _has_database(spec: Spec, site: Layer) -> bool:
-    return bool(spec.of_kind("database")) and AppOptions.of(site).database != NO_DATABASE
+def _has_database(spec: Spec, production: Layer) -> bool:
+    return bool(spec.of_kind("database")) and AppOptions.of(production).database != NO_DATABASE
 
 
-def staging_layer(spec: Spec, site: Layer) -> Layer:
+def staging_layer(spec: Spec, production: Layer) -> Layer:
     """Return the copy as a layer. It inherits no job, cache, shared folder or user-supplied secret."""
-    names, original = StagingNames(site), AppOptions.of(site)
-    layer = replace(site, name=names.layer, hosts=place(spec, site), owner=site.name)
-    production = re.compile(rf"(?<![\w.@-])({'|'.join(map(re.escape, production_domains(spec, site)))})(?![\w.-])")
-    environment = {name: production.sub(_domain(spec, site), text) for name, text in original.environment.items()}
+    names, production_options = StagingNames(production), AppOptions.of(production)
+    layer = replace(production, name=names.layer, hosts=place(spec, production), owner=production.name)
+    domain_pattern = re.compile(
+        rf"(?<![\w.@-])({'|'.join(map(re.escape, production_domains(spec, production)))})(?![\w.-])"
+    )
+    environment = {
+        name: domain_pattern.sub(_domain(spec, production), text)
+        for name, text in production_options.environment.items()
+    }
     database = Worker(
         command=f"{names.program('serve')} {names.program('database')} serve {_database_arguments(names)}"
     )
     options = AppOptions.model_construct(
-        command=f"{names.program('serve')} {original.command or php_command(layer)}",
-        php=original.php and posixpath.normpath(f"{working_dir(site)}/{original.php}"),
+        command=f"{names.program('serve')} {production_options.command or php_command(layer)}",
+        php=production_options.php and posixpath.normpath(f"{working_dir(production)}/{production_options.php}"),
         port=names.port,
-        environment=environment | ({"PHP_CHILDREN": str(PHP_CHILDREN)} if original.php else {}),
-        # These get new values: with production's, an intruder in the copy could forge production's cookies.
-        secrets=original.secrets,
-        workers={"database": database} if _has_database(spec, site) else {},
+        environment=environment | ({"PHP_CHILDREN": str(PHP_CHILDREN)} if production_options.php else {}),
+        # The copy gets new values for these secrets. Otherwise an intruder could forge production's cookies.
+        secrets=production_options.secrets,
+        workers={"database": database} if _has_database(spec, production) else {},
         database=NO_DATABASE,
-        database_tls=original.database_tls,
+        database_tls=production_options.database_tls,
         cache=NO_CACHE,
         mail="catch",
     )
@@ -110,16 +117,19 @@ def _database_arguments(names: StagingNames) -> str:
     return f"{names.folder}/database {names.database_port} {names.folder}/tls"
 
 
-def declare(spec: Spec, site: Layer, host: Host) -> Declaration:
-    """Offer the copy to the edge. It needs only the terms of production's database, which the firewall blocks."""
-    names, declared = StagingNames(site), declare_application(spec, staging_layer(spec, site), host)
-    terms = StagingTerms(_domain(spec, site), names.password, production_domains(spec, site))
+def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
+    """Declare that the copy is offered to the edge.
+
+    The copy needs production's database only to learn how such a server is run. The firewall blocks access to it.
+    """
+    names, declaration = StagingNames(production), declare_application(spec, staging_layer(spec, production), host)
+    terms = StagingTerms(_domain(spec, production), names.password, production_domains(spec, production))
     return replace(
-        declared,
+        declaration,
         offers=(Offer(terms, names.port, unauthenticated=True),),
-        needs=(*declared.needs, Need("sql", AppOptions.of(site).database, optional=True, flow=False)),
+        needs=(*declaration.needs, Need("sql", AppOptions.of(production).database, optional=True, flow=False)),
         ports=(names.database_port,),
-        untrusted=tuple(replace(entry, user=_without_fixed_uid(entry.user)) for entry in declared.untrusted),
+        untrusted=tuple(replace(entry, user=_without_fixed_uid(entry.user)) for entry in declaration.untrusted),
     )
 
 
@@ -130,11 +140,11 @@ def _without_fixed_uid(user: User) -> User:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of the copy. Its units run from the start, and wait for `holdfast staging create`."""
-    site, names, app_context = context.layer, StagingNames(context.layer), _as_application(context)
-    properties, web_unit = _unit_properties(site, app_context.layer), app_unit(app_context.layer)
-    variables = {"names": names, "current": working_dir(site), "installed": DEPENDENCY_BIN_DIRS}
-    serve = render(__package__, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT, **variables)
-    run = render(
+    production, names, app_context = context.layer, StagingNames(context.layer), _as_application(context)
+    properties, web_unit = _unit_properties(production, app_context.layer), app_unit(app_context.layer)
+    variables = {"names": names, "current": working_dir(production), "installed": DEPENDENCY_BIN_DIRS}
+    serve_script = render(__package__, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT, **variables)
+    run_script = render(
         __package__,
         "run.sh.j2",
         properties=SANDBOX + properties,
@@ -147,13 +157,13 @@ def build(context: Context) -> tuple[Part, ...]:
         Secret(names.password, length=20),
         Directory(names.folder, group=names.user, mode=0o750),
         *(Directory(f"{names.folder}/{name}", names.user, names.user, 0o700) for name in ("code", "database")),
-        File(names.program("serve"), serve, mode=0o755),
-        File(names.program("command"), run, mode=0o755),
+        File(names.program("serve"), serve_script, mode=0o755),
+        File(names.program("command"), run_script, mode=0o755),
         File(names.program("tool"), program_source(__package__, "tool"), mode=0o755),
         File(names.setting("staging.json"), _settings(context, app_context.layer)),
         *(systemd_drop_in(unit_name, drop_in) for unit_name in (web_unit, *per_host_workers(app_context.layer))),
         *_database_parts(app_context, names),
-        *(_php_parts(context, web_unit) if AppOptions.of(site).php else ()),
+        *(_php_parts(context, web_unit) if AppOptions.of(production).php else ()),
     )
 
 
@@ -178,13 +188,13 @@ def _as_application(context: Context) -> Context:
     )
 
 
-def _unit_properties(site: Layer, copy: Layer) -> tuple[str, ...]:
-    """Return unit settings that mount the copy's files at production's paths, which settings and programs use."""
-    folder = StagingNames(site).folder
+def _unit_properties(production: Layer, copy_layer: Layer) -> tuple[str, ...]:
+    """Return unit settings that mount the copy's files at production's paths, because its code refers to those."""
+    folder = StagingNames(production).folder
     return (
-        f"TemporaryFileSystem={install_dir(site)}:ro",
-        f"BindPaths={folder}/code:{working_dir(site)} {app_data_dir(copy)}:{app_data_dir(site)}",
-        f"BindReadOnlyPaths=-{install_dir(site)}/dependencies -{folder}/tls.crt:{CA_FILE}",
+        f"TemporaryFileSystem={install_dir(production)}:ro",
+        f"BindPaths={folder}/code:{working_dir(production)} {app_data_dir(copy_layer)}:{app_data_dir(production)}",
+        f"BindReadOnlyPaths=-{install_dir(production)}/dependencies -{folder}/tls.crt:{CA_FILE}",
         f"ReadWritePaths={folder}/database",
         *LIMITS,
     )
@@ -212,27 +222,28 @@ def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
         yield File(names.setting(name), render(__package__, f"{name}.j2", **variables))
 
 
-def _settings(context: Context, copy: Layer) -> str:
-    site, names, options = context.layer, StagingNames(context.layer), AppOptions.of(context.layer)
-    shared_paths = shared_folder_paths(context.spec, site)
-    load = (names.program("database"), "load", f"{names.folder}/database", database_account(site))
-    has_database = _has_database(context.spec, site)
-    listens = [(context.host.address, names.port)]
+def _settings(context: Context, copy_layer: Layer) -> str:
+    production, names, options = context.layer, StagingNames(context.layer), AppOptions.of(context.layer)
+    shared_paths = shared_folder_paths(context.spec, production)
+    load_command = (names.program("database"), "load", f"{names.folder}/database", database_account(production))
+    has_database = _has_database(context.spec, production)
+    listen_addresses = [(context.host.address, names.port)]
     if has_database:
-        listens.append(("127.0.0.1", names.database_port))
+        listen_addresses.append(("127.0.0.1", names.database_port))
     settings = {
         "user": names.user,
         "folder": names.folder,
-        "state": app_data_dir(copy),
-        "units": [app_unit(copy), *per_host_workers(copy)],
-        "listens": listens,
-        "original": app_name(site),
-        "release": working_dir(site),
+        "state": app_data_dir(copy_layer),
+        "units": [app_unit(copy_layer), *per_host_workers(copy_layer)],
+        "listens": listen_addresses,
+        "original": app_name(production),
+        "release": working_dir(production),
         "files": {
-            folder: shared_paths.get(folder, f"{app_data_dir(site)}/{folder}") for folder in sorted(options.files)
+            folder: shared_paths.get(folder, f"{app_data_dir(production)}/{folder}")
+            for folder in sorted(options.files)
         },
         "files_in_code": bool(options.php),
-        "load": (*load, names.setting("database-password")) if has_database else (),
+        "load": (*load_command, names.setting("database-password")) if has_database else (),
     }
     return json.dumps(settings, indent=1) + "\n"
 

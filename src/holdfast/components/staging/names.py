@@ -1,4 +1,4 @@
-"""The names, paths and ports of a staging copy. ``site`` is always the layer of the production application."""
+"""The names, paths and ports of a staging copy."""
 
 from dataclasses import dataclass
 
@@ -12,7 +12,7 @@ FIRST_PORT, PORT_PAIRS = 18000, 500
 
 @dataclass(frozen=True, slots=True)
 class StagingNames:
-    """The names of one application's staging copy."""
+    """The names of one application's staging copy. ``production`` is the layer of the original application."""
 
     site: Layer
 

@@ -9,7 +9,8 @@ from holdfast.model.component import Context
 from holdfast.model.spec import Layer
 from holdfast.model.task import Task
 
-# Arguments: the folder of all copies, the user, and its folders. An apply leaves users and data where they are.
+# Deletes a copy's user and data, which an apply never does.
+# Arguments: the folder of all copies, the user, and the user's folders.
 _PURGE = """set -e
 root=$1 user=$2
 shift 2
@@ -23,7 +24,10 @@ rmdir "$root" 2> /dev/null || true
 
 
 def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -> Task:
-    """Return the task that copies production's code and data. ``dump`` prints the database dump, if any."""
+    """Return the task that copies production's code and data.
+
+    ``dump`` is the command that prints the database dump, or () if there is no database.
+    """
     description = f"{context.member.name} gets the live release, the files and the data of {context.layer.name}"
     reason = "the database comes from the backups; the files of production are only read"
     return data_task(
@@ -37,15 +41,15 @@ def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -
     )
 
 
-def halt_command(site: Layer) -> tuple[str, ...]:
+def halt_command(production: Layer) -> tuple[str, ...]:
     """Return the command that stops a copy's programs, if the host has a copy. Its units remain and wait."""
-    names = StagingNames(site)
+    names = StagingNames(production)
     return ("sh", "-c", '[ ! -e "$0" ] || { rm "$0" && systemctl try-restart "$1"; }', names.made, names.user)
 
 
-def purge_command(site: Layer) -> tuple[str, ...]:
+def purge_command(production: Layer) -> tuple[str, ...]:
     """Return the command that removes a copy's leftovers from a host once it has left the design."""
-    names = StagingNames(site)
+    names = StagingNames(production)
     return (
         "bash",
         "-c",
@@ -59,7 +63,7 @@ def purge_command(site: Layer) -> tuple[str, ...]:
     )
 
 
-def update_command(site: Layer, plugins: tuple[str, ...]) -> tuple[str, ...]:
+def update_command(production: Layer, plugins: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command that updates the copy's WordPress or installs ``plugins``; empty without PHP."""
-    document_root = AppOptions.of(site).php
-    return ("php", StagingNames(site).setting("update.php"), document_root, *plugins) if document_root else ()
+    document_root = AppOptions.of(production).php
+    return ("php", StagingNames(production).setting("update.php"), document_root, *plugins) if document_root else ()

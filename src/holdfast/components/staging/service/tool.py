@@ -2,7 +2,7 @@
 """Manage a staging copy as root. Files of the copy or of production are accessed as their owner.
 
 tool SETTINGS fill [DUMP…]   replace code, files and database; DUMP is the command that prints the database dump
-tool SETTINGS list           print as JSON the digest and size of each code file, `before` and `now`
+tool SETTINGS list           print as JSON the digest and size of each code file: `now`, and `before` it was edited
 tool SETTINGS send           print the files named on standard input (JSON) in base64, each followed by a line "."
 tool SETTINGS note           merge the digests on standard input (JSON) into `before`; null marks a deleted file
 """
@@ -31,19 +31,23 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 START_TIMEOUT_S, STOP_TIMEOUT_S = 180.0, 300.0
 LINE_BYTES = 3 * 2**16
-# Larger files are never promoted, and a sparse file of any size costs nothing to create.
+# Larger files are not hashed. They are never promoted, and a huge sparse file could be used to stall the hashing.
 MAX_HASHED_BYTES = 2**28
 CERTIFICATE_ARGUMENTS = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650 -subj /CN=127.0.0.1"
-# Exit code 1: a file has changed while it was read.
+# tar's exit code 1 is accepted: it means only that a file changed while it was read.
 PACK_COMMAND = "{{ {} --create --hard-dereference --directory={} . || [ $? = 1 ]; }}"
 
 
 @dataclass(frozen=True, slots=True)
 class StagingSettings:
-    """``user``, ``folder``, ``state``, ``units`` and the addresses in ``listens`` belong to the staging copy.
+    """The settings of one staging copy.
 
-    ``original`` is production's user, ``release`` its code, and ``files`` has its path for each upload folder.
-    ``load`` is the command that creates the copy's database from a dump.
+    - ``user``, ``folder``, ``state_dir``, ``units``: the copy's user, folders and systemd units.
+    - ``listen_addresses``: the addresses at which the copy accepts connections once it runs.
+    - ``production_user``, ``release``: the user and the code folder of the production application.
+    - ``upload_folders``: maps the name of each upload folder to its path in production.
+    - ``uploads_in_code``: whether the application expects those folders inside its code, as PHP sites do.
+    - ``load_command``: the command that creates the copy's database from a dump.
     """
 
     user: str
@@ -70,13 +74,20 @@ class StagingSettings:
 
 def as_user(user: str, *argv: str | Path) -> str:
     """Return a shell command that runs ``argv`` as ``user``."""
-    become = ("setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups", "--no-new-privs", "--reset-env")
-    return shlex.join((*become, "--", *map(str, argv)))
+    setpriv_argv = (
+        "setpriv",
+        f"--reuid={user}",
+        f"--regid={user}",
+        "--clear-groups",
+        "--no-new-privs",
+        "--reset-env",
+    )
+    return shlex.join((*setpriv_argv, "--", *map(str, argv)))
 
 
 def run_shell(settings: StagingSettings, script: str) -> str:
     """Run a shell script and return its stdout. It is stopped if the disk gets too full. Raises HostError."""
-    # timeout forwards the signal to all processes of the script.
+    # `timeout 0` sets no limit. It is there to forward a stop signal to all processes of the script.
     argv = ("timeout", "0", "bash", "-o", "pipefail", "-ec", script)
     result = disks.run_backup(argv, DATA_TIMEOUT_S, partial(disks.find_copy_obstacle, settings.folder), cwd="/")
     if not result.ok:
@@ -104,11 +115,9 @@ def copy_files(settings: StagingSettings) -> None:
             run_shell(settings, as_user(settings.user, "rm", "-rf", "--", target, settings.state / name))
         copy_folder(settings, source, target)
         if in_code:
-            parent = as_user(settings.user, "mkdir", "--parents", (settings.state / name).parent)
-            run_shell(
-                settings,
-                f"{parent}; {as_user(settings.user, 'ln', '-sfT', settings.release / name, settings.state / name)}",
-            )
+            make_parent = as_user(settings.user, "mkdir", "--parents", (settings.state / name).parent)
+            make_link = as_user(settings.user, "ln", "-sfT", settings.release / name, settings.state / name)
+            run_shell(settings, f"{make_parent}; {make_link}")
 
 
 def copy_database(settings: StagingSettings, dump: Sequence[str]) -> None:
@@ -148,11 +157,11 @@ def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> 
     """Replace code, files and database. A failed copy is emptied to free its disk space. Raises HostError."""
     commands.systemctl("stop", *settings.units, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
     try:
-        before = retry_on_deleted_files(partial(copy_code_and_files, settings, settings_path), HostError)
+        baseline = retry_on_deleted_files(partial(copy_code_and_files, settings, settings_path), HostError)
         if settings.load:
             copy_database(settings, dump)
         files.flush(settings.folder, settings.state)
-        files.replace(settings.before, before, 0o600)
+        files.replace(settings.before, baseline, 0o600)
         files.replace(settings.folder / "made", str(time.time()))
     except BaseException:
         with suppress(OSError):
@@ -208,12 +217,14 @@ def send(settings: StagingSettings, names: Sequence[str]) -> None:
 def main(settings_path: str, verb: str, *dump: str) -> None:
     """Run a verb. Raises HostError, OSError."""
     settings = records.read(StagingSettings, Path(settings_path))
-    before = json.loads(settings.before.read_text()) if settings.before.exists() else {}
+    baseline = json.loads(settings.before.read_text()) if settings.before.exists() else {}
     if verb == "fill":
         fill(settings, settings_path, dump)
     elif verb == "note":
-        after = before | json.load(sys.stdin)
-        files.replace(settings.before, json.dumps({name: digest for name, digest in after.items() if digest}), 0o600)
+        new_baseline = baseline | json.load(sys.stdin)
+        files.replace(
+            settings.before, json.dumps({name: digest for name, digest in new_baseline.items() if digest}), 0o600
+        )
     else:
         commands.become_user(settings.user)
         if verb == "send":
@@ -222,7 +233,7 @@ def main(settings_path: str, verb: str, *dump: str) -> None:
             print(
                 json.dumps(
                     {
-                        "before": before,
+                        "before": baseline,
                         "now": dict(hash_code_files(settings)),
                         "why": disks.find_copy_obstacle(settings.folder),
                     }
