@@ -15,8 +15,8 @@ def read_stats(output: Output) -> Reading:
         return Reading(State.DEGRADED, reason="it refuses new clients: all its connections are in use")
     stats = parse_counters(output.stdout)
     if output.exit_code or "limit_maxbytes" not in stats:
-        refused = "Connection refused" in output.stderr
-        return Reading(State.DOWN, reason="nothing listens on its port" if refused else "it does not answer")
+        is_refused = "Connection refused" in output.stderr
+        return Reading(State.DOWN, reason="nothing listens on its port" if is_refused else "it does not answer")
     counter_by_fact = {
         "items": "curr_items",
         "bytes": "bytes",

@@ -39,20 +39,19 @@ class MemcachedOptions(ShardedOptions):
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Report the keys that are lost with a server, and applications that share the cache without isolation."""
     host_count = len(layer.hosts)
-    share = f"1/{host_count} of the keys" if host_count > 1 else "all keys"
-    message = f"layer {layer.name} keeps no copies: losing or restarting a server loses {share}"
+    lost_keys = f"1/{host_count} of the keys" if host_count > 1 else "all keys"
+    message = f"layer {layer.name} keeps no copies: losing or restarting a server loses {lost_keys}"
     remedy = "store only data there that the application can recreate"
     data_loss = Finding(message, ", ".join(layer.hosts), remedy, severity=Severity.LOW)
     options = {other.name: other.options for other in spec.layers.values()}
-    users = [
+    applications = [
         name
         for name, layer_options in options.items()
         if isinstance(layer_options, SiteOptions) and layer_options.uses(layer.name)
     ]
-    if len(users) < 2:
+    if len(applications) < 2:
         return (data_loss,)
-    message = (
-        f"{', '.join(users)} share {layer.name}, which has no password: each can read and change the others' data"
-    )
+    names = ", ".join(applications)
+    message = f"{names} share {layer.name}, which has no password: each can read and change the others' data"
     remedy = "keep it for one of them, and give the others another cache, or cache: none"
     return data_loss, Finding(message, f"layers.{layer.name}", remedy)
