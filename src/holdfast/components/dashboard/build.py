@@ -55,15 +55,15 @@ def web_console(context: Context) -> WebConsole:
 
 
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Need the monitoring services that the page queries. None of them has to start first."""
+    """Declare needs for the monitoring services that the page queries. None of them has to start first."""
     needs = (
         Need("metrics-store", first=False),
         Need("alerts", first=False),
         Need("log-store", first=False, optional=True),
         Need("metrics", first=False, flow=False),
     )
-    public = (Offer(PageTerms(), PAGE_PORT, public=True),) if page_of(layer).public else ()
-    return Declaration(public, needs, ports=(LOCAL_PORT,), identities=("metrics",))
+    offers = (Offer(PageTerms(), PAGE_PORT, public=True),) if page_of(layer).public else ()
+    return Declaration(offers, needs, ports=(LOCAL_PORT,), identities=("metrics",))
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -80,7 +80,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Secret(SESSIONS, length=48),
         *(Secret(password_secret_name(user), length=24) for user in page.users),
         _private_file("settings.json", _settings_json(context, page)),
-        # These are not secret, but their diffs are not worth showing.
+        # These files hold no secrets. They are private only so that plans do not show their long diffs.
         _private_file("topology.svg", value(PICTURE)),
         _private_file("runbook.html", value(RUNBOOK)),
         *package(__package__, NAME, unit=SOCKET, effect=Effect.RESTART),
@@ -100,9 +100,9 @@ def _restarting_file(path: str, content: str) -> File:
 def _certificate_parts(context: Context) -> Iterable[Part]:
     """Yield the page's certificate, which is valid for each of its hosts and for the floating address."""
     spec = context.spec
-    floating = (spec.entry.vip,) if spec.entry.vip else ()
+    floating_addresses = (spec.entry.vip,) if spec.entry.vip else ()
     hosts = place(spec, context.layer)
-    addresses = (*floating, *(spec.host(name).address for name in hosts))
+    addresses = (*floating_addresses, *(spec.host(name).address for name in hosts))
     yield Certificate(CERTIFICATE, spec.name, (*hosts, *spec.domains), addresses, browsers=True)
     yield _private_file("page.pem", f"{value(f'{CERTIFICATE}.crt')}\n{value(f'{CERTIFICATE}.key')}\n")
 

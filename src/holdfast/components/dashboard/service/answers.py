@@ -37,9 +37,9 @@ def members(sources: Sources, _parameters: QueryParameters) -> Data:
                 # A member has one series for each of its warnings.
                 text = f"{member[name]}; {labels[name]}" if name == "warning" and name in member else labels[name]
                 member |= {name: text, "remedy": labels.get("remedy", "")}
-    answering = {labels["host"] for labels, up in sources.samples('up{job="host"}') if up}
+    reachable_hosts = {labels["host"] for labels, up in sources.samples('up{job="host"}') if up}
     zones = sources.settings["hosts"].items()
-    hosts = [{"name": name, "zone": zone, "answers": name in answering} for name, zone in zones]
+    hosts = [{"name": name, "zone": zone, "answers": name in reachable_hosts} for name, zone in zones]
     return {
         "cluster": sources.settings["cluster"],
         "hosts": hosts,
@@ -49,7 +49,7 @@ def members(sources: Sources, _parameters: QueryParameters) -> Data:
 
 def alerts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     """Return the active alerts: unacknowledged before acknowledged, then urgent ones first."""
-    active = [
+    active_alerts = [
         {
             "labels": alert["labels"],
             "what": alert["annotations"]["what"],
@@ -61,7 +61,7 @@ def alerts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
         }
         for alert in sources.alerts()
     ]
-    return sorted(active, key=lambda alert: (alert["acknowledged"], not alert["urgent"], alert["since"]))
+    return sorted(active_alerts, key=lambda alert: (alert["acknowledged"], not alert["urgent"], alert["since"]))
 
 
 def acknowledge(sources: Sources, labels: Mapping[str, str], user: str) -> None:
@@ -100,11 +100,11 @@ def changes(sources: Sources, _parameters: QueryParameters) -> list[Data]:
 def forecasts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     """Return the resources that run out or expire within a year, the soonest first.
 
-    Exhaustion is forecast from the last two weeks. An expiry has a fixed date, and only people can renew it.
+    Exhaustion is forecast from the last two weeks. Items that a person must renew are listed by their expiry date.
     """
     end_s, predictions = time.time(), list(_expiries(sources))
-    for title, used in sources.settings["limits"]:
-        for labels, points in sources.curves(used, end_s - 14 * DAY_S, end_s, HOUR_S):
+    for title, usage_expression in sources.settings["limits"]:
+        for labels, points in sources.curves(usage_expression, end_s - 14 * DAY_S, end_s, HOUR_S):
             if fit := forecast_exhaustion(points):
                 days = {"days": fit.days, "earliest": fit.earliest, "latest": fit.latest}
                 predictions.append({"what": title.format(**labels), "used": points[-1][1], **days})
@@ -124,8 +124,8 @@ def charts(sources: Sources, parameters: QueryParameters) -> list[Data]:
     end_s, step_s = time.time(), max(length_s / POINTS, SHORTEST_STEP_S)
     metric_charts = []
     for title, unit, expression in sources.settings["charts"]:
-        ranged = expression.replace("$range", f"{max(step_s, SHORTEST_RANGE_S):.0f}s")
-        curves = sources.curves(ranged, end_s - length_s, end_s, step_s)
+        query = expression.replace("$range", f"{max(step_s, SHORTEST_RANGE_S):.0f}s")
+        curves = sources.curves(query, end_s - length_s, end_s, step_s)
         host_curves = [(labels.get("host", ""), points) for labels, points in curves]
         metric_charts.append({"title": title, "unit": unit, "curves": host_curves})
     return [*_request_charts(sources, length_s, step_s), *metric_charts]

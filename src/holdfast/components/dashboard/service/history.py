@@ -25,7 +25,10 @@ def find_leader_changes(curves: Iterable[Curve]) -> Iterator[Change]:
 
 
 def find_host_outages(curves: Iterable[Curve], step_s: float) -> Iterator[Change]:
-    """Yield an event for each outage of a host. A point is the share of one step in which the host answered."""
+    """Yield an event for each outage of a host.
+
+    The value of each point is the fraction of the time step ``step_s`` during which the host answered.
+    """
     for labels, points in curves:
         start_s = silent_s = 0.0
         for time_s, up_share in points:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-# The short connect timeout skips a dead server quickly; a live one may have much data to read.
+# The connect timeout is short, to skip a dead server quickly. A live one gets longer, as a query may read much data.
 CONNECT_TIMEOUT_S, TIMEOUT_S = 2.0, 10.0
 FORM_HEADERS = {"Content-Type": "application/x-www-form-urlencoded"}
 

@@ -43,7 +43,7 @@ WRONG_PASSWORD_QUERY = "wrong"  # noqa: S105
 # A request body must be smaller than 100,000 bytes.
 CONTENT_LENGTH_PATTERN = re.compile(r"[0-9]{1,5}")
 WRONG_PASSWORD_DELAY_S = 1.0
-# Each connection has a thread, and the unit allows 64 for both sockets together. A browser opens six.
+# Each connection has a thread, and the unit allows 64 threads for both sockets. A browser opens six connections.
 MAX_CONNECTIONS = 24
 
 
@@ -106,7 +106,7 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             # The runbook reveals nothing about this cluster, so an alert's link works without a password.
             self._send(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
         elif not user and url.path == "/":
-            self._send_login_form(wrong=url.query == WRONG_PASSWORD_QUERY)
+            self._send_login_form(show_error=url.query == WRONG_PASSWORD_QUERY)
         elif not user:
             self._send(HTTPStatus.UNAUTHORIZED)
         elif url.path == "/":
@@ -157,9 +157,11 @@ class ConsoleHandler(BaseHTTPRequestHandler):
         cookie = f"{COOKIE}={session}; Path=/; HttpOnly; SameSite=Strict{secure}"
         self._send(HTTPStatus.SEE_OTHER, headers={"Location": f"/{query}", "Set-Cookie": cookie})
 
-    def _send_login_form(self, wrong: bool) -> None:
+    def _send_login_form(self, show_error: bool) -> None:
         text = (HERE / "login.html").read_bytes()
-        self._send(HTTPStatus.OK, text.replace(b" hidden>", b">") if wrong else text, {"Content-Type": "text/html"})
+        self._send(
+            HTTPStatus.OK, text.replace(b" hidden>", b">") if show_error else text, {"Content-Type": "text/html"}
+        )
 
     def _send_file(self, path: Path, content_type: str) -> None:
         self._send(HTTPStatus.OK, path.read_bytes(), {"Content-Type": f"{content_type}; charset=utf-8"})
