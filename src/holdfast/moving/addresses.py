@@ -45,7 +45,10 @@ class Relocation:
         return text
 
     def _sized(self, text: bytes, depth: int) -> bytes | None:
-        """Replace, and correct all serialized lengths: PHP drops the whole value if one is wrong."""
+        """Apply the rules, and correct the length prefixes in serialized data. Returns None if that is impossible.
+
+        PHP discards a whole serialized value if one of its lengths is wrong.
+        """
         pieces, copied_to, position = list[bytes | None](), 0, 0
         while match := _LENGTH_PREFIXED.search(text, position):
             position, end = match.end(), match.end() + int(match["size"])

@@ -28,7 +28,7 @@ from holdfast.wire.sql import BulkSession, SqlAddress
 
 T = TypeVar("T")
 LOGIN_TIMEOUT_S, CLEAN_TIMEOUT_S, ACCOUNT_TIMEOUT_S = 20.0, 20.0, 600.0
-# An estimate: the tables, their indexes, and the log with its archive on that disk each take the size of the dump.
+# An estimate: the tables, their indexes, and the log with its archive each take as much space as the dump.
 SPACE_PER_DUMP_BYTE = 3
 NOTHING_CHANGED = "No data was changed: run the same command again"
 OUTCOME_UNKNOWN = "The dump may or may not have been imported: run the same command to find out"
@@ -45,9 +45,13 @@ class LoadResult:
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """An application's database. ``name`` is also its owner's; ``port`` leads to it on the application's ``hosts``.
+    """An application's database.
 
-    ``folders`` maps each host of the layer to its data directory. ``servers`` maps each address to host and port.
+    - ``hosts``: the application's hosts.
+    - ``port``: the local port that leads to the database on each of those hosts.
+    - ``name``: the name of the database, and of the user that owns it.
+    - ``folders``: maps each host of the database to its data directory.
+    - ``servers``: maps the address of each database server to its host's name and its port.
     """
 
     layer: str
@@ -114,9 +118,9 @@ async def require_free_space(fleet: Fleet, database: Database, dump_bytes: int) 
             # A member that is being rebuilt has no such folder.
             continue
         used, available = map(int, result.stdout.split()[-2:])
-        if (free := (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used) < needed_bytes:
-            needs = f"with indexes and log the dump takes about {needed_bytes / 1e6:,.0f} MB"
-            sizes = f"{needs}, and {host} has room for {max(free, 0) / 1e6:,.0f} MB"
+        if (free_bytes := (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used) < needed_bytes:
+            demand = f"with indexes and log the dump takes about {needed_bytes / 1e6:,.0f} MB"
+            sizes = f"{demand}, and {host} has room for {max(free_bytes, 0) / 1e6:,.0f} MB"
             raise DumpError(f"{sizes}; nothing was changed. Make room on that disk, or get a larger one")
 
 
@@ -161,9 +165,9 @@ class Access:
         wire, terms, password = self.fleet.wires[host], self.database.terms, secrets.token_hex(24)
         advice = f"{NOTHING_CHANGED}; after an update of Holdfast, run holdfast apply first"
         try:
-            created = await wire.run((*terms.import_account, "create", name), password.encode(), ACCOUNT_TIMEOUT_S)
-            if created.exit_code:
-                reason = created.stderr.strip().rpartition("\n")[2]
+            result = await wire.run((*terms.import_account, "create", name), password.encode(), ACCOUNT_TIMEOUT_S)
+            if result.exit_code:
+                reason = result.stderr.strip().rpartition("\n")[2]
                 raise DumpError(f"{host} cannot create the account {name}: {reason}. {advice}")
             # Not through a router: the account may exist on this member only.
             login = SqlAddress(await wire.forward(port, address), name, name, password, self.ca)
@@ -201,7 +205,7 @@ def _query_server_address(dumps: Dumps) -> SqlScript[str]:
 async def run_script(session: BulkSession, script: SqlScript[T], when_lost: str = NOTHING_CHANGED) -> T:
     """Run a script's queries and return its result. Raises DumpError if the database refuses a required query.
 
-    Raises WireError if the session is lost; ``when_lost`` then describes the state of the data in the message.
+    Raises WireError if the session is lost; its message ends with ``advice_if_lost``.
     """
     answer: Answer | None = None
     while True:
@@ -230,26 +234,31 @@ def _describe_location(query: Query) -> str:
 
 
 async def load(access: Access, source: InputFile, tables: Iterable[str], replace: bool, trial: bool) -> LoadResult:
-    """Load a dump completely or not at all. A ``trial`` is never put in place. Raises DumpError, WireError."""
+    """Load a dump completely or not at all. Raises DumpError, WireError.
+
+    A trial only tests whether the dump loads, and leaves the application's data unchanged.
+    """
     dumps, name = access.database.dumps, access.database.name
 
-    async def fill(session: BulkSession, target: str) -> tuple[SqlScript[tuple[str, ...]], Mapping[str, int | None]]:
-        in_place = await run_script(session, dumps.load(source.pieces(), target, replace))
+    async def load_and_count(
+        session: BulkSession, target: str
+    ) -> tuple[SqlScript[tuple[str, ...]], Mapping[str, int | None]]:
+        switch_script = await run_script(session, dumps.load(source.pieces(), target, replace))
         # Count now, while no application can see or write to the tables.
-        return in_place, await run_script(session, dumps.count(target, tables))
+        return switch_script, await run_script(session, dumps.count(target, tables))
 
     if trial:
         async with access.as_temporary_account(name + TRIAL_SUFFIX) as session:
-            _, rows = await fill(session, name + TRIAL_SUFFIX)
+            _, rows = await load_and_count(session, name + TRIAL_SUFFIX)
         return LoadResult(rows)
     if not dumps.load_target:
         async with access.as_application() as session:
-            return await _put_in_place(session, *await fill(session, name))
+            return await _put_in_place(session, *await load_and_count(session, name))
     try:
         async with access.as_temporary_account(dumps.load_target(name)) as session:
-            in_place, rows = await fill(session, dumps.load_target(name))
+            switch_script, rows = await load_and_count(session, dumps.load_target(name))
         async with access.as_application() as session:
-            return await _put_in_place(session, in_place, rows)
+            return await _put_in_place(session, switch_script, rows)
     except BaseException:
         await _clean_up(access)
         raise
@@ -264,9 +273,9 @@ async def _clean_up(access: Access) -> None:
 
 
 async def _put_in_place(
-    session: BulkSession, in_place: SqlScript[tuple[str, ...]], rows: Mapping[str, int | None]
+    session: BulkSession, switch_script: SqlScript[tuple[str, ...]], rows: Mapping[str, int | None]
 ) -> LoadResult:
-    switch_task = asyncio.create_task(run_script(session, in_place, OUTCOME_UNKNOWN))
+    switch_task = asyncio.create_task(run_script(session, switch_script, OUTCOME_UNKNOWN))
     try:
         return LoadResult(rows, await asyncio.shield(switch_task))
     except asyncio.CancelledError:

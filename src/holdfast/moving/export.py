@@ -12,9 +12,11 @@ from holdfast.moving.uploads import UploadFolder
 from holdfast.wire.base import Wire, single_chunk
 
 DUMP_FILE, FILES_FILE = "database.sql.gz", "files.tar.gz"
-# Base64, because a wire carries lines. Low effort, because most uploads are compressed and visitors come first.
+# The data are sent in base64, because a wire carries lines of text. They are compressed at gzip's fastest level and
+# with low priority, because most uploads are compressed already, and visitors need the CPU.
 _SEND_SCRIPT = 'set -o pipefail; "$@" | nice gzip --fast | base64 --wrap=65536'
-# Runs as the application. A shared folder is a link, which only "/." follows. Exit code 1: a file changed meanwhile.
+# Runs as the application. Each folder is given as FOLDER/. so that tar follows the link to a shared folder.
+# tar's exit code 1 is accepted: it means only that a file changed while it was read.
 _PACK_SCRIPT = """cd "$STATE_DIRECTORY" || exit 2
 export LC_ALL=C
 tar -cf - --hard-dereference --warning=no-file-changed --exclude=.released --exclude='.import-*' -- "$@" || [ $? = 1 ]

@@ -33,8 +33,10 @@ Inventory = Mapping[str, Entry]
 async def read_inventory(wire: Wire, folder: UploadFolder) -> Inventory:
     """List a folder. A shared one is read from the host's own copy if that is current. Raises WireError."""
     argv = folder.inside(_FIND)
-    if (copy := folder.local_copy) and not (await wire.run(copy.is_current, timeout_s=CURRENCY_TIMEOUT_S)).exit_code:
-        argv = ("env", f"--chdir={copy.path}", *_FIND)
+    if (local_copy := folder.local_copy) and not (
+        await wire.run(local_copy.is_current, timeout_s=CURRENCY_TIMEOUT_S)
+    ).exit_code:
+        argv = ("env", f"--chdir={local_copy.path}", *_FIND)
     inventory, rest = {}, b""
     try:
         async for chunk in wire.pipe(argv, single_chunk(b"")):
@@ -63,33 +65,36 @@ def select_changed(tree: FileTree, inventory: Inventory) -> FileTree:
         modified_s = (tree.root / name).stat().st_mtime_ns // 10**9
         return inventory[name] != Entry(is_file=True, size_bytes=tree.sizes[name], modified_s=modified_s)
 
-    changed = {name: size_bytes for name, size_bytes in tree.sizes.items() if has_changed(name)}
-    return FileTree(tree.root, changed, _select_flattened(changed, tree.sizes, inventory))
+    changed_files = {name: size_bytes for name, size_bytes in tree.sizes.items() if has_changed(name)}
+    return FileTree(tree.root, changed_files, _select_flattened(changed_files, tree.sizes, inventory))
 
 
-def _select_flattened(changed: Collection[str], wanted: Collection[str], inventory: Inventory) -> frozenset[str]:
+def _select_flattened(
+    changed_files: Collection[str], wanted_files: Collection[str], inventory: Inventory
+) -> frozenset[str]:
     """Return the changed files whose folder exists on the server, and whose base name is unique.
 
-    In a shared folder, a staged copy of that folder would cost more than the file: it must be listed and removed.
+    These files are staged without their folders. In a shared folder, creating, listing and removing a staging folder
+    would take longer than copying the file.
     """
     existing_folders = {name.rpartition("/")[0] for name in inventory} - {""}
-    # Unique among all files, so that a file staged by an interrupted import is never mistaken for another.
-    occurrences = Counter(name.rpartition("/")[2] for name in wanted)
-    occurrences.update({name.partition("/")[0] for name in wanted})
+    # The name must be unique among all files, changed or not, because an interrupted import may have staged any.
+    occurrences = Counter(name.rpartition("/")[2] for name in wanted_files)
+    occurrences.update({name.partition("/")[0] for name in wanted_files})
 
     def can_flatten(name: str) -> bool:
         folder, _, base_name = name.rpartition("/")
         return folder in existing_folders and occurrences[base_name] == 1
 
-    return frozenset(filter(can_flatten, changed))
+    return frozenset(filter(can_flatten, changed_files))
 
 
-def list_unwanted(inventory: Inventory, wanted: Collection[str]) -> list[str]:
+def list_unwanted(inventory: Inventory, wanted_files: Collection[str]) -> list[str]:
     """Return the topmost entries that are neither one of the wanted files nor a folder above one."""
-    folders = {name.rpartition("/")[0] for name in wanted}
+    folders = {name.rpartition("/")[0] for name in wanted_files}
     folders |= {"", *(str(parent) for folder in folders for parent in Path(folder).parents)}
     return [
         name
         for name in inventory
-        if name not in wanted and name not in folders and name.rpartition("/")[0] in folders
+        if name not in wanted_files and name not in folders and name.rpartition("/")[0] in folders
     ]

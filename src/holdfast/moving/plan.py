@@ -6,7 +6,8 @@ from dataclasses import dataclass
 LINK_BYTES_PER_S = 5e6
 # Measured, see "Real data sizes" in docs/measured.md. The rates of dumps are in `Dumps` of each engine.
 FILES_PER_S = 200.0
-# Assumed: exporting and downloading, as a share of the import's time: they build no indexes and wait for no replica.
+# Assumed: the time to export and download the data, as a fraction of the time to import them. An export is faster,
+# because it builds no indexes and waits for no replica.
 FETCH_SHARE = 0.5
 # Time to check the new site, and to wait for DNS records with a TTL of five minutes.
 SWITCH_S = 900.0
@@ -23,7 +24,7 @@ class Rehearsal:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """The transfer of the database or of the uploads. ``size_bytes`` and ``files`` are 0 if they are unknown."""
+    """The transfer of the database or of the uploads. ``size_bytes`` and ``file_count`` are 0 if unknown."""
 
     size_bytes: float = 0
     rehearsal: Rehearsal | None = None

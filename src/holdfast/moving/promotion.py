@@ -27,7 +27,12 @@ _RUNTIME_FILES = re.compile(r"(^|/)(wp-content/upgrade(-temp-backup)?/|error_log
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """Digests and sizes of a copy's files at the last promotion and now. ``why``: the reason the copy cannot run."""
+    """The files of a staging copy, each with its digest and size.
+
+    - ``baseline``: the files as they were copied from production, or last promoted.
+    - ``current``: the files as they are now.
+    - ``obstacle``: the reason why the copy cannot run, or "".
+    """
 
     before: dict[str, tuple[str, int]]
     now: dict[str, tuple[str, int]]
@@ -36,7 +41,10 @@ class Listing:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A file that differs: its digests ("" if absent) and current size. ``left_out``: why it cannot be promoted."""
+    """A file that was added, changed or removed on the staging copy.
+
+    A digest is "" if the file does not exist. ``exclusion_reason`` says why the change cannot be promoted, or is "".
+    """
 
     name: str
     before: str
@@ -62,14 +70,20 @@ def read_listing(text: str) -> Listing:
 
 
 def list_changes(listing: Listing, below: Sequence[str] = ()) -> tuple[Change, ...]:
-    """Return the changed files, sorted by name. If ``below`` is given, include only files under those paths."""
+    """Return the changed files, sorted by name. If ``paths`` are given, include only files below them."""
     differences, absent = [], ("", 0)
     for name in sorted(listing.before.keys() | listing.now.keys()):
-        (before, _), (now, size_bytes) = listing.before.get(name, absent), listing.now.get(name, absent)
+        (old_digest, _), (new_digest, size_bytes) = listing.before.get(name, absent), listing.now.get(name, absent)
         is_wanted = not below or any(map(PurePosixPath(name).is_relative_to, below))
-        if before != now and is_wanted and not _RUNTIME_FILES.search(name):
+        if old_digest != new_digest and is_wanted and not _RUNTIME_FILES.search(name):
             differences.append(
-                Change(name, before, now, size_bytes, _find_exclusion_reason(name, (before, now), size_bytes))
+                Change(
+                    name,
+                    old_digest,
+                    new_digest,
+                    size_bytes,
+                    _find_exclusion_reason(name, (old_digest, new_digest), size_bytes),
+                )
             )
     return tuple(differences)
 
@@ -82,7 +96,7 @@ def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -
     if any(part.startswith(".") for part in parts[:-1]) or (parts[-1].startswith(".") and parts[-1] != ".htaccess"):
         return "it is hidden"
     if parts[-1].upper() == "HEAD":
-        return "git would take its folder for a repository, and run what that says"
+        return "git would take its folder for a repository, and run commands from its settings"
     if parts[-1].lower() == VENV_MARKER:
         return "editors would take its folder for a Python environment, and run what is in it"
     if IGNORED_NAMES.intersection(parts):
@@ -92,25 +106,33 @@ def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -
     return "" if all(DIGEST.fullmatch(digest) for digest in digests if digest) else "it is no plain file"
 
 
-def find_conflicts(source: Path, selected: Sequence[Change], private: FileIds, is_built: bool) -> Iterator[str]:
-    """Yield a message for each change that would destroy local data. With ``is_built``, a build adds files."""
-    removed = {source / change.name for change in selected if not change.now}
-    for change in (item for item in selected if item.now or os.path.lexists(source / item.name)):
+def find_conflicts(source: Path, changes: Sequence[Change], private: FileIds, is_built: bool) -> Iterator[str]:
+    """Yield a message for each change that would destroy local data.
+
+    ``private_files`` identifies the cluster file and its keys. ``is_built`` means that a build adds files to each
+    release, so a file that is missing from ``source`` need not have been removed by the user.
+    """
+    removed_paths = {source / change.name for change in changes if not change.now}
+    for change in (item for item in changes if item.now or os.path.lexists(source / item.name)):
         path = source / change.name
-        ancestors = [folder for folder in path.parents if folder.is_relative_to(source) and folder not in removed]
+        ancestors = [
+            folder for folder in path.parents if folder.is_relative_to(source) and folder not in removed_paths
+        ]
         if (
             any(parent.is_symlink() or (parent.exists() and not parent.is_dir()) for parent in ancestors)
             or path.is_symlink()
         ):
-            yield f"{change.name}: there is a link or a file on its way"
+            yield f"{change.name}: its path passes through a link or a file"
         elif any((folder / VENV_MARKER).exists() for folder in path.parents if folder.is_relative_to(source)):
             yield f"{change.name}: that is in a Python environment, which would run it on this computer"
-        elif path.is_dir() and not removed.issuperset(entry for entry in path.rglob("*") if not entry.is_dir()):
+        elif path.is_dir() and not removed_paths.issuperset(entry for entry in path.rglob("*") if not entry.is_dir()):
             yield f"{change.name}: you have a folder of that name"
         elif path.is_file() and (path.stat().st_dev, path.stat().st_ino) in private:
             yield f"{change.name}: that is the cluster file, or one of its keys"
-        elif (local := _local_digest(path)) not in (change.before, change.now) and (local or not is_built):
-            yield f"{change.name}: you have {'changed' if local else 'removed'} it, too"
+        elif (local_digest := _local_digest(path)) not in (change.before, change.now) and (
+            local_digest or not is_built
+        ):
+            yield f"{change.name}: you have {'changed' if local_digest else 'removed'} it, too"
 
 
 def _local_digest(path: Path) -> str:
@@ -118,16 +140,16 @@ def _local_digest(path: Path) -> str:
     return sha256(path.read_bytes()).hexdigest() if path.is_file() else ""
 
 
-def require_free_space(source: Path, selected: Sequence[Change]) -> None:
+def require_free_space(source: Path, changes: Sequence[Change]) -> None:
     """Raise RunError if the changes are too large to be code, or for the free disk space."""
-    size_bytes = sum(change.size_bytes for change in selected)
+    size_bytes = sum(change.size_bytes for change in changes)
     if size_bytes > min(ALL_BYTES_MAX, shutil.disk_usage(source).free // 2):
         raise RunError(f"the changes have {size_bytes >> 20:,} MB, which is too much: name the folders that you want")
 
 
-async def receive(lines: AsyncIterable[str], selected: Sequence[Change], folder: Path) -> None:
+async def receive(lines: AsyncIterable[str], changes: Sequence[Change], folder: Path) -> None:
     """Save the received files in ``folder``, named by digest. Raises RunError unless they match the listing."""
-    pending, content = [*reversed(selected)], bytearray()
+    pending, content = [*reversed(changes)], bytearray()
     async for line in lines:
         try:
             content += b"" if line == "." else base64.b64decode(line, validate=True)
@@ -144,9 +166,9 @@ async def receive(lines: AsyncIterable[str], selected: Sequence[Change], folder:
         raise RunError(f"{pending[-1].name} has changed since it was listed; nothing was promoted: try again")
 
 
-def apply_changes(source: Path, selected: Sequence[Change], folder: Path) -> None:
+def apply_changes(source: Path, changes: Sequence[Change], folder: Path) -> None:
     """Apply changes to a source folder, each file atomically. ``folder`` has the received files. Idempotent."""
-    for change in sorted(selected, key=lambda change: bool(change.now)):
+    for change in sorted(changes, key=lambda change: bool(change.now)):
         path = source / change.name
         if change.now:
             files.replace(
@@ -158,8 +180,8 @@ def apply_changes(source: Path, selected: Sequence[Change], folder: Path) -> Non
                 files.remove_empty(ancestor)
 
 
-def encode_promoted(selected: Sequence[Change]) -> bytes:
+def encode_promoted(changes: Sequence[Change]) -> bytes:
     """Return the message that reports the promoted changes to the staging copy."""
     return json.dumps(
-        {change.name: (change.now, change.size_bytes) if change.now else None for change in selected}
+        {change.name: (change.now, change.size_bytes) if change.now else None for change in changes}
     ).encode()

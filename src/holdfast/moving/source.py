@@ -22,7 +22,7 @@ DAMAGE_ERRORS = (EOFError, lzma.LZMAError, zlib.error, gzip.BadGzipFile, zipfile
 
 @dataclass(frozen=True, slots=True)
 class InputFile:
-    """A possibly compressed file. ``heard`` is called with the number of bytes read from disk so far."""
+    """A possibly compressed file. ``on_progress`` is called with the number of bytes read from disk so far."""
 
     path: Path
     heard: Callable[[int], None] = lambda _: None

@@ -28,7 +28,8 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.wire.base import Wire, WireError, single_chunk
 
-# In a shared folder each file waits for several round trips and disks. sshd allows ten sessions per connection.
+# Files are sent in parallel streams, because in a shared folder each file waits for several round trips and disks.
+# The number of streams stays below sshd's limit of ten sessions per connection.
 MAX_STREAMS, FILES_PER_STREAM = 6, 50
 STALL_TIMEOUT_S = 300
 SLOW_COPY_NOTICE = "the files are copied one by one, which is slower"
@@ -67,12 +68,12 @@ async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, File
     Raises WireError.
     """
     for host, wire in fleet.wires.items():
-        on_host = [(folder, tree) for folder, tree in imports if folder.member.host == host]
-        needed_bytes = sum(tree.size.size_bytes for _, tree in on_host)
-        available_bytes = min([await free_bytes(wire, folder) for folder, _ in on_host], default=0)
+        host_imports = [(folder, tree) for folder, tree in imports if folder.member.host == host]
+        needed_bytes = sum(tree.size.size_bytes for _, tree in host_imports)
+        available_bytes = min([await free_bytes(wire, folder) for folder, _ in host_imports], default=0)
         if needed_bytes > available_bytes:
             needed_bytes = sum(
-                [(await find_changed_files(wire, folder, tree)).size.size_bytes for folder, tree in on_host]
+                [(await find_changed_files(wire, folder, tree)).size.size_bytes for folder, tree in host_imports]
             )
         if needed_bytes > available_bytes:
             raise RunError(
@@ -126,10 +127,10 @@ async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Repor
     names, done_bytes = list(tree.sizes), 0
     staged_sizes = {tree.staged_name(name): size_bytes for name, size_bytes in tree.sizes.items()}
 
-    async def copy(batch: Sequence[str], on_progress: Callable[[int], None]) -> None:
+    async def copy_batch(batch: Sequence[str], on_progress: Callable[[int], None]) -> None:
         nonlocal done_bytes
-        async with aclosing(_rsync(wire, folder, tree, batch)) as copied:
-            async for name in copied:
+        async with aclosing(_rsync(wire, folder, tree, batch)) as copied_names:
+            async for name in copied_names:
                 done_bytes += staged_sizes.get(name, 0)
                 on_progress(done_bytes)
 
@@ -141,13 +142,13 @@ async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Repor
         with reporter.progress(f"files to {folder.member.host}", tree.size.size_bytes) as on_progress:
             async with asyncio.TaskGroup() as streams:
                 for start in range(0, len(names), batch_size):
-                    streams.create_task(copy(names[start : start + batch_size], on_progress))
+                    streams.create_task(copy_batch(names[start : start + batch_size], on_progress))
     except* WireError as failures:
         raise failures.exceptions[0] from None
 
 
 async def publish(wire: Wire, folder: UploadFolder, wanted: FileTree, sent: FileTree) -> Size:
-    """Put the ``sent`` files in place, and delete all that are not ``wanted``.
+    """Put ``sent_files`` in place, and delete every file that is not among ``all_files``.
 
     Returns the folder's resulting size. Raises WireError.
     """

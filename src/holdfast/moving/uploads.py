@@ -37,13 +37,13 @@ _HEADER_BYTES_MAX = 2**24
 _NO_TIME_UNTIL_S = 347155200
 # The subfolder of the application's folder that holds the files of an unfinished import.
 INCOMING = ".import-new"
-# These scripts run as the application, in its folder. $1: a mark, $2: the host.
-# A host that sees another host's mark shares its folder, and prints nothing.
+# These scripts run as the application, in its folder. Arguments: a random token, and the host's name. Each host
+# creates a marker and prints "marked", unless it finds another host's marker: then the two share the folder.
 _MARK_SCRIPT = """for mark in ".import-$1-"*; do [ ! -e "$mark" ] || exit 0; done
 mkdir ".import-$1-$2"
 echo marked
 """
-# Used, available and already staged (KiB).
+# Prints the used and the available disk space, and the size of the files that are already staged, all in KiB.
 _SPACE_SCRIPT = f"""df -Pk . | awk 'END {{ print $3, $4 }}'
 du -sk {INCOMING} 2> /dev/null | awk '{{ kb = $1 }} END {{ print kb + 0 }}'
 """
@@ -70,7 +70,7 @@ class Upload:
 
 @dataclass(frozen=True, slots=True)
 class OldUploads:
-    """The files of an old site. ``links`` names the skipped entries, which are neither files nor folders.
+    """The files of an old site. ``skipped_names`` are the entries that are neither files nor folders.
 
     ``prefix`` is the leading path that is stripped from names in an archive, such as wp-content/uploads. Files
     outside it belong to another folder.
@@ -107,7 +107,7 @@ class FileTree:
 class BulkLoad:
     """The settings for fast loading into a shared folder.
 
-    For ``command``, see `SharedFolderTerms`. ``target`` is the folder's path; ``spool`` stages files on the host.
+    ``command`` (see `SharedFolderTerms`) loads files from the local folder ``spool`` into the shared ``target``.
     """
 
     command: tuple[str, ...]
@@ -117,7 +117,7 @@ class BulkLoad:
 
 @dataclass(frozen=True, slots=True)
 class LocalCopy:
-    """A copy of a shared folder on the host's own disk. See `SharedFolderTerms` for the command ``is_current``."""
+    """A copy of a shared folder on the host's own disk. See `SharedFolderTerms` for ``freshness_check``."""
 
     path: str
     is_current: tuple[str, ...]
@@ -125,7 +125,7 @@ class LocalCopy:
 
 @dataclass(frozen=True, slots=True)
 class UploadFolder:
-    """An application's folder on one host. ``command`` wraps a host's command so that it runs as the application."""
+    """An application's folder on one host. ``wrap_command`` makes a command run as the application."""
 
     member: Member
     folder: str
@@ -147,13 +147,13 @@ class UploadFolder:
 def find_upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
     """Return ``folder`` on each host; "" selects the only shared one. Raises UsageError if it is ambiguous."""
     options = SiteOptions.of(design.spec.layers[application])
-    declared = options.files
-    if not declared:
+    all_folders = options.files
+    if not all_folders:
         hint = "write `files: [uploads]` there, and holdfast apply"
         raise UsageError(f"layer {application} has no folder of files: {hint}")
-    candidates = tuple(options.shared_files(design.spec)) or declared
-    if folder not in declared and (folder or len(candidates) > 1):
-        raise UsageError(f"which folder of {application}? --into takes one of: {', '.join(declared)}")
+    candidates = tuple(options.shared_files(design.spec)) or all_folders
+    if folder not in all_folders and (folder or len(candidates) > 1):
+        raise UsageError(f"which folder of {application}? --into takes one of: {', '.join(all_folders)}")
     component = design.components[design.member_name_for(application)]
 
     def make_folder(member: Member) -> UploadFolder:
@@ -173,9 +173,9 @@ def find_upload_folders(design: Design, application: str, folder: str) -> tuple[
 
 
 def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUploads]:
-    """Assign the files to several folders; return {} if their paths are inconclusive. Raises as `examine`.
+    """Assign the files in ``path`` to the application's ``folders``. Raises the errors of `examine_uploads`.
 
-    The paths are conclusive if all lie in these folders, as in an export, or in a folder named like one of them.
+    Returns {} unless each file lies in one of these folders, or all lie in a folder with the name of one of them.
     """
     listing, links = _list_files(path)
     prefixes = sorted((Path(folder).parts for folder in folders if folder != "."), key=len, reverse=True)
@@ -187,9 +187,9 @@ def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUpload
             "/".join(prefix): OldUploads(path, Size(len(file_sizes), sum(file_sizes)), prefix, links)
             for prefix, file_sizes in sizes.items()
         }
-    enclosing = (path.resolve().name,) if path.is_dir() else _find_common_prefix(listing)
-    matching = [folder for folder in folders if Path(folder).name in enclosing]
-    return {matching[0]: examine(path, matching[0])} if len(matching) == 1 else {}
+    parent_names = (path.resolve().name,) if path.is_dir() else _find_common_prefix(listing)
+    matches = [folder for folder in folders if Path(folder).name in parent_names]
+    return {matches[0]: examine(path, matches[0])} if len(matches) == 1 else {}
 
 
 def _is_below(parts: Sequence[str], prefix: tuple[str, ...]) -> bool:
@@ -199,11 +199,12 @@ def _is_below(parts: Sequence[str], prefix: tuple[str, ...]) -> bool:
 def examine(path: Path, folder: str) -> OldUploads:
     """Read a folder or an archive that is meant for ``folder``.
 
-    Raises OSError, and DumpError for an archive that cannot be read or has no file: that would empty the folder.
+    Raises OSError, and DumpError if the archive cannot be read, or has no file (an import would empty the folder).
     """
     listing, links = _list_files(path)
-    common, folder_name = _find_common_prefix(listing), Path(folder).name
-    prefix = common[: common.index(folder_name) + 1] if folder_name in common and not path.is_dir() else ()
+    common_parts, folder_name = _find_common_prefix(listing), Path(folder).name
+    has_prefix = folder_name in common_parts and not path.is_dir()
+    prefix = common_parts[: common_parts.index(folder_name) + 1] if has_prefix else ()
     return OldUploads(path, Size(len(listing), sum(size for _, size in listing)), prefix, links)
 
 
@@ -231,7 +232,7 @@ def _find_common_prefix(listing: Listing) -> tuple[str, ...]:
 
 @contextmanager
 def open_uploads(old: OldUploads) -> Iterator[Iterator[Upload]]:
-    """Yield an iterator over the files, named relative to the target folder. Raises as `examine`."""
+    """Yield an iterator over the files, named relative to the target folder. Raises DumpError, OSError."""
     with _open_entries(old.path, lambda _name: None) as entries:
         selected = (entry for entry in entries if _is_below(_split_name(entry.name), old.prefix))
         yield (replace(entry, name="/".join(_split_name(entry.name)[len(old.prefix) :])) for entry in selected)
@@ -256,22 +257,22 @@ class _Header(tarfile.TarInfo):
 
 
 @contextmanager
-def _open_entries(path: Path, skip: Skip) -> Iterator[Iterator[Upload]]:
+def _open_entries(path: Path, on_skip: Skip) -> Iterator[Iterator[Upload]]:
     if path.is_dir():
-        yield _iter_folder(path, skip)
+        yield _iter_folder(path, on_skip)
         return
     try:
         with path.open("rb", buffering=0) as file:
             # Not `zipfile.is_zipfile`, which checks the end: the last file of a tar archive may be a zip archive.
             if os.pread(file.fileno(), len(ZIP_MAGIC), 0) == ZIP_MAGIC:
                 with open_zip(file) as archive:
-                    yield _iter_zip(archive, skip)
+                    yield _iter_zip(archive, on_skip)
             else:
                 with (
                     open_decompressed(file) as content,
                     tarfile.open(fileobj=content, mode="r|", tarinfo=_Header) as stream,
                 ):
-                    yield _iter_tar(stream, skip)
+                    yield _iter_tar(stream, on_skip)
                     # The checksum of a compressed file is at its very end.
                     while content.read(PIECE_BYTES):
                         pass
@@ -279,40 +280,40 @@ def _open_entries(path: Path, skip: Skip) -> Iterator[Iterator[Upload]]:
         raise DumpError(f"{path} is not a folder, tar or zip archive, or it is truncated ({error})") from error
 
 
-def _iter_folder(root: Path, skip: Skip, prefix: str = "") -> Iterator[Upload]:
+def _iter_folder(root: Path, on_skip: Skip, prefix: str = "") -> Iterator[Upload]:
     with os.scandir(root / prefix) as scan:
         entries = sorted(scan, key=lambda entry: entry.name)
     for entry in entries:
         name = prefix + entry.name
         if entry.is_dir(follow_symlinks=False):
-            yield from _iter_folder(root, skip, f"{name}/")
+            yield from _iter_folder(root, on_skip, f"{name}/")
         elif entry.is_file(follow_symlinks=False):
             metadata = entry.stat()
             yield Upload(name, metadata.st_size, metadata.st_mtime, partial(_open_file, entry.path))
         else:
-            skip(name)
+            on_skip(name)
 
 
 def _open_file(path: str) -> IO[bytes]:
     return Path(path).open("rb")
 
 
-def _iter_zip(archive: zipfile.ZipFile, skip: Skip) -> Iterator[Upload]:
+def _iter_zip(archive: zipfile.ZipFile, on_skip: Skip) -> Iterator[Upload]:
     for member in archive.infolist():
         # The upper 16 bits are the file's Unix mode.
         if not member.is_dir() and (member.external_attr >> 16) & 0o170000 in (0, 0o100000):
-            changed_s = datetime(*member.date_time).timestamp()
-            yield Upload(member.filename, member.file_size, changed_s, partial(archive.open, member))
+            modified_s = datetime(*member.date_time).timestamp()
+            yield Upload(member.filename, member.file_size, modified_s, partial(archive.open, member))
         elif not member.is_dir():
-            skip(member.filename)
+            on_skip(member.filename)
 
 
-def _iter_tar(stream: tarfile.TarFile, skip: Skip) -> Iterator[Upload]:
+def _iter_tar(stream: tarfile.TarFile, on_skip: Skip) -> Iterator[Upload]:
     for member in stream:
         if member.isfile():
             yield Upload(member.name, member.size, member.mtime, partial(_open_tar_member, stream, member))
         elif not member.isdir():
-            skip(member.name)
+            on_skip(member.name)
 
 
 def _open_tar_member(stream: tarfile.TarFile, member: tarfile.TarInfo) -> IO[bytes]:
@@ -330,10 +331,9 @@ def _split_name(name: str) -> list[str]:
 
 @contextmanager
 def open_file_tree(old: OldUploads, scratch_parent: Path) -> Iterator[FileTree]:
-    """Yield the files as a tree in a local folder.
+    """Yield the files as a tree in a local folder. Raises DumpError, OSError.
 
-    An archive is unpacked below ``scratch_parent`` while the block runs. Raises as `examine`, and UsageError if it
-    does not fit there.
+    An archive is unpacked below ``scratch_parent`` while the block runs. Raises UsageError if it does not fit there.
     """
     if old.path.is_dir():
         with open_uploads(old) as entries:
@@ -360,24 +360,24 @@ def _unpack(upload: Upload, path: Path) -> int:
 
 async def find_distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...]) -> list[UploadFolder]:
     """Return the folders, keeping only one of each group that is shared between hosts. Raises WireError."""
-    mark, distinct = secrets.token_hex(8), list[UploadFolder]()
+    mark, distinct_folders = secrets.token_hex(8), list[UploadFolder]()
     for folder in folders:
         if folder.member.host not in fleet.wires:
             raise WireError(f"{fleet.unreachable[folder.member.host]}: its files would be missing there")
     try:
         for folder in folders:
             if await _run_script(fleet.wires[folder.member.host], folder, _MARK_SCRIPT, mark):
-                distinct.append(folder)
+                distinct_folders.append(folder)
     finally:
-        for folder in distinct:
+        for folder in distinct_folders:
             await _run_script(fleet.wires[folder.member.host], folder, _CLEAN_SCRIPT, mark)
-    return distinct
+    return distinct_folders
 
 
 async def free_bytes(wire: Wire, folder: UploadFolder) -> int:
     """Return how many bytes an import may add beside the existing files. Raises WireError."""
     used, available, staged = (1024 * int(kb) for kb in (await _run_script(wire, folder, _SPACE_SCRIPT)).split())
-    # A shared folder does not count the databases' reserve as available.
+    # Part of the disk is reserved for databases. A shared folder already subtracts that from its available space.
     reserve = 0 if folder.is_shared else (used + available) * (100 - UPLOADS_REFUSED_PERCENT) // 100
     return max(0, available + staged - reserve)
 

@@ -32,24 +32,25 @@ CONFIG, DATABASE_DROP_IN, OBJECT_CACHE = "wp-config.php", "wp-content/db.php", "
 MANUAL_ADVICE = "docs/how-to/move-in.md shows how to move it step by step"
 _EXAMPLE = Path(__file__).parents[1] / "demo-files/wordpress"
 # Files in which WordPress and its plugins store the site's path.
-_SETTINGS = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\.ini|php\.ini)")
+_SETTINGS_FILE = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\.ini|php\.ini)")
 # Tools on the operator's computer execute commands from hidden files, so only those that sites need are copied.
-# With HEAD any folder can be a repository, and with pyvenv.cfg a Python environment.
+# Two more names are left out: a file HEAD can make git treat its folder as a repository, and pyvenv.cfg can make
+# editors treat its folder as a Python environment.
 _ALLOWED_HIDDEN = r"(ht[\w.-]*|user\.ini|well-known|vite|gitignore|gitkeep)(/|$)"
-_TOOLS = re.compile(rf"(?is)(.*?/)??(\.(?!{_ALLOWED_HIDDEN})[^/]+|HEAD$|pyvenv\.cfg$)")
-# A rule with its conditions, and comments between them. cPanel escapes most punctuation with a backslash.
+_TOOL_FILE = re.compile(rf"(?is)(.*?/)??(\.(?!{_ALLOWED_HIDDEN})[^/]+|HEAD$|pyvenv\.cfg$)")
+# Matches a redirect rule with its conditions and any comments. cPanel escapes most punctuation with a backslash.
 _REDIRECT = re.compile(
     r"(?im)(?:^[ \t]*RewriteCond\b.*\n(?:[ \t\r]*(?:#.*)?\n)*+)++"
     r"[ \t]*RewriteRule\s+\S+\s+\"?https?\\?:(?:\\?/){2}(?P<host>www\.%\{HTTP_HOST}|[\w.\\-]+).*"
 )
 _OTHER_NAMES = re.compile(r"(?im)^\s*RewriteCond\s+\"?%\{(HTTP_HOST|SERVER_NAME)}\"?\s+\"?!")
 # A rule that tests more than host name and scheme, or matches only some paths, may be an access restriction.
-_GUARD = re.compile(
+_ACCESS_RESTRICTION = re.compile(
     r"(?im)^\s*(RewriteCond\s++\"?+(?!%\{(HTTP_HOST|HTTPS|HTTP:X-Forwarded-Proto|SERVER_NAME|SERVER_PORT)}"
     r"|%\{REQUEST_URI}\s+!)|RewriteRule\s+\S*\w)"
 )
 _THEME = re.compile(r"wp-content/themes/.*\.(css|html|js|json|php)")
-# The site's folder on the old server. The first component distinguishes it from the path of a URL.
+# Matches the site's folder on the old server. Its first path component tells it apart from the path of a URL.
 _FOLDER = re.compile(
     rb"(?<![\w/.-])(/(?:bitnami|customers|data|home\w*|hosting|kunden|mnt|nas|opt|srv|usr|var|web\w*|www)"
     rb"(?:/[\w.@-]+)+?)/(?:wp-content\b|wp-load\.php|wordfence-waf\.php)"
@@ -61,7 +62,12 @@ _GUID = re.compile(rb"https?://[^/\s]+/\?(?:p|page_id|post_type)=\S+")
 
 @dataclass(frozen=True, slots=True)
 class OldSite:
-    """A site's folder, with its file ``names``, its skipped ``links`` and special files, and its table ``prefix``."""
+    """The folder of an old WordPress site.
+
+    - ``names``: the relative paths of its files.
+    - ``skipped_names``: the paths of its links and special files, which are not copied.
+    - ``table_prefix``, ``constants``: the settings in its wp-config.php.
+    """
 
     folder: Path
     names: tuple[str, ...]
@@ -79,7 +85,7 @@ class OldSite:
         """The files that belong in a release. The object cache is omitted: it would use the old hoster's server."""
         data_prefixes = tuple(f"{folder}/" for folder in self.written)
         candidates = (name for name in self.names if not name.startswith(data_prefixes) and name != OBJECT_CACHE)
-        return tuple(name for name in candidates if not _TOOLS.match(name) and not is_site_backup(name))
+        return tuple(name for name in candidates if not _TOOL_FILE.match(name) and not is_site_backup(name))
 
     @property
     def backups(self) -> tuple[str, ...]:
@@ -90,7 +96,7 @@ class OldSite:
     @property
     def tools(self) -> tuple[str, ...]:
         """The repositories and settings of development tools, which are not part of the site's code."""
-        return tuple(sorted({match[0] for match in map(_TOOLS.match, self.names) if match}))
+        return tuple(sorted({match[0] for match in map(_TOOL_FILE.match, self.names) if match}))
 
     def brings(self, folder: str) -> bool:
         """Return whether a folder has files to import. Caches contain the old address, and are regenerated."""
@@ -107,9 +113,13 @@ class Origin:
 
 @dataclass(frozen=True, slots=True)
 class MoveOptions:
-    """The destination of a site; a lab if ``servers`` is None. ``host`` is its address, ``mail`` its mail service.
+    """The destination of a site.
 
-    ``rehearsal`` means that the old site still runs, so the new site's cron must not. In a lab, cron never runs.
+    - ``servers``: the real servers, or None for a lab.
+    - ``host``: the site's new address.
+    - ``acme``: the mail address for ordering a public certificate.
+    - ``mail``: the options of its mail service.
+    - ``is_rehearsal``: whether the old site still runs. The new site's cron is then off, as it always is in a lab.
     """
 
     servers: Servers | None = None
@@ -176,42 +186,46 @@ def find_origin(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
         if not (match := _ROOT_URL.fullmatch(url.lower())):
             raise KnownError(f"WordPress is at {quote_input(url)}, not at the top of a domain: {MANUAL_ADVICE}")
         hosts[match[1]] = None
-    for settings_file in filter(_SETTINGS.fullmatch, site.code):
+    for settings_file in filter(_SETTINGS_FILE.fullmatch, site.code):
         folders.update(_FOLDER.findall((site.folder / settings_file).read_bytes()))
     return Origin(tuple(hosts), tuple(sorted(folder.decode() for folder in folders - {LIVE.encode()})))
 
 
 def copy_code(site: OldSite, origin: Origin, target: Path) -> tuple[str, ...]:
     """Create the source folder of a release atomically; return the files that differ from the old site's."""
-    changed = {
+    new_texts = {
         name: text
-        for name in filter(_SETTINGS.fullmatch, site.code)
+        for name in filter(_SETTINGS_FILE.fullmatch, site.code)
         if (text := _rewrite_settings(site, origin, name))
     }
     if DATABASE_DROP_IN not in site.names:
-        changed[DATABASE_DROP_IN] = _read_latin1(_EXAMPLE / DATABASE_DROP_IN)
+        new_texts[DATABASE_DROP_IN] = _read_latin1(_EXAMPLE / DATABASE_DROP_IN)
     with files.scratch(target.resolve().parent) as temp_dir:
-        for name in {*site.code, *changed}:
+        for name in {*site.code, *new_texts}:
             (temp_dir / name).parent.mkdir(parents=True, exist_ok=True)
-            if name in changed:
-                (temp_dir / name).write_bytes(changed[name].encode("latin-1"))
+            if name in new_texts:
+                (temp_dir / name).write_bytes(new_texts[name].encode("latin-1"))
             else:
                 shutil.copyfile(site.folder / name, temp_dir / name)
         files.move(temp_dir, target.resolve())
-    return tuple(sorted(changed))
+    return tuple(sorted(new_texts))
 
 
 def _rewrite_settings(site: OldSite, origin: Origin, name: str) -> str:
     """Return a settings file rewritten for the cluster, or "" if it needs no change."""
-    old = _read_latin1(site.folder / name)
+    old_text = _read_latin1(site.folder / name)
     if name.endswith(".php"):
-        new = wp_config.relocate_paths(old, origin.folders, len(PurePosixPath(name).parts) - 1)
+        new_text = wp_config.relocate_paths(old_text, origin.folders, len(PurePosixPath(name).parts) - 1)
     else:
         longest_first = sorted(origin.folders, key=len, reverse=True)
-        new = re.sub(rf"(?:{'|'.join(map(re.escape, longest_first))})(?=/)", LIVE, old) if longest_first else old
-        new = without_canonical_redirect(SETS_MANAGED_SETTING.sub("\n", new), origin.hosts)
-    new = wp_config.rewrite_config(new) if name == CONFIG else new
-    return new if new != old else ""
+        new_text = (
+            re.sub(rf"(?:{'|'.join(map(re.escape, longest_first))})(?=/)", LIVE, old_text)
+            if longest_first
+            else old_text
+        )
+        new_text = without_canonical_redirect(SETS_MANAGED_SETTING.sub("\n", new_text), origin.hosts)
+    new_text = wp_config.rewrite_config(new_text) if name == CONFIG else new_text
+    return new_text if new_text != old_text else ""
 
 
 def without_canonical_redirect(text: str, hosts: Iterable[str]) -> str:
@@ -222,8 +236,8 @@ def without_canonical_redirect(text: str, hosts: Iterable[str]) -> str:
     targets = {*hosts, "www.%{http_host}"}
 
     def comment_out(rule: re.Match[str]) -> str:
-        leads_home = rule["host"].replace("\\", "").lower() in targets
-        if not leads_home or not _OTHER_NAMES.search(rule[0]) or _GUARD.search(rule[0]):
+        targets_site = rule["host"].replace("\\", "").lower() in targets
+        if not targets_site or not _OTHER_NAMES.search(rule[0]) or _ACCESS_RESTRICTION.search(rule[0]):
             return rule[0]
         return "".join(f"# {line}" for line in ("WordPress does this:\n", *rule[0].splitlines(keepends=True)))
 
@@ -239,7 +253,7 @@ def find_mentions(folder: Path, names: Iterable[str], host: str) -> Iterator[str
     """Yield FILE:LINE for each settings or theme file that mentions ``host``."""
     pattern = re.compile(r"(?im)^(?!# ).*?" + re.escape(host.removeprefix("www.")).replace(r"\.", r"\\?\."))
     for name in names:
-        if (_SETTINGS.fullmatch(name) or _THEME.fullmatch(name)) and (folder / name).is_file():
+        if (_SETTINGS_FILE.fullmatch(name) or _THEME.fullmatch(name)) and (folder / name).is_file():
             text = _read_latin1(folder / name)
             if match := pattern.search(text):
                 line = text.count("\n", 0, match.start()) + 1
@@ -247,7 +261,10 @@ def find_mentions(folder: Path, names: Iterable[str], host: str) -> Iterator[str
 
 
 class DumpRewriter:
-    """Rewrites a dump's texts for the new address and folder; counts by table those ``changed`` and ``left``."""
+    """Rewrites a dump's texts for the new address and folder.
+
+    For each table it counts the texts that it changed, and those that it had to skip.
+    """
 
     def __init__(self, site: OldSite, origin: Origin, host: str) -> None:
         self._relocated, self._posts = Relocation(origin.hosts, host, origin.folders, LIVE), f"{site.prefix}posts"
@@ -255,11 +272,11 @@ class DumpRewriter:
 
     def __call__(self, table: str, text: bytes, fits: Fits) -> bytes:
         """Return the text to load: rewritten, or unchanged if the result would be corrupt or would not fit."""
-        new = text if table == self._posts and _GUID.fullmatch(text) else self._relocated(text)
-        if new != text:
-            new = new if new and fits(new) else None
-            (self.changed if new else self.left)[table] += 1
-        return new or text
+        new_text = text if table == self._posts and _GUID.fullmatch(text) else self._relocated(text)
+        if new_text != text:
+            new_text = new_text if new_text and fits(new_text) else None
+            (self.changed if new_text else self.left)[table] += 1
+        return new_text or text
 
 
 def render_cluster_file(name: str, site: OldSite, options: MoveOptions) -> str:

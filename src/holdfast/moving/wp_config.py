@@ -21,9 +21,13 @@ _OPENING = re.compile(r"<\?php\s+(?:declare\s*\([^)]*\)\s*;\s*)?", re.IGNORECASE
 
 
 def read_constants(text: str) -> dict[str, str]:
-    """Return the constants that a file defines, as PHP source without quotes. As in PHP, the first one wins."""
+    """Return the constants that a file defines, as PHP source without quotes.
+
+    If a constant is defined twice, the first definition is used, as in PHP.
+    """
     definitions = [
-        (name, text[comma : end - 1].strip().strip("'\"")) for name, _, comma, end in _find_definitions(text)
+        (name, text[value_start : end - 1].strip().strip("'\""))
+        for name, _, value_start, end in _find_definitions(text)
     ]
     return dict(reversed(definitions))
 
@@ -51,7 +55,10 @@ def rewrite_config(text: str) -> str:
 
 
 def relocate_paths(text: str, folders: Iterable[str], depth: int) -> str:
-    """Make the paths below ``folders`` in a PHP file relative to the site's root, ``depth`` levels above it."""
+    """Make the paths below ``folders`` in a PHP file relative to the site's root.
+
+    ``depth`` is the number of directory levels between the site's root and the file.
+    """
     site_root = f"dirname(__DIR__, {depth})" if depth else "__DIR__"
     old_roots = "|".join(map(re.escape, sorted(folders, key=len, reverse=True)))
     path_start = re.compile(rf"""(['"])(?:{old_roots})(?=[/'"])""")

@@ -1,4 +1,4 @@
-"""The last step of a file import: publish INCOMING, in the application's folder.
+"""publish INCOMING: the last step of a file import. It runs in the application's folder, and moves files into it.
 
 Standard input is JSON: ``sent`` maps the path of each file in the folder INCOMING to its destination in the current
 folder, and ``unwanted`` lists the entries of the current folder that are deleted afterwards.
@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-# In a shared folder, each change waits for several round trips and disks.
+# Files are moved in parallel, because in a shared folder each change waits for several round trips and disks.
 THREADS = 8
 
 
@@ -85,8 +85,8 @@ def main(incoming: Path) -> None:
             pool.submit(move, source, Path(lists["sent"].get(str(path), path)))
             for source, path in find_moves(incoming, Path())
         ]
-        for moved in moves:
-            moved.result()
+        for future in moves:
+            future.result()
         flush()
         list(pool.map(remove, [*incoming.iterdir(), *map(Path, lists["unwanted"])]))
     incoming.rmdir()
