@@ -47,13 +47,15 @@ def _check_rto(spec: Spec, provided: Guarantees) -> Iterator[Problem]:
         yield Problem(("promises", "rto"), message, f"promise {failover_s:g}s or more{provided.failover_advice}")
 
 
-def _check_migration_guard(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:
+def _check_migration_guard(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Problem]:
     """Yield a problem for each application that sets ``longest_lock`` although the engine cannot enforce it."""
-    if Feature.MIGRATION_GUARD not in provided.lacks:
+    if Feature.MIGRATION_GUARD not in engine_guarantees.lacks:
         return
     for layer in _applications_using(spec, database):
         if "longest_lock" in layer.options.model_fields_set:
-            message = f"longest_lock has no effect. {provided.lacks[Feature.MIGRATION_GUARD]}".removesuffix(".")
+            message = f"longest_lock has no effect. {engine_guarantees.lacks[Feature.MIGRATION_GUARD]}".removesuffix(
+                "."
+            )
             yield Problem(("layers", layer.name, "longest_lock"), message, "remove it", on_key=True)
 
 
@@ -98,6 +100,6 @@ def _find_durability_weaknesses(spec: Spec, provided: Guarantees) -> Iterator[Fi
 
 
 def choose_first_restore_host(contexts: Iterable[Context], readings: Mapping[Member, Reading], leader: str) -> str:
-    """Return the host to restore first: preferably not the leader, and preferably healthy."""
+    """Return the host to restore first: preferably a host that is not the leader and is healthy."""
     is_unhealthy = {context.host.name: readings[context.member].state is not State.OK for context in contexts}
     return min(is_unhealthy, key=lambda host: (host == leader, is_unhealthy[host], host))

@@ -1,6 +1,6 @@
 """Fault injections for any engine, run over SSH: kill, hang or stop a unit, swap a file, drop packets.
 
-The functions only return commands. Healing is safe at any time, and can be repeated.
+The functions run nothing: they return commands. The commands that heal (undo) a fault can run at any time, and twice.
 """
 
 import json
@@ -40,7 +40,7 @@ set -eu
 cat "$1.before-drill" > "$1"
 rm "$1.before-drill"
 """
-# Same names and key, but self-signed: the cluster's CA is not on its servers.
+# The expired certificate has the original's names and key. It is self-signed, because servers lack the CA's key.
 _EXPIRE = """
 set -eu
 fresh=$(openssl x509 -in "$1.before-drill" -signkey "$2" -not_before 20240101000000Z -not_after 20240102000000Z)
@@ -54,7 +54,8 @@ openssl s_client -connect "$address" "$@" < /dev/null 2> /dev/null | openssl x50
 _FLOOD_UNIT = "holdfast-drill-flood.service"
 _FLOOD_OUTPUT = "/run/holdfast-flood"
 _BALLAST = "/var/lib/holdfast-ballast"
-# A flood starts this far below its limit. Under a drill's load, filling a whole percent can outlast the drill.
+# Before a flood of writes, a drill fills the disk to this many percent below the limit at which the engine must
+# react. The margin is small because, under a drill's load, filling a whole percent can take longer than the drill.
 HEADROOM_PERCENT = 0.2
 _ADD_BALLAST = """
 set -eu
@@ -83,7 +84,7 @@ def restart_unit(host: str, unit: str) -> Injection:
 def hang_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
     """Freeze a unit's processes with SIGSTOP; their ports and connections stay open."""
     inject = ("systemctl", "kill", f"--kill-whom={whom}", "--signal=SIGSTOP", unit)
-    evidence = Evidence(shell_argv(_PRINT_PROCESS_STATES, unit, whom), _expect_all_stopped(f"of {unit}"))
+    evidence = Evidence(shell_argv(_PRINT_PROCESS_STATES, unit, whom), _expect_all_stopped(unit))
     return Injection(host, (inject,), (shell_argv(_CONTINUE, unit, whom),), (evidence,))
 
 
@@ -106,7 +107,8 @@ def run_transient_unit(host: str, unit: str, options: tuple[str, ...], argv: Arg
 def fill_disk(host: str, percent: float, argv: Argv, marker: str, sentence: str, *after: Argv) -> Injection:
     """Fill a host's disk to ``percent``, and run ``argv``, a program that tries to fill the rest.
 
-    ``marker`` in its output is the evidence, reported as ``sentence``. Healing ends with the commands ``after``.
+    The fault has worked once the program prints ``marker``; the drill then reports ``description``.
+    ``after_healing`` are commands to run once the disk space has been freed.
     """
 
     def read(output: Output) -> str:
@@ -128,14 +130,20 @@ def reload_unit(unit: str) -> Argv:
 def swap_file(
     host: str, path: str, change: tuple[Argv, ...], after: tuple[Argv, ...], evidence: Evidence
 ) -> Injection:
-    """Save a file as ``PATH.before-drill`` and run ``change``; healing restores the file, then runs ``after``."""
+    """Save a file as ``PATH.before-drill``, and then run ``change_commands``.
+
+    Healing restores the file, and then runs the commands ``after_healing``.
+    """
     return Injection(
         host, (shell_argv(_SAVE_FILE, path), *change), (shell_argv(_RESTORE_FILE, path), *after), (evidence,)
     )
 
 
 def expire_certificate(host: str, path: str, key: str, reload: tuple[Argv, ...], *served: str) -> Injection:
-    """Replace a certificate with an expired one. ``served``: its address, then options for ``openssl s_client``."""
+    """Replace a certificate with an expired one, and run ``reload_commands``.
+
+    ``client_args`` are the address at which the certificate is served, followed by options for ``openssl s_client``.
+    """
     evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *served), _expect_expired(served[0]))
     return swap_file(host, path, (shell_argv(_EXPIRE, path, key), *reload), reload, evidence)
 
@@ -177,20 +185,20 @@ def read_dropped(output: Output) -> str:
 
 
 def expect_output(marker: str, sentence: str) -> Callable[[Output], str]:
-    """Return an evidence reader that reports ``sentence`` if the command succeeded and printed ``marker``."""
+    """Return an evidence reader that reports ``description`` if the command succeeded and printed ``marker``."""
     return lambda output: sentence if output.exit_code == 0 and marker in output.stdout else ""
 
 
-def _journal_evidence(unit: str, marker: str, sentence: str) -> Evidence:
+def _journal_evidence(unit: str, marker: str, description: str) -> Evidence:
     argv = ("journalctl", "--quiet", "--no-pager", "--output=cat", _RECENT, "_PID=1", f"UNIT={unit}")
-    return Evidence(argv, expect_output(marker, sentence))
+    return Evidence(argv, expect_output(marker, description))
 
 
-def _expect_all_stopped(of_unit: str) -> Callable[[Output], str]:
+def _expect_all_stopped(unit: str) -> Callable[[Output], str]:
     def read(output: Output) -> str:
         states = [state for state in output.stdout.split() if state != "Z"]
         stopped = bool(states) and all(state == "T" for state in states)
-        return f"{len(states)} processes {of_unit} are stopped (state T)" if stopped and not output.exit_code else ""
+        return f"{len(states)} processes of {unit} are stopped (state T)" if stopped and not output.exit_code else ""
 
     return read
 
