@@ -62,7 +62,7 @@ def test_what_two_holders_of_the_address_cost_is_told_and_breaks_nothing() -> No
     assert report_vip_overlaps((), [path("read page", 0.4)], requests) == ()
     (told,) = report_vip_overlaps([Moment(5.0, "role", "a and b", until_s=25.0)], [path("read page", 0.4)], requests)
     assert told.verdict is Verdict.KEPT
-    assert told.measured == "20.0 s with two; 0 of 1 requests failed, 0.4 s without a page at most"
+    assert told.measured == "20.0 s with two holders; 0 of 1 requests failed, 0.4 s without a page at most"
 
 
 def test_each_application_is_judged_by_its_name() -> None:

@@ -21,7 +21,7 @@ from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.drills.statistics import is_keeping_up, is_steady, success_times
 from holdfast.model.fault import HYPERVISOR, Injection, Targets
 
-# Write paths that must lose nothing, followed by the paths that are watched instead if there are none.
+# The types of request by which a drill measures an outage. Writes on WRITE_PATHS must never be lost.
 WRITE_PATHS, CACHE_PATHS, READ_PATHS = ("write order", "sql write"), ("cache write",), ("read page",)
 # The longest pause between successes that counts as normal; during the warm-up, also the longest latency.
 PAUSE_MAX_S = 1.0
@@ -31,7 +31,7 @@ WARMUP_S, COOLDOWN_S = 6.0, 4.0
 READY_TIMEOUT_S = 120.0
 # The delay between injecting a fault and collecting its evidence.
 EVIDENCE_DELAY_S = 2.0
-# The dead man's switch undoes a fault this long after its planned healing.
+# A timer on the machine undoes a fault this long after its planned end, in case the drill was killed.
 UNDO_TIMER_MARGIN_S = 60.0
 # How long interrupted maintenance may take to end before it is undone.
 MAINTENANCE_TIMEOUT_S = 30.0
@@ -79,14 +79,14 @@ class _Drill:
         self.injector = Injector(connect, clock=self.clock)
         operation = environment.maintenance.get(scenario.during)
         self.maintenance = MaintenanceRun(scenario.during, operation, self.monitor.extend_pause)
-        self.draw = random.Random(seed).choice  # noqa: S311
+        self.choose = random.Random(seed).choice  # noqa: S311
         self.faults: list[InjectedFault] = []
         self.diagnoses: list[str] = []
         self.fault_s = self.healed_s = 0.0
         self.had_held_fault = False
         self.site_lost_s: float | None = None
         self.recovery_s: float | None = None
-        self.stop, self.stop_reason = asyncio.Event(), ""
+        self.stop_event, self.stop_reason = asyncio.Event(), ""
 
     def clock(self) -> float:
         """Return the seconds since the start of the drill."""
@@ -110,7 +110,7 @@ class _Drill:
             changes_files=scenario.changes_files,
         )
 
-    def _is_good(self, status: Status, since_s: float) -> bool:
+    def _is_healthy(self, status: Status, since_s: float) -> bool:
         """Return whether the cluster is healthy enough. Only a drill of both sites depends on the standby site."""
         return (
             status.health == HEALTHY
@@ -135,7 +135,7 @@ class _Drill:
 
     async def _wait_healthy(self) -> None:
         begun_s = self.clock()
-        while (status := self.monitor.status) is None or not self._is_good(status, begun_s):
+        while (status := self.monitor.status) is None or not self._is_healthy(status, begun_s):
             if self.clock() - begun_s > READY_TIMEOUT_S:
                 problems = summarize_problems(status)
                 raise DrillError(f"the cluster is not healthy, so the drill cannot start: {problems}")
@@ -153,13 +153,13 @@ class _Drill:
         ]:
             if self.clock() - begun_s > READY_TIMEOUT_S:
                 reason = f"clients are not served in time although nothing is broken ({', '.join(slow_paths)})"
-                raise DrillError(f"{reason}: too slow for this load. For heavy pages, lower drills.pages_per_second")
+                raise DrillError(f"{reason}: the load is too high. For heavy pages, lower `drills.pages_per_second`")
             await self._show_progress(POLL_S, "waiting until clients are served in time")
 
     async def inject(self) -> None:
         """Start the maintenance and inject each fault at its time; return when all are undone. Raises DrillError."""
         self.fault_s = self.clock()
-        guard = asyncio.create_task(self._stop_on_outage())
+        outage_watcher = asyncio.create_task(self._stop_on_outage())
         tasks = [
             *(() if self.scenario.loses_site else (self.maintenance.start(),)),
             *(
@@ -172,7 +172,7 @@ class _Drill:
         except (InjectionError, TargetError) as error:
             raise DrillError(str(error)) from error
         finally:
-            for task in (guard, *tasks):
+            for task in (outage_watcher, *tasks):
                 task.cancel()
         # Time spent collecting evidence does not count as part of the fault.
         last_undone_s = max((fault.to_s for fault in self.faults), default=self.clock())
@@ -185,7 +185,7 @@ class _Drill:
             await self.maintenance.under_way.wait()
             begun_s = self.clock()
         await self._sleep_until(begun_s + planned.at_s)
-        if not self.stop.is_set():
+        if not self.stop_event.is_set():
             target_status = self.monitor.status if planned.at_s > 0 and not self.scenario.same_hosts else status
             self.faults.append(await self._run_fault(number, planned, target_status))
 
@@ -214,11 +214,13 @@ class _Drill:
         from_s = max(requested_s, to_s - max(took_s))
         held_from_s = await self._fail_over_site() if self.scenario.loses_site else from_s
         evidence = await self._collect_evidence(injections, held_from_s, hold_s)
-        by_switch = await asyncio.gather(*(self.injector.heal(injection, id) for id, injection in by_id.items()))
+        undone_by_timer = await asyncio.gather(
+            *(self.injector.heal(injection, id) for id, injection in by_id.items())
+        )
         if hold_s:
             self.had_held_fault, to_s = True, self.clock()
             self.say(f"{to_s:6.1f} s  healed: {title}")
-        return InjectedFault(fault.name, title, target, hosts, from_s, to_s, evidence, any(by_switch))
+        return InjectedFault(fault.name, title, target, hosts, from_s, to_s, evidence, any(undone_by_timer))
 
     async def _resolve_target(self, target: str, status: Status | None) -> tuple[str, ...]:
         """Resolve a target to hosts, retrying while a probe's timeout may hide a role. Raises TargetError."""
@@ -227,7 +229,7 @@ class _Drill:
             assert status is not None
             try:
                 return resolve_target(
-                    target, site_design, derive_status(site_design, dict(status.members)), self.draw
+                    target, site_design, derive_status(site_design, dict(status.members)), self.choose
                 )
             except TargetError:
                 if (
@@ -249,34 +251,34 @@ class _Drill:
         self, injections: tuple[Injection, ...], from_s: float, hold_s: float
     ) -> tuple[str, ...]:
         """Wait until the fault's hold time is over, and return the evidence that it had an effect."""
-        # Leave the processors to the election for now; the journal still has the evidence later.
+        # Wait first, so as not to take processor time from the election. The evidence stays in the journal.
         await self._sleep_until(from_s + (min(EVIDENCE_DELAY_S, hold_s / 2) if hold_s else EVIDENCE_DELAY_S))
         until_s = from_s + max(hold_s, EVIDENCE_DELAY_S + 3.0)
-        evidence = await self.injector.wait_for_evidence(injections, until_s, self.stop)
+        evidence = await self.injector.wait_for_evidence(injections, until_s, self.stop_event)
         if hold_s:
             await self._sleep_until(from_s + hold_s)
             # Collect again at the end, when the counters are highest.
-            evidence = await self.injector.wait_for_evidence(injections, 0.0, self.stop) or evidence
+            evidence = await self.injector.wait_for_evidence(injections, 0.0, self.stop_event) or evidence
         return evidence
 
     async def _sleep_until(self, moment_s: float) -> None:
         """Wait until ``moment_s``, or until the drill is stopped."""
-        while (remaining_s := moment_s - self.clock()) > 0 and not self.stop.is_set():
+        while (remaining_s := moment_s - self.clock()) > 0 and not self.stop_event.is_set():
             await asyncio.sleep(min(POLL_S, remaining_s))
 
     async def _stop_on_outage(self) -> None:
-        """Stop the drill after ``stop_s`` without an acknowledged write, or without a read if no client writes."""
+        """Stop the drill after ``max_outage_s`` without a successful write (or read, if no client writes)."""
         begun_s, timeout_s = self.clock(), self.environment.max_outage_s
         while True:
             await self._show_progress(POLL_S, "fault active")
             # A working cache does not make up for a shop that takes no orders.
             writes = self._histories(*WRITE_PATHS) or self._histories(*CACHE_PATHS)
-            watched = writes or self._histories(*READ_PATHS)
-            if watched and self.clock() - max([begun_s, *map(_last_success_s, watched.values())]) > timeout_s:
+            histories = writes or self._histories(*READ_PATHS)
+            if histories and self.clock() - max([begun_s, *map(_last_success_s, histories.values())]) > timeout_s:
                 event = "write was acknowledged" if writes else "page could be read"
                 self.stop_reason = f"stopped: no {event} for {timeout_s:g} s"
                 self.say(self.stop_reason)
-                self.stop.set()
+                self.stop_event.set()
                 return
 
     async def recover(self) -> None:
@@ -293,11 +295,11 @@ class _Drill:
         while self.clock() - self.healed_s < timeout_s:
             if (status := self.monitor.status) is not previous:
                 previous, status_updates = status, status_updates + 1
-            # The probes of the first status after healing may have run before it.
+            # Wait for the second new status: the probes of the first one may have run before the healing.
             if (
                 status_updates >= 2
                 and status is not None
-                and self._is_good(status, self.healed_s)
+                and self._is_healthy(status, self.healed_s)
                 and self._is_steady()
             ):
                 return self.clock() - self.healed_s
@@ -324,11 +326,11 @@ class _Drill:
     async def read_back(self) -> DrillRun:
         """Read the final data, remove the clients' data, and return everything that the drill recorded."""
         self.environment.show_status("reading everything back")
-        unread = await self.loads.read_back()
+        read_errors = await self.loads.read_back()
         try:
             await self.loads.clear()
         except LoadError as error:
-            # The next drill removes it.
+            # The next drill removes the leftover data.
             self.say(f"could not remove the clients' test data: {error}")
         observations = await self.monitor.gather(self.fault_s, self.healed_s if self.had_held_fault else None)
         return DrillRun(
@@ -342,7 +344,7 @@ class _Drill:
             recovery_s=self.recovery_s,
             stop_reason=self.stop_reason,
             maintenance=self.maintenance.result,
-            read_errors=unread,
+            read_errors=read_errors,
             loads=self.loads,
             observations=observations,
             site_lost_s=self.site_lost_s,
@@ -369,8 +371,10 @@ class _Drill:
         while (remaining_s := begun_s + duration_s - self.clock()) > 0:
             histories, now_s = self.loads.histories, self.clock()
             since_s = self.loads.begun_s
-            served = self._histories(*WRITE_PATHS, *READ_PATHS)
-            quiet_s = {path: now_s - max(_last_success_s(history), since_s) for path, history in served.items()}
+            main_histories = self._histories(*WRITE_PATHS, *READ_PATHS)
+            quiet_s = {
+                path: now_s - max(_last_success_s(history), since_s) for path, history in main_histories.items()
+            }
             gaps = [f"; no {path} for {gap_s:.0f} s" for path, gap_s in quiet_s.items() if gap_s > PAUSE_MAX_S]
             request_count = sum(map(len, histories.values()))
             self.environment.show_status(f"{now_s:6.1f} s  {activity} ({request_count} requests{''.join(gaps)})")

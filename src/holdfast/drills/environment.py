@@ -13,12 +13,16 @@ from holdfast.runner.fleet import Connect
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """A cluster and the means to inject faults. ``hypervisor`` is None unless Holdfast controls the machines.
+    """A cluster and the means to inject faults into it.
 
-    ``connect`` opens a connection to a host. ``secrets``: the vault's secrets; ``secret_names`` maps each secret to
-    the name that replaces it in journals. ``maintenance``: operations that can run during a drill, by name. ``say``
-    prints a permanent line, ``show_status`` a status line that the next one replaces. ``max_outage_s``: all faults
-    are healed at once if no order and no SQL write has been acknowledged for this long.
+    - ``connect``: opens a connection to a host.
+    - ``hypervisor``: None unless Holdfast controls the machines, as it does in a lab.
+    - ``secrets``: the vault's secrets, by name.
+    - ``secret_names``: maps each secret's value to the name that replaces it in saved journals.
+    - ``say``: prints a line that stays on the screen.
+    - ``show_status``: shows a status line, which the next call replaces.
+    - ``maintenance``: the operations that can run during a drill, by name.
+    - ``max_outage_s``: all faults are healed at once if no write has been acknowledged for this long.
     """
 
     design: Design

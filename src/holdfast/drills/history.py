@@ -27,10 +27,13 @@ class Outcome(StrEnum):
 class Request:
     """One request of a client; times are seconds of one monotonic clock.
 
-    ``intended_s``: the scheduled start, so that a late client does not make the service look better.
-    ``tries``: how often it was sent; retries use the same ``key`` and must take effect only once.
-    ``order``: the shop's order number. ``host``: the host that answered. ``reason``: why the first try failed.
-    ``session``: the client session. ``timeline``: the timeline of the acknowledging leader, if reported.
+    - ``path``: the type of the request, such as ``sql write`` or ``read page``.
+    - ``intended_s``: the scheduled start. Latency counts from here, so that a late client hides no delay.
+    - ``tries``: how often the request was sent. Retries use the same ``key`` and must take effect only once.
+    - ``order``: the number of the order that the request placed in the shop, or 0.
+    - ``host``: the host that answered.
+    - ``reason``: why the first try failed.
+    - ``timeline``: the timeline of the leader that acknowledged the write, if the database reports one.
     """
 
     kind: RequestKind

@@ -30,8 +30,8 @@ from holdfast.drills.record import (
 from holdfast.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
 
 # A cache with asynchronous replication may lose writes that its primary acknowledged while already failing. An
-# isolated primary refuses writes after 3 s (a lag of 1 in whole seconds, checked once a second); half a second more
-# allows for clients and clocks.
+# isolated primary refuses writes after at most 3 s: it tolerates a lag of 1 s, rounds the lag to whole seconds, and
+# checks it once a second. The extra half second allows for slow clients and clock errors.
 CACHE_BOUND_S = 3.5
 # Holdfast's own time limits were measured on an idle computer; a busy one may take twice as long. Limits from the
 # cluster file are applied exactly.
@@ -40,14 +40,14 @@ H = TypeVar("H")
 
 
 def build_record(drill: DrillRun, design: Design, begun: str, repeat: str) -> DrillRecord:
-    """Return the record of a drill. ``begun``: wall time in ISO 8601; ``repeat``: the command that repeats it."""
+    """Return the record of a drill. ``start_time`` is the wall-clock time of its start, in ISO 8601."""
     paths = drill.loads.statistics(drill.fault_s if drill.faults or drill.scenario.during else None)
     checks = all_checks(drill)
     safety, reason = judge_safety(drill, checks)
-    promised = (
+    targets = (
         design.spec.site_promises if drill.scenario.during in (SITE_SWITCH, SITE_FAILOVER) else design.spec.promises
     )
-    pause_s, promised_s = drill.scenario.pause_s, promised.rto_s
+    pause_s, promised_s = drill.scenario.pause_s, targets.rto_s
     rto_s = min(pause_s or promised_s, promised_s)
     slack_factor = BUSY_COMPUTER_FACTOR if rto_s < promised_s else 1.0
     promises = (
@@ -57,7 +57,7 @@ def build_record(drill: DrillRun, design: Design, begun: str, repeat: str) -> Dr
         *(
             judge_no_loss(paths, safety)
             if drill.site_lost_s is None
-            else judge_recovery_point(_ledgers(drill).values(), drill.site_lost_s, promised.rpo_s, safety)
+            else judge_recovery_point(_ledgers(drill).values(), drill.site_lost_s, targets.rpo_s, safety)
         ),
         *judge_single_leader(drill),
         *report_vip_overlaps(drill.observations.overlaps, paths, drill.loads.histories),
@@ -81,7 +81,7 @@ def build_record(drill: DrillRun, design: Design, begun: str, repeat: str) -> Dr
         paths=paths,
         moments=collect_moments(drill),
         points=latency_points(drill),
-        # A planned switch of sites has no election; the journals would show the way back.
+        # A planned switch of sites has no election. Any phases in the journals would be those of switching back.
         phases_s={} if drill.scenario.both_sites and not drill.site_lost_s else dict(drill.observations.phases_s),
         old_side_acked_s=old_side_acked_s(drill),
         whole_after_s=drill.recovery_s,
@@ -98,18 +98,18 @@ def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
     ledgers = _ledgers(drill)
     if drill.site_lost_s is not None:
         ledgers = {name: without_tail(ledger, drill.site_lost_s) for name, ledger in ledgers.items()}
-    checked = (
+    results = (
         *(result for name, ledger in ledgers.items() for result in _run_checker(name, ledger, check_ledger)),
         *_run_checker("registers", loads.registers.history if loads.registers else None, check_register),
         *_run_checker("bank", loads.bank.history if loads.bank else None, check_bank),
         *_run_checker("cache", loads.cache.history(CACHE_BOUND_S, failures_s) if loads.cache else None, check_cache),
         *_run_checker("files", loads.files.history if loads.files else None, check_files),
     )
-    unread = tuple(
+    read_failures = tuple(
         CheckResult(f"read back {member}", Verdict.UNKNOWN, f"{member} could not be read back: {reason}")
         for member, reason in drill.read_errors.items()
     )
-    return (*checked, *unread)
+    return (*results, *read_failures)
 
 
 def _ledgers(drill: DrillRun) -> dict[str, LedgerHistory]:
@@ -137,12 +137,12 @@ def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verd
     writes = [request for history in histories for request in history if request.kind is RequestKind.WRITE]
     reads = sum(request.ok for history in histories for request in history if request.kind is RequestKind.READ)
     writes_during_fault = sum(drill.fault_s <= request.started_s <= drill.healed_s + 1.0 for request in writes)
-    confirmed, present = all(fault.confirmed for fault in drill.faults), drill.loads.final_keys
-    if not present:
+    confirmed, keys_by_path = all(fault.confirmed for fault in drill.faults), drill.loads.final_keys
+    if not keys_by_path:
         return judge_read_only(reads, confirmed, has_clients=bool(drill.loads.all))
     # A cache may lose writes, so its final read counts only if there is no other write path.
-    durable_keys = [keys for path, keys in present.items() if without_application(path) in WRITE_PATHS]
-    final_keys = durable_keys or list(present.values())
+    durable_keys = [keys for path, keys in keys_by_path.items() if without_application(path) in WRITE_PATHS]
+    final_keys = durable_keys or list(keys_by_path.values())
     return overall_verdict(
         checks,
         acknowledged=sum(write.ok for write in writes),
@@ -158,14 +158,14 @@ def judge_read_only(reads: int, confirmed: bool, *, has_clients: bool) -> tuple[
 
     ``has_clients`` is whether any client can reach the cluster at all.
     """
-    data = "no database and no cache with a primary"
+    no_data_layers = "no database and no cache with a primary"
     if not has_clients:
-        return Verdict.UNKNOWN, f"No client can reach the cluster: the file has no edge with a vip, {data}."
+        return Verdict.UNKNOWN, f"No client can reach the cluster: the file has no edge with a vip, {no_data_layers}."
     if not confirmed:
         return Verdict.UNKNOWN, "Not enough evidence: nothing shows that the fault had an effect."
     if not reads:
         return Verdict.UNKNOWN, "Not enough evidence: no read succeeded."
-    return Verdict.KEPT, f"{reads} reads succeeded. No client writes: the file has {data}."
+    return Verdict.KEPT, f"{reads} reads succeeded. No client writes: the file has {no_data_layers}."
 
 
 def judge_recovery_time(
@@ -173,13 +173,13 @@ def judge_recovery_time(
 ) -> tuple[Promise, ...]:
     """Compare the longest gaps in the clients' service with the promised recovery time.
 
-    ``writes_from_s`` is when the recovery time of writes starts, for a drill in which they must stop until then.
+    If writes must stop until the healing, ``writes_from_s`` is its time, and their recovery is measured from then.
     ``slack_factor`` is the factor by which the limit is extended on a busy computer.
     """
     reads = [(path, "reads", path.longest_gap_s) for path in _served_paths(paths, READ_PATHS)]
     writes = [(path, "writes", path.longest_gap_s) for path in _served_paths(paths, WRITE_PATHS)]
     if writes_from_s is not None:
-        writes = [(path, "after the healing writes", _gap_end_s(path) - writes_from_s) for path, *_ in writes]
+        writes = [(path, "after the healing, writes", _gap_end_s(path) - writes_from_s) for path, *_ in writes]
     return tuple(
         _judge_outage(path, label, max(0.0, outage_s), rto_s, slack_factor)
         for path, label, outage_s in (*writes, *reads)
@@ -268,7 +268,7 @@ def judge_single_leader(drill: DrillRun) -> tuple[Promise, ...]:
     longest_s = max(((violation.until_s or drill.length_s) - violation.at_s for violation in violations), default=0.0)
     measured = f"{longest_s:.2f} s at most, {len(violations)} times: {violations[0].text}" if violations else "0 s"
     verdict = Verdict.BROKEN if violations else Verdict.KEPT
-    return (Promise("one host at a time has each leading role", "0 s with two", measured, verdict),)
+    return (Promise("one host at a time has each leading role", "0 s with two leaders", measured, verdict),)
 
 
 def report_vip_overlaps(
@@ -280,7 +280,10 @@ def report_vip_overlaps(
     length_s = sum((overlap.until_s or overlap.at_s) - overlap.at_s for overlap in overlaps)
     gap_s = max((path.longest_gap_s for path in _served_paths(paths, READ_PATHS)), default=0.0)
     failed, total = _edge_tries(requests)
-    measured = f"{length_s:.1f} s with two; {failed} of {total} requests failed, {gap_s:.1f} s without a page at most"
+    measured = (
+        f"{length_s:.1f} s with two holders; {failed} of {total} requests failed, "
+        f"{gap_s:.1f} s without a page at most"
+    )
     sentence = "customers are served while two hosts that are cut off from each other hold the floating address"
     return (Promise(sentence, "in the promised time", measured, Verdict.KEPT),)
 
@@ -288,7 +291,8 @@ def report_vip_overlaps(
 def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tuple[Promise, ...]:
     """Judge whether the drill's maintenance operation completed and left nothing behind.
 
-    Without a fault it must complete. Under a fault it may fail, but only after it began, or nothing was tested.
+    Without a fault it must complete. Under a fault it may fail, but if it fails before its first change, the drill
+    has tested nothing.
     """
     name, promises = scenario.during, []
     if scenario.loses_site or (name and not scenario.faults):
@@ -304,7 +308,7 @@ def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tup
 
 
 def judge_completion(stop_reason: str) -> tuple[Promise, ...]:
-    """Return an unknown verdict with the reason ``stop_reason`` if the drill was stopped early."""
+    """Return a promise with the verdict "unknown" if the drill was stopped early, and nothing otherwise."""
     return (
         (Promise("the drill runs to completion", "completed", stop_reason, Verdict.UNKNOWN),) if stop_reason else ()
     )
@@ -342,10 +346,12 @@ def judge_self_healing(drill: DrillRun) -> Promise:
 
 def describe_first_unkept(promises: Iterable[Promise]) -> str:
     """Describe the first broken promise, or else the first unknown one; "" if all were kept."""
-    unkept = (
+    unkept_promises = (
         promise for verdict in (Verdict.BROKEN, Verdict.UNKNOWN) for promise in promises if promise.verdict is verdict
     )
-    return next((f"{promise.sentence}: {promise.measured} (target {promise.target})." for promise in unkept), "")
+    return next(
+        (f"{promise.sentence}: {promise.measured} (target {promise.target})." for promise in unkept_promises), ""
+    )
 
 
 def collect_moments(drill: DrillRun) -> tuple[Moment, ...]:

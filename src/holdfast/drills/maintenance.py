@@ -24,10 +24,12 @@ class Maintenance:
 
 @dataclass(frozen=True, slots=True)
 class MaintenanceResult:
-    """The outcome of a maintenance operation, described in ``text``.
+    """The outcome of a maintenance operation.
 
-    ``failed``: the operation did not finish. ``begun``: it had started to make changes. ``undo_error``: why the undo
-    failed, or "" if it did not.
+    - ``text``: a sentence that describes the outcome.
+    - ``has_failed``: whether the operation did not finish.
+    - ``has_begun``: whether it had started to make changes.
+    - ``undo_error``: why undoing the operation failed, or "" if that did not fail.
     """
 
     text: str = ""
@@ -39,7 +41,8 @@ class MaintenanceResult:
 class MaintenanceRun:
     """A maintenance operation in progress. Does nothing if ``maintenance`` is None.
 
-    ``under_way`` is set at the operation's first change, which also calls ``on_change``, or else when it ends.
+    When the operation makes its first change, ``on_change`` is called and the event ``under_way`` is set. If it makes
+    no change, the event is set when it ends.
     """
 
     def __init__(self, name: str, maintenance: Maintenance | None, on_change: Callable[[], None]) -> None:
@@ -77,7 +80,7 @@ class MaintenanceRun:
         self.under_way.set()
 
     async def undo(self, timeout_s: float) -> None:
-        """Undo a started operation, at most once. A failure is reported in ``result.left``.
+        """Undo a started operation, at most once. A failure is reported in ``result.undo_error``.
 
         ``timeout_s``: how long to wait first for a cancelled operation to end and release its locks.
         """

@@ -7,7 +7,8 @@ from pathlib import Path
 
 # A thread with this niceness has about nine times the weight of an ordinary one.
 NICE = -10
-# If the kernel divides CPU time among sessions first (autogroup in sched(7)), the thread's niceness is not enough.
+# With autogroups (see sched(7)) the kernel first divides CPU time among sessions, so the session's niceness must be
+# lowered as well as the thread's.
 AUTOGROUP = Path("/proc/self/autogroup")
 
 

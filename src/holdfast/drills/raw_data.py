@@ -14,7 +14,12 @@ from holdfast.drills.scenario import Scenario
 class DrillRun:
     """The raw data of a drill, from which its verdict is derived. Times are on the drill's clock.
 
-    ``recovery_s``: the time from healing to recovery. ``site_lost_s``: when the operator abandoned a site, if at all.
+    - ``fault_s``, ``healed_s``: when the faults began, and when the last one was undone.
+    - ``diagnoses``: for each fault, a sentence that says what an operator should have concluded.
+    - ``recovery_s``: the time from healing to recovery, or None if the cluster did not recover.
+    - ``stop_reason``: why the drill was stopped early, or "".
+    - ``read_errors``: the error for each source whose data could not be read back.
+    - ``site_lost_s``: when the operator abandoned a site, or None.
     """
 
     scenario: Scenario

@@ -1,4 +1,7 @@
-"""The record of a drill: all observations in one frozen value, from which reports are rendered."""
+"""The record of a drill: all observations in one frozen value, from which reports are rendered.
+
+The names of the fields are also the keys in the JSON reports.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -26,8 +29,9 @@ def worst(verdicts: Iterable[Verdict]) -> Verdict:
 class InjectedFault:
     """One fault as it was injected; times are seconds of the drill's clock.
 
-    ``target``: the target name, which resolved to ``hosts`` at that moment. ``evidence``: sentences showing that the
-    fault took effect. ``by_switch``: it was undone by its dead man's switch, not by the drill.
+    - ``target``: the name of the target, such as ``leader``. It resolved to ``hosts`` at that moment.
+    - ``evidence``: sentences that show that the fault took effect.
+    - ``by_switch``: whether the undo timer on the machine (a dead man's switch) undid the fault before the drill did.
     """
 
     fault: str
@@ -62,12 +66,15 @@ class Moment:
 
 @dataclass(frozen=True, slots=True)
 class PathStatistics:
-    """The statistics of one request path (``read page``, ``write order``, ``sql write``, ``cache write``, …).
+    """The statistics of one type of request (``read page``, ``write order``, ``sql write``, ``cache write``, …).
 
-    ``took_effect``: indeterminate writes that were present in the end. ``gap_from_s``: when the longest gap
-    between successes began. Latencies are those of acknowledged requests, from the intended start.
-    ``recovered_s``: from the first fault to the first success after the longest gap; None if there was no fault
-    or no success afterwards. ``lost`` is None if nothing could be read back.
+    - ``acknowledged``, ``failed``, ``indeterminate``: the number of requests with each outcome.
+    - ``took_effect``: the number of indeterminate writes that were present in the end.
+    - ``lost``: the number of acknowledged writes that were missing in the end; None if nothing could be read back.
+    - ``gap_from_s``: when the longest gap between two successes began.
+    - ``recovered_s``: the time from the first fault to the first success after the longest gap; None if there was no
+      fault or no such success.
+    - ``p50_s``, ``p99_s``, ``p999_s``: latency percentiles of the acknowledged requests, from their scheduled start.
     """
 
     name: str
@@ -118,10 +125,13 @@ class LatencyPoint:
 class DrillRecord:
     """The complete record of one drill.
 
-    ``phases_s``: seconds from the first fault to ``detect``, ``elect``, ``promote`` and ``route``, according to the
-    engines' journals. ``old_side_acked_s``: how long after the fault the old leader still acknowledged
-    writes, or None if not measured. ``whole_after_s``: from the heal to a healthy cluster, or None if the cluster
-    did not become healthy. ``by_hand``: the manual intervention that was needed, or "" for none.
+    - ``begun``: the wall-clock time of its start, in ISO 8601.
+    - ``phases_s``: the seconds from the first fault to ``detect``, ``elect``, ``promote`` and ``route``, according to
+      the engines' journals.
+    - ``old_side_acked_s``: how long after the fault the old leader still acknowledged writes; None if not measured.
+    - ``whole_after_s``: the time from healing until the cluster was healthy; None if it did not become healthy.
+    - ``by_hand``: why the cluster needs manual repair, or "" if it does not.
+    - ``repeat``: the command that repeats the drill.
     """
 
     name: str
@@ -157,9 +167,15 @@ class Unsupported:
 
 @dataclass(frozen=True, slots=True)
 class Proof:
-    """A complete run of ``prove``: the tested cluster, the software versions, and all drills.
+    """A complete run of ``holdfast drill prove``: the tested cluster, the software versions, and all drills.
 
-    ``engines``: the installed version of each engine. ``topology_svg``: the diagram of the design.
+    - ``digest``: the digest of the design.
+    - ``holdfast``, ``engines``: the version of Holdfast, and the installed version of each engine.
+    - ``begun``: the wall-clock time of the start, in ISO 8601.
+    - ``machine``: a description of the computer that ran the drills.
+    - ``repeat``: the command that repeats the run.
+    - ``topology_svg``: the diagram of the design.
+    - ``limits``: sentences that say what the run does not prove.
     """
 
     cluster: str

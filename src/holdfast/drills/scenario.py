@@ -16,9 +16,9 @@ SITE_FAILOVER = "site failover"
 class PlannedFault:
     """One fault of a scenario.
 
-    ``target``: a name from `faults.targets`, or "" for the fault's default. ``at_s``: seconds after the start,
-    or after the first change made by the scenario's maintenance. ``hold_s``: how long the fault stays in force, or
-    None for its default.
+    - ``target``: a name from `faults.targets`, or "" for the fault's default.
+    - ``at_s``: the delay after the start of the scenario, or after the first change that its maintenance makes.
+    - ``hold_s``: how long the fault lasts, or None for the fault's default.
     """
 
     fault: str
@@ -31,18 +31,21 @@ class PlannedFault:
 class Scenario:
     """The definition of a drill: its faults, and optional maintenance that runs at the same time.
 
-    ``codes``: its entries in the fault catalogue. ``during``: the maintenance, such as ``switchover``, ``release``,
-    ``bad release`` (a version that does not start) or ``apply``; "" for none. Without faults it is the only
-    disturbance. ``settle_s``: how long the load continues after the last heal before the cluster must be healthy.
-    ``promise``: the condition that must hold. ``fast``: the drill belongs to the ten-minute suite.
-    ``gives_up``: no member may lead while the faults last, so writes must stop, and the promised recovery time counts
-    from the heal.
-    ``stays``: the database leader must not change.
-    ``pause_s``: for maintenance without faults, the longest pause allowed for clients, if shorter than the promised
-    recovery time. No request at the edge may fail in that case. With 0, the promise for faults applies.
-    ``both_sites``: the drill needs two sites and has clients at both. Targets always refer to the site in charge.
-    ``same_hosts``: targets keep referring to the same hosts as at the start, even if roles move.
-    ``changes_files``: a client also changes and reads files in the shared folder, if there is one.
+    The names of the fields are also the keys in the JSON output of ``holdfast drill list``.
+
+    - ``codes``: the known disasters that the drill simulates; see `faults.catalogue`.
+    - ``promise``: the condition that must hold.
+    - ``during``: the maintenance operation during which the faults are injected, such as `SWITCHOVER`; "" for none.
+    - ``settle_s``: how long the cluster may take to become healthy after the last fault is undone.
+    - ``fast``: whether the drill belongs to the ten-minute suite.
+    - ``gives_up``: whether the database must refuse writes while the faults last. The promised recovery time then
+      counts from the healing.
+    - ``stays``: whether the database's leader must remain the same.
+    - ``pause_s``: the longest pause that maintenance may cause for clients. If it is not 0, it replaces a longer
+      promised recovery time, and no request at the edge may fail.
+    - ``both_sites``: whether the drill needs two sites and has clients at both. Targets refer to the site in charge.
+    - ``same_hosts``: whether targets keep referring to the hosts that they matched at the start, even if roles move.
+    - ``changes_files``: whether a client also changes and reads files in the shared folder, if there is one.
     """
 
     name: str

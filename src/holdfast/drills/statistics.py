@@ -53,8 +53,9 @@ def is_steady(moments_s: Iterable[float], now_s: float, window_s: float, gap_max
 def is_keeping_up(history: Iterable[Request], now_s: float, window_s: float, late_s: float) -> bool:
     """Return whether the cluster keeps up with the load, completing requests within ``late_s``.
 
-    The window ends ``late_s`` before now, so any unfinished request in it is late. Individual requests may be late or
-    fail, but the gap between two timely requests must not exceed ``late_s``.
+    The examined period lasts ``window_s`` and ends ``late_s`` before now, so any request from it that has not
+    finished is late. Individual requests may be late or fail, but the gap between two timely requests must not exceed
+    ``late_s``.
     """
     on_time_s = [
         request.intended_s for request in history if request.ok and request.ended_s - request.intended_s <= late_s
@@ -132,10 +133,11 @@ def _round_up_optional(value: float | None) -> float | None:
 def recovery_time_s(
     moments_s: tuple[float, ...], begin_s: float, first_fault_s: float | None, end_s: float
 ) -> float | None:
-    """Return the time from the first fault to the first success after the longest gap that follows it.
+    """Return the time from the first fault to the first success after the longest gap that follows the fault.
 
-    Returns 0 (no interruption) if no gap exceeded both half a second and twice the longest gap before the fault.
-    Returns None if there was no fault, or no success after the gap.
+    ``moments_s`` are the times of the successes. Returns 0 if that gap was no interruption: it lasted at most half a
+    second, or at most twice as long as the longest gap before the fault. Returns None if there was no fault, or no
+    success after the gap.
     """
     if first_fault_s is None or not begin_s <= first_fault_s <= end_s:
         return None

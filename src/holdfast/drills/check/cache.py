@@ -12,30 +12,31 @@ RULE = "cache lost"
 
 
 def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
-    """Check that every acknowledged key survives, unless it was acknowledged within the bound of a failure's start.
+    """Check that every acknowledged key survives, unless it was acknowledged close to the start of a failure.
 
-    The bound applies in both directions. *Before* the start: writes that are not yet replicated are lost with the
-    primary. *After* it: a primary that is partitioned off with its clients must refuse them within the bound. Later
-    losses are violations even if the failure lasts, or a split brain would never be detected.
+    "Close" means at most ``history.bound_s`` before or after that start. Writes from just before it may not have been
+    replicated yet, and are lost with the primary. Just after it, a primary that is cut off together with its clients
+    still accepts writes, until it notices the partition. Any later loss is a violation even while the failure lasts;
+    otherwise a split brain would never be detected.
     """
     if history.final is None:
         return (unknown_result(RULE, "The keys of the cache could not be read in the end."),)
-    acked = [write for write in history.writes if write.outcome is Outcome.OK]
-    if not acked:
+    acked_writes = [write for write in history.writes if write.outcome is Outcome.OK]
+    if not acked_writes:
         return (unknown_result(RULE, "No write to the cache was acknowledged."),)
-    lost = [write for write in acked if write.key not in history.final]
-    counts = f"{len(lost)} of {len(acked)} acknowledged keys are gone"
+    lost_writes = [write for write in acked_writes if write.key not in history.final]
+    counts = f"{len(lost_writes)} of {len(acked_writes)} acknowledged keys are gone"
     return (
         make_result(
             RULE,
             [
                 _describe_lost_write(write, history)
-                for write in lost
+                for write in lost_writes
                 if abs(age_at_failure_s(write, history.failures_s)) > history.bound_s
             ],
-            f"{counts}{_describe_loss_window(lost, history)} (allowed: {history.bound_s:g} s).",
-            f"{counts}{_describe_loss_window(lost, history)}; {{count}} of them farther from the start of a failure "
-            f"than the allowed {history.bound_s:g} s.",
+            f"{counts}{_describe_loss_window(lost_writes, history)} (allowed: {history.bound_s:g} s).",
+            f"{counts}{_describe_loss_window(lost_writes, history)}; "
+            f"{{count}} of them farther from the start of a failure than the allowed {history.bound_s:g} s.",
         ),
     )
 
@@ -43,8 +44,8 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
 def age_at_failure_s(write: Request, failures_s: Iterable[tuple[float, float]]) -> float:
     """Return how long before the start of a failure a write was acknowledged; negative if it was after the start.
 
-    Uses the failure with the nearest start among those that had not ended yet, since only they can explain the
-    loss. Returns infinity if there is none.
+    A failure that ended before the write cannot explain its loss. Of the other failures, the one whose start is
+    nearest to the write is used. Returns infinity if there is no such failure.
     """
     ages_s = [begin_s - write.ended_s for begin_s, end_s in failures_s if write.ended_s <= end_s]
     return min(ages_s, key=abs, default=math.inf)
@@ -56,14 +57,14 @@ def _describe_lost_write(write: Request, history: CacheHistory) -> str:
     return f"{write.key}, acknowledged at {format_time(write.ended_s)}, {timing}"
 
 
-def _describe_loss_window(lost: Sequence[Request], history: CacheHistory) -> str:
-    """Describe the measured bound: how far the lost writes reach before and after the start of a failure."""
-    ages_s = [age_at_failure_s(write, history.failures_s) for write in lost]
-    before = [age for age in ages_s if 0 <= age < math.inf]
-    during = [-age for age in ages_s if age < 0]
+def _describe_loss_window(lost_writes: Sequence[Request], history: CacheHistory) -> str:
+    """Describe how long before and after the start of a failure the lost writes were acknowledged."""
+    ages_s = [age_at_failure_s(write, history.failures_s) for write in lost_writes]
+    before_start_s = [age for age in ages_s if 0 <= age < math.inf]
+    after_start_s = [-age for age in ages_s if age < 0]
     parts = [
-        f"the oldest {max(before):.3f} s before a failure" if before else "",
-        f"the latest {max(during):.3f} s after one had begun" if during else "",
+        f"the oldest {max(before_start_s):.3f} s before a failure" if before_start_s else "",
+        f"the latest {max(after_start_s):.3f} s after one had begun" if after_start_s else "",
         f"{ages_s.count(math.inf)} without any failure" if math.inf in ages_s else "",
     ]
     summary = ", ".join(part for part in parts if part)

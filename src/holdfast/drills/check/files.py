@@ -14,7 +14,7 @@ MAX_EXAMPLES = 5
 
 @dataclass(frozen=True, slots=True)
 class FileChange:
-    """The only change of a file. ``content`` is None if the file was deleted."""
+    """A change to one file; no file is changed twice. ``content`` is None if the file was deleted."""
 
     name: str
     content: str | None
@@ -23,7 +23,7 @@ class FileChange:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """The contents of all files by name, as one host's mount showed them."""
+    """The files that one host's mount showed. ``contents`` maps each file's name to its text."""
 
     host: str
     started_s: float
@@ -48,10 +48,12 @@ def check_files(history: FileHistory) -> tuple[CheckResult, ...]:
     ]
     if not reads:
         return (CheckResult(RULE, Verdict.UNKNOWN, "no file was read after it had been changed"),)
-    stale = [
+    stale_reads = [
         f"{change.name} on {listing.host} at {listing.started_s:.1f} s"
         for listing, change in reads
         if listing.contents.get(change.name) != change.content
     ]
-    text = f"{len(stale)} of {len(reads)} reads of {len(history.changes)} changed files were stale"
-    return (CheckResult(RULE, Verdict.BROKEN if stale else Verdict.KEPT, text, tuple(stale[:MAX_EXAMPLES])),)
+    text = f"{len(stale_reads)} of {len(reads)} reads of {len(history.changes)} changed files were stale"
+    return (
+        CheckResult(RULE, Verdict.BROKEN if stale_reads else Verdict.KEPT, text, tuple(stale_reads[:MAX_EXAMPLES])),
+    )

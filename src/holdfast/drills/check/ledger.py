@@ -1,7 +1,7 @@
-"""Rules for the ledger, a grow-only set: every acknowledged key survives, and no read contradicts the writes.
+"""Rules for the ledger, a set to which clients only add keys: no acknowledged key is lost, and all reads agree.
 
-Together, rules 1 to 7 (``lost`` to ``future``) are equivalent to linearizability of the set's writes and of its
-reads at the primary endpoint. See docs/explanation/checker.md.
+The rules are numbered as in docs/explanation/checker.md. If rules 1 to 7 (``lost`` to ``future``) all hold, then the
+writes and the reads at the primary endpoint are linearizable, and vice versa.
 """
 
 from collections import Counter
@@ -23,76 +23,75 @@ def check_ledger(history: LedgerHistory) -> tuple[CheckResult, ...]:
     Raises ValueError if the history is malformed: two operations wrote the same key, an operation ended before it
     began, or an endpoint is neither primary nor replica.
     """
-    indexed = build_index(history)
+    index = build_index(history)
     return (
-        _check_lost(indexed),
-        _check_phantom(indexed),
-        _check_resurrected(indexed),
-        _check_duplicated(indexed),
-        _check_vanished(indexed),
-        check_stale(indexed),
-        check_fork(indexed),
-        check_future(indexed),
-        check_dual_primary(indexed),
-        check_session(indexed),
+        _check_lost(index),
+        _check_phantom(index),
+        _check_resurrected(index),
+        _check_duplicated(index),
+        _check_vanished(index),
+        check_stale(index),
+        check_fork(index),
+        check_future(index),
+        check_dual_primary(index),
+        check_session(index),
         _check_members_agree(history),
     )
 
 
-def _check_lost(indexed: LedgerIndex) -> CheckResult:
+def _check_lost(index: LedgerIndex) -> CheckResult:
     """Check that every member has every acknowledged key, since any member may become the leader."""
-    total = indexed.acked.bit_count()
-    if not indexed.finals:
+    total = index.acked.bit_count()
+    if not index.finals:
         return unknown_result("lost", NO_FINAL_READ)
     if not total:
         return unknown_result("lost", "No write was acknowledged.")
     return make_result(
         "lost",
-        [
-            _describe_lost_write(indexed, position)
-            for position in bit_positions(indexed.acked & ~indexed.on_all_members)
-        ],
+        [_describe_lost_write(index, position) for position in bit_positions(index.acked & ~index.on_all_members)],
         f"All {total} acknowledged writes are present in the final read.",
         f"{{count}} of {total} acknowledged writes are missing from the final read.",
     )
 
 
-def _describe_lost_write(indexed: LedgerIndex, position: int) -> str:
-    write = indexed.writes[position]
-    lacking = [member for member, keys in indexed.finals.items() if not keys.bits >> position & 1]
-    return f"{write.key}, acknowledged at {format_time(write.ended_s)}, is not on {abbreviate(lacking)}"
+def _describe_lost_write(index: LedgerIndex, position: int) -> str:
+    write = index.writes[position]
+    members_without_key = [member for member, keys in index.finals.items() if not keys.bits >> position & 1]
+    return f"{write.key}, acknowledged at {format_time(write.ended_s)}, is not on {abbreviate(members_without_key)}"
 
 
-def _check_phantom(indexed: LedgerIndex) -> CheckResult:
-    if not indexed.read_results:
+def _check_phantom(index: LedgerIndex) -> CheckResult:
+    """Check that no read returned a key that was never written."""
+    if not index.read_results:
         return unknown_result("phantom", NO_READ)
     return make_result(
         "phantom",
-        _unique_keys(answer.unexpected for answer in indexed.read_results),
-        f"No read returned a key that was never written ({len(indexed.read_results)} reads).",
+        _unique_keys(keys.unexpected for keys in index.read_results),
+        f"No read returned a key that was never written ({len(index.read_results)} reads).",
         "{count} keys were read but never written.",
     )
 
 
-def _check_resurrected(indexed: LedgerIndex) -> CheckResult:
-    if not indexed.read_results:
+def _check_resurrected(index: LedgerIndex) -> CheckResult:
+    """Check that no read returned a key whose write was refused."""
+    if not index.read_results:
         return unknown_result("resurrected", NO_READ)
-    total = indexed.refused.bit_count()
+    total = index.refused.bit_count()
     return make_result(
         "resurrected",
-        indexed.key_names(indexed.refused & union(answer.bits for answer in indexed.read_results)),
+        index.key_names(index.refused & union(keys.bits for keys in index.read_results)),
         f"None of {total} refused writes had an effect.",
         f"{{count}} of {total} writes that were certainly refused were read nevertheless.",
     )
 
 
-def _check_duplicated(indexed: LedgerIndex) -> CheckResult:
-    if not indexed.read_results:
+def _check_duplicated(index: LedgerIndex) -> CheckResult:
+    if not index.read_results:
         return unknown_result("duplicated", NO_READ)
     return make_result(
         "duplicated",
-        _unique_keys(answer.duplicates for answer in indexed.read_results),
-        f"Each key appeared once in each of {len(indexed.read_results)} reads.",
+        _unique_keys(keys.duplicates for keys in index.read_results),
+        f"Each key appeared once in each of {len(index.read_results)} reads.",
         "{count} keys appeared more than once.",
     )
 
@@ -101,17 +100,18 @@ def _unique_keys(groups: Iterable[Iterable[str]]) -> list[str]:
     return sorted({key for keys in groups for key in keys})
 
 
-def _check_vanished(indexed: LedgerIndex) -> CheckResult:
-    seen = union(read.bits for read in indexed.reads)
-    if not indexed.finals:
+def _check_vanished(index: LedgerIndex) -> CheckResult:
+    """Check that every key that some read returned is still on every member in the end."""
+    seen_bits = union(read.bits for read in index.reads)
+    if not index.finals:
         return unknown_result("vanished", NO_FINAL_READ)
-    if not seen:
+    if not seen_bits:
         return unknown_result("vanished", "No read saw any key before the end.")
     return make_result(
         "vanished",
-        indexed.key_names(seen & ~indexed.on_all_members),
-        f"All {seen.bit_count()} keys that a client ever saw are present in the final read.",
-        f"{{count}} of {seen.bit_count()} keys that a client saw are missing from the final read.",
+        index.key_names(seen_bits & ~index.on_all_members),
+        f"All {seen_bits.bit_count()} keys that a client ever saw are present in the final read.",
+        f"{{count}} of {seen_bits.bit_count()} keys that a client saw are missing from the final read.",
     )
 
 

@@ -20,9 +20,11 @@ ASCII_ONE = ord("1")
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """A multiset of keys.
+    """The keys that one read returned.
 
-    ``bits`` holds the written keys, ``duplicates`` the duplicates, and ``unexpected`` the keys never written.
+    - ``bits``: the bitset of those keys that a client wrote.
+    - ``duplicates``: the keys that the read returned more than once.
+    - ``unexpected_keys``: the keys that no client wrote.
     """
 
     bits: int
@@ -47,8 +49,12 @@ class IndexedRead:
 class LedgerIndex:
     """A ledger history as bitsets. Bit n stands for ``writes[n]``; ``writes`` are sorted by start time.
 
-    ``known_s`` has, for each bit, the time after which every primary read must contain the key: the end of its
-    acknowledged write or of the first primary read that saw it, whichever is earlier. Infinity if there is neither.
+    - ``acked_bits``, ``refused_bits``: the writes that were acknowledged, and those that certainly failed.
+    - ``primary_reads``, ``replica_reads``: the reads at the primary endpoint and at the replica endpoint.
+    - ``final_keys``: the keys that each member had in the end, by member name.
+    - ``replica_bound_s``: how far a replica may lag; None means no limit.
+    - ``known_since_s``: for each write, the time from which every primary read must contain its key. That is when the
+      write was acknowledged or a primary read first returned the key, or infinity if neither happened.
     """
 
     writes: tuple[Request, ...]
@@ -68,7 +74,7 @@ class LedgerIndex:
     @property
     def read_results(self) -> tuple[Keys, ...]:
         """Return the keys of every read, including the final reads."""
-        return (*(observed.keys for observed in self.reads), *self.finals.values())
+        return (*(read.keys for read in self.reads), *self.finals.values())
 
     @property
     def on_all_members(self) -> int:
@@ -89,13 +95,13 @@ def build_index(history: LedgerHistory) -> LedgerIndex:
     writes = tuple(sorted(history.writes, key=lambda write: write.started_s))
     index = {write.key: position for position, write in enumerate(writes)}
     reads = tuple(IndexedRead(read, encode_keys(read.keys, index)) for read in history.reads)
-    primary = tuple(observed for observed in reads if observed.read.endpoint == PRIMARY)
+    primary = tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == PRIMARY)
     return LedgerIndex(
         writes=writes,
         acked=_outcome_bitset(writes, Outcome.OK),
         refused=_outcome_bitset(writes, Outcome.FAIL),
         primary=primary,
-        replicas=tuple(observed for observed in reads if observed.read.endpoint == REPLICA),
+        replicas=tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == REPLICA),
         finals={member: encode_keys(keys, index) for member, keys in history.final.items()},
         replica_bound_s=history.replica_bound_s,
         known_s=visibility_deadlines(writes, primary),
@@ -110,14 +116,15 @@ def encode_keys(keys: Sequence[str], index: Mapping[str, int]) -> Keys:
         bits = make_bitset((index[key] for key in keys if key in index), len(index))
         unexpected = set(keys) - index.keys()
     is_unique = len(keys) == bits.bit_count() + len(unexpected)
-    doubled = () if is_unique else tuple(sorted(key for key, count in Counter(keys).items() if count > 1))
-    return Keys(bits, doubled, tuple(sorted(unexpected)))
+    duplicates = () if is_unique else tuple(sorted(key for key, count in Counter(keys).items() if count > 1))
+    return Keys(bits, duplicates, tuple(sorted(unexpected)))
 
 
 def make_bitset(positions: Iterable[int], size: int) -> int:
     """Return the bitset with the given positions set. All positions must be below ``size``."""
     flags = bytearray(b"0") * (size + 1)
-    # An empty deque consumes the iterator three times faster than a loop, and there are millions of keys.
+    # This sets flags[position] for every position. An empty deque consumes the iterator three times faster than a for
+    # loop, which matters with millions of keys.
     deque(map(flags.__setitem__, positions, repeat(ASCII_ONE)), maxlen=0)
     flags.reverse()
     return int(flags, 2)
@@ -144,10 +151,10 @@ def visibility_deadlines(writes: Sequence[Request], primary: Iterable[IndexedRea
     """
     known_s = [write.ended_s if write.outcome is Outcome.OK else math.inf for write in writes]
     seen_bits = 0
-    for observed in sorted(primary, key=lambda observed: observed.read.ended_s):
-        for position in bit_positions(observed.bits & ~seen_bits):
-            known_s[position] = min(known_s[position], observed.read.ended_s)
-        seen_bits |= observed.bits
+    for indexed_read in sorted(primary, key=lambda indexed_read: indexed_read.read.ended_s):
+        for position in bit_positions(indexed_read.bits & ~seen_bits):
+            known_s[position] = min(known_s[position], indexed_read.read.ended_s)
+        seen_bits |= indexed_read.bits
     return tuple(known_s)
 
 

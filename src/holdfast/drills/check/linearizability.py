@@ -21,7 +21,11 @@ Value = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """An operation to linearize. It leaves ``after`` (value, version); ``expected`` is None for a read."""
+    """An operation to linearize.
+
+    ``state_after`` is the register's (value, version) after the operation. ``expected_value`` is the value that a
+    compare-and-set must find; it is None for a read.
+    """
 
     started_s: float
     ended_s: float
@@ -36,7 +40,12 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class SearchState:
-    """A search state: bitsets of the linearized calls and of the indeterminate writes used, and the register."""
+    """A partial order of operations, as a node of the search.
+
+    - ``ordered_bits``: a bitset of the calls that are already in the order.
+    - ``indeterminate_bits``: a bitset of the indeterminate writes that are assumed to have taken effect.
+    - ``value``: the register's (value, version) after these operations.
+    """
 
     done: int
     used: int
@@ -45,7 +54,12 @@ class SearchState:
 
 @dataclass(frozen=True, slots=True)
 class SearchProblem:
-    """The calls sorted by start, the indeterminate writes by expected value, and the acknowledged versions."""
+    """The input of the search.
+
+    - ``calls``: the reads and the acknowledged writes, sorted by start time.
+    - ``indeterminate_writes``: the writes of unknown outcome, each with its bit position, by expected value.
+    - ``acked_versions``: the versions that acknowledged writes created.
+    """
 
     calls: tuple[Call, ...]
     indeterminate: Mapping[str, tuple[tuple[int, RegisterWrite], ...]]
@@ -56,7 +70,8 @@ class SearchProblem:
 class SearchResult:
     """The result of the search.
 
-    ``linearizable`` is None if the search gave up. ``ordered_calls`` counts the calls in the longest valid order.
+    ``linearizable`` is None if the search gave up. ``ordered_calls`` counts the calls in the longest valid order that
+    was found, and ``value`` is the register's (value, version) at the end of that order.
     """
 
     linearizable: bool | None
@@ -94,12 +109,12 @@ def _build_problem(
     calls += [Call(read.started_s, read.ended_s, (read.value, read.version)) for read in reads]
     if final:
         calls.append(Call(math.inf, math.inf, final))
-    doubtful: dict[str, list[tuple[int, RegisterWrite]]] = {}
+    indeterminate_writes: dict[str, list[tuple[int, RegisterWrite]]] = {}
     for position, write in enumerate(write for write in writes if write.outcome is Outcome.INDETERMINATE):
-        doubtful.setdefault(write.expected, []).append((position, write))
+        indeterminate_writes.setdefault(write.expected, []).append((position, write))
     return SearchProblem(
         tuple(sorted(calls, key=lambda call: call.started_s)),
-        {value: tuple(group) for value, group in doubtful.items()},
+        {value: tuple(group) for value, group in indeterminate_writes.items()},
         frozenset(map(version_of, acked)),
     )
 
@@ -111,12 +126,16 @@ def version_of(write: RegisterWrite) -> int:
     return write.version
 
 
-def _ready_calls(problem: SearchProblem, done: int) -> tuple[list[int], float]:
-    """Return the positions of the calls that may come next, and the latest start time of any next operation."""
+def _ready_calls(problem: SearchProblem, ordered_bits: int) -> tuple[list[int], float]:
+    """Return the positions of the calls that may come next in the order, and the earliest end of those calls.
+
+    An operation that started after that end cannot come next.
+    """
     deadline_s, ready = math.inf, []
-    position = (~done & (done + 1)).bit_length() - 1
+    # Start at the lowest bit that is not set: the first call that is not in the order yet.
+    position = (~ordered_bits & (ordered_bits + 1)).bit_length() - 1
     while position < len(problem.calls) and problem.calls[position].started_s <= deadline_s:
-        if not done >> position & 1:
+        if not ordered_bits >> position & 1:
             ready.append(position)
             deadline_s = min(deadline_s, problem.calls[position].ended_s)
         position += 1
@@ -125,14 +144,14 @@ def _ready_calls(problem: SearchProblem, done: int) -> tuple[list[int], float]:
 
 def _apply_reads(problem: SearchProblem, state: SearchState) -> SearchState:
     """Linearize every read that matches the current value. Reads change nothing, so deferring them never helps."""
-    done, progressed = state.done, True
+    ordered_bits, progressed = state.done, True
     while progressed:
-        ready, _ = _ready_calls(problem, done)
-        fitting = [position for position in ready if _is_read_of(problem.calls[position], state.value)]
-        progressed = bool(fitting)
-        for position in fitting:
-            done |= 1 << position
-    return SearchState(done, state.used, state.value)
+        ready, _ = _ready_calls(problem, ordered_bits)
+        matching_reads = [position for position in ready if _is_read_of(problem.calls[position], state.value)]
+        progressed = bool(matching_reads)
+        for position in matching_reads:
+            ordered_bits |= 1 << position
+    return SearchState(ordered_bits, state.used, state.value)
 
 
 def _is_read_of(call: Call, value: Value) -> bool:
@@ -144,9 +163,9 @@ def _write_successors(problem: SearchProblem, state: SearchState) -> Iterator[Se
     ready, deadline_s = _ready_calls(problem, state.done)
     for position in ready:
         call = problem.calls[position]
-        after = call.apply(state.value)
-        if call.expected is not None and after:
-            yield SearchState(state.done | 1 << position, state.used, after)
+        state_after = call.apply(state.value)
+        if call.expected is not None and state_after:
+            yield SearchState(state.done | 1 << position, state.used, state_after)
     value, version = state.value
     if version + 1 in problem.acked_versions:
         return

@@ -1,4 +1,4 @@
-"""The tail of writes that may be lost with a site, because they had not been replicated to the other site yet."""
+"""The lost tail: the last writes of a failed site, which had not been replicated to the other site yet."""
 
 from dataclasses import replace
 
@@ -7,9 +7,9 @@ from holdfast.drills.history import History, Outcome
 
 
 def lost_tail(history: LedgerHistory, site_lost_s: float) -> History:
-    """Return the writes that the site may have accepted before its loss at ``site_lost_s``, and that no member has.
+    """Return the writes that the site may have accepted before it failed at ``site_lost_s``, but no member has.
 
-    Writes acknowledged later went to the other site, and refused writes had no effect.
+    Writes that were acknowledged after that time went to the other site, and refused writes had no effect.
     """
     surviving_keys = {key for keys in history.final.values() for key in keys}
     accepted = (write for write in history.writes if (write.ended_s if write.ok else write.started_s) < site_lost_s)
@@ -21,9 +21,10 @@ def lost_tail(history: LedgerHistory, site_lost_s: float) -> History:
 
 
 def without_tail(history: LedgerHistory, site_lost_s: float) -> LedgerHistory:
-    """Return the history as if the tail had never been written. Every rule must hold for the result.
+    """Return the history as if the lost tail had never been written. Every ledger rule must hold for the result.
 
-    Reads after ``site_lost_s`` are left unchanged: a read that sees the tail then was served by the abandoned site.
+    Reads after ``site_lost_s`` are left unchanged. If such a read contains a key of the tail, the abandoned site
+    served it, and the checker must report that.
     """
     tail = {write.key for write in lost_tail(history, site_lost_s)}
     reads = tuple(
@@ -36,7 +37,10 @@ def without_tail(history: LedgerHistory, site_lost_s: float) -> LedgerHistory:
 
 
 def recovery_point_s(history: LedgerHistory, site_lost_s: float) -> float:
-    """Return the seconds from the start of the oldest lost write to the last one that the site acknowledged."""
-    lost = [write.started_s for write in lost_tail(history, site_lost_s) if write.ok]
-    acknowledged = (write.ended_s for write in history.writes if write.ok and write.ended_s < site_lost_s)
-    return max(acknowledged) - min(lost) if lost else 0.0
+    """Return how many seconds of acknowledged writes were lost with the site, or 0 if none were lost.
+
+    The period runs from the start of the oldest lost write to the site's last acknowledgement.
+    """
+    lost_starts_s = [write.started_s for write in lost_tail(history, site_lost_s) if write.ok]
+    acked_times_s = (write.ended_s for write in history.writes if write.ok and write.ended_s < site_lost_s)
+    return max(acked_times_s) - min(lost_starts_s) if lost_starts_s else 0.0

@@ -1,7 +1,7 @@
 """Ordering rules for the ledger: which keys a read must contain, and whether one order explains all reads.
 
-Two operations are ordered if one ended before the other began; with equal times they count as concurrent. So these
-rules never reject a history that has a valid order.
+The rules are numbered as in docs/explanation/checker.md. One operation precedes another only if it ended strictly
+before the other began, so these rules never reject a history that has a valid order.
 """
 
 from bisect import bisect_right
@@ -15,108 +15,114 @@ from holdfast.drills.record import CheckResult
 from holdfast.model.grouping import group_by_key
 
 
-def check_stale(indexed: LedgerIndex) -> CheckResult:
-    """Rule 6: a read contains all keys known at its start, or at the start of the latest write that it saw.
+def check_stale(index: LedgerIndex) -> CheckResult:
+    """Rule 6: a read contains every key that was known before the read could take effect.
 
-    A replica read only needs the keys known for longer than the declared bound. Without a bound it is not checked.
+    A key is known once its write was acknowledged or a primary read returned it. A read at a replica may lack the
+    keys of the last ``replica_bound_s`` seconds. If that bound is None, replica reads are not checked.
     """
-    bound_s = indexed.replica_bound_s
-    replicas = indexed.replicas if bound_s is not None else ()
-    if not indexed.primary and not replicas:
+    bound_s = index.replica_bound_s
+    replicas = index.replicas if bound_s is not None else ()
+    if not index.primary and not replicas:
         return unknown_result("stale", "No read at the primary endpoint, and none at a replica that has a bound.")
-    total = len(indexed.primary) + len(replicas)
+    total = len(index.primary) + len(replicas)
     return make_result(
         "stale",
-        [*_find_stale_reads(indexed, indexed.primary, 0.0), *_find_stale_reads(indexed, replicas, bound_s or 0.0)],
-        f"Each of {_describe_read_counts(indexed)} contained all required keys.",
-        f"{{count}} of {total} reads ({_describe_read_counts(indexed)}) lacked keys that were known before.",
+        [*_find_stale_reads(index, index.primary, 0.0), *_find_stale_reads(index, replicas, bound_s or 0.0)],
+        f"Each of {_describe_read_counts(index)} contained all required keys.",
+        f"{{count}} of {total} reads ({_describe_read_counts(index)}) lacked keys that were known before.",
     )
 
 
-def _describe_read_counts(indexed: LedgerIndex) -> str:
-    primary = f"{len(indexed.primary)} reads at the primary endpoint"
-    if not indexed.replicas:
+def _describe_read_counts(index: LedgerIndex) -> str:
+    primary = f"{len(index.primary)} reads at the primary endpoint"
+    if not index.replicas:
         return primary
-    if indexed.replica_bound_s is None:
-        return f"{primary} ({len(indexed.replicas)} at replicas are not judged: no bound is declared)"
-    return f"{primary} and {len(indexed.replicas)} at replicas (at most {indexed.replica_bound_s:g} s behind)"
+    if index.replica_bound_s is None:
+        return f"{primary} ({len(index.replicas)} at replicas are not judged: no bound is declared)"
+    return f"{primary} and {len(index.replicas)} at replicas (at most {index.replica_bound_s:g} s behind)"
 
 
-def _find_stale_reads(indexed: LedgerIndex, reads: Sequence[IndexedRead], bound_s: float) -> Iterator[str]:
+def _find_stale_reads(index: LedgerIndex, reads: Sequence[IndexedRead], bound_s: float) -> Iterator[str]:
     """Describe each read that lacks required keys. Reads are visited in time order, so the required set grows."""
-    order = sorted(range(len(indexed.writes)), key=indexed.known_s.__getitem__)
-    required = cursor = 0
-    for moment_s, observed in sorted(
-        ((_earliest_effect_s(indexed, read), read) for read in reads), key=lambda pair: pair[0]
+    positions = sorted(range(len(index.writes)), key=index.known_s.__getitem__)
+    required_bits = cursor = 0
+    for moment_s, indexed_read in sorted(
+        ((_earliest_effect_s(index, read), read) for read in reads), key=lambda pair: pair[0]
     ):
-        while cursor < len(order) and indexed.known_s[order[cursor]] < moment_s - bound_s:
-            required |= 1 << order[cursor]
+        while cursor < len(positions) and index.known_s[positions[cursor]] < moment_s - bound_s:
+            required_bits |= 1 << positions[cursor]
             cursor += 1
-        if required & ~observed.bits:
-            yield f"{format_read(observed)} lacks {abbreviate(indexed.key_names(required & ~observed.bits))}"
+        if required_bits & ~indexed_read.bits:
+            missing_keys = index.key_names(required_bits & ~indexed_read.bits)
+            yield f"{format_read(indexed_read)} lacks {abbreviate(missing_keys)}"
 
 
-def _earliest_effect_s(indexed: LedgerIndex, observed: IndexedRead) -> float:
+def _earliest_effect_s(index: LedgerIndex, indexed_read: IndexedRead) -> float:
     """Return the earliest time a read can take effect: its start, or the latest start of a write that it saw."""
-    latest = indexed.writes[observed.bits.bit_length() - 1].started_s if observed.bits else observed.read.started_s
-    return max(latest, observed.read.started_s)
-
-
-def format_read(observed: IndexedRead) -> str:
-    """Describe a read by its endpoint, node, session and start time."""
-    on_node = f" on {observed.read.node}" if observed.read.node else ""
-    return (
-        f"{observed.read.endpoint} read{on_node} by {observed.read.session} at {format_time(observed.read.started_s)}"
+    latest_start_s = (
+        index.writes[indexed_read.bits.bit_length() - 1].started_s
+        if indexed_read.bits
+        else indexed_read.read.started_s
     )
+    return max(latest_start_s, indexed_read.read.started_s)
 
 
-def check_fork(indexed: LedgerIndex) -> CheckResult:
+def format_read(indexed_read: IndexedRead) -> str:
+    """Describe a read by its endpoint, node, session and start time."""
+    read = indexed_read.read
+    on_node = f" on {read.node}" if read.node else ""
+    return f"{read.endpoint} read{on_node} by {read.session} at {format_time(read.started_s)}"
+
+
+def check_fork(index: LedgerIndex) -> CheckResult:
     """Rule 7: of any two primary reads, one contains the other.
 
     Replica reads are exempt: two healthy replicas may show concurrent commits in different orders.
     """
-    if len(indexed.primary) < 2:
-        return unknown_result("fork", f"{len(indexed.primary)} reads at the primary endpoint: nothing to compare.")
-    by_size = sorted(indexed.primary, key=lambda observed: observed.bits.bit_count())
+    if len(index.primary) < 2:
+        return unknown_result("fork", f"{len(index.primary)} reads at the primary endpoint: nothing to compare.")
+    by_size = sorted(index.primary, key=lambda indexed_read: indexed_read.bits.bit_count())
     return make_result(
         "fork",
-        [_describe_fork(indexed, small, large) for small, large in pairwise(by_size) if small.bits & ~large.bits],
-        f"One order of writes explains all {len(indexed.primary)} reads at the primary endpoint.",
-        f"{{count}} pairs of {len(indexed.primary)} reads at the primary endpoint each lack what the other saw.",
+        [_describe_fork(index, small, large) for small, large in pairwise(by_size) if small.bits & ~large.bits],
+        f"One order of writes explains all {len(index.primary)} reads at the primary endpoint.",
+        f"{{count}} pairs of {len(index.primary)} reads at the primary endpoint each lack what the other saw.",
     )
 
 
-def _describe_fork(indexed: LedgerIndex, small: IndexedRead, large: IndexedRead) -> str:
+def _describe_fork(index: LedgerIndex, small: IndexedRead, large: IndexedRead) -> str:
     return (
-        f"{format_read(small)} saw {abbreviate(indexed.key_names(small.bits & ~large.bits))}, "
-        f"{format_read(large)} saw {abbreviate(indexed.key_names(large.bits & ~small.bits))} instead"
+        f"{format_read(small)} saw {abbreviate(index.key_names(small.bits & ~large.bits))}, "
+        f"{format_read(large)} saw {abbreviate(index.key_names(large.bits & ~small.bits))} instead"
     )
 
 
-def check_future(indexed: LedgerIndex) -> CheckResult:
+def check_future(index: LedgerIndex) -> CheckResult:
     """Rule 7, second half: no read sees a write that had not begun. A violation means the drill's clock is wrong."""
-    if not indexed.reads:
+    if not index.reads:
         return unknown_result("future", "No read before the end.")
-    starts_s = [write.started_s for write in indexed.writes]
+    starts_s = [write.started_s for write in index.writes]
     return make_result(
         "future",
         [
-            f"{format_read(observed)} saw {abbreviate(indexed.key_names(early))}"
-            for observed in indexed.reads
-            if (early := _bits_from(observed.bits, bisect_right(starts_s, observed.read.ended_s)))
+            f"{format_read(indexed_read)} saw {abbreviate(index.key_names(future_bits))}"
+            for indexed_read in index.reads
+            if (future_bits := _bits_from(indexed_read.bits, bisect_right(starts_s, indexed_read.read.ended_s)))
         ],
-        f"None of {len(indexed.reads)} reads saw a write before it began.",
-        f"{{count}} of {len(indexed.reads)} reads saw a write before it began: the drill's clock is wrong.",
+        f"None of {len(index.reads)} reads saw a write before it began.",
+        f"{{count}} of {len(index.reads)} reads saw a write before it began: the drill's clock is wrong.",
     )
 
 
 def _bits_from(bits: int, position: int) -> int:
+    """Return ``bits`` with all bits below ``position`` cleared."""
     return bits >> position << position
 
 
-def check_dual_primary(indexed: LedgerIndex) -> CheckResult:
-    """Rule 8: after a newer timeline has acknowledged a write, no older one acknowledges a write begun later."""
-    acknowledged = [(write, write.timeline) for write in indexed.writes if write.ok and write.timeline is not None]
+def check_dual_primary(index: LedgerIndex) -> CheckResult:
+    """Rule 8: once a newer timeline has acknowledged a write, no write begun later succeeds on an older one."""
+    acknowledged = [(write, write.timeline) for write in index.writes if write.ok and write.timeline is not None]
     if not acknowledged:
         return unknown_result("dual primary", "No acknowledgement reported its timeline.")
     timelines = sorted({timeline for _, timeline in acknowledged})
@@ -137,28 +143,28 @@ def _format_timelines(timelines: Sequence[int]) -> str:
 
 def _find_old_timeline_writes(acknowledged: Sequence[tuple[Request, int]]) -> Iterator[str]:
     """Describe each write that an older timeline acknowledged although a newer one was active before it began."""
-    ended = sorted(acknowledged, key=lambda pair: pair[0].ended_s)
-    newest, cursor = -1, 0
+    by_end_time = sorted(acknowledged, key=lambda pair: pair[0].ended_s)
+    newest_timeline, cursor = -1, 0
     for write, timeline in acknowledged:
-        while ended[cursor][0].ended_s < write.started_s:
-            newest, cursor = max(newest, ended[cursor][1]), cursor + 1
-        if timeline < newest:
+        while by_end_time[cursor][0].ended_s < write.started_s:
+            newest_timeline, cursor = max(newest_timeline, by_end_time[cursor][1]), cursor + 1
+        if timeline < newest_timeline:
             on_host = f" on {write.host}" if write.host else ""
             yield (
                 f"{write.key} was begun at {format_time(write.started_s)} and acknowledged{on_host} "
-                f"on timeline {timeline}; timeline {newest} had acknowledged before"
+                f"on timeline {timeline}; timeline {newest_timeline} had acknowledged before"
             )
 
 
-def check_session(indexed: LedgerIndex) -> CheckResult:
+def check_session(index: LedgerIndex) -> CheckResult:
     """Rule 9: at the primary endpoint a session sees its own acknowledged writes and every key it read before."""
-    ordered = sorted(indexed.primary, key=lambda observed: (observed.read.session, observed.read.started_s))
-    reads = group_by_key((observed.read.session, observed) for observed in ordered)
-    required = _required_by_session(indexed)
+    ordered = sorted(index.primary, key=lambda indexed_read: (indexed_read.read.session, indexed_read.read.started_s))
+    reads = group_by_key((indexed_read.read.session, indexed_read) for indexed_read in ordered)
+    requirements = _required_by_session(index)
     checked_reads = sum(
-        _has_history(required.get(name, ()), observed)
+        _has_earlier_operation(requirements.get(name, ()), indexed_read)
         for name, session_reads in reads.items()
-        for observed in session_reads
+        for indexed_read in session_reads
     )
     if not checked_reads:
         return unknown_result(
@@ -169,41 +175,42 @@ def check_session(indexed: LedgerIndex) -> CheckResult:
         [
             text
             for name, session_reads in reads.items()
-            for text in _find_session_violations(indexed, session_reads, required.get(name, ()))
+            for text in _find_session_violations(index, session_reads, requirements.get(name, ()))
         ],
         f"{checked_reads} reads contained all keys that their session had written or read before.",
         f"{{count}} of {checked_reads} reads lacked keys that their session had written or read before.",
     )
 
 
-# Entries of (time in seconds, bits, shift): after that time, reads must contain ``bits << shift``. The shift is
-# deferred because even a single shifted bit can take as much memory as a bitset of all keys.
+# Entries of (time in seconds, bits, shift): after that time, reads must contain ``bits << shift``. A write is stored
+# as (time, 1, position), because the integer ``1 << position`` can take as much memory as a bitset of all keys.
 RequiredKeys = tuple[tuple[float, int, int], ...]
 
 
-def _required_by_session(indexed: LedgerIndex) -> dict[str, RequiredKeys]:
+def _required_by_session(index: LedgerIndex) -> dict[str, RequiredKeys]:
     """Return, for each session, the keys that its reads must contain and from when, sorted by time."""
     by_session: dict[str, list[tuple[float, int, int]]] = {}
-    for position in bit_positions(indexed.acked):
-        write = indexed.writes[position]
+    for position in bit_positions(index.acked):
+        write = index.writes[position]
         by_session.setdefault(write.session, []).append((write.ended_s, 1, position))
-    for observed in indexed.primary:
-        by_session.setdefault(observed.read.session, []).append((observed.read.ended_s, observed.bits, 0))
+    for indexed_read in index.primary:
+        by_session.setdefault(indexed_read.read.session, []).append((indexed_read.read.ended_s, indexed_read.bits, 0))
     return {name: tuple(sorted(requirements)) for name, requirements in by_session.items()}
 
 
-def _has_history(requirements: RequiredKeys, observed: IndexedRead) -> bool:
-    return bool(requirements) and requirements[0][0] < observed.read.started_s
+def _has_earlier_operation(requirements: RequiredKeys, indexed_read: IndexedRead) -> bool:
+    return bool(requirements) and requirements[0][0] < indexed_read.read.started_s
 
 
 def _find_session_violations(
-    indexed: LedgerIndex, reads: Iterable[IndexedRead], requirements: RequiredKeys
+    index: LedgerIndex, reads: Iterable[IndexedRead], requirements: RequiredKeys
 ) -> Iterator[str]:
-    required = cursor = 0
-    for observed in reads:
-        while cursor < len(requirements) and requirements[cursor][0] < observed.read.started_s:
+    required_bits = cursor = 0
+    for indexed_read in reads:
+        while cursor < len(requirements) and requirements[cursor][0] < indexed_read.read.started_s:
             _, bits, shift = requirements[cursor]
-            required |= bits << shift
+            required_bits |= bits << shift
             cursor += 1
-        if required & ~observed.bits:
-            yield f"{format_read(observed)} lacks {abbreviate(indexed.key_names(required & ~observed.bits))}"
+        if required_bits & ~indexed_read.bits:
+            missing_keys = index.key_names(required_bits & ~indexed_read.bits)
+            yield f"{format_read(indexed_read)} lacks {abbreviate(missing_keys)}"

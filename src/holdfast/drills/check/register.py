@@ -17,7 +17,12 @@ MAX_SEARCH_OPERATIONS = 5_000
 
 @dataclass(frozen=True, slots=True)
 class Register:
-    """The history of one register. ``final`` is None if unread; ``missing`` means that the final read lacked it."""
+    """The history of one register.
+
+    - ``initial_state``, ``final_state``: its (value, version) at the start, and in the end (None if not read).
+    - ``acked_writes``, ``indeterminate_writes``: the writes that succeeded, and those of unknown outcome.
+    - ``is_missing``: whether the final read succeeded but did not contain this register.
+    """
 
     key: str
     initial: Value
@@ -54,7 +59,12 @@ class VersionEvent:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule that checks one register at a time. ``count_items`` counts the checked items, the texts' ``{total}``."""
+    """A rule that checks one register at a time.
+
+    - ``count_items``: counts the operations that the rule checks. The sum replaces ``{total}`` in the texts.
+    - ``find_violations``: describes each violation. Their number replaces ``{count}`` in ``broken_text``.
+    - ``unknown_text``: the message if there was nothing to check.
+    """
 
     name: str
     count_items: Callable[[Register], int]
@@ -134,14 +144,17 @@ def _find_value_conflicts(register: Register) -> Iterator[str]:
     """Describe operations that disagree on the value of a version, and reads of values that were never written."""
     values = _values_by_version(register)
     for write in register.acked:
-        before = values.get(version_of(write) - 1, write.expected)
-        if before != write.expected:
-            yield f"version {write.version} replaced {write.expected} by {write.session}, but before it was {before}"
+        previous_value = values.get(version_of(write) - 1, write.expected)
+        if previous_value != write.expected:
+            yield (
+                f"{write.session} expected {write.expected} when it created version {write.version}, "
+                f"but before it was {previous_value}"
+            )
     read_values: dict[int, str] = {}
     for read in register.reads:
-        known = values.get(read.version, read_values.setdefault(read.version, read.value))
-        if known != read.value:
-            yield f"version {read.version} was read as {read.value} by {read.session}, but it is {known}"
+        known_value = values.get(read.version, read_values.setdefault(read.version, read.value))
+        if known_value != read.value:
+            yield f"version {read.version} was read as {read.value} by {read.session}, but it is {known_value}"
         elif read.version not in values and not _may_have_been_written(register, read.value, read.ended_s):
             yield (f"{read.value} was read by {read.session} at {format_time(read.started_s)}, but was never written")
 
@@ -165,41 +178,45 @@ def _version_events(register: Register) -> tuple[VersionEvent, ...]:
 def _find_stale_events(register: Register) -> Iterator[tuple[VersionEvent, str]]:
     """Yield, with a description, each event whose version was already outdated when the event began.
 
-    A write must create a version newer than all known ones, and a read must not see an older one than the newest.
+    A write must create a higher version than the newest known one. A read must see at least the newest known one.
     """
     events = _version_events(register)
-    ended = sorted(events, key=lambda event: event.ended_s)
-    newest, known, cursor = register.initial[1], "the initial one", 0
+    by_end_time = sorted(events, key=lambda event: event.ended_s)
+    newest_version, newest_description, cursor = register.initial[1], "the initial one", 0
     for event in events:
-        while ended[cursor].ended_s < event.started_s:
-            if ended[cursor].version > newest:
-                newest, known = ended[cursor].version, ended[cursor].description
+        while by_end_time[cursor].ended_s < event.started_s:
+            if by_end_time[cursor].version > newest_version:
+                newest_version, newest_description = by_end_time[cursor].version, by_end_time[cursor].description
             cursor += 1
-        if event.version < newest + event.is_write:
-            yield event, f"{event.description} after {known}"
+        if event.version < newest_version + event.is_write:
+            yield event, f"{event.description} after {newest_description}"
 
 
 def _find_final_conflicts(register: Register) -> Iterator[str]:
-    """Describe why the final state is neither the newest known version nor that of a later indeterminate write."""
+    """Describe each way in which the register's final state contradicts its reads and writes.
+
+    The final state must be the newest known version, or a later one that an indeterminate write created.
+    """
     if register.missing:
         yield "it is missing from the final read"
     if register.final is None:
         return
     value, version = register.final
     values = _values_by_version(register)
-    newest = max((event.version for event in _version_events(register)), default=register.initial[1])
-    if version < newest:
-        yield f"it ended with version {version}, but version {newest} was known"
+    newest_version = max((event.version for event in _version_events(register)), default=register.initial[1])
+    if version < newest_version:
+        yield f"it ended with version {version}, but version {newest_version} was known"
     if values.get(version, value) != value:
         yield f"it ended as {value}, but version {version} was {values[version]}"
     if version not in values and not any(write.value == value for write in register.indeterminate):
         yield f"it ended as {value}, which was never written"
     initial_version = register.initial[1]
-    acked = sum(initial_version < known_version <= version for known_version in values)
-    unacked = version - initial_version - acked
-    if unacked > len(register.indeterminate):
+    acked_count = sum(initial_version < known_version <= version for known_version in values)
+    unacked_count = version - initial_version - acked_count
+    if unacked_count > len(register.indeterminate):
         yield (
-            f"{unacked} of its versions were never acknowledged, and only {len(register.indeterminate)} are in doubt"
+            f"{unacked_count} of its versions were never acknowledged, "
+            f"but only {len(register.indeterminate)} writes have an unknown outcome"
         )
 
 
@@ -261,8 +278,8 @@ def _check_linearizable(registers: Sequence[Register], max_operations: int) -> C
         for register in searchable
     }
     violations = [
-        f"{key}: no order gets farther than {result.ordered_calls} operations, "
-        f"to version {result.value[1]} ({result.value[0]})"
+        f"{key}: no order explains more than {result.ordered_calls} operations, "
+        f"ending at version {result.value[1]} ({result.value[0]})"
         for key, result in results.items()
         if result.linearizable is False
     ]

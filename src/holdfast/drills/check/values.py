@@ -22,10 +22,11 @@ class SetRead:
 
 @dataclass(frozen=True, slots=True)
 class LedgerHistory:
-    """The history of a grow-only set: its writes, its reads, and each member's keys after recovery.
+    """The history of the ledger, a set to which clients only add keys.
 
-    A write is one insert of a new key, including its idempotent retries. ``final`` is empty if no final read
-    succeeded. ``replica_bound_s`` limits how stale a replica's answer may be; None means no limit.
+    - ``writes``: one entry for each new key; the retries of an insert belong to the same entry.
+    - ``final_keys``: each member's keys after recovery, by member name. Empty if no member could be read.
+    - ``replica_bound_s``: how far a replica's answer may lag; None means no limit.
     """
 
     writes: History
@@ -36,10 +37,10 @@ class LedgerHistory:
 
 @dataclass(frozen=True, slots=True)
 class RegisterWrite:
-    """A compare-and-set of one register from ``expected`` to ``value``.
+    """A compare-and-set of one register from ``expected_value`` to ``value``.
 
-    ``version`` is the new version that the store returned (``ver + 1``), or None unless acknowledged. An operation
-    that completed but did not find the expected value is a FAIL, since it had no effect.
+    ``version`` is the register's new version, or None if the write was not acknowledged. An operation that completed
+    but did not find the expected value has the outcome FAIL, since it had no effect.
     """
 
     session: str
@@ -66,7 +67,11 @@ class RegisterRead:
 
 @dataclass(frozen=True, slots=True)
 class RegisterHistory:
-    """The history of all registers. ``initial`` and ``final`` (empty if unread) map keys to (value, version)."""
+    """The history of all registers.
+
+    ``initial_states`` and ``final_states`` map each register's key to its (value, version). ``final_states`` is empty
+    if the final read failed.
+    """
 
     writes: tuple[RegisterWrite, ...]
     reads: tuple[RegisterRead, ...]
@@ -97,10 +102,11 @@ class BankHistory:
 
 @dataclass(frozen=True, slots=True)
 class CacheHistory:
-    """The writes to the cache, and its keys in the end (None if they could not be read).
+    """The history of the cache.
 
-    A key may be lost if it was acknowledged within ``bound_s`` before or after the start of a failure.
-    ``failures_s`` has the start and end of each failure of the cache's primary.
+    - ``final_keys``: the keys that the cache had in the end, or None if they could not be read.
+    - ``bound_s``: a key may be lost if it was acknowledged at most this long before or after the start of a failure.
+    - ``failures_s``: the start and end of each failure of the cache's primary.
     """
 
     writes: History

@@ -17,16 +17,19 @@ def overall_verdict(
 ) -> tuple[Verdict, str]:
     """Return the verdict of a whole drill and the reason for it.
 
-    ``acknowledged`` counts writes, ``reads`` successful reads, and ``attempted_during_fault`` the writes begun while
-    the fault was active. ``confirmed``: every fault demonstrably had an effect. ``final_read``: all was read back.
+    Any violation makes the verdict "broken". Otherwise it is "kept" only if the arguments show that the drill really
+    tested the cluster, and "unknown" if they do not.
 
-    Any violation breaks the promise. Without one, the promise counts as kept only if the drill really tested it.
+    - ``acknowledged``, ``reads``: the numbers of successful writes and reads.
+    - ``attempted_during_fault``: the number of writes that began while the fault was active.
+    - ``confirmed``: whether there is evidence that every fault had an effect.
+    - ``final_read``: whether the data could be read back in the end.
     """
     results = tuple(checks)
-    broken = tuple(check.rule for check in results if check.verdict is Verdict.BROKEN)
-    if broken:
-        return Verdict.BROKEN, f"Violated: {abbreviate(broken)}."
-    gaps = (
+    broken_rules = tuple(check.rule for check in results if check.verdict is Verdict.BROKEN)
+    if broken_rules:
+        return Verdict.BROKEN, f"Violated: {abbreviate(broken_rules)}."
+    evidence_gaps = (
         (not any(check.verdict is Verdict.KEPT for check in results), "no rule could be judged"),
         (not acknowledged, "no write was acknowledged"),
         (not reads, "no read succeeded"),
@@ -34,7 +37,7 @@ def overall_verdict(
         (not confirmed, "nothing shows that the fault had an effect"),
         (not final_read, "nothing could be read back in the end"),
     )
-    reasons = [reason for applies, reason in gaps if applies]
+    reasons = [reason for applies, reason in evidence_gaps if applies]
     if reasons:
         return Verdict.UNKNOWN, f"Not enough evidence: {'; '.join(reasons)}."
     return Verdict.KEPT, _describe_kept(results, acknowledged, reads, attempted_during_fault)
@@ -43,9 +46,9 @@ def overall_verdict(
 def _describe_kept(
     checks: tuple[CheckResult, ...], acknowledged: int, reads: int, attempted_during_fault: int
 ) -> str:
-    unjudged = tuple(check.rule for check in checks if check.verdict is Verdict.UNKNOWN)
-    suffix = f" Not judged: {abbreviate(unjudged)}." if unjudged else ""
+    unjudged_rules = tuple(check.rule for check in checks if check.verdict is Verdict.UNKNOWN)
+    suffix = f" Not judged: {abbreviate(unjudged_rules)}." if unjudged_rules else ""
     return (
-        f"{len(checks) - len(unjudged)} rules found no violation in {acknowledged} acknowledged writes and {reads} "
-        f"reads; {attempted_during_fault} writes were tried during the fault.{suffix}"
+        f"{len(checks) - len(unjudged_rules)} rules found no violation in {acknowledged} acknowledged writes "
+        f"and {reads} reads; {attempted_during_fault} writes were tried during the fault.{suffix}"
     )

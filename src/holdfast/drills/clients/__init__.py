@@ -1,1 +1,1 @@
-"""Loads: external clients for every layer, which record their requests on one shared clock."""
+"""Loads: the clients that use each layer during a drill, and record their requests on one shared clock."""

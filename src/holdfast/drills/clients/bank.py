@@ -31,6 +31,7 @@ BEGIN = "BEGIN"
 ADD = "UPDATE account SET balance = balance + %s WHERE id = %s"
 COMMIT = "COMMIT"
 
+# The balances of all accounts, and the address of the server that answered.
 Balances = tuple[tuple[int, ...], str]
 
 
@@ -66,15 +67,15 @@ class Bank(SqlLoad):
     ) -> None:
         super().__init__(connector, pace, run, clock)
         self._random = random.Random(seed)  # noqa: S311  # Not a secret, and must be reproducible.
-        self._balances = partial(_read_balances, dialect=connector.dialect)
+        self._query_balances = partial(_read_balances, dialect=connector.dialect)
         self._reads: list[BankRead] = []
         self._transfers_ok = 0
-        self._final: tuple[int, ...] = ()
+        self._final_balances: tuple[int, ...] = ()
 
     @property
     def history(self) -> BankHistory:
         """The history that the clients recorded."""
-        return BankHistory(ACCOUNTS * DEPOSIT, self._transfers_ok, tuple(self._reads), self._final)
+        return BankHistory(ACCOUNTS * DEPOSIT, self._transfers_ok, tuple(self._reads), self._final_balances)
 
     async def start(self, begun_s: float) -> None:
         """See `Load.start`. The sessions and tables must exist already."""
@@ -95,7 +96,7 @@ class Bank(SqlLoad):
         if (slot := self.take_slot(number)) is None:
             return
         session, started_s = slot.session, self._clock()
-        result = classify_read_result(await self._pool.use(slot, self._balances))
+        result = classify_read_result(await self._pool.use(slot, self._query_balances))
         balances, address = result.value or ((), "")
         node = self._connector.endpoints.host_name(address)
         ended_s = self.record_result(RequestKind.READ, READ, intended_s, started_s, result, host=node)
@@ -104,7 +105,7 @@ class Bank(SqlLoad):
 
     async def read_back(self) -> None:
         """Read all balances at the leader. Raises LoadError."""
-        self._final, _ = await run_on_leader(self._connector, self._balances, FINAL_READ_TIMEOUT_S)
+        self._final_balances, _ = await run_on_leader(self._connector, self._query_balances, FINAL_READ_TIMEOUT_S)
 
 
 def transfer_changes(source: int, target: int, amount: int) -> tuple[tuple[int, int], ...]:

@@ -15,7 +15,7 @@ from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
 Clock = Callable[[], float]
 SendRequest = Callable[[int, float], Awaitable[None]]
-# Names everything that loads create in the cluster: the schema, the key prefix.
+# The name of the schema and the key prefix under which loads create their data in the cluster.
 DRILL_NAMESPACE = "holdfast_drill"
 # How long requests may take to end after their connections were aborted; they need about one round trip.
 STOP_GRACE_S = 5.0
@@ -29,9 +29,9 @@ class LoadError(Exception):
 class CustomerPace:
     """The request rates and timeouts of customers at the edge.
 
-    ``write_timeout_s`` exceeds the eight seconds for which the shop itself tries to place an order. A customer
-    retries an indeterminate order with the same key until ``give_up_s`` after the first try. The pause between tries
-    starts at ``pause_s`` and doubles up to ``pause_max_s``; a retry may also have to queue behind other retries.
+    - ``write_timeout_s``: longer than the eight seconds for which the shop itself tries to place an order.
+    - ``give_up_s``: for how long after the first try a customer repeats an order whose outcome is unknown.
+    - ``pause_s``, ``pause_max_s``: the pause between tries starts at ``pause_s`` and doubles up to ``pause_max_s``.
     """
 
     reads_per_s: float = 10.0
@@ -47,10 +47,10 @@ class CustomerPace:
 class LoadPace:
     """The request rates and timeouts of all loads. A rate of zero disables that kind of request.
 
-    ``sessions_per_host``: ledger sessions opened on every host at the start (other SQL loads open one).
-    ``max_sessions_per_host``: the limit per load and host when existing sessions are busy. ``give_up_s``: the
-    statement timeout, after which the outcome is indeterminate. ``grace_s``: how long running requests may take at
-    the stop.
+    - ``sessions_per_host``: how many sessions the ledger and the cache load open on each host at the start.
+    - ``max_sessions_per_host``: how many sessions a load may have on one host when the existing ones are busy.
+    - ``give_up_s``: the timeout of a statement, after which its outcome is indeterminate.
+    - ``grace_s``: how long a load that is being stopped waits for its running requests.
     """
 
     customers: CustomerPace = field(default_factory=CustomerPace)
@@ -127,7 +127,7 @@ async def _cancel_all(tasks: list[asyncio.Task[None]] | list[asyncio.Future[None
 class Load:
     """One kind of client: it issues requests, records their results, and finally reads the data back.
 
-    ``missing`` maps each source that could not be read back to the reason.
+    ``read_errors`` gives the error for each source, such as a member, whose data could not be read back.
     """
 
     def __init__(self, pace: LoadPace, clock: Clock) -> None:
@@ -139,7 +139,7 @@ class Load:
 
     @property
     def histories(self) -> Mapping[str, History]:
-        """All requests that have ended, by the name of their path (``sql write``)."""
+        """All requests that have ended, by path. A path names a type of request, such as ``sql write``."""
         # Copy first: lab tests read this from another thread while paths are being added.
         return {path: tuple(requests) for path, requests in list(self._requests.items())}
 
@@ -191,7 +191,8 @@ class InDoubtError(Exception):
 # SQLSTATEs that guarantee no effect. In order: read-only server, server starting or stopping, too many connections,
 # serialization failure, deadlock, lock not available, statement timeout, unique and check violations.
 WITHOUT_EFFECT = frozenset({"25006", "57P03", "53300", "40001", "40P01", "55P03", "57014", "23505", "23514"})
-# The same for a cache: a replica, too few replicas, primary unreachable, still loading, out of memory.
+# The error codes of a cache that guarantee no effect. In order: the server is a replica, it has too few replicas, its
+# primary is unreachable, it is still loading, it is out of memory.
 WITHOUT_EFFECT_IN_CACHE = frozenset({"READONLY", "NOREPLICAS", "MASTERDOWN", "LOADING", "OOM"})
 
 

@@ -23,7 +23,7 @@ class CacheConnector(Connector):
     """Opens sessions on the cache."""
 
     async def primary(self, host: str) -> CacheSession:
-        """Open a session from a host through its own route. Raises NotSentError, WireError."""
+        """Open a session from a host to the primary, through the host's router. Raises NotSentError, WireError."""
         local_port = await self.tunnels.forward_port(host, self.endpoints.port)
         return await open_cache(CacheAddress(local_port, self.endpoints.user, self.password, self.ca), self.timeout_s)
 
@@ -48,16 +48,16 @@ class CacheLoad(SessionLoad[CacheSession]):
         super().__init__(connector.endpoints.clients, connector.primary, pace.sessions_per_host, pace, clock)
         self._connector = connector
         self._prefix = f"{DRILL_NAMESPACE}:{run}:"
-        self._final: frozenset[str] | None = None
+        self._final_keys: frozenset[str] | None = None
 
     @property
     def final_keys(self) -> Mapping[str, frozenset[str] | None]:
         """The keys read back in the end."""
-        return {WRITE: self._final}
+        return {WRITE: self._final_keys}
 
     def history(self, bound_s: float, failures_s: tuple[tuple[float, float], ...] = ()) -> CacheHistory:
         """Return the recorded history, with the promised bound and the periods of the primary's failures."""
-        return CacheHistory(self.histories.get(WRITE, ()), self._final, bound_s, failures_s)
+        return CacheHistory(self.histories.get(WRITE, ()), self._final_keys, bound_s, failures_s)
 
     async def start(self, begun_s: float) -> None:
         """See `Load.start`."""
@@ -73,9 +73,9 @@ class CacheLoad(SessionLoad[CacheSession]):
         self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key, session=session)
 
     async def read_back(self) -> None:
-        """Read the surviving keys. If no host can, store the reason in ``missing``."""
+        """Read the surviving keys. If that fails on every host, store the reason in ``read_errors``."""
         try:
-            self._final = await self._run_from_any_host(
+            self._final_keys = await self._run_from_any_host(
                 partial(_read_keys, prefix=self._prefix), FINAL_READ_TIMEOUT_S
             )
         except LoadError as error:

@@ -19,17 +19,17 @@ EDGE = "edge"
 AUDITOR = "auditor"
 PAGES, STATIC_PAGE = ("/api/products", "/"), "/static/shop.css"
 TIMEOUT_S = 5.0
-# Limits retries only; first tries keep their rate. Unlimited retries reached 70 to 200 requests per second during an
-# outage, and a small computer did not recover from that.
+# This limits only retries; first tries keep their rate. Without the limit, retries reached 70 to 200 requests per
+# second during an outage, and a lab on a small computer did not recover from that load.
 MAX_CONCURRENT_RETRIES = 4
 
 
 class CustomerLoad(Load):
-    """The shop's customers, or readers of the start ``page`` of any other application; see `Load`.
+    """The customers of the sample shop. For any other application, they only read its start ``page``.
 
-    Customers keep their request rate however the shop responds. Meanwhile an auditor reads all orders of this run.
-    The auditor's reads count only while they fit on one page (1,000 orders), because several pages are not a
-    consistent snapshot.
+    Customers keep their request rate however the shop responds. Meanwhile one more client, the auditor, repeatedly
+    lists all orders of this run. Its reads are recorded only while the list fits on one page (1,000 orders), because
+    several pages are not a consistent snapshot.
     """
 
     def __init__(
@@ -124,7 +124,7 @@ class CustomerLoad(Load):
         await self._scheduler.stop(pace.give_up_s + 2 * pace.write_timeout_s, lambda: None)
 
     async def read_back(self) -> None:
-        """Read all orders placed since the start. On failure, store the reason in ``missing``."""
+        """Read all orders placed since the start. On failure, store the reason in ``read_errors``."""
         if self.is_shop:
             try:
                 self.orders = await shop.all_orders(self._client, begin=self._last_old_order)

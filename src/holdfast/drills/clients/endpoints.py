@@ -28,7 +28,7 @@ CLOSE_TIMEOUT_S = 2.0
 class Application:
     """An application as visitors see it: its HTTP endpoint (``client``) and its start page.
 
-    ``fallbacks`` are fallback endpoints for when ``client`` is unreachable.
+    ``fallbacks`` are the endpoints to try when ``client`` is unreachable.
     """
 
     name: str
@@ -40,7 +40,7 @@ class Application:
 def applications(design: Design, ca: Path, site: str = "") -> tuple[Application, ...]:
     """Return every application, addressed by its own domain; empty if the cluster has no entry address.
 
-    With two sites, each application has the addresses of both, those of ``site`` first.
+    With two sites, each application has the addresses of both sites, and those of ``site`` come first.
     """
     terms_by_name = {
         binding.server.component: binding.offer.terms for binding in bindings_of_kind(design.bindings, HttpTerms)
@@ -58,7 +58,10 @@ def applications(design: Design, ca: Path, site: str = "") -> tuple[Application,
 
 
 def _entry_addresses(spec: Spec) -> tuple[str, ...]:
-    """Return the floating address. Without one, a cluster with sites or WireGuard is visited at its edge hosts."""
+    """Return the addresses at which visitors reach a site: normally its floating address.
+
+    If there is none, a cluster with sites or WireGuard is reached at its edge hosts, and any other not at all.
+    """
     if spec.entry.vip:
         return (spec.entry.vip,)
     if not spec.sites and not spec.wireguard:
@@ -78,9 +81,12 @@ class MemberEndpoint:
 
 @dataclass(frozen=True, slots=True)
 class Endpoints:
-    """How applications reach a data layer: from the ``clients`` hosts, via a local ``forward_port``, as ``user``.
+    """How applications reach a database or a cache.
 
-    ``secret`` names the password in the vault. ``servers`` are the layer's members.
+    - ``client_hosts``: the hosts that have a router to the layer.
+    - ``port``: the port on which that router listens.
+    - ``servers``: the layer's members.
+    - ``secret_name``: the name of the password of ``user`` in the vault.
     """
 
     clients: tuple[str, ...]
@@ -96,7 +102,7 @@ class Endpoints:
 
 @dataclass(frozen=True, slots=True)
 class SqlEndpoints(Endpoints):
-    """How applications reach a database. ``forward_port`` leads to its leader, ``replica_port`` to a replica."""
+    """How applications reach a database. ``port`` leads to its leader, ``replica_port`` to a replica."""
 
     replica_port: int
     database: str
@@ -164,7 +170,7 @@ def _make_server(binding: Binding[Terms]) -> MemberEndpoint:
 class Tunnels:
     """Port forwardings to the hosts, over dedicated SSH connections that are reopened when they break.
 
-    This lets all clients run locally on one clock, while their sessions originate on the hosts.
+    All clients can thus run on this computer and share one clock, while their sessions originate on the hosts.
     """
 
     def __init__(self, connect: Connect) -> None:
@@ -172,10 +178,7 @@ class Tunnels:
         self._wires: dict[str, asyncio.Future[Wire]] = {}
 
     async def forward_port(self, host: str, port: int, address: str = "127.0.0.1") -> int:
-        """Return a local port that is forwarded to ``address`` and ``forward_port`` through a host.
-
-        Raises WireError.
-        """
+        """Return a local port that is forwarded through a host to ``address`` and ``port``. Raises WireError."""
         wire = await self._wire(host)
         try:
             return await wire.forward(port, address)
@@ -194,35 +197,37 @@ class Tunnels:
                 await self._discard(host, wire)
 
     async def _wire(self, host: str) -> Wire:
-        opening = self._wires.get(host)
-        if opening is None or (opening.done() and not _is_connected(opening)):
-            opening = self._wires[host] = asyncio.ensure_future(self._connect(host))
+        connect_task = self._wires.get(host)
+        if connect_task is None or (connect_task.done() and not _is_connected(connect_task)):
+            connect_task = self._wires[host] = asyncio.ensure_future(self._connect(host))
         # Several clients may be waiting: cancelling one must not cancel the connection for the others.
-        return await asyncio.shield(opening)
+        return await asyncio.shield(connect_task)
 
     async def _discard(self, host: str, wire: Wire) -> None:
-        opening = self._wires.get(host)
+        connect_task = self._wires.get(host)
         # Another client may have replaced the connection already.
-        if opening and _is_connected(opening) and opening.result() is wire:
+        if connect_task and _is_connected(connect_task) and connect_task.result() is wire:
             del self._wires[host]
-            await _close_connection(opening)
+            await _close_connection(connect_task)
 
     async def close(self) -> None:
         """Close all connections."""
-        wires = list(self._wires.values())
+        connect_tasks = list(self._wires.values())
         self._wires.clear()
-        for opening in wires:
-            if not opening.done():
-                opening.cancel()
-        await asyncio.gather(*(_close_connection(opening) for opening in wires), return_exceptions=True)
+        for connect_task in connect_tasks:
+            if not connect_task.done():
+                connect_task.cancel()
+        await asyncio.gather(
+            *(_close_connection(connect_task) for connect_task in connect_tasks), return_exceptions=True
+        )
 
 
-def _is_connected(opening: asyncio.Future[Wire]) -> bool:
-    return opening.done() and not opening.cancelled() and not opening.exception()
+def _is_connected(connect_task: asyncio.Future[Wire]) -> bool:
+    return connect_task.done() and not connect_task.cancelled() and not connect_task.exception()
 
 
-async def _close_connection(opening: asyncio.Future[Wire]) -> None:
-    if _is_connected(opening):
+async def _close_connection(connect_task: asyncio.Future[Wire]) -> None:
+    if _is_connected(connect_task):
         with contextlib.suppress(TimeoutError, WireError):
             # The host may be dead, so do not wait long for a clean shutdown.
-            await asyncio.wait_for(opening.result().close(), CLOSE_TIMEOUT_S)
+            await asyncio.wait_for(connect_task.result().close(), CLOSE_TIMEOUT_S)

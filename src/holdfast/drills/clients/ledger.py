@@ -19,7 +19,8 @@ from holdfast.drills.history import RequestKind
 from holdfast.wire.sql import SqlSession
 
 WRITE, READ, READ_REPLICA = "sql write", "sql read", "sql read replica"
-# Reads in a read-only, long-lived session. It never waits for a standby, so only the router can end it.
+# The path of reads in a long-lived session that never writes. Such a session does not block when its server loses the
+# standbys, so it keeps reading from a deposed leader until the router ends it.
 READ_LONG_LIVED = "sql read in a kept session"
 # No unique constraint: a row that is written twice must appear twice.
 TABLES = ("CREATE TABLE ledger (run text, session text, seq int{row_key})",)
@@ -38,29 +39,33 @@ async def _insert_key(
 
 
 class Ledger(SqlLoad):
-    """Inserts keys and reads the whole set through the leader's route, and reads through the replicas' route.
+    """The clients of the ledger. They insert keys at the leader, and read all keys at the leader and at replicas.
 
-    On each host, one long-lived session only reads through the leader's route, like a session in a connection pool.
-    Unless that session is terminated, a deposed leader keeps serving it.
+    In addition, one long-lived session on each host only reads at the leader, like a session in a connection pool.
+    Unless that session is terminated after a failover, the deposed leader keeps serving it.
     """
 
     def __init__(self, connector: SqlConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic) -> None:
         super().__init__(connector, pace, run, clock, pace.sessions_per_host)
         self._replica_pool = self._add_pool(connector.replica, 1, 2)
         self._long_lived_pool = self._add_pool(connector.leader, 1, 1)
-        self._keys = partial(_read_keys, statement=connector.dialect.keys)
+        self._query_keys = partial(_read_keys, statement=connector.dialect.keys)
         self._reads: list[SetRead] = []
-        self._final: dict[str, tuple[str, ...]] = {}
+        self._final_by_member: dict[str, tuple[str, ...]] = {}
 
     @property
     def final_keys(self) -> dict[str, frozenset[str] | None]:
         """The keys that are on every member that could be read."""
-        return {WRITE: frozenset.intersection(*map(frozenset, self._final.values())) if self._final else None}
+        return {
+            WRITE: frozenset.intersection(*map(frozenset, self._final_by_member.values()))
+            if self._final_by_member
+            else None
+        }
 
     @property
     def history(self) -> LedgerHistory:
         """The history that the clients recorded."""
-        return LedgerHistory(self.histories.get(WRITE, ()), tuple(self._reads), self._final)
+        return LedgerHistory(self.histories.get(WRITE, ()), tuple(self._reads), self._final_by_member)
 
     async def start(self, begun_s: float) -> None:
         """See `Load.start`. The sessions and tables must exist already."""
@@ -70,8 +75,8 @@ class Ledger(SqlLoad):
         self._scheduler.begin(self._pace.sql_reads_per_s, reads, begun_s)
         replica_reads = partial(self._read, self._replica_pool, READ_REPLICA, REPLICA)
         self._scheduler.begin(self._pace.sql_replica_reads_per_s, replica_reads, begun_s)
-        kept_reads = partial(self._read, self._long_lived_pool, READ_LONG_LIVED, PRIMARY)
-        self._scheduler.begin(self._pace.sql_kept_reads_per_s, kept_reads, begun_s)
+        long_lived_reads = partial(self._read, self._long_lived_pool, READ_LONG_LIVED, PRIMARY)
+        self._scheduler.begin(self._pace.sql_kept_reads_per_s, long_lived_reads, begun_s)
 
     async def _write(self, number: int, intended_s: float) -> None:
         if (slot := self.take_slot(number)) is None:
@@ -81,11 +86,11 @@ class Ledger(SqlLoad):
         insert = partial(
             _insert_key,
             statement=self._connector.dialect.insert,
-            key=(self._run, session, sequence),
+            key=(self._run_name, session, sequence),
             timeout_s=self._pace.give_up_s,
         )
         result = await self._pool.use(slot, insert)
-        key = f"{self._run}/{session}/{sequence}"
+        key = f"{self._run_name}/{session}/{sequence}"
         timeline, address = result.value or (None, "")
         node = self._connector.endpoints.host_name(address)
         self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key, node, session, timeline)
@@ -96,7 +101,7 @@ class Ledger(SqlLoad):
         if (slot := self.take_slot(number, pool)) is None:
             return
         session, started_s = slot.session, self._clock()
-        result: Result[tuple[tuple[str, ...], str]] = classify_read_result(await pool.use(slot, self._keys))
+        result: Result[tuple[tuple[str, ...], str]] = classify_read_result(await pool.use(slot, self._query_keys))
         keys, address = result.value or ((), "")
         node = self._connector.endpoints.host_name(address)
         ended_s = self.record_result(RequestKind.READ, path, intended_s, started_s, result, host=node)
@@ -106,6 +111,6 @@ class Ledger(SqlLoad):
             self._reads.append(SetRead(name, endpoint, started_s, ended_s, keys, node))
 
     async def read_back(self) -> None:
-        """Read the whole set on every member directly, once it has replayed everything."""
-        answers, self.read_errors = await read_all_members(self._connector, self._keys)
-        self._final = {member: keys for member, (keys, _) in answers.items()}
+        """Read all keys directly from every member, once that member has caught up with the leader."""
+        answers, self.read_errors = await read_all_members(self._connector, self._query_keys)
+        self._final_by_member = {member: keys for member, (keys, _) in answers.items()}

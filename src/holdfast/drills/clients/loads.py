@@ -31,8 +31,8 @@ from holdfast.wire.http import FailoverHttpClient
 class Loads:
     """The clients for all layers of a design. They run from `start` to `stop`; histories are readable at any time.
 
-    When the cluster has recovered, call `read_back`, read the histories, and call `clear`. Always call `close`.
-    The load of a layer that the design lacks is None.
+    When the cluster has recovered, call `read_back`, read the histories, and call `clear`. Always call `close`. The
+    attributes ``ledger``, ``registers``, ``bank``, ``cache`` and ``files`` are None if that load does not run.
     """
 
     def __init__(
@@ -49,20 +49,23 @@ class Loads:
         ledgers_only: bool = False,
         changes_files: bool = False,
     ) -> None:
-        """Create the loads for a design.
+        """Create the loads for a design. Raises ValueError if ``run_name`` is not valid.
 
-        ``secrets`` come from the vault. ``connect`` opens the loads' own connections to hosts. ``applications``: the
-        ones that customers visit. ``ca``: the CA's certificate file. ``run``: a short name for this drill; raises
-        ValueError unless it consists of letters, digits and ``-``. ``shop_only``: no SQL or cache clients.
-        ``ledgers_only``: no registers and no bank, whose rules allow no loss at all. ``changes_files``: add a client
-        of the shared folder.
+        - ``secrets``: the vault's passwords, by name.
+        - ``connect``: opens a connection to a host.
+        - ``applications``: the applications that customers visit.
+        - ``ca``: the CA's certificate file.
+        - ``run_name``: a short name for this drill, of letters, digits and ``-``.
+        - ``shop_only``: run no SQL or cache clients.
+        - ``ledgers_only``: omit the registers and the bank, whose rules do not tolerate any lost write.
+        - ``changes_files``: add a client of the shared folder.
         """
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run):
             raise ValueError(f"{run!r} is not a valid run name: it becomes part of keys; use letters, digits and -")
         pace = LoadPace(CustomerPace(reads_per_s=design.spec.drills_pages_per_s))
         self._tunnels, self._clock = Tunnels(connect), clock
         sql = None if shop_only else sql_endpoints(design)
-        # Two sites have two independent caches.
+        # With two sites the cache is not tested, because each site has its own independent cache.
         cache = None if shop_only or len(design.spec.by_site) > 1 else cache_endpoints(design)
         timeout_s = pace.connect_timeout_s
         sql_connector = SqlConnector(sql, self._tunnels, ca, secrets[sql.secret], timeout_s) if sql else None
@@ -107,7 +110,7 @@ class Loads:
         if self.cache:
             await self.cache.clear()
         await asyncio.gather(*(load.prepare() for load in self.all))
-        # A full garbage collection of the existing objects would pause all clients for 50 ms.
+        # Exempt the existing objects from garbage collection; scanning them would pause all clients for 50 ms.
         gc.freeze()
         self.begun_s = self._clock()
         for load in self.all:
@@ -127,14 +130,14 @@ class Loads:
         Call this after the cluster has recovered. Replicas are given time to replay.
         """
         errors = await asyncio.gather(*(load.read_back() for load in self.all), return_exceptions=True)
-        missing: dict[str, str] = {}
+        read_errors: dict[str, str] = {}
         for (application, load), error in zip(self._named_loads, errors, strict=True):
-            missing |= {qualify_path(source, application): reason for source, reason in load.read_errors.items()}
+            read_errors |= {qualify_path(source, application): reason for source, reason in load.read_errors.items()}
             if isinstance(error, LoadError):
-                missing[type(load).__name__.lower()] = str(error)
+                read_errors[type(load).__name__.lower()] = str(error)
             elif isinstance(error, BaseException):
                 raise error
-        return missing
+        return read_errors
 
     async def clear(self) -> None:
         """Remove all data that the loads created in the cluster. Raises LoadError."""
@@ -171,9 +174,9 @@ class Loads:
     def statistics(self, first_fault_s: float | None) -> tuple[PathStatistics, ...]:
         """Return the statistics of every path, up to the stop, or up to now while the loads are running."""
         end_s = self.ended_s or self._clock()
-        present = self.final_keys
+        final_keys = self.final_keys
         return tuple(
-            path_statistics(path, history, self.begun_s, end_s, first_fault_s, present.get(path))
+            path_statistics(path, history, self.begun_s, end_s, first_fault_s, final_keys.get(path))
             for path, history in self.histories.items()
         )
 

@@ -36,10 +36,10 @@ async def _read_register(session: SqlSession, key: str) -> tuple[str, int]:
 
 
 async def _compare_and_set(
-    session: SqlSession, statement: LiteralString, key: str, value: str, expected: str, timeout_s: float
+    session: SqlSession, statement: LiteralString, key: str, value: str, expected_value: str, timeout_s: float
 ) -> int:
     """Compare and set. Return the new version (at least 1), or 0 if the register had another value."""
-    rows = (await execute(session, statement, value, key, expected, timeout_s=timeout_s)).rows
+    rows = (await execute(session, statement, value, key, expected_value, timeout_s=timeout_s)).rows
     return int(rows[0][0]) if rows else 0
 
 
@@ -49,19 +49,19 @@ async def _read_all_registers(session: SqlSession) -> dict[str, tuple[str, int]]
 
 
 class Registers(SqlLoad):
-    """Each turn reads a register and then sets it, if it still has the value that was read."""
+    """The clients of the registers. Each one reads a register, and then sets it unless its value has changed."""
 
     def __init__(self, connector: SqlConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic) -> None:
         super().__init__(connector, pace, run, clock)
         self._writes: list[RegisterWrite] = []
         self._reads: list[RegisterRead] = []
-        self._final: dict[str, tuple[str, int]] = {}
+        self._final_states: dict[str, tuple[str, int]] = {}
 
     @property
     def history(self) -> RegisterHistory:
         """The history that the clients recorded."""
         initial = dict.fromkeys(NAMES, INITIAL)
-        return RegisterHistory(tuple(self._writes), tuple(self._reads), initial, self._final)
+        return RegisterHistory(tuple(self._writes), tuple(self._reads), initial, self._final_states)
 
     async def start(self, begun_s: float) -> None:
         """See `Load.start`. The sessions and tables must exist already."""
@@ -86,23 +86,28 @@ class Registers(SqlLoad):
         self._reads.append(RegisterRead(session, key, value, version, started_s, ended_s))
         return value
 
-    async def _set(self, slot: Slot[SqlSession], key: str, expected: str) -> None:
+    async def _set(self, slot: Slot[SqlSession], key: str, expected_value: str) -> None:
         slot.write_count += 1
         session, started_s = slot.session, self._clock()
         value = f"{session}:{slot.write_count}"
         statement, timeout_s = self._connector.dialect.compare_and_set, self._pace.give_up_s
-        work = partial(
-            _compare_and_set, statement=statement, key=key, value=value, expected=expected, timeout_s=timeout_s
+        operation = partial(
+            _compare_and_set,
+            statement=statement,
+            key=key,
+            value=value,
+            expected_value=expected_value,
+            timeout_s=timeout_s,
         )
-        result = classify_cas_result(await self._pool.use(slot, work))
+        result = classify_cas_result(await self._pool.use(slot, operation))
         ended_s = self.record_result(RequestKind.WRITE, SET, started_s, started_s, result, key)
         self._writes.append(
-            RegisterWrite(session, key, value, expected, result.value, started_s, ended_s, result.outcome)
+            RegisterWrite(session, key, value, expected_value, result.value, started_s, ended_s, result.outcome)
         )
 
     async def read_back(self) -> None:
         """Read all registers at the leader. Raises LoadError."""
-        self._final = await run_on_leader(self._connector, _read_all_registers, FINAL_READ_TIMEOUT_S)
+        self._final_states = await run_on_leader(self._connector, _read_all_registers, FINAL_READ_TIMEOUT_S)
 
 
 def classify_cas_result(result: Result[int]) -> Result[int]:

@@ -39,7 +39,10 @@ async def run_from_any_host(
     timeout_s: float,
     service_name: str,
 ) -> T:
-    """Run ``work`` in a session from any host, retrying for ``timeout_s``. Raises LoadError."""
+    """Run ``work`` in a session from any host, retrying for ``timeout_s``. Raises LoadError.
+
+    ``opener`` opens a session from a host. ``service_name`` is used in the error message.
+    """
     deadline_s = time.monotonic() + timeout_s
     while True:
         reason = ""
@@ -60,8 +63,8 @@ async def run_from_any_host(
 class LoginQueue:
     """Serializes logins on the same route, because after an outage all loads reconnect at once.
 
-    A login costs both sides about 10 ms of processor time, which is taken from the cluster under test. After
-    ``turn_s`` seconds the next login starts anyway, since the server may not be answering.
+    A login costs the client and the server about 10 ms of processor time, and in a lab the cluster under test shares
+    those processors. A login that hangs delays the next one by at most ``turn_s`` seconds.
     """
 
     def __init__(self, turn_s: float = TURN_S) -> None:
@@ -84,9 +87,9 @@ class LoginQueue:
 
 @dataclass(slots=True, eq=False)
 class Slot(Generic[L]):
-    """A pool slot, used by successive sessions.
+    """A place in a session pool. When its session ends, the next session takes over the slot.
 
-    ``session`` names the current one; ``write_count`` counts its writes.
+    ``session`` is the name of the current session, and ``write_count`` counts that session's writes.
     """
 
     host: str
@@ -109,10 +112,11 @@ class Result(Generic[T]):
 class SessionPool(Generic[L]):
     """The sessions of one load: ``per_host`` on every host at first, and up to ``max_per_host`` while they are busy.
 
-    ``opener(host)`` opens a connection or raises NotSentError or WireError. At most ``per_host`` logins run at once
-    on a host. ``skipped`` counts the requests that these limits rejected. A login costs far more than an insert: if
-    every request without a session started one, the logins after an outage would starve each other, and the drill
-    would measure only its own clients.
+    ``opener(host)`` opens a connection or raises NotSentError or WireError.
+
+    At most ``per_host`` logins run at once on a host, because a login costs far more than an insert. If every request
+    without a session started a login, the logins after an outage would starve each other, and the drill would measure
+    only its own clients. ``skipped_requests`` counts the requests that found no session.
     """
 
     def __init__(
@@ -151,11 +155,11 @@ class SessionPool(Generic[L]):
     def take(self, host: str) -> Slot[L] | None:
         """Return the host's least recently used free slot, or a new one; None if a limit is reached."""
         host_slots = [slot for slot in self.slots if slot.host == host]
-        free = [slot for slot in host_slots if not slot.busy]
-        slot = next((slot for slot in free if slot.connection), None)
+        free_slots = [slot for slot in host_slots if not slot.busy]
+        slot = next((slot for slot in free_slots if slot.connection), None)
         if slot is None and sum(slot.opening for slot in host_slots) < self._per_host:
-            if free:
-                slot = free[0]
+            if free_slots:
+                slot = free_slots[0]
             elif len(host_slots) < self._max_per_host:
                 slot = self._add_slot(host)
         if slot is None:

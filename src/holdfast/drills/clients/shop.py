@@ -19,7 +19,10 @@ Orders = tuple[tuple[str, int], ...]
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """The result of one try of a request. ``sent`` is whether it may have reached the shop."""
+    """The result of one try of a request.
+
+    ``order_number`` is set if an order was placed. ``was_sent`` is false if the request cannot have reached the shop.
+    """
 
     outcome: Outcome
     host: str = ""
@@ -74,13 +77,16 @@ def judge_read(path: str, answer: HttpResponse) -> Attempt:
 
 def judge_visit(answer: HttpResponse) -> Attempt:
     """Classify an unknown application's response. Only 5xx is a failure; a login page or refusal is an answer."""
-    served = answer.status < 500
-    reason = "" if served else f"HTTP {answer.status}"
-    return Attempt(Outcome.OK if served else Outcome.FAIL, answer.headers.get("x-served-by", ""), reason=reason)
+    is_served = answer.status < 500
+    reason = "" if is_served else f"HTTP {answer.status}"
+    return Attempt(Outcome.OK if is_served else Outcome.FAIL, answer.headers.get("x-served-by", ""), reason=reason)
 
 
 def judge_page(path: str, answer: HttpResponse) -> Attempt:
-    """Classify a response as a success only if it is 2xx: errors and refusals are faster than any real page."""
+    """Classify a response as a success only if it is 2xx.
+
+    Errors and redirects are answered faster than real pages, so counting them would overstate the capacity.
+    """
     host = answer.headers.get("x-served-by", "")
     if 200 <= answer.status < 300:
         return Attempt(Outcome.OK, host)
@@ -100,31 +106,34 @@ def judge_order(answer: HttpResponse) -> Attempt:
 
 
 async def all_orders(client: HttpRequester, timeout_s: float = 60.0, pause_s: float = 0.5, begin: int = 0) -> Orders:
-    """Return key and number of every order after number ``begin``, page by page. Raises LoadError.
+    """Return the key and number of every order whose number is above ``after_number``. Raises LoadError.
 
     Call this only after all writers have stopped, because orders may commit out of numerical order.
     """
     orders: list[tuple[str, int]] = []
     deadline_s = time.monotonic() + timeout_s
     while True:
-        after = orders[-1][1] if orders else begin
-        page, reason = await orders_page(client, after)
+        last_number = orders[-1][1] if orders else begin
+        page, reason = await orders_page(client, last_number)
         if page == []:
             return tuple(orders)
         if page is None:
             if time.monotonic() > deadline_s:
-                raise LoadError(f"orders after {after} could not be read within {timeout_s:g} s: {reason}")
+                raise LoadError(f"orders after {last_number} could not be read within {timeout_s:g} s: {reason}")
             await asyncio.sleep(pause_s)
             continue
-        if any(later <= earlier for earlier, later in pairwise([after, *(number for _, number in page)])):
-            raise LoadError(f"the shop lists orders after {after} that are not in the order of their numbers")
+        if any(later <= earlier for earlier, later in pairwise([last_number, *(number for _, number in page)])):
+            raise LoadError(f"the shop lists orders after {last_number} that are not in the order of their numbers")
         orders += page
 
 
 async def orders_page(
     client: HttpRequester, after: int, limit: int = PAGE_SIZE
 ) -> tuple[list[tuple[str, int]] | None, str]:
-    """Return up to ``limit`` (key, number) pairs of orders after ``after``, and ""; or None and the reason."""
+    """Read the (key, number) pairs of up to ``limit`` orders whose numbers are above ``after_number``.
+
+    Returns the pairs and "" on success, or None and the reason on failure.
+    """
     try:
         answer = await client.ask("GET", f"{ORDERS_PATH}?after={after}&limit={limit}", timeout_s=10.0)
         orders = parse_json_object(answer.body)["orders"]

@@ -1,7 +1,7 @@
-"""The basis of all SQL loads: sessions from the applications' hosts, through those hosts' local routes.
+"""The basis of all SQL loads: sessions that start on the applications' hosts and use those hosts' routers.
 
-The clients run on this computer and reach the routes through SSH. So they share one clock, servers need nothing
-installed, and a host that is partitioned from the others still has clients.
+The clients run on this computer and reach the routers through SSH tunnels. So they share one clock, nothing has to be
+installed on the servers, and a host that is partitioned from the others still has clients.
 """
 
 import asyncio
@@ -39,11 +39,11 @@ class SqlConnector(Connector):
         return self.endpoints.dialect
 
     async def leader(self, host: str) -> SqlSession:
-        """Open a session from a host through its own route to the leader. Raises NotSentError, WireError."""
+        """Open a session from a host to the leader, through the host's router. Raises NotSentError, WireError."""
         return await self._open(host, self.endpoints.port)
 
     async def replica(self, host: str) -> SqlSession:
-        """Open a session from a host through its own route to a replica. Raises NotSentError, WireError."""
+        """Open a session from a host to a replica, through the host's router. Raises NotSentError, WireError."""
         return await self._open(host, self.endpoints.replica_port)
 
     async def member(self, server: MemberEndpoint) -> SqlSession:
@@ -121,10 +121,10 @@ async def read_all_members(
         for server, result in zip(servers, results, strict=True)
         if result.value is not None
     }
-    missing = {
+    read_errors = {
         server.member: result.reason for server, result in zip(servers, results, strict=True) if result.value is None
     }
-    return answers, missing
+    return answers, read_errors
 
 
 async def _read_member(
@@ -165,7 +165,7 @@ class SqlLoad(SessionLoad[SqlSession]):
     ) -> None:
         super().__init__(connector.endpoints.clients, connector.leader, sessions_per_host, pace, clock)
         self._connector = connector
-        self._run = run
+        self._run_name = run
 
 
 def classify_read_result(result: Result[T]) -> Result[T]:

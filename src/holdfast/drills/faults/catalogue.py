@@ -1,4 +1,7 @@
-"""The catalogue: every fault of a design, and the drills that use them to simulate known disasters."""
+"""The catalogue: every fault of a design, and the drills that use them to simulate known disasters.
+
+Each known disaster has a code, such as ``A1``. Faults and scenarios list the codes that they cover.
+"""
 
 import re
 from collections.abc import Mapping
@@ -34,12 +37,12 @@ def faults_of(design: Design) -> tuple[Fault, ...]:
 
 
 def _adapt_to_layer(fault: Fault, component: str, name: str, design: Design) -> Fault:
-    """Adapt an engine's own fault to its layer's name and members: ``news-memory`` for a layer called news."""
+    """Adapt an engine's fault to one layer: in a layer called news, ``ENGINE-memory`` becomes ``news-memory``."""
     return replace(
         fault,
         name=re.sub(f"^{component}-", f"{name}-", fault.name),
         target=qualify_target(fault.target, design, name),
-        # Catalogue drills target only the default layer of a kind, since the clients use that layer.
+        # Only the default layer of a kind covers a disaster's code, because the clients use only that layer.
         codes=() if is_additional_layer(design, name) else fault.codes,
     )
 
@@ -50,25 +53,27 @@ def scenarios(design: Design) -> tuple[Scenario, ...]:
     A drill whose faults need a layer that the design does not have is left out.
     """
     faults = {fault.name: fault for fault in faults_of(design)}
-    planned = tuple(scenario for plan in SCENARIOS if (scenario := _bind_scenario(plan, design, faults)))
-    covered = {code for plan in SCENARIOS for code in plan.codes}
-    standalone = (fault for fault in faults.values() if fault.is_drill or set(fault.codes) - covered)
-    single = (_single_fault_scenario(fault) for fault in standalone if is_target_possible(fault.target, design))
-    return tuple(sorted((*planned, *single), key=lambda scenario: scenario.name))
+    predefined = tuple(scenario for template in SCENARIOS if (scenario := _bind_scenario(template, design, faults)))
+    covered_codes = {code for template in SCENARIOS for code in template.codes}
+    standalone_faults = (fault for fault in faults.values() if fault.is_drill or set(fault.codes) - covered_codes)
+    single_fault_drills = (
+        _single_fault_scenario(fault) for fault in standalone_faults if is_target_possible(fault.target, design)
+    )
+    return tuple(sorted((*predefined, *single_fault_drills), key=lambda scenario: scenario.name))
 
 
-def _bind_scenario(plan: Scenario, design: Design, faults: Mapping[str, Fault]) -> Scenario | None:
+def _bind_scenario(template: Scenario, design: Design, faults: Mapping[str, Fault]) -> Scenario | None:
     """Resolve a scenario's faults and targets for a design; return None if the design lacks something it needs."""
-    if plan.both_sites and not design.spec.sites:
+    if template.both_sites and not design.spec.sites:
         return None
-    bound = []
-    for planned in plan.faults:
+    bound_faults = []
+    for planned in template.faults:
         name = _resolve_fault_name(planned.fault, design, faults)
         if name not in faults or not is_target_possible(target := planned.target or faults[name].target, design):
             return None
-        bound.append(PlannedFault(name, target, planned.at_s, planned.hold_s))
-    needed = plan.faults or plan.both_sites or design.spec.hosts_of("database")
-    return replace(plan, faults=tuple(bound)) if needed else None
+        bound_faults.append(PlannedFault(name, target, planned.at_s, planned.hold_s))
+    is_applicable = template.faults or template.both_sites or design.spec.hosts_of("database")
+    return replace(template, faults=tuple(bound_faults)) if is_applicable else None
 
 
 def _resolve_fault_name(reference: str, design: Design, faults: Mapping[str, Fault]) -> str:
@@ -78,7 +83,7 @@ def _resolve_fault_name(reference: str, design: Design, faults: Mapping[str, Fau
     kind, colon, action = reference.partition(":")
     if not colon:
         return reference
-    component = _vip_keeper(design) if kind == "vip" else _default_component(design, kind)
+    component = _find_vip_component(design) if kind == "vip" else _default_component(design, kind)
     return member_fault_name(design, component, action) if component else ""
 
 
@@ -87,8 +92,8 @@ def _default_component(design: Design, kind: str) -> str:
     return next((component for component in components if not is_additional_layer(design, component)), "")
 
 
-def _vip_keeper(design: Design) -> str:
-    """Return the component that moves the floating address: the one that needs the entry on its own host."""
+def _find_vip_component(design: Design) -> str:
+    """Return the component that moves the floating address, which is the one that needs a local ``entry``."""
     bindings = (
         binding for binding in design.bindings if binding.offer.kind == "entry" and binding.need.scope == "here"
     )

@@ -11,7 +11,7 @@ from holdfast.model.fault import Fault, Injection
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 
-# The default target of a member's faults, by the kind that the member offers, or needs on its own host.
+# The default target of a member's faults, by the kind of service that the member offers or uses locally.
 _TARGET_OF_KIND = {
     "sql": "leader",
     "dcs": "dcs_leader",
@@ -48,7 +48,8 @@ def member_fault_name(design: Design, component: str, action: str) -> str:
 def _service_units(design: Design, component: str) -> dict[str, frozenset[str]]:
     """Return the units of a component that have processes, and the hosts of each."""
     hosts_by_unit: dict[str, frozenset[str]] = {}
-    # Start with the member that has the most parts, so the main unit comes first; other members may only vote.
+    # Start with the member that has the most parts, so that the main unit comes first. A member that only votes in
+    # elections may lack that unit.
     for member in sorted(design.of(component), key=lambda candidate: -len(design.parts[candidate])):
         for part in design.parts[member]:
             if isinstance(part, Unit) and part.running and _has_processes(design, member, part.name):
@@ -65,6 +66,7 @@ def _has_processes(design: Design, member: Member, unit: str) -> bool:
 
 
 def _fault_prefix(component: str, unit: str, units: Iterable[str]) -> str:
+    """Return the start of the names of a unit's faults: the component's name, and the unit's if it has several."""
     stem = unit.removesuffix(".service")
     # Units that a second site or host adds must not change the names of existing faults.
     main_units = [name for name in units if not name.endswith(("-site.service", "-guard.service"))]

@@ -20,10 +20,10 @@ class InjectionError(Exception):
 
 
 class Injector:
-    """Injects faults and undoes them. ``connect`` opens a connection to a place (a host, or HYPERVISOR).
+    """Injects faults and undoes them.
 
-    Connections are reused, and reopened after a network fault breaks them. ``timeout_s`` limits how long healing
-    retries a place.
+    ``connect`` opens a connection to a machine, which is a host or HYPERVISOR. Connections are reused, and reopened
+    after a network fault breaks them. ``timeout_s`` limits how long `heal` retries.
     """
 
     def __init__(
@@ -38,18 +38,18 @@ class Injector:
 
     @property
     def active(self) -> tuple[tuple[str, str], ...]:
-        """The place and id of every injection that may be active."""
+        """The machine and id of every injection that may be active."""
         return tuple(self._active)
 
     async def open(self, places: Iterable[str]) -> None:
-        """Connect to the places concurrently, so that injections start without delay. Raises WireError."""
-        await asyncio.gather(*(self._open(place) for place in places))
+        """Connect to the machines concurrently, so that injections start without delay. Raises WireError."""
+        await asyncio.gather(*(self._open(machine) for machine in places))
 
     async def inject(self, injection: Injection, id: str, undo_after_s: float) -> float:
-        """Arm the undo timer, then inject; return how many seconds the commands took on their place.
+        """Start the undo timer, then inject a fault; return how many seconds its commands took on the machine.
 
-        ``id`` identifies the injection on its place. The timer, a dead man's switch, fires after ``undo_after_s``.
-        Raises InjectionError; the fault may be active even then, so the caller must heal it.
+        ``id`` identifies the injection on that machine. The timer undoes the fault after ``undo_after_s``, even if
+        the drill was killed. Raises InjectionError; the fault may be active even then, so the caller must heal it.
         """
         if not injection.is_one_off:
             self._active[injection.place, id] = injection
@@ -63,7 +63,9 @@ class Injector:
         try:
             answer = await self._ask(injection.place, request | commands)
         except HelperError as error:
-            raise InjectionError(f"{_format_place(injection.place)}: {id} could not be injected: {error}") from error
+            raise InjectionError(
+                f"{_format_machine(injection.place)}: {id} could not be injected: {error}"
+            ) from error
         except WireError as error:
             raise InjectionError(f"{id}: cannot tell whether it was injected: {error}") from error
         return float(answer["took_s"])
@@ -88,7 +90,7 @@ class Injector:
             await asyncio.sleep(RETRY_S)
 
     async def heal(self, injection: Injection, id: str) -> bool:
-        """Undo an injection, with retries; return whether its dead man's switch had already undone it.
+        """Undo an injection, with retries; return whether its undo timer had already undone it.
 
         Raises InjectionError after the injector's timeout.
         """
@@ -102,7 +104,7 @@ class Injector:
                 break
             except (WireError, HelperError) as error:
                 if (waited_s := self._clock() - begun_s) > self._timeout_s:
-                    message = f"{_format_place(injection.place)}: {id} not undone after {waited_s:.0f} s: {error}"
+                    message = f"{_format_machine(injection.place)}: {id} not undone after {waited_s:.0f} s: {error}"
                     raise InjectionError(message) from error
             await asyncio.sleep(RETRY_S)
         self._active.pop((injection.place, id), None)
@@ -115,13 +117,13 @@ class Injector:
         """
         errors: list[BaseException] = []
         for on_hypervisor in (True, False):
-            due = [
+            injections = [
                 (injection, id)
-                for (place, id), injection in self._active.items()
-                if (place == HYPERVISOR) is on_hypervisor
+                for (machine, id), injection in self._active.items()
+                if (machine == HYPERVISOR) is on_hypervisor
             ]
             results = await asyncio.gather(
-                *(self.heal(injection, id) for injection, id in due), return_exceptions=True
+                *(self.heal(injection, id) for injection, id in injections), return_exceptions=True
             )
             errors += [result for result in results if isinstance(result, BaseException)]
         if errors:
@@ -132,34 +134,34 @@ class Injector:
         wires, self._wires = self._wires, {}
         await asyncio.gather(*(wire.close() for wire in wires.values()), return_exceptions=True)
 
-    async def _open(self, place: str) -> None:
-        async with self._wire(place):
+    async def _open(self, machine: str) -> None:
+        async with self._wire(machine):
             pass
 
-    async def _check_evidence(self, place: str, evidence: Evidence) -> str:
+    async def _check_evidence(self, machine: str, evidence: Evidence) -> str:
         try:
-            async with self._wire(place) as wire:
+            async with self._wire(machine) as wire:
                 output = await wire.run(evidence.argv, timeout_s=evidence.timeout_s)
         except WireError:
             return ""
         return _parse_evidence(evidence, output)
 
-    async def _ask(self, place: str, request: agent.Data) -> agent.Data:
-        async with self._wire(place) as wire:
+    async def _ask(self, machine: str, request: agent.Data) -> agent.Data:
+        async with self._wire(machine) as wire:
             return await agent.ask(wire, "fault", request)
 
     @asynccontextmanager
-    async def _wire(self, place: str) -> AsyncIterator[Wire]:
-        """Yield the connection to a place. A broken one is discarded, so that the next use reconnects."""
-        async with self._connect_locks.setdefault(place, asyncio.Lock()):
-            if place not in self._wires:
-                self._wires[place] = await self._connect(place)
-            wire = self._wires[place]
+    async def _wire(self, machine: str) -> AsyncIterator[Wire]:
+        """Yield the connection to a machine. A broken one is discarded, so that the next use reconnects."""
+        async with self._connect_locks.setdefault(machine, asyncio.Lock()):
+            if machine not in self._wires:
+                self._wires[machine] = await self._connect(machine)
+            wire = self._wires[machine]
         try:
             yield wire
         except WireError:
-            if self._wires.get(place) is wire:
-                del self._wires[place]
+            if self._wires.get(machine) is wire:
+                del self._wires[machine]
                 # A broken connection cannot close cleanly, and waiting for that would delay reconnecting.
                 await asyncio.wait([asyncio.create_task(wire.close())], timeout=RETRY_S)
             raise
@@ -169,8 +171,8 @@ def _as_lists(commands: tuple[tuple[str, ...], ...]) -> list[list[str]]:
     return [list(argv) for argv in commands]
 
 
-def _format_place(place: str) -> str:
-    return place or "this computer"
+def _format_machine(machine: str) -> str:
+    return machine or "this computer"
 
 
 def _parse_evidence(evidence: Evidence, output: Output) -> str:

@@ -11,7 +11,7 @@ from holdfast.model.quoting import python_argv, shell_argv
 
 _SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
 _SLOWDOWN_PROMISE = "clients notice nothing but slowness, and no role changes"
-# Three lab machines write 8 to 13 times a second to each disk at rest, and 70 to 80 times under the loads of a drill.
+# For comparison, a lab machine writes to its disk 8 to 13 times a second at rest, and 70 to 80 times in a drill.
 ROTATING_WRITES_PER_S, FAILING_WRITES_PER_S = 100, 20
 _HOG_UNIT = "holdfast-drill-cpu.service"
 _HOG = """
@@ -23,7 +23,8 @@ while True:
     pass
 """
 _LEAK_UNIT, _LEAK_PATH = "holdfast-drill-leak.service", "/dev/shm/holdfast-drill.leak"  # noqa: S108
-# Leaks into a tmpfs file, which the OOM killer cannot free, so it must kill services. Sleeps until the limit is set.
+# This program leaks memory into a tmpfs file. The OOM killer cannot free that memory, so it must kill services. The
+# first sleep gives the hypervisor time to set the memory limit.
 _LEAK = """
 import sys, time
 with open(sys.argv[1], "wb", buffering=0) as file:
@@ -33,9 +34,10 @@ with open(sys.argv[1], "wb", buffering=0) as file:
         time.sleep(0.05)
 """
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
-# Services that die of a full disk free their temporary files; with less free space than this, no database starts.
+# A disk counts as full with up to this much free space. Services that crash on a full disk free their temporary
+# files, but no database starts with so little space.
 _FULL_BYTES = ROOM_MIB * MIB
-# Allocates in ever smaller steps, up to the last block available to root.
+# This program allocates space in ever smaller steps, up to the last block available to root.
 _FILL = """
 import os, sys
 with open(sys.argv[1], "wb") as file:
@@ -60,7 +62,7 @@ def machine_faults() -> tuple[Fault, ...]:
     return tuple(replace(fault, codes=_CODES.get(fault.name, ())) for fault in faults)
 
 
-# The catalogue codes that each fault covers, alone or as part of a scenario.
+# For each fault, the codes of the known disasters (see `catalogue`) that it covers, alone or in a scenario.
 _CODES = {
     "machine-power-off": ("B1", "B4", "C16", "I1"),
     "machine-freeze": ("B2",),
@@ -84,17 +86,17 @@ def _hypervisor_fault(
     name: str,
     title: str,
     diagnosis: str,
-    need: str,
-    injection: Callable[[Hypervisor, Targets], tuple[Injection, ...]],
+    capability: str,
+    make_injections: Callable[[Hypervisor, Targets], tuple[Injection, ...]],
     *,
     target: str = "leader",
     promise: str = _SERVICE_PROMISE,
     hold_s: float = 30.0,
 ) -> Fault:
     def injections(targets: Targets, hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        return injection(hypervisor, targets) if hypervisor else ()
+        return make_injections(hypervisor, targets) if hypervisor else ()
 
-    return Fault(name, title, target, promise, diagnosis, injections, hold_s=hold_s, needs=(need,))
+    return Fault(name, title, target, promise, diagnosis, injections, hold_s=hold_s, needs=(capability,))
 
 
 def _power_faults() -> tuple[Fault, ...]:
@@ -178,6 +180,7 @@ def _partition_fault(
     directions: Callable[[Targets], tuple[tuple[str, str], ...]],
     target: str = "leader",
 ) -> Fault:
+    """Return a fault that drops packets. ``directions`` gives (source, destination) pairs; "" means any machine."""
     return _hypervisor_fault(
         name,
         title,
@@ -194,8 +197,8 @@ def _isolate_hosts(targets: Targets) -> tuple[tuple[str, str], ...]:
 
 
 def _isolate_group(targets: Targets) -> tuple[tuple[str, str], ...]:
-    rest = tuple(host for host in targets.all_hosts if host not in targets.hosts)
-    return tuple(pair for host in targets.hosts for other in rest for pair in ((host, other), (other, host)))
+    other_hosts = tuple(host for host in targets.all_hosts if host not in targets.hosts)
+    return tuple(pair for host in targets.hosts for other in other_hosts for pair in ((host, other), (other, host)))
 
 
 def _separate_hosts(targets: Targets) -> tuple[tuple[str, str], ...]:
@@ -336,9 +339,9 @@ def _starve_cpu(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injec
 def read_cpu_time(output: Output) -> str:
     """Return evidence of the CPU hogs from their processor time, which systemd prints in nanoseconds."""
     cpu_ns = output.stdout.strip()
-    took_s = int(cpu_ns) / 1e9 if output.exit_code == 0 and cpu_ns.isdigit() else 0.0
+    cpu_s = int(cpu_ns) / 1e9 if output.exit_code == 0 and cpu_ns.isdigit() else 0.0
     # systemd reports 2^64-1 for a unit that is not running.
-    return f"the busy loops used {took_s:.1f} s of processor time" if 0.1 < took_s < 1e9 else ""
+    return f"the busy loops used {cpu_s:.1f} s of processor time" if 0.1 < cpu_s < 1e9 else ""
 
 
 def _fill_disk(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:

@@ -15,15 +15,16 @@ from holdfast.model.fault import Fault, Hypervisor, Injection, Targets
 _DROP = "counter drop"
 _VRRP = "ip protocol 112 accept"
 _SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
-# Takes the set of peer addresses and the second target's address (or ""); returns the input and output rules.
+# A function that builds nftables rules. It takes the other hosts' addresses as an nftables set, and the address of
+# the fault's second target ("" if there is none). It returns the input rules and the output rules.
 _Rules = Callable[[str, str], tuple[tuple[str, ...], tuple[str, ...]]]
 
 
 def partial_faults(design: Design) -> tuple[Fault, ...]:
     """Return the partial partitions that a design's layers allow."""
-    dcs, sql = ports_of(design, "dcs"), _client_ports(design, "sql")
-    ssh = design.spec.ssh.port
-    if not dcs or not sql:
+    dcs_ports, sql_ports = ports_of(design, "dcs"), _client_ports(design, "sql")
+    ssh_port = design.spec.ssh.port
+    if not dcs_ports or not sql_ports:
         return ()
     return (
         _partial_fault(
@@ -32,7 +33,7 @@ def partial_faults(design: Design) -> tuple[Fault, ...]:
             "cut {hosts} off from the other members of the dcs, and from nothing else",
             "{hosts} reaches everything except the other members of the dcs",
             "leader",
-            lambda others, _second: _drop_ports(others, dcs),
+            lambda peer_set, _second_address: _drop_ports(peer_set, dcs_ports),
         ),
         _partial_fault(
             design,
@@ -40,7 +41,7 @@ def partial_faults(design: Design) -> tuple[Fault, ...]:
             "cut {hosts} off from the other hosts, except for their members of the dcs",
             "{hosts} reaches the dcs and nothing else of the other hosts",
             "leader",
-            lambda others, _second: _drop_all_except(ssh, others, *_accept_ports("", dcs)),
+            lambda peer_set, _second_address: _drop_all_except(ssh_port, peer_set, *_accept_ports("", dcs_ports)),
         ),
         _partial_fault(
             design,
@@ -48,13 +49,15 @@ def partial_faults(design: Design) -> tuple[Fault, ...]:
             "cut the first of {hosts} off from the other hosts, except for its database's link to the second",
             "the first of {hosts} is cut off from all hosts and the dcs, but the second still streams from it",
             "leader+sync_standby",
-            lambda others, second: _drop_all_except(ssh, others, *_accept_ports(second, sql)),
+            lambda peer_set, second_address: _drop_all_except(
+                ssh_port, peer_set, *_accept_ports(second_address, sql_ports)
+            ),
         ),
     )
 
 
 def ports_of(design: Design, kind: str) -> tuple[int, ...]:
-    """Return all TCP ports of the members that offer a kind: for their clients, and among themselves."""
+    """Return all TCP ports on which the members that offer a kind listen, for clients or for each other."""
     peers = {
         peer.port
         for declaration in _declarations(design, kind)
@@ -79,11 +82,13 @@ def _partial_fault(design: Design, name: str, title: str, diagnosis: str, target
     tag = name.replace("-", "_")
 
     def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        first, *rest = targets.hosts
-        if not rest and "+" in target:
+        isolated_host, *other_targets = targets.hosts
+        if not other_targets and "+" in target:
             return ()
-        others = _nft_set(address for host, address in addresses.items() if host != first)
-        return (drop_packets(first, tag, *rules(others, addresses[rest[0]] if rest else "")),)
+        peer_set = _nft_set(address for host, address in addresses.items() if host != isolated_host)
+        return (
+            drop_packets(isolated_host, tag, *rules(peer_set, addresses[other_targets[0]] if other_targets else "")),
+        )
 
     return Fault(name, title, target, _SERVICE_PROMISE, diagnosis, injections, hold_s=40.0)
 
@@ -92,11 +97,11 @@ def _nft_set(elements: Iterable[object]) -> str:
     return f"{{ {', '.join(map(str, elements))} }}"
 
 
-def _drop_ports(others: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def _drop_ports(peer_set: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
     port_set = _nft_set(ports)
     return (
-        tuple(f"ip saddr {others} tcp {field} {port_set} {_DROP}" for field in ("dport", "sport")),
-        tuple(f"ip daddr {others} tcp {field} {port_set} {_DROP}" for field in ("dport", "sport")),
+        tuple(f"ip saddr {peer_set} tcp {field} {port_set} {_DROP}" for field in ("dport", "sport")),
+        tuple(f"ip daddr {peer_set} tcp {field} {port_set} {_DROP}" for field in ("dport", "sport")),
     )
 
 
@@ -111,9 +116,9 @@ def _accept_ports(address: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...]
 
 
 def _drop_all_except(
-    ssh: int, others: str, incoming: tuple[str, ...], outgoing: tuple[str, ...]
+    ssh_port: int, peer_set: str, incoming: tuple[str, ...], outgoing: tuple[str, ...]
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     return (
-        (f"tcp dport {ssh} accept", _VRRP, *incoming, f"ip saddr {others} {_DROP}"),
-        (f"tcp sport {ssh} accept", _VRRP, *outgoing, f"ip daddr {others} {_DROP}"),
+        (f"tcp dport {ssh_port} accept", _VRRP, *incoming, f"ip saddr {peer_set} {_DROP}"),
+        (f"tcp sport {ssh_port} accept", _VRRP, *outgoing, f"ip daddr {peer_set} {_DROP}"),
     )

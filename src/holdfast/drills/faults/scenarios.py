@@ -1,4 +1,4 @@
-"""The predefined scenarios, whose faults are resolved later for each design. Data only."""
+"""The predefined scenarios. This module has only data; `catalogue` adapts the scenarios to each design."""
 
 from holdfast.drills.scenario import (
     APPLY,
@@ -12,10 +12,11 @@ from holdfast.drills.scenario import (
 )
 
 _SERVICE_PROMISE = "clients are served within the promised time"
-# After this delay, a release or a non-empty apply is restarting its first host or is between two hosts.
+# After this delay, a release or an apply is restarting its first host or is between two hosts.
 _UNDER_WAY_S = 2.0
 
-# A fault is referred to by name, by kind and action, or by code; `catalogue` resolves the references.
+# A planned fault refers to a fault by its name (``machine-cut``), by a kind and an action (``sql:kill``), or by the
+# code of a known disaster (``#A1``).
 SCENARIOS = (
     Scenario(
         "leader-crash", "kill the leader's database", (PlannedFault("#A1", "leader"),), codes=("A1",), fast=True

@@ -34,25 +34,25 @@ class _TargetContext(NamedTuple):
 def resolve_target(target: str, design: Design, status: Status, draw: Draw) -> tuple[str, ...]:
     """Return the hosts that a target matches now. Raises TargetError.
 
-    ``draw`` picks one of several candidates, using the drill's seed. Targets joined by ``+`` are resolved in order,
-    and each pick excludes the hosts matched before.
+    ``draw`` picks one of several candidates at random. Targets joined by ``+`` are resolved from left to right, and a
+    host that an earlier target matched is not picked again.
     """
-    view = _TargetContext(design, status, draw)
+    context = _TargetContext(design, status, draw)
     hosts: tuple[str, ...] = ()
     for part in target.split("+"):
-        hosts += _resolve_single(part.strip(), view, hosts)
+        hosts += _resolve_single(part.strip(), context, hosts)
     return hosts
 
 
 def candidate_hosts(target: str, design: Design, status: Status) -> tuple[str, ...]:
     """Return all hosts that a target could match now, such as every replica for ``replica``. Raises TargetError."""
-    drawn: list[str] = []
+    candidates: list[str] = []
 
     def draw(names: Sequence[str]) -> str:
-        drawn.extend(names)
+        candidates.extend(names)
         return names[0]
 
-    return tuple(sorted({*resolve_target(target, design, status, draw), *drawn}))
+    return tuple(sorted({*resolve_target(target, design, status, draw), *candidates}))
 
 
 def target_descriptions() -> dict[str, str]:
@@ -90,7 +90,10 @@ def qualify_target(target: str, design: Design, component: str) -> str:
 
 
 def is_additional_layer(design: Design, component: str, *kinds: str) -> bool:
-    """Return whether a component offers a kind with a leader, but is not the default that plain targets refer to."""
+    """Return whether a component is a further database, dcs or cache beside the default one.
+
+    A target without a prefix, such as ``leader``, refers to the default one. ``kinds`` limits the kinds to consider.
+    """
     offered = [
         kind
         for kind in kinds or _KINDS_WITH_LEADER
@@ -107,7 +110,7 @@ _LEADER_TARGETS = {
     "dcs_leader": ("dcs", "leader of the dcs"),
     "cache_primary": ("cache", "primary of the cache"),
 }
-# Targets that match one follower: the kind, a description, and whether the leader must rely on that follower.
+# Targets that match one follower: the kind, a description, and whether the follower must be synchronous.
 _FOLLOWER_TARGETS = {
     "sync_standby": ("sql", "synchronous standby of the database", True),
     "replica": ("sql", "replica of the database", False),
@@ -124,29 +127,29 @@ _KINDS = {
 }
 
 
-def _resolve_single(target: str, view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
-    names = {host.name for host in view.design.spec.hosts}
+def _resolve_single(target: str, context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+    names = {host.name for host in context.design.spec.hosts}
     if target in _LEADER_TARGETS:
-        return _find_leader(view, *_LEADER_TARGETS[target])
+        return _find_leader(context, *_LEADER_TARGETS[target])
     if target in _FOLLOWER_TARGETS:
-        return _pick_follower(view, *_FOLLOWER_TARGETS[target], taken)
+        return _pick_follower(context, *_FOLLOWER_TARGETS[target], excluded_hosts)
     if resolver := _RESOLVERS.get(target):
-        return resolver(view, taken)
+        return resolver(context, excluded_hosts)
     kind, colon, name = target.partition(":")
-    if kind in view.design.components and name in _KINDS:
-        return _resolve_single(name, view._replace(component=kind), taken)
+    if kind in context.design.components and name in _KINDS:
+        return _resolve_single(name, context._replace(component=kind), excluded_hosts)
     if kind == "zone" and colon:
-        return _zone_hosts(name, view)
+        return _zone_hosts(name, context)
     if (host_name := name if kind == "host" and colon else target) in names:
         return (host_name,)
     known = ", ".join([*_LEADER_TARGETS, *_FOLLOWER_TARGETS, *_RESOLVERS, "zone:NAME", *sorted(names)])
     raise UnknownTargetError(f"{target!r} is neither a host nor a target name; known: {known}")
 
 
-def _zone_hosts(name: str, view: _TargetContext) -> tuple[str, ...]:
-    hosts = tuple(host.name for host in view.design.spec.hosts if host.zone == name)
+def _zone_hosts(name: str, context: _TargetContext) -> tuple[str, ...]:
+    hosts = tuple(host.name for host in context.design.spec.hosts if host.zone == name)
     if not hosts:
-        zones = ", ".join(sorted({host.zone for host in view.design.spec.hosts}))
+        zones = ", ".join(sorted({host.zone for host in context.design.spec.hosts}))
         raise TargetError(f"no host is in zone {name}; zones: {zones}")
     return hosts
 
@@ -161,7 +164,10 @@ def members_offering(design: Design, kind: str) -> tuple[Member, ...]:
 
 
 def _members(design: Design, kind: str, component: str = "") -> tuple[Member, ...]:
-    """Return one component's members that offer a kind; by default, of the component that has its engine's name."""
+    """Return the members of ``component`` that offer a kind.
+
+    Without ``component``, use the default one: the component that is named after its engine, or else the first.
+    """
     members = members_offering(design, kind)
     names = sorted(
         {member.component for member in members}, key=lambda name: (design.components[name].name != name, name)
@@ -169,27 +175,27 @@ def _members(design: Design, kind: str, component: str = "") -> tuple[Member, ..
     return tuple(member for member in members if member.component in ((component,) if component else names[:1]))
 
 
-def _roles(view: _TargetContext, kind: str) -> dict[str, str]:
+def _roles(context: _TargetContext, kind: str) -> dict[str, str]:
     """Return host → role of the members that offer a kind; those without a role are left out."""
-    members = set(_members(view.design, kind, view.component))
+    members = set(_members(context.design, kind, context.component))
     return {
-        member.host: reading.role for member, reading in view.status.members if member in members and reading.role
+        member.host: reading.role for member, reading in context.status.members if member in members and reading.role
     }
 
 
-def _role_names(view: _TargetContext, kind: str) -> Leading:
+def _role_names(context: _TargetContext, kind: str) -> Leading:
     """Return the role definitions of the engine that offers a kind."""
-    members = _members(view.design, kind, view.component)
-    return view.design.components[members[0].component].leading if members else Leading()
+    members = _members(context.design, kind, context.component)
+    return context.design.components[members[0].component].leading if members else Leading()
 
 
-def _leader_hosts(view: _TargetContext, kind: str) -> tuple[str, ...]:
-    leader_roles = _role_names(view, kind).roles
-    return tuple(host for host, role in _roles(view, kind).items() if role in leader_roles)
+def _leader_hosts(context: _TargetContext, kind: str) -> tuple[str, ...]:
+    leader_roles = _role_names(context, kind).roles
+    return tuple(host for host, role in _roles(context, kind).items() if role in leader_roles)
 
 
-def _find_leader(view: _TargetContext, kind: str, description: str) -> tuple[str, ...]:
-    leaders = _leader_hosts(view, kind)
+def _find_leader(context: _TargetContext, kind: str, description: str) -> tuple[str, ...]:
+    leaders = _leader_hosts(context, kind)
     if len(leaders) > 1:
         raise TargetError(f"{' and '.join(leaders)} both claim to be the {description}: cannot choose a target")
     if not leaders:
@@ -198,37 +204,39 @@ def _find_leader(view: _TargetContext, kind: str, description: str) -> tuple[str
 
 
 def _pick_follower(
-    view: _TargetContext, kind: str, description: str, relied_on: bool, taken: tuple[str, ...]
+    context: _TargetContext, kind: str, description: str, must_be_synchronous: bool, excluded_hosts: tuple[str, ...]
 ) -> tuple[str, ...]:
-    engine = _role_names(view, kind)
-    roles = {host: role for host, role in _roles(view, kind).items() if role not in engine.roles}
-    followers = [host for host, role in roles.items() if not relied_on or role in engine.standby_roles]
-    return _pick_host(view, followers, f"a {description}", taken)
+    engine = _role_names(context, kind)
+    roles = {host: role for host, role in _roles(context, kind).items() if role not in engine.roles}
+    followers = [host for host, role in roles.items() if not must_be_synchronous or role in engine.standby_roles]
+    return _pick_host(context, followers, f"a {description}", excluded_hosts)
 
 
-def _leader(view: _TargetContext) -> tuple[str, ...]:
-    return _find_leader(view, *_LEADER_TARGETS["leader"])
+def _leader(context: _TargetContext) -> tuple[str, ...]:
+    return _find_leader(context, *_LEADER_TARGETS["leader"])
 
 
 def _pick_host(
-    view: _TargetContext, hosts: Iterable[str], description: str, taken: tuple[str, ...]
+    context: _TargetContext, hosts: Iterable[str], description: str, excluded_hosts: tuple[str, ...]
 ) -> tuple[str, ...]:
-    candidates = sorted(set(hosts) - set(taken))
+    candidates = sorted(set(hosts) - set(excluded_hosts))
     if not candidates:
-        raise TargetError(f"no host is {description} now" + (f" besides {', '.join(taken)}" if taken else ""))
-    return (view.draw(candidates),)
+        raise TargetError(
+            f"no host is {description} now" + (f" besides {', '.join(excluded_hosts)}" if excluded_hosts else "")
+        )
+    return (context.draw(candidates),)
 
 
-def _cache_shard(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _cache_shard(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """A host with a shard of a cache that has no primary."""
-    hosts = (member.host for member in members_offering(view.design, "cache-shard"))
-    return _pick_host(view, hosts, "a host with a cache shard", taken)
+    hosts = (member.host for member in members_offering(context.design, "cache-shard"))
+    return _pick_host(context, hosts, "a host with a cache shard", excluded_hosts)
 
 
-def _vip_holder(view: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _vip_holder(context: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
     """The host that holds the floating address."""
-    holders = _holders(view)
-    if not view.design.spec.entry.vip:
+    holders = _holders(context)
+    if not context.design.spec.entry.vip:
         raise TargetError("this cluster has no floating address")
     if len(holders) != 1:
         subject = f"{' and '.join(holders)} hold" if holders else "no host holds"
@@ -236,69 +244,82 @@ def _vip_holder(view: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...
     return holders
 
 
-def _holders(view: _TargetContext) -> tuple[str, ...]:
-    return tuple(member.host for member, reading in view.status.members if reading.role == "holder")
+def _holders(context: _TargetContext) -> tuple[str, ...]:
+    return tuple(member.host for member, reading in context.status.members if reading.role == "holder")
 
 
-def _vip_standby(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _vip_standby(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """A host that would take the floating address over."""
-    _vip_holder(view, ())
-    keepers = {member.component for member, reading in view.status.members if reading.role == "holder"}
-    waiting = [
+    _vip_holder(context, ())
+    vip_components = {member.component for member, reading in context.status.members if reading.role == "holder"}
+    standby_hosts = [
         member.host
-        for member, reading in view.status.members
-        if member.component in keepers and reading.role not in ("", "holder")
+        for member, reading in context.status.members
+        if member.component in vip_components and reading.role not in ("", "holder")
     ]
-    return _pick_host(view, waiting, "a standby for the floating address", taken)
+    return _pick_host(context, standby_hosts, "a standby for the floating address", excluded_hosts)
 
 
-def _app(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _app(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """A host that runs the application."""
-    return _pick_host(view, view.design.spec.hosts_of("app"), "an application host", taken)
+    return _pick_host(context, context.design.spec.hosts_of("app"), "an application host", excluded_hosts)
 
 
-def _minority(view: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _minority(context: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
     """As many dcs hosts as may fail without losing the quorum, including the database's leader if it is one."""
-    voters = sorted(member.host for member in members_offering(view.design, "dcs"))
+    voters = sorted(member.host for member in members_offering(context.design, "dcs"))
     size = (len(voters) - 1) // 2
     if not size:
         raise TargetError(f"the dcs has {len(voters)} members: it cannot tolerate any failure")
-    chosen = [host for host in (*_leader_hosts(view, "sql"), *_leader_hosts(view, "dcs")) if host in voters][:1]
-    rest = [host for host in voters if host not in chosen]
-    while len(chosen) < size:
-        chosen.append(view.draw([host for host in rest if host not in chosen]))
-    return tuple(sorted(chosen))
+    chosen_hosts = [
+        host for host in (*_leader_hosts(context, "sql"), *_leader_hosts(context, "dcs")) if host in voters
+    ][:1]
+    rest = [host for host in voters if host not in chosen_hosts]
+    while len(chosen_hosts) < size:
+        chosen_hosts.append(context.draw([host for host in rest if host not in chosen_hosts]))
+    return tuple(sorted(chosen_hosts))
 
 
-def _majority(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _majority(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """All hosts of the dcs but a minority: without them it has no quorum."""
-    spared = _minority(view, taken)
-    return tuple(sorted({member.host for member in members_offering(view.design, "dcs")} - set(spared)))
+    minority_hosts = _minority(context, excluded_hosts)
+    return tuple(sorted({member.host for member in members_offering(context.design, "dcs")} - set(minority_hosts)))
 
 
-def _everyone(view: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _everyone(context: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
     """Every host of the cluster."""
-    return tuple(host.name for host in view.design.spec.hosts)
+    return tuple(host.name for host in context.design.spec.hosts)
 
 
-def _leader_side(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _leader_side(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """The database's leader and, unless it runs the application itself, one host that does."""
-    leader = _leader(view)
-    return leader if leader[0] in view.design.spec.hosts_of("app") else leader + _app(view, (*taken, *leader))
+    leader = _leader(context)
+    return (
+        leader
+        if leader[0] in context.design.spec.hosts_of("app")
+        else leader + _app(context, (*excluded_hosts, *leader))
+    )
 
 
-def _leader_zone(view: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _leader_zone(context: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
     """Every host in the zone of the database's leader."""
-    return _zone_hosts(view.design.spec.host(_leader(view)[0]).zone, view)
+    return _zone_hosts(context.design.spec.host(_leader(context)[0]).zone, context)
 
 
-def _other(view: _TargetContext, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _other(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """The host with the fewest leading roles, never the database's leader."""
-    leading = [host for kind in ("sql", "dcs", "cache") for host in _leader_hosts(view, kind)] + [*_holders(view)]
-    candidates = [host for host in _everyone(view, ()) if host not in (*_leader_hosts(view, "sql"), *taken)]
-    fewest = min((leading.count(host) for host in candidates), default=0)
+    leading_hosts = [host for kind in ("sql", "dcs", "cache") for host in _leader_hosts(context, kind)] + [
+        *_holders(context)
+    ]
+    candidates = [
+        host for host in _everyone(context, ()) if host not in (*_leader_hosts(context, "sql"), *excluded_hosts)
+    ]
+    fewest = min((leading_hosts.count(host) for host in candidates), default=0)
     return _pick_host(
-        view, [host for host in candidates if leading.count(host) == fewest], "without a leading role", taken
+        context,
+        [host for host in candidates if leading_hosts.count(host) == fewest],
+        "without a leading role",
+        excluded_hosts,
     )
 
 

@@ -9,7 +9,7 @@ from holdfast.drills.record import Moment
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 
-# "4 MiB behind" and "5 MiB behind" are one alarm.
+# Numbers are masked when alarms are compared, so that "4 MiB behind" and "5 MiB behind" are the same alarm.
 _NUMBER = re.compile(r"\d+(\.\d+)?")
 
 

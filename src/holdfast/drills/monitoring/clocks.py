@@ -4,14 +4,18 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-# Readings with a far longer round trip than the best one (a fault delays frames) are too imprecise to use.
+# A reading is discarded if its error exceeds that of the best reading by this factor, plus the margin. That happens
+# while a fault delays the network.
 MAX_ERROR_FACTOR = 3.0
 ERROR_MARGIN_S = 0.001
 
 
 @dataclass(frozen=True, slots=True)
 class ClockReading:
-    """One reading of a machine's clocks, taken at ``drill_s`` on the drill's clock, give or take ``error_s``."""
+    """One reading of a machine's monotonic clock (``mono_s``) and wall clock (``wall_s``).
+
+    It was taken at ``drill_s`` on the drill's clock, with an uncertainty of ``error_s``.
+    """
 
     drill_s: float
     mono_s: float
@@ -52,7 +56,7 @@ class MachineClock:
 
     @property
     def drift_s(self) -> float:
-        """The largest drift between the two monotonic clocks from one reading to the next."""
+        """The largest drift between the drill's clock and the machine's monotonic clock between two readings."""
         offsets = [reading.drill_s - reading.mono_s for reading in self.readings]
         return max((abs(after - before) for before, after in pairwise(offsets)), default=0.0)
 

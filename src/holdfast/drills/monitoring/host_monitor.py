@@ -11,14 +11,16 @@ from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
-# The clocks are read in bursts at the start and end, and in between often enough to keep onhost.watch running.
+# The machine's clocks are read several times at the start and at the end. In between they are read at an interval,
+# because `onhost.watch` exits when it receives no requests.
 CLOCK_BURST_REQUESTS = 8
 CLOCK_INTERVAL_S = 5.0
 CLOCK_TIMEOUT_S = 0.5
 # Events arrive several times a second, so a machine that is silent this long is down or frozen. The stream stays open
 # in case it is frozen, and a new connection is tried in case it was down.
 SILENT_S = 3.0
-# The number of rounds to wait for all watches to answer. A server that is down never does.
+# A machine counts as ready once all its watches have answered, or after this many polls: a watch of a server that is
+# down never answers.
 SETTLE_ROUNDS = 12
 RETRY_S = 0.5
 CLOSE_S = 2.0
@@ -26,7 +28,11 @@ CLOSE_S = 2.0
 
 @dataclass(slots=True)
 class StreamLog:
-    """The data of one stream: clock readings, and answers (``watch_events``) with the machine's timestamps."""
+    """The data that one event stream of a machine delivered.
+
+    ``watch_events`` has the answers of the watches, the commands that poll for roles. Their timestamps are on the
+    machine's clock. ``ended_s`` is when the stream ended on the drill's clock, or 0 while it is open.
+    """
 
     place: str
     mac: str = ""
@@ -41,10 +47,10 @@ class StreamLog:
 
 
 class HostMonitor:
-    """Monitors one machine. ``on_event`` is called with the machine's place and each event.
+    """Monitors one machine, which is a host or the hypervisor.
 
-    ``ready`` is set once the first answers have arrived. ``trouble`` is the reason why the machine is unreachable, or
-    "" if it is reachable.
+    ``on_event`` is called with the machine's name and each event. ``ready`` is set once the first answers have
+    arrived. ``error`` is the reason why the machine is unreachable, or "" if it is reachable.
     """
 
     def __init__(
@@ -55,7 +61,7 @@ class HostMonitor:
         clock: Callable[[], float],
         on_event: Callable[[str, Data], None],
     ) -> None:
-        self.place = place
+        self.machine = place
         self.wire: Wire | None = None
         self.logs: list[StreamLog] = []
         self.error = ""
@@ -109,7 +115,7 @@ class HostMonitor:
 
     async def _open(self) -> Wire | None:
         try:
-            return await self._connect(self.place)
+            return await self._connect(self.machine)
         except WireError as error:
             self.error = str(error)
             return None
@@ -145,7 +151,7 @@ class HostMonitor:
         return None
 
     async def _listen(self, wire: Wire) -> None:
-        log = StreamLog(self.place)
+        log = StreamLog(self.machine)
         self._clock_requests, self._lines = {}, asyncio.Queue()
         self._stream_ready.clear()
         clock_task = asyncio.create_task(self._poll_clock())
@@ -179,11 +185,11 @@ class HostMonitor:
         elif kind == "answer":
             # The helper may still be waiting for a running probe, whose result is no longer needed.
             log.ended_s = now_s
-        self._on_event(self.place, event)
+        self._on_event(self.machine, event)
 
     async def _poll_clock(self) -> None:
         """Request clock readings periodically, and close the stream's input after the last one."""
-        # Lines sent before the helper is listening would be lost in its first buffer.
+        # Wait for the helper's greeting. Lines that are sent earlier would be lost in its input buffer.
         await self._stream_ready.wait()
         number = 0
         while True:

@@ -18,12 +18,14 @@ MIN_VACANCY_S = 0.6
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """A role that at most one host may hold. ``activity``: what the holder does ("leads the database").
+    """A role that at most one host may hold.
 
-    ``self_reported``: each member reports only on itself, so all samples are combined. Otherwise each observer sees
-    all holders and is evaluated separately, because each side of a network partition may have a holder.
-    ``observers``: the hosts that must answer before the role counts as vacant. ``grace_s``: how long two holders are
-    tolerated, where an isolated host cannot detect a takeover immediately.
+    - ``activity``: what the holder does, such as "leads the database".
+    - ``self_reported``: true if each member reports only its own role, so that all members' samples are compared.
+      False if each observer sees all holders. Observers are then evaluated separately, because each side of a network
+      partition may have its own holder.
+    - ``observers``: the hosts that must answer before the role is known to be vacant.
+    - ``grace_s``: how long two holders are tolerated, because an isolated holder needs time to notice a takeover.
     """
 
     name: str
@@ -35,7 +37,10 @@ class Role:
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """The holders of a role as ``observer`` saw them, between ``asked_s`` and ``answered_s`` (drill's clock)."""
+    """The holders of a role as ``observer`` saw them, between ``asked_s`` and ``answered_s`` (drill's clock).
+
+    ``mark`` is a detail that is shown after the holder's name, such as its timeline. A new mark starts a new period.
+    """
 
     role: str
     observer: str
@@ -47,7 +52,7 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class RolePeriod:
-    """A period during which observer ``observer`` saw a host in a role without interruption."""
+    """A period during which ``observer`` saw a host in a role without interruption."""
 
     role: str
     observer: str
@@ -72,7 +77,7 @@ def role_periods(samples: Iterable[Sample]) -> tuple[RolePeriod, ...]:
     """Return the periods during which hosts held roles, sorted by start time."""
     groups: dict[tuple[str, str], list[Sample]] = {}
     for sample in samples:
-        # A slower answer cannot be dated precisely enough.
+        # Skip answers that took so long that the time of the observation is unknown.
         if sample.answered_s - sample.asked_s <= MAX_SAMPLE_GAP_S:
             groups.setdefault((sample.role, sample.observer), []).append(sample)
     periods = [period for group in groups.values() for period in _split_into_periods(group)]
@@ -109,18 +114,18 @@ def find_overlaps(
     roles: Sequence[Role], periods: Sequence[RolePeriod], errors_s: Mapping[str, float]
 ) -> tuple[Overlap, ...]:
     """Return the periods in which a role had two holders. ``errors_s``: the clock error of each observer."""
-    collisions = []
+    overlaps = []
     for role in roles:
         periods_in_role = [period for period in periods if period.role == role.name]
-        collisions += [
+        overlaps += [
             _make_overlap(first, second)
             for first, second in combinations(periods_in_role, 2)
-            if _collide(role, first, second, errors_s)
+            if _do_periods_overlap(role, first, second, errors_s)
         ]
-    return _merge_overlaps(collisions)
+    return _merge_overlaps(overlaps)
 
 
-def _collide(role: Role, first: RolePeriod, second: RolePeriod, errors_s: Mapping[str, float]) -> bool:
+def _do_periods_overlap(role: Role, first: RolePeriod, second: RolePeriod, errors_s: Mapping[str, float]) -> bool:
     if first.host == second.host or (not role.self_reported and first.observer != second.observer):
         return False
     # Clock errors cancel out if the observer is the same.
@@ -142,10 +147,10 @@ def _make_overlap(first: RolePeriod, second: RolePeriod) -> Overlap:
     )
 
 
-def _merge_overlaps(collisions: Iterable[Overlap]) -> tuple[Overlap, ...]:
+def _merge_overlaps(overlaps: Iterable[Overlap]) -> tuple[Overlap, ...]:
     """Merge the overlaps of a role that touch or intersect, regardless of the observer."""
     merged: list[Overlap] = []
-    for current in sorted(collisions, key=lambda overlap: (overlap.role, overlap.from_s)):
+    for current in sorted(overlaps, key=lambda overlap: (overlap.role, overlap.from_s)):
         last = merged[-1] if merged else None
         if last is not None and last.role == current.role and current.from_s <= last.to_s:
             holders, observers = last.holders | current.holders, last.observers | current.observers
@@ -158,12 +163,12 @@ def _merge_overlaps(collisions: Iterable[Overlap]) -> tuple[Overlap, ...]:
 def find_violations(
     roles: Sequence[Role], samples: Iterable[Sample], errors_s: Mapping[str, float], period_s: float
 ) -> tuple[Moment, ...]:
-    """Return a moment for each overlap, with its duration in the text. ``period_s`` is the polling interval.
+    """Return an event for each period in which a role had two holders. ``period_s`` is the polling interval.
 
-    An overlap within the role's grace period has the kind ``role``; a longer one is a ``violation``.
+    The event has the kind ``violation``, or the kind ``role`` if the overlap stayed within the role's grace period.
     """
     roles_by_name = {role.name: role for role in roles}
-    collisions = find_overlaps(roles, role_periods(samples), errors_s)
+    overlaps = find_overlaps(roles, role_periods(samples), errors_s)
     return tuple(
         Moment(
             overlap.from_s,
@@ -171,7 +176,7 @@ def find_violations(
             _describe_overlap(overlap, roles_by_name[overlap.role].self_reported, period_s),
             until_s=overlap.to_s,
         )
-        for overlap in collisions
+        for overlap in overlaps
     )
 
 
@@ -253,5 +258,5 @@ def _vacancy_moment(role: Role, samples: Sequence[Sample], gap: tuple[float, flo
     caveat = (
         f", as far as could be seen ({', '.join(silent_observers)} did not always answer)" if silent_observers else ""
     )
-    open_end = until_s >= end_s
-    return Moment(begin_s, "role", f"nobody {role.activity}{caveat}", until_s=None if open_end else until_s)
+    lasts_to_end = until_s >= end_s
+    return Moment(begin_s, "role", f"nobody {role.activity}{caveat}", until_s=None if lasts_to_end else until_s)

@@ -58,8 +58,8 @@ async def read_journal(
 ) -> tuple[JournalEntry, ...]:
     """Return the entries of ``units`` on a host since ``since_s`` on the drill's clock. Raises WireError."""
     unit_options = [option for unit in units for option in ("-u", unit)]
-    since = f"--since=@{clock.to_wall(since_s):.3f}"
-    argv = ["journalctl", "--no-pager", "--output=json", f"--output-fields={FIELDS}", since, *unit_options]
+    since_option = f"--since=@{clock.to_wall(since_s):.3f}"
+    argv = ["journalctl", "--no-pager", "--output=json", f"--output-fields={FIELDS}", since_option, *unit_options]
     result = await wire.run(argv, timeout_s=TIMEOUT_S)
     return parse_entries(result.stdout, host, clock)
 
@@ -93,13 +93,13 @@ def find_milestones(
 ) -> tuple[tuple[Milestone, JournalEntry], ...]:
     """Return the entries within ``window`` that match a milestone, each with its milestone, in time order."""
     begin_s, end_s = window
-    patterns = [(step, re.compile(step.pattern)) for step in milestones]
+    patterns = [(milestone, re.compile(milestone.pattern)) for milestone in milestones]
     matches = [
-        (step, entry)
+        (milestone, entry)
         for entry in journal
         if begin_s <= entry.at_s <= end_s
-        for step, pattern in patterns
-        if step.unit == entry.unit and pattern.search(entry.text)
+        for milestone, pattern in patterns
+        if milestone.unit == entry.unit and pattern.search(entry.text)
     ]
     return tuple(sorted(matches, key=lambda match: match[1].at_s))
 
@@ -107,22 +107,24 @@ def find_milestones(
 def milestone_moments(matches: Iterable[tuple[Milestone, JournalEntry]]) -> tuple[Moment, ...]:
     """Convert matched milestones to moments."""
     return tuple(
-        Moment(entry.at_s, "milestone", f"{step.phase}: {entry.text}", entry.host) for step, entry in matches
+        Moment(entry.at_s, "milestone", f"{milestone.phase}: {entry.text}", entry.host)
+        for milestone, entry in matches
     )
 
 
 def measure_phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: float) -> dict[str, float]:
-    """Return the seconds from the fault to each phase: its first milestone that follows the preceding phases.
+    """Return the seconds from the fault to each phase of the failover.
 
-    A router may find the new leader before it accepts writes, so ``route`` is never dated before ``promote``.
+    A phase is dated by its first milestone that does not come before the preceding phases. A router may find the new
+    leader before that leader accepts writes, so ``route`` is never dated before ``promote``.
     """
-    steps = sorted((entry.at_s, step.phase) for step, entry in matches)
+    milestone_times = sorted((entry.at_s, milestone.phase) for milestone, entry in matches)
     phase_times_s: dict[str, float] = {}
     for phase, predecessors in PHASES.items():
         earliest_s = max(
             [fault_s, *(phase_times_s[predecessor] for predecessor in predecessors if predecessor in phase_times_s)]
         )
-        if times_s := [at_s for at_s, name in steps if name == phase and at_s >= earliest_s]:
+        if times_s := [at_s for at_s, name in milestone_times if name == phase and at_s >= earliest_s]:
             phase_times_s[phase] = times_s[0]
     if {"promote", "route"} <= phase_times_s.keys():
         phase_times_s["route"] = max(phase_times_s["promote"], phase_times_s["route"])
@@ -132,11 +134,16 @@ def measure_phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: f
 def failover_milestones(design: Design) -> tuple[Milestone, ...]:
     """Return the milestones of the first database, and of the components that route clients to it."""
     engine = design.member_name_for("database")
-    steps = component_milestones(design, engine) if engine else ()
+    engine_milestones = component_milestones(design, engine) if engine else ()
     helpers = [name for name, component in design.components.items() if not component.kind]
     return (
-        *steps,
-        *(step for name in helpers for step in component_milestones(design, name) if step.phase == "route"),
+        *engine_milestones,
+        *(
+            milestone
+            for name in helpers
+            for milestone in component_milestones(design, name)
+            if milestone.phase == "route"
+        ),
     )
 
 

@@ -28,14 +28,15 @@ from holdfast.wire.base import WireError
 PERIOD_S = 0.25
 # A machine's probes cost about 0.2 s of CPU in total, at the lowest priority.
 STATUS_PERIOD_S = 3.0
-# Roles and journals show which host takes over and when. Running health probes meanwhile would slow the failover.
+# How long health probes pause around a fault. They would slow the failover, and the roles and journals already show
+# which host takes over and when.
 PAUSE_S = 4.0
 READY_S = 20.0
-# The slowest probe may take 3 s, and longer on an overloaded machine.
+# The time limit for one round of probes. The slowest probe may take 3 s, and longer on an overloaded machine.
 ROUND_S = 8.0
 ADDRESS_ROLE = "floating address"
-# An edge host that is cut off from its peers, but not from customers, cannot detect immediately that another host
-# holds the address. With only two edge hosts, neither may ever detect it.
+# How long two hosts may hold the floating address. A holder that is cut off from the other edge hosts needs time to
+# notice that. This applies to three or more edge hosts: with two, neither can tell which one is isolated.
 ISOLATION_GRACE_S = 4.0
 # The name of the hypervisor in reports.
 HYPERVISOR_LABEL = "this computer"
@@ -45,9 +46,10 @@ HYPERVISOR_LABEL = "this computer"
 class Observations:
     """Everything observed during a drill. Times are seconds of the drill's clock.
 
-    - ``moments``: roles, alarms and milestones, sorted. ``violations``: an exclusive role had two holders.
-    - ``overlaps``: two holders within the role's grace period. These also appear in ``moments``.
-    - ``phases_s``: seconds from the fault to ``detect``, ``elect``, ``promote``, ``route`` of the database.
+    - ``moments``: the changes of roles, the alarms and the milestones, sorted by time.
+    - ``violations``: the periods in which an exclusive role had two holders for longer than its grace period.
+    - ``overlaps``: the periods with two holders that stayed within the grace period. These are also in ``moments``.
+    - ``phases_s``: the seconds from the fault to each phase of the database's failover; see `journals.PHASES`.
     - ``journals``: the journal text of each member's units by member name, with secrets masked.
     """
 
@@ -61,9 +63,12 @@ class Observations:
 class Monitor:
     """A context manager that polls a cluster's roles several times a second, and its health every few seconds.
 
-    ``connect`` opens a wire to a place. ``hypervisor``: also observe the network from the computer that runs the
-    machines. ``hidden`` maps secret values to names, to mask the journals. ``clock`` is the drill's clock.
-    ``status`` is the latest cluster status, updated every ``status_period_s``; None before the block is entered.
+    - ``connect``: opens a connection to a host or to the hypervisor.
+    - ``secret_names``: maps secret values to the names that replace them in the journals.
+    - ``hypervisor``: whether to observe the network from the computer that runs the machines too.
+    - ``clock``: the drill's clock.
+
+    The attribute ``status`` is the latest cluster status, or None before the block is entered.
     """
 
     def __init__(
@@ -91,10 +96,12 @@ class Monitor:
         self._tasks: list[asyncio.Task[None]] = []
         self.status: Status | None = None
         self._watches = {host.name: _watches_on(design, host.name) for host in design.spec.hosts}
-        places = [*self._watches, *([HYPERVISOR] if hypervisor else [])]
+        machine_names = [*self._watches, *([HYPERVISOR] if hypervisor else [])]
         self._machines = {
-            place: HostMonitor(place, connect, self._watch_request(place), clock, self._handle_event)
-            for place in places
+            machine_name: HostMonitor(
+                machine_name, connect, self._watch_request(machine_name), clock, self._handle_event
+            )
+            for machine_name in machine_names
         }
 
     async def __aenter__(self) -> Self:
@@ -119,15 +126,15 @@ class Monitor:
             self.extend_pause()
 
     def extend_pause(self) -> None:
-        """Restart the pause from now, when the interval to be measured begins."""
+        """Suspend the health probes for `PAUSE_S` from now. Call this just before a fault or a change."""
         self._paused_until_s = self._clock() + PAUSE_S
 
     async def gather(self, fault_s: float | None = None, healed_s: float | None = None) -> Observations:
         """Stop monitoring and return the observations. Call this once, inside the block.
 
-        ``fault_s``: when the first fault was injected, or None without a fault. ``healed_s``: when the last fault was
-        undone, or None if it was instantaneous. Later milestones are not caused by the fault, so ``phases_s`` omits
-        them.
+        ``fault_s`` is when the first fault was injected, or None without a fault. ``healed_s`` is when the last fault
+        was undone, or None if the fault was instantaneous. Milestones after ``healed_s`` were not caused by the
+        fault, so they do not count for the phases of the failover.
         """
         end_s = self._clock()
         entries = await self._read_journals()
@@ -135,24 +142,26 @@ class Monitor:
         fault_window = None if fault_s is None else (fault_s, end_s if healed_s is None else healed_s)
         return self._build_observations(end_s, fault_window, entries)
 
-    def _watch_request(self, place: str) -> Data:
-        watches = self._watches.get(place, {})
+    def _watch_request(self, machine_name: str) -> Data:
+        watches = self._watches.get(machine_name, {})
         spec = self._design.spec
         return {
             "period_s": self._period_s,
-            "address": (spec.at(spec.host(place).site) if place else spec).entry.vip or "",
+            "address": (spec.at(spec.host(machine_name).site) if machine_name else spec).entry.vip or "",
             # A provider's router may answer ARP for the address, and would count as a second holder.
             "routed": spec.entry.moved_by_provider,
             "watches": [
                 {"key": key, "argv": list(watch.argv), "question": watch.question} for key, watch in watches.items()
             ],
-            "probes": probes_to_run(self._design, self._design.on(place)) if place in self._watches else [],
+            "probes": probes_to_run(self._design, self._design.on(machine_name))
+            if machine_name in self._watches
+            else [],
         }
 
-    def _handle_event(self, place: str, event: Data) -> None:
+    def _handle_event(self, machine_name: str, event: Data) -> None:
         if event["event"] == "probed":
-            self._readings[place] = readings_of(self._design, self._design.on(place), event["outputs"])
-            self._answered_rounds[place] = int(event["n"])
+            self._readings[machine_name] = readings_of(self._design, self._design.on(machine_name), event["outputs"])
+            self._answered_rounds[machine_name] = int(event["n"])
 
     async def _wait_until_ready(self, machine: HostMonitor) -> None:
         begun_s = self._clock()
@@ -161,8 +170,8 @@ class Monitor:
 
     async def _run_rounds(self) -> None:
         while True:
-            while (left_s := self._paused_until_s - self._clock()) > 0:
-                await asyncio.sleep(left_s)
+            while (remaining_s := self._paused_until_s - self._clock()) > 0:
+                await asyncio.sleep(remaining_s)
             begun_s = self._clock()
             async with self._round_lock:
                 await self._run_round()
@@ -224,27 +233,27 @@ class Monitor:
     ) -> Observations:
         begun_s = self._begun_s
         roles, samples = self._roles(), self._samples()
-        steps = self._find_milestones(entries, (begun_s, end_s))
-        errors_s = {place: max_clock_error_s(logs) for place, logs in self._logs().items()}
+        milestone_entries = self._find_milestones(entries, (begun_s, end_s))
+        errors_s = {machine_name: max_clock_error_s(logs) for machine_name, logs in self._logs().items()}
         overlap_moments = find_violations(roles, samples, errors_s, self._period_s)
         overlaps = tuple(moment for moment in overlap_moments if moment.kind == "role")
         moments = (
             *role_moments(roles, samples, begun_s, end_s),
             *overlaps,
             *alarm_moments(self._status_samples),
-            *journals.milestone_moments(steps),
+            *journals.milestone_moments(milestone_entries),
         )
-        failover = journals.failover_milestones(self._design)
+        failover_milestones = journals.failover_milestones(self._design)
         return Observations(
             moments=tuple(sorted(moments, key=lambda moment: moment.at_s)),
             violations=tuple(moment for moment in overlap_moments if moment.kind != "role"),
             overlaps=overlaps,
-            phases_s=_failover_phases(steps, failover, fault_window),
+            phases_s=_failover_phases(milestone_entries, failover_milestones, fault_window),
             journals=self._format_journals(entries),
         )
 
     def _logs(self) -> dict[str, list[StreamLog]]:
-        return {place or HYPERVISOR_LABEL: machine.logs for place, machine in self._machines.items()}
+        return {machine_name or HYPERVISOR_LABEL: machine.logs for machine_name, machine in self._machines.items()}
 
     def _roles(self) -> tuple[Role, ...]:
         hosts_by_role: dict[tuple[str, str], set[str]] = {}
@@ -259,20 +268,27 @@ class Monitor:
 
     def _samples(self) -> tuple[Sample, ...]:
         logs = self._logs()
-        macs = {log.mac: place for place, place_logs in logs.items() for log in place_logs if log.mac}
-        answers = {place: SampleContext(self._watches.get(place, {}), ADDRESS_ROLE, macs) for place in logs}
+        machines_by_mac = {
+            log.mac: machine_name for machine_name, machine_logs in logs.items() for log in machine_logs if log.mac
+        }
+        contexts = {
+            machine_name: SampleContext(self._watches.get(machine_name, {}), ADDRESS_ROLE, machines_by_mac)
+            for machine_name in logs
+        }
         return tuple(
             sample
-            for place, place_logs in logs.items()
-            for log in place_logs
-            for sample in extract_samples(log, place, answers[place])
+            for machine_name, machine_logs in logs.items()
+            for log in machine_logs
+            for sample in extract_samples(log, machine_name, contexts[machine_name])
         )
 
     def _find_milestones(
         self, entries: Mapping[str, tuple[JournalEntry, ...]], window: tuple[float, float]
     ) -> tuple[tuple[Milestone, JournalEntry], ...]:
         all_milestones = [
-            step for name in self._design.components for step in journals.component_milestones(self._design, name)
+            milestone
+            for name in self._design.components
+            for milestone in journals.component_milestones(self._design, name)
         ]
         return journals.find_milestones(
             (entry for host_entries in entries.values() for entry in host_entries), all_milestones, window
@@ -296,7 +312,8 @@ def address_roles(spec: Spec) -> tuple[Role, ...]:
         return ()
     activity = f"holds the {ADDRESS_ROLE}"
     if spec.entry.moved_by_provider:
-        # Each host reports on itself, and each site has a holder. Two are allowed: the provider routes to only one.
+        # Each host reports only on itself. With two sites these reports are not compared, because each site has its
+        # own holder. Two holders are never a violation, because the provider routes the address to only one host.
         return (Role(ADDRESS_ROLE, activity, self_reported=not spec.sites, grace_s=inf),)
     return (
         Role(ADDRESS_ROLE, activity, self_reported=False, grace_s=ISOLATION_GRACE_S if min(edge_counts) > 2 else inf),
@@ -320,12 +337,16 @@ def _scope_to_site(watch: Watch, context: Context) -> Watch:
 
 
 def _failover_phases(
-    steps: Iterable[tuple[Milestone, JournalEntry]],
-    failover: Sequence[Milestone],
+    milestone_entries: Iterable[tuple[Milestone, JournalEntry]],
+    failover_milestones: Sequence[Milestone],
     fault_window: tuple[float, float] | None,
 ) -> dict[str, float]:
     if fault_window is None:
         return {}
-    return journals.measure_phases(
-        [step for step in steps if step[0] in failover and step[1].at_s <= fault_window[1]], fault_window[0]
-    )
+    fault_s, healed_s = fault_window
+    failover_entries = [
+        (milestone, entry)
+        for milestone, entry in milestone_entries
+        if milestone in failover_milestones and entry.at_s <= healed_s
+    ]
+    return journals.measure_phases(failover_entries, fault_s)

@@ -11,7 +11,12 @@ from holdfast.model.probes import Watch
 
 @dataclass(frozen=True, slots=True)
 class SampleContext:
-    """The context for parsing answers: the watches by key, the floating address's role, and hosts by MAC address."""
+    """What is needed to interpret a machine's answers.
+
+    - ``watches``: the commands that poll for roles, by their key in the answers.
+    - ``address_role``: the name of the role of holding the floating address.
+    - ``machines_by_mac``: the name of the machine that has each MAC address.
+    """
 
     watches: Mapping[str, Watch]
     address_role: str
@@ -53,19 +58,19 @@ def extract_samples(log: StreamLog, place: str, context: SampleContext) -> tuple
     return tuple(sample for sample in samples if sample.role)
 
 
-def _watch_sample(place: str, watch: Watch, answer: Sequence[float | str], clock: MachineClock) -> Sample:
+def _watch_sample(machine: str, watch: Watch, answer: Sequence[float | str], clock: MachineClock) -> Sample:
     asked_s, answered_s, text = float(answer[0]), float(answer[1]), str(answer[2])
-    held = watch.read(text)
+    role_state = watch.read(text)
     # An unreadable answer gets no role, so the caller discards it.
-    role = watch.role if held else ""
-    holders = (place,) if held and held.here else ()
+    role = watch.role if role_state else ""
+    holders = (machine,) if role_state and role_state.here else ()
     return Sample(
         role,
-        place,
+        machine,
         holders,
         clock.from_monotonic(asked_s),
         clock.from_monotonic(answered_s),
-        held.mark if held else "",
+        role_state.mark if role_state else "",
     )
 
 
