@@ -32,8 +32,8 @@ KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 # The prefix that runs a command in a private mount namespace, which ends with the command.
 PRIVATE_MOUNTS = ("unshare", "--mount", "--propagation", "private", "--")
 
-# A shell prelude for such a namespace: on some computers cgroup v2 is mounted elsewhere, or not at all.
-# Even there, a new mount sets options such as nsdelegate system-wide, so the script repeats the current options.
+# The start of a script for such a namespace. It mounts cgroup v2, which some computers mount elsewhere or not at all.
+# A new mount changes options such as nsdelegate system-wide, so the script repeats the current options.
 MOUNT_CGROUPS = """
 set -eu
 if [ ! -w /sys/fs/cgroup/cgroup.subtree_control ]; then
@@ -154,7 +154,7 @@ def is_lock_held(name: str) -> bool:
 
 
 def _acquire_lock(path: Path, say: Say) -> int:
-    # Owner only: the machines' disks hold secrets, and setuid programs that must not be run outside the machine.
+    # Only root may enter: the machines' disks hold secrets, and setuid programs that are unsafe outside a machine.
     STATE.mkdir(mode=0o700, parents=True, exist_ok=True)
     path.parent.mkdir(exist_ok=True)
     while True:

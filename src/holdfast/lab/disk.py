@@ -91,7 +91,10 @@ def overlay_dirs(machine_dir: Path) -> tuple[Path, Path]:
 
 
 def plain_dir(machine_dir: Path) -> Path:
-    """Return the parent of a machine's folders outside the overlay. Some engines need a native file system."""
+    """Return the directory that holds those folders of a machine that bypass the overlay.
+
+    Some engines cannot keep their data on an overlay file system.
+    """
     return overlay_dirs(machine_dir)[0].parent
 
 
@@ -102,7 +105,10 @@ def mount_prefix(machine_dir: Path) -> tuple[str, ...]:
 
 @contextmanager
 def open_mount(machine_dir: Path, supervisor: int) -> Iterator[int | None]:
-    """Open a machine's disk in its supervisor's mount namespace. Yields None if the supervisor has just exited."""
+    """Open a machine's disk in the mount namespace of its nspawn process, whose PID is ``supervisor``.
+
+    Yields a file descriptor, or None if that process has just exited.
+    """
     try:
         descriptor = os.open(
             f"/proc/{supervisor}/root{machine_dir / MOUNT}", os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
@@ -119,7 +125,8 @@ def open_mount(machine_dir: Path, supervisor: int) -> Iterator[int | None]:
 def shut_down(descriptor: int, machine_dir: Path) -> None:
     """Shut down a machine's file system immediately, losing all data not yet written to its disk.
 
-    Raises LabError unless the file system is on that machine's loop device: it could be this computer's own.
+    Raises LabError unless the file system is on that machine's loop device. This check prevents shutting down a file
+    system of this computer by mistake.
     """
     if not _is_on_machine_disk(descriptor, machine_dir):
         raise LabError(f"refused to shut down a file system that is not on {machine_dir / IMAGE}")
@@ -127,7 +134,7 @@ def shut_down(descriptor: int, machine_dir: Path) -> None:
 
 
 def _is_on_machine_disk(descriptor: int, machine_dir: Path) -> bool:
-    """Return whether a file is on the machine's loop device. The open file pins the device, so there is no race."""
+    """Return whether a file is on the machine's loop device, which cannot be detached while the file is open."""
     device_number = os.fstat(descriptor).st_dev
     return (
         machine_dir.is_relative_to(LABS)
@@ -150,7 +157,7 @@ def _copy_image(machine_dir: Path, source: str, target: str) -> None:
         raise LabError(f"machine {machine_dir.name} has no {source}")
     if not holds_within(lambda: not loop_device_number(machine_dir), RELEASED_WITHIN_S, POLL_S):
         raise LabError(f"the disk of machine {machine_dir.name} is still in use")
-    # Not flushed: that would stall the disks of the other machines.
+    # The copy is not flushed, because that would stall the disks of the other machines.
     temp_image = machine_dir / f"{target}.tmp"
     run(["cp", "--sparse=always", str(machine_dir / source), str(temp_image)])
     temp_image.rename(machine_dir / target)

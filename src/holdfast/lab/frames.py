@@ -53,7 +53,7 @@ class DelayQueue:
     delay_s: float
     jitter_s: float
     seed: str
-    _waiting: list[tuple[float, int, bytes, socket.socket]] = field(default_factory=list)
+    _frames: list[tuple[float, int, bytes, socket.socket]] = field(default_factory=list)
     _count: "itertools.count[int]" = field(default_factory=itertools.count)
     _random: random.Random = field(init=False)
 
@@ -63,30 +63,30 @@ class DelayQueue:
 
     def push(self, frame: bytes, target: socket.socket, now_s: float) -> None:
         """Queue a frame until it is due, or drop it if the queue is full."""
-        if len(self._waiting) < MAX_QUEUED_FRAMES:
+        if len(self._frames) < MAX_QUEUED_FRAMES:
             due_s = now_s + self.delay_s + self._random.uniform(-self.jitter_s, self.jitter_s)
-            heapq.heappush(self._waiting, (due_s, next(self._count), frame, target))
+            heapq.heappush(self._frames, (due_s, next(self._count), frame, target))
 
     def pop_due(self, now_s: float) -> list[tuple[bytes, socket.socket]]:
         """Remove and return the frames that are due, in order."""
         due_frames = []
-        while self._waiting and self._waiting[0][0] <= now_s:
-            _, _, frame, target = heapq.heappop(self._waiting)
+        while self._frames and self._frames[0][0] <= now_s:
+            _, _, frame, target = heapq.heappop(self._frames)
             due_frames.append((frame, target))
         return due_frames
 
     def wait_s(self, now_s: float) -> float | None:
         """Return the time until the next frame is due, or None if the queue is empty."""
-        return max(0.0, self._waiting[0][0] - now_s) if self._waiting else None
+        return max(0.0, self._frames[0][0] - now_s) if self._frames else None
 
 
 def forward_frames(taps: tuple[socket.socket, socket.socket], parent_pipe: int, queue: DelayQueue) -> None:
-    """Forward frames both ways until an interface is gone, or the other end of the pipe `alive` is closed."""
+    """Forward frames both ways until an interface is gone, or the other end of the pipe ``parent_pipe`` is closed."""
     targets = {taps[0]: taps[1], taps[1]: taps[0]}
-    watched: list[socket.socket | int] = [*taps, parent_pipe]
+    inputs: list[socket.socket | int] = [*taps, parent_pipe]
     with suppress(ConnectionAbortedError):
         while True:
-            ready, _, _ = select.select(watched, [], [], queue.wait_s(time.monotonic()))
+            ready, _, _ = select.select(inputs, [], [], queue.wait_s(time.monotonic()))
             if parent_pipe in ready and not os.read(parent_pipe, 1):
                 return
             for source in taps:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from holdfast.lab.plan import LabPlan, MachinePlan, Topology
 from holdfast.lab.topology import NetworkInterface, machine_interfaces
 
-# All topologies share one image.
+# The lab's image has the packages for all topologies, so that they can share it.
 PACKAGES = ("cloud-init", "ifupdown", "netplan.io")
 WITH_IFUPDOWN = (Topology.ROUTED, Topology.LAYER2)
 CLOUD_INIT_UNITS = ("cloud-init-main", "cloud-init-local", "cloud-init-network", "cloud-config", "cloud-final")

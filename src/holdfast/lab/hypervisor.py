@@ -54,15 +54,15 @@ class LabHypervisor:
         Its frames are dropped too: the machine shares this computer's kernel, which would keep answering for the
         frozen processes.
         """
-        name, silence = self.plan.name, partitions.silence(self.plan, host)
+        name, frame_drop = self.plan.name, partitions.silence(self.plan, host)
         evidence = Evidence(
             module_argv("freezer", "show", name, host),
             _expect_stdout(freezer.FROZEN, f"all processes of {host} are frozen"),
         )
         return Injection(
             HYPERVISOR,
-            (silence.inject, module_argv("freezer", "freeze", name, host)),
-            (silence.heal, module_argv("freezer", "thaw", name, host)),
+            (frame_drop.inject, module_argv("freezer", "freeze", name, host)),
+            (frame_drop.heal, module_argv("freezer", "thaw", name, host)),
             (evidence,),
         )
 
@@ -97,24 +97,25 @@ class LabHypervisor:
             lambda output: _describe_slow_disk(output, host),
             timeout_s=20.0,
         )
-        slow = module_argv("slow_disk", "slow", name, host, str(writes_per_s))
-        return _make_injection(slow, module_argv("slow_disk", "free", name, host), evidence)
+        inject = module_argv("slow_disk", "slow", name, host, str(writes_per_s))
+        return _make_injection(inject, module_argv("slow_disk", "free", name, host), evidence)
 
     def hang_disk(self, host: str) -> Injection:
         """Block all writes to a machine's disk. Reads are unaffected."""
         find_machine(self.plan, host)
-        hang, free, hangs = (
+        inject, heal, check = (
             module_argv("slow_disk", verb, self.plan.name, host) for verb in ("hang", "free", "hangs")
         )
-        return _make_injection(
-            hang, free, Evidence(hangs, _expect_stdout("yes", f"no write reaches the disk of {host}"))
-        )
+        evidence = Evidence(check, _expect_stdout("yes", f"no write reaches the disk of {host}"))
+        return _make_injection(inject, heal, evidence)
 
     def limit_memory(self, host: str) -> Injection:
         """Limit a machine to the memory that its processes currently use."""
         find_machine(self.plan, host)
-        limit, free, show = (module_argv("memory", verb, self.plan.name, host) for verb in ("limit", "free", "show"))
-        return _make_injection(limit, free, Evidence(show, lambda output: _describe_oom(output, host)))
+        inject, heal, check = (
+            module_argv("memory", verb, self.plan.name, host) for verb in ("limit", "free", "show")
+        )
+        return _make_injection(inject, heal, Evidence(check, lambda output: _describe_oom(output, host)))
 
 
 def _make_injection(inject: tuple[str, ...], heal: tuple[str, ...], evidence: Evidence) -> Injection:
@@ -172,10 +173,14 @@ def _disk_obstacle(plan: LabPlan) -> str:
     """Require a disk image for every machine. Without one, a disk fault would hit this computer's disk."""
     if reason := disk.unsupported_reason():
         return reason
-    diskless = [
+    diskless_hosts = [
         machine.name for machine in plan.machines if not disk.has_image(machine_directory(plan.name, machine.name))
     ]
-    return f"{diskless[0]} has no disk of its own: holdfast lab down, then up" if diskless else ""
+    return (
+        f"{diskless_hosts[0]} has no disk of its own: run `holdfast lab down`, then `holdfast lab up`"
+        if diskless_hosts
+        else ""
+    )
 
 
 def _nft_obstacle(plan: LabPlan) -> str:

@@ -31,8 +31,9 @@ BASE_PACKAGES = (
     "systemd",
     "systemd-sysv",
 )
-# The units that stay enabled, as shell patterns. The rest are disabled: apply decides what runs, an application's
-# package may bring a service that takes another's port, and some timers would hold apt's lock during an apply.
+# Shell patterns for the units that stay enabled. All others are disabled, for three reasons: apply decides what runs;
+# an application's package may start a service on a port that another one needs; and some timers would hold apt's lock
+# during an apply.
 ENABLED_UNITS = "ssh*|systemd-*|getty@*|remote-fs.target|dpkg-db-backup.timer|logrotate.timer|lab-writeback.timer"
 HEARTBEAT_S = 5.0
 METADATA_FILE = "image.json"
@@ -54,7 +55,8 @@ mkdir -p "$1/etc/postgresql-common"
 echo "create_main_cluster = false" >"$1/etc/postgresql-common/createcluster.conf"
 """
 
-# Remove the identity, which the lab creates for each machine, and copy this computer's local CA certificates.
+# Remove the host keys, host name and machine ID, which the lab creates for each machine. Also copy this computer's
+# local CA certificates into the image.
 CUSTOMIZE_HOOK = r"""set -eu
 [ ! -d /usr/local/share/ca-certificates ] || cp -r /usr/local/share/ca-certificates "$1/usr/local/share/"
 chroot "$1" update-ca-certificates
@@ -67,8 +69,9 @@ printf 'PasswordAuthentication no\n' >"$1/etc/ssh/sshd_config.d/10-lab.conf"
 chroot "$1" systemctl --quiet enable systemd-networkd.service
 """
 
-# A stock kernel writes dirty pages back after 30 s. The setting is system-wide, so the lab must not change it.
-# If it is longer, or writeback is off, a timer syncs instead. Otherwise a power cut would lose more than on a server.
+# A stock kernel writes dirty pages back after 30 s. That setting is system-wide, so the lab must not change it. If
+# this computer waits longer or never writes back, a timer in the machine runs sync instead. Otherwise a power cut
+# would lose more data than on a real server.
 WRITEBACK_HOOK = r"""set -eu
 cat >"$1/usr/lib/systemd/system/lab-writeback.service" <<'END'
 [Unit]
@@ -164,7 +167,10 @@ def required_contents(plan: LabPlan) -> ImageContents:
 
 
 def choose_parent(target: ImageContents, built: Iterable[ImageContents]) -> ImageContents:
-    """Return the largest built image that is a subset of ``target``. An extra package would hide a missing one."""
+    """Return the largest built image whose contents are a subset of ``target``.
+
+    An image with more packages will not do: it would hide that a component forgot to declare one of them.
+    """
     candidates = [image for image in built if image.packages <= target.packages and image.commands <= target.commands]
     return max(candidates, key=lambda image: (len(image.commands), len(image.packages), image.name), default=BASE)
 
@@ -209,7 +215,7 @@ def _built_images() -> list[ImageContents]:
 
 
 def clean_up_drafts(say: Say) -> None:
-    """Remove the drafts of killed builds, unless a build is running."""
+    """Remove the unfinished images that killed builds left behind, unless a build is running."""
     if any(IMAGES.glob("*.tmp")) and not is_lock_held("image"):
         with locked("image", say):
             _remove_drafts()
@@ -252,7 +258,7 @@ def _build(target: ImageContents, parent: str, argv: Sequence[str], say: Say) ->
         raise LabError(f"building the machine image failed (full log: {log}):\n{extract_errors(log.read_text())}")
     metadata = {"parent": parent, "packages": sorted(target.packages), "commands": sorted(target.commands)}
     (draft / METADATA_FILE).write_text(json.dumps(metadata))
-    # An existing image of this name has lost one of its lower layers.
+    # If an image of this name exists, it is unusable: it is only rebuilt when one of its lower layers is missing.
     shutil.rmtree(IMAGES / target.name, ignore_errors=True)
     # A crash of this computer must not leave an image that looks complete but has empty files.
     os.sync()

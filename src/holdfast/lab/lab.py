@@ -61,7 +61,7 @@ class Lab:
             self._save_layout()
             self._heal()
             self._ensure_network()
-            self._warn()
+            self._warn_of_limitations()
             self._create_missing(disk_gb)
             self._start_missing(self.plan.machines)
         machine_count, took_s = len(self.plan.machines), time.monotonic() - started_s
@@ -94,8 +94,10 @@ class Lab:
     def status(self) -> tuple[MachineState, ...]:
         """Return the current state of each machine in the plan."""
         require_lab()
-        created, running_machines = machine.machine_names(self.plan.name), find_running_machines(self.plan.name)
-        return tuple(self._state(machine_plan, created, running_machines) for machine_plan in self.plan.machines)
+        created_names, running_machines = machine.machine_names(self.plan.name), find_running_machines(self.plan.name)
+        return tuple(
+            self._state(machine_plan, created_names, running_machines) for machine_plan in self.plan.machines
+        )
 
     def power_off(self, *names: str) -> None:
         """Cut the power of machines simultaneously. Data not yet written to their disks is lost."""
@@ -156,14 +158,14 @@ class Lab:
 
     def _heal(self) -> None:
         name, hosts = self.plan.name, machine.machine_names(self.plan.name)
-        stopped = [
+        process_faults = [
             *slow_link.stop_all_delays(name, hosts),
             *freezer.thaw_all(name, hosts),
             *memory.free_all(name, hosts),
         ]
-        undone = [*stopped, *slow_disk.unthrottle_all(name, hosts), *partitions.remove_all(name)]
-        if undone:
-            self._say(f"undid faults that were still active: {', '.join(undone)}")
+        undone_faults = [*process_faults, *slow_disk.unthrottle_all(name, hosts), *partitions.remove_all(name)]
+        if undone_faults:
+            self._say(f"undid faults that were still active: {', '.join(undone_faults)}")
 
     def _directory(self) -> Path:
         return LABS / self.plan.name
@@ -182,10 +184,13 @@ class Lab:
         """Write the layout to the state file before creating anything. Refuses to change an existing layout."""
         state_file = self._directory() / "lab.json"
         previous_layout: dict[str, str] = {}
-        if state_file.exists() and (created := machine.machine_names(self.plan.name)):
-            # A machine's address is fixed when it starts, or with a provider when it is created.
-            running_machines = created if self.plan.simulates_provider else find_running_machines(self.plan.name)
-            stopped_keys = {f"machine {name}" for name in created if name not in running_machines}
+        if state_file.exists() and (created_names := machine.machine_names(self.plan.name)):
+            # In a plain lab, a stopped machine may get a new address. With a simulated provider, the address is fixed
+            # as soon as the machine is created.
+            running_machines = (
+                created_names if self.plan.simulates_provider else find_running_machines(self.plan.name)
+            )
+            stopped_keys = {f"machine {name}" for name in created_names if name not in running_machines}
             previous_layout = {
                 key: value for key, value in json.loads(state_file.read_text()).items() if key not in stopped_keys
             }
@@ -197,23 +202,23 @@ class Lab:
         )
         draft.rename(state_file)
 
-    def _warn(self) -> None:
+    def _warn_of_limitations(self) -> None:
         if "nameserver" not in network.resolv_conf():
             self._say("this computer's name server listens only on loopback: machines cannot look up names")
         if reason := disk.unsupported_reason():
             self._say(f"power cuts in this lab keep unflushed data, unlike real ones: {reason}")
 
     def _create_missing(self, disk_gb: int) -> None:
-        missing = [
+        missing_machines = [
             machine_plan
             for machine_plan in self.plan.machines
             if machine_plan.name not in machine.machine_names(self.plan.name)
         ]
-        if missing:
+        if missing_machines:
             image_name = image.ensure_image(self.plan, self._say)
             if not self.plan.authorized_key:
                 raise LabError("new machines need an authorized SSH key")
-            for machine_plan in missing:
+            for machine_plan in missing_machines:
                 machine.create(self.plan, machine_plan, image_name, disk_gb)
 
     def _start_missing(self, machines: Sequence[MachinePlan]) -> None:
@@ -228,30 +233,34 @@ class Lab:
 
     def _wait_ready(self, machines: Sequence[MachinePlan]) -> None:
         started_s = time.monotonic()
-        waiting = list(machines)
-        while waiting := [
-            machine_plan for machine_plan in waiting if not machine.answers_ssh(machine_plan.external_address)
+        pending_machines = list(machines)
+        while pending_machines := [
+            machine_plan
+            for machine_plan in pending_machines
+            if not machine.answers_ssh(machine_plan.external_address)
         ]:
-            self._check_alive(waiting, time.monotonic() - started_s)
+            self._check_alive(pending_machines, time.monotonic() - started_s)
             time.sleep(POLL_S)
 
-    def _check_alive(self, waiting: Sequence[MachinePlan], waited_s: float) -> None:
+    def _check_alive(self, pending_machines: Sequence[MachinePlan], waited_s: float) -> None:
         running_machines = find_running_machines(self.plan.name)
-        dead = [machine_plan for machine_plan in waiting if machine_plan.name not in running_machines]
-        if dead:
-            failed, reason = dead[0], "died while starting"
-        elif waiting and waited_s > READY_WITHIN_S:
-            failed = waiting[0]
-            reason = f"does not answer SSH at {failed.external_address} after {waited_s:.0f} s"
+        dead_machines = [
+            machine_plan for machine_plan in pending_machines if machine_plan.name not in running_machines
+        ]
+        if dead_machines:
+            failed_machine, reason = dead_machines[0], "died while starting"
+        elif pending_machines and waited_s > READY_WITHIN_S:
+            failed_machine = pending_machines[0]
+            reason = f"does not answer SSH at {failed_machine.external_address} after {waited_s:.0f} s"
         else:
             return
-        tail = machine.console_tail(self.plan.name, failed.name)
-        raise LabError(f"machine {failed.name} {reason}; the end of its console:\n{tail}")
+        tail = machine.console_tail(self.plan.name, failed_machine.name)
+        raise LabError(f"machine {failed_machine.name} {reason}; the end of its console:\n{tail}")
 
     def _state(
-        self, machine_plan: MachinePlan, created: Collection[str], running_machines: Mapping[str, Processes]
+        self, machine_plan: MachinePlan, created_names: Collection[str], running_machines: Mapping[str, Processes]
     ) -> MachineState:
-        if machine_plan.name not in created:
+        if machine_plan.name not in created_names:
             return MachineState(machine_plan.name, machine_plan.address, "absent", None)
         processes = running_machines.get(machine_plan.name)
         return MachineState(
@@ -262,12 +271,12 @@ class Lab:
         )
 
     def _find_existing(self, name: str) -> MachinePlan:
-        planned = {machine_plan.name: machine_plan for machine_plan in self.plan.machines}
-        if name not in planned:
-            raise LabError(f"no machine {name} in this cluster; there are: {', '.join(planned)}")
+        plans_by_name = {machine_plan.name: machine_plan for machine_plan in self.plan.machines}
+        if name not in plans_by_name:
+            raise LabError(f"no machine {name} in this cluster; there are: {', '.join(plans_by_name)}")
         if name not in machine.machine_names(self.plan.name):
             raise LabError(f"machine {name} does not exist yet: holdfast lab up")
-        return planned[name]
+        return plans_by_name[name]
 
 
 def remove_images() -> None:

@@ -29,7 +29,7 @@ HOST_KEY = "etc/ssh/ssh_host_ed25519_key"
 # The directories below a machine's /var/lib that are outside the overlay.
 PLAIN_DIRS = ("containers", "files")
 
-# Machines share this computer's memory and see all of it, so their engines are sized for this amount instead.
+# Every machine sees all of this computer's memory, but must share it. So engines are sized for this amount.
 SIZED_AS_MB = 1024
 
 # Runs in a private mount namespace, so the machine's mounts end with the machine.
@@ -50,8 +50,9 @@ shift 5
 exec "$@"
 """
 
-# Runs in a private network namespace, so the machine's links end with the machine.
-# Arguments: the provider's namespace, `ip` commands for this namespace and for that one, then the command to exec.
+# Runs in a private network namespace, so the machine's links are deleted when the machine stops. Arguments: the name
+# of the provider's namespace, `ip` commands for the machine's namespace, `ip` commands for the provider's namespace,
+# then the command to exec.
 CONNECT_SCRIPT = """
 set -eu
 echo "$2" | ip -batch -
@@ -60,11 +61,11 @@ shift 3
 exec "$@"
 """
 
-# Without the first option, the machine may configure neither its interfaces nor their settings.
+# Without --private-network, nspawn would not allow the machine to configure its own interfaces.
 OWN_NETWORK = ("--private-network", "--network-namespace-path=/proc/self/ns/net")
 
-# Argument: the cgroup to remove recursively. An exiting process loses its command line, which identifies its machine,
-# shortly before it leaves its cgroup, so wait up to 5 s for the cgroup to empty.
+# Argument: the cgroup to remove recursively. A machine counts as off once its processes have lost their command
+# lines, but they leave the cgroup slightly later. So wait up to 5 s for the cgroup to become empty.
 REMOVE_CGROUPS = f"""{MOUNT_CGROUPS}
 tries=0
 while [ $tries -lt 250 ] && grep -qs 'populated 1' "/sys/fs/cgroup/$1/cgroup.events"; do
@@ -103,7 +104,7 @@ def machine_names(lab: str) -> list[str]:
 
 
 def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -> None:
-    """Atomically create a machine's disk, with its identity."""
+    """Atomically create a machine's disk, with its host name, machine ID and SSH keys."""
     host = machine.name
     machine_dir = machine_directory(plan.name, host)
     draft = machine_dir.with_name(f".{host}.tmp")
@@ -118,9 +119,9 @@ def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -
     _write(upper / "etc/hostname", host + "\n")
     _write(upper / "root/.ssh/authorized_keys", plan.authorized_key.strip() + "\n", 0o600)
     _write(upper / "etc/containers/containers.conf.d/lab.conf", CONTAINERS_FILE.format(*_hard_limits()))
-    private, public = _generate_host_key()
-    _write(upper / f"{HOST_KEY}.pub", f"{public} root@{host}\n")
-    _write(upper / HOST_KEY, private, 0o600)
+    private_key, public_key = _generate_host_key()
+    _write(upper / f"{HOST_KEY}.pub", f"{public_key} root@{host}\n")
+    _write(upper / HOST_KEY, private_key, 0o600)
     if plan.simulates_provider:
         _provision(upper, plan, machine)
     disk.create_image(draft, disk_gb)
@@ -156,9 +157,9 @@ def _write(path: Path, text: str, mode: int = 0o644) -> None:
 
 def _generate_host_key() -> tuple[str, str]:
     key = Ed25519PrivateKey.generate()
-    private = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
-    public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
-    return private.decode(), public.decode()
+    private_key = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
+    public_key = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
+    return private_key.decode(), public_key.decode()
 
 
 def start(plan: LabPlan, machine: MachinePlan) -> None:
@@ -166,7 +167,10 @@ def start(plan: LabPlan, machine: MachinePlan) -> None:
     machine_dir = machine_directory(plan.name, machine.name)
     image_name = (machine_dir / "image").read_text()
     if not image.is_built(image_name):
-        raise LabError(f"machine {machine.name}: its image {image_name} was removed; lab down, then up")
+        raise LabError(
+            f"machine {machine.name}: its image {image_name} was removed; "
+            "run `holdfast lab down`, then `holdfast lab up`"
+        )
     network.remove_machine_links(plan.name, [machine.name])
     if plan.simulates_provider:
         nspawn = [*_network_prefix(plan, machine), *nspawn_argv(plan.name, machine.name, has_interfaces=True)]
@@ -241,7 +245,7 @@ def _launch_prefix(lab: str, host: str, image_name: str) -> list[str]:
 def nspawn_argv(lab: str, host: str, has_interfaces: bool = False) -> list[str]:
     """Return the command that runs a machine.
 
-    ``has_interfaces``: its network namespace already has its interfaces.
+    If ``has_interfaces`` is true, the command runs in a network namespace that already has the machine's interfaces.
     """
     return [
         "systemd-nspawn",
@@ -255,8 +259,8 @@ def nspawn_argv(lab: str, host: str, has_interfaces: bool = False) -> list[str]:
         "--settings=no",
         *(OWN_NETWORK if has_interfaces else (f"--network-bridge={bridge_name(lab)}",)),
         "--capability=CAP_IPC_LOCK",
-        # Containers use overlays, which the kernel cannot stack on another overlay. Shared files have attributes
-        # that an overlay reserves for itself.
+        # These directories bypass the machine's overlay. Containers use overlays themselves, which the kernel cannot
+        # stack, and shared folders use extended attributes that an overlay reserves for itself.
         *(f"--bind={disk.plain_dir(machine_directory(lab, host))}/{name}:/var/lib/{name}" for name in PLAIN_DIRS),
         *(("--bind=/dev/fuse",) if Path("/dev/fuse").exists() else ()),
         # Containers need a keyring and device rules.

@@ -16,8 +16,8 @@ from holdfast.lab.plan import LabError, machine_id
 from holdfast.lab.processes import machine_directory
 
 CGROUPS = Path("/sys/fs/cgroup")
-# Files in a machine's directory. The first names its memory cgroup, if this computer uses cgroup v1 for memory.
-# The second exists while a limit is set, and holds the counters from before the limit.
+# Two files in a machine's directory. CGROUP_FILE has the path of its memory cgroup, if this computer uses cgroup v1
+# for memory. BASELINE_FILE exists while a limit is set, and has the values that `_read_counters` gave before.
 CGROUP_FILE, BASELINE_FILE = "memory-cgroup", "memory-limited"
 # The headroom under the limit: less than a new Python process needs.
 SPARE_BYTES = 4 * 2**20
@@ -26,9 +26,10 @@ JOIN = 'echo $$ >"$1/cgroup.procs" && shift && exec "$@"'
 
 
 def cgroup_prefix(lab: str, host: str) -> tuple[str, ...]:
-    """Create a machine's v1 memory cgroup, and return the argv prefix that joins it. cgroup v2 needs neither.
+    """Create a machine's v1 memory cgroup, and return the argv prefix that runs a command in it.
 
-    The cgroup is nested in the caller's, whose limits still apply.
+    The cgroup is nested in the caller's, whose limits still apply. With cgroup v2 the machine needs no separate
+    memory cgroup, and the prefix is empty.
     """
     remove_group(lab, host)
     for line in Path("/proc/self/cgroup").read_text().splitlines():
@@ -55,9 +56,9 @@ def remove_group(lab: str, host: str) -> None:
 
 def unsupported_reason(lab: str, host: str) -> str:
     """Return the reason why the memory of a running machine cannot be limited, or "" if it can."""
-    return (
-        "" if _find_limit_file(lab, host) else f"{host} has no memory cgroup of its own: holdfast lab down, then up"
-    )
+    if _find_limit_file(lab, host):
+        return ""
+    return f"{host} has no memory cgroup of its own: run `holdfast lab down`, then `holdfast lab up`"
 
 
 def _find_limit_file(lab: str, host: str) -> Path | None:
@@ -105,10 +106,10 @@ def limit(lab: str, host: str) -> None:
     """Limit a machine to its current memory use. Raises LabError."""
     if not (limit_file := _find_limit_file(lab, host)):
         raise LabError(unsupported_reason(lab, host))
-    # Write the baseline first: `free` only lifts a limit if this file exists.
+    # Write the baseline first: `lift_limit` only lifts a limit if this file exists.
     (machine_directory(lab, host) / BASELINE_FILE).write_text("{} {}".format(*_read_counters(limit_file)))
     _allow_swap(limit_file, allowed=False)
-    # cgroup v1 rejects a limit that it cannot meet by reclaiming immediately.
+    # cgroup v1 rejects a limit that it cannot meet by reclaiming memory at once, so retry with higher limits.
     for steps in range(1, 64):
         with suppress(OSError):
             limit_file.write_text(str(_unreclaimable_bytes(limit_file) + steps * SPARE_BYTES))
@@ -133,7 +134,7 @@ def free_all(lab: str, hosts: Sequence[str]) -> list[str]:
 
 
 def show(lab: str, host: str) -> str:
-    """Return the increase of both counters since the limit was set, or "" if there is no limit."""
+    """Return how often the limit was hit and how many processes were killed, or "" if no limit is set."""
     baseline_file, limit_file = machine_directory(lab, host) / BASELINE_FILE, _find_limit_file(lab, host)
     if not (limit_file and baseline_file.exists()):
         return ""

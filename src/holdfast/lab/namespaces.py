@@ -1,4 +1,7 @@
-"""The two network namespaces of a lab that simulates a provider: the provider's, and the outside."""
+"""The two network namespaces of a lab that simulates a provider.
+
+One holds the provider's network. The other, called the *outside*, is where the operator and the customers are.
+"""
 
 import ctypes
 import os

@@ -85,8 +85,8 @@ def refuse_overlap(plan: LabPlan) -> None:
     for name, address in find_overlaps(plan, json.loads(run(["ip", "-json", "-4", "address"]))):
         raise LabError(
             f"network {' or '.join(networks(plan))} of lab {plan.name} overlaps {address} "
-            f"on {_describe_interface(name)}: give this cluster's hosts other addresses, or take that one down "
-            "(there: holdfast lab down; make clean removes all labs)"
+            f"on {_describe_interface(name)}: give this cluster's hosts other addresses, or remove that network "
+            "(for a lab, run `holdfast lab down` in its folder; `make clean` removes all labs)"
         )
 
 
@@ -197,8 +197,8 @@ def _restore_forwarding() -> None:
 def resolv_conf() -> str:
     """Return a resolv.conf for machines: this computer's, without the resolvers that they cannot reach."""
     candidates = [without_loopback_resolvers(path.read_text()) for path in RESOLVERS if path.exists()]
-    usable = [lines for lines in candidates if any(line.startswith("nameserver") for line in lines)]
-    return "\n".join(usable[0] if usable else []) + "\n"
+    usable_configs = [lines for lines in candidates if any(line.startswith("nameserver") for line in lines)]
+    return "\n".join(usable_configs[0] if usable_configs else []) + "\n"
 
 
 def without_loopback_resolvers(text: str) -> list[str]:

@@ -27,7 +27,8 @@ def lab_name(cluster: str, folder: Path, authorized_key: str) -> str:
 def uses_public_addresses(folder: Path) -> bool:
     """Return whether a folder's lab simulates a provider, so that its machines are reached at public addresses.
 
-    For such a lab, raises LabError unless this thread is in its outside: elsewhere the addresses reach real hosts.
+    For such a lab, raises LabError unless this thread is in the lab's outside network namespace. Anywhere else, those
+    addresses would reach real hosts on the internet.
     """
     lab = lab_name("", folder, "")
     if read_topology(lab) is Topology.PLAIN:

@@ -28,7 +28,11 @@ FORWARD, INPUT, OUTPUT = "forward", "input", "output"
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """Ordered nft rules by chain: between machines, from a machine to this computer, and back."""
+    """Ordered nft rules for three chains.
+
+    ``forward`` sees the frames between machines, ``input`` those from a machine to this computer, and ``output``
+    those from this computer to a machine.
+    """
 
     forward: tuple[str, ...] = ()
     input: tuple[str, ...] = ()
@@ -40,9 +44,9 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Cut:
-    """An nft table that drops frames. Its name is derived from ``lab`` and the description ``description``.
+    """An nft table that drops frames. Its name is derived from ``lab`` and ``description``.
 
-    ``argv_prefix``: the argv prefix of its commands; see `bridge_prefix`.
+    ``argv_prefix`` is put before each of its commands; see `bridge_prefix`.
     """
 
     lab: str
@@ -67,7 +71,8 @@ class Cut:
     @property
     def check_argv(self) -> tuple[str, ...]:
         """The command that has the kernel validate the table, without any side effect."""
-        # No delete here: a table deleted and recreated in a rejected transaction is briefly listed as active.
+        # Unlike `inject`, do not delete the table first: even with --check, the kernel would briefly list it as
+        # active.
         return (*self.argv_prefix, "nft", "--check", self._render_table())
 
     @property
@@ -139,12 +144,12 @@ def cut(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> Cut:
 def _drop_rules(plan: LabPlan, source: str, target: str) -> Rules:
     if source and target:
         sender, receiver = find_machine(plan, source), find_machine(plan, target)
-        bridged = Rules(forward=(f"{_match_from(plan, sender)} {_match_to(plan, receiver)} counter drop",))
+        bridge_rules = Rules(forward=(f"{_match_from(plan, sender)} {_match_to(plan, receiver)} counter drop",))
         if plan.simulates_provider:
-            return bridged + _provider_drop_rules(plan, sender, receiver)
+            return bridge_rules + _provider_drop_rules(plan, sender, receiver)
         if find_network(plan, sender) != find_network(plan, receiver):
             return _router_drop_rules(plan, sender, receiver)
-        return bridged
+        return bridge_rules
     return (
         _outbound_drop_rules(plan, find_machine(plan, source))
         if source
@@ -153,11 +158,15 @@ def _drop_rules(plan: LabPlan, source: str, target: str) -> Rules:
 
 
 def _router_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
-    """Match by source address, which may be floating: nothing else identifies the sender of a routed frame."""
-    floating = [
+    """Drop the frames that are routed from ``source`` to ``target`` at another site.
+
+    Only its source address identifies the sender of a routed frame, so the rule also matches the floating addresses
+    of the sender's site.
+    """
+    floating_addresses = [
         address for address in plan.reserved if IPv4Address(address) in IPv4Network(find_network(plan, source))
     ]
-    senders = ", ".join((source.address, *floating))
+    senders = ", ".join((source.address, *floating_addresses))
     return Rules(output=(f"{_match_to(plan, target)} ip saddr {{ {senders} }} counter drop",))
 
 
@@ -187,25 +196,33 @@ def _inbound_drop_rules(plan: LabPlan, *machines: MachinePlan, match: str = "") 
 def silence(plan: LabPlan, host: str) -> Cut:
     """Drop all frames to and from a machine, including the operator's SSH."""
     machine = find_machine(plan, host)
-    outward, inward = f"{_match_from(plan, machine)} counter drop", f"{_match_to(plan, machine)} counter drop"
-    return Cut(plan.name, f"silence {host}", Rules((outward, inward), (outward,), (inward,)), bridge_prefix(plan))
+    drop_sent, drop_received = (
+        f"{_match_from(plan, machine)} counter drop",
+        f"{_match_to(plan, machine)} counter drop",
+    )
+    return Cut(
+        plan.name,
+        f"silence {host}",
+        Rules((drop_sent, drop_received), (drop_sent,), (drop_received,)),
+        bridge_prefix(plan),
+    )
 
 
 def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
-    """Drop ``percent`` of the frames to and from ``hosts``. Between two of them, the loss applies only once.
+    """Drop ``percent`` of the frames to and from ``hosts``. Raises LabError unless ``percent`` is from 1 to 100.
 
-    Raises LabError unless ``percent`` is from 1 to 100.
+    A frame from one of these hosts to another is exposed to the loss only once.
     """
     if not 0 < percent <= 100:
         raise LabError(f"cannot lose {percent} % of all frames: the percentage must be from 1 to 100")
     machines = [find_machine(plan, host) for host in hosts]
     random_match = f"numgen random mod 100 < {percent} "
-    sent, received = (
+    outbound_rules, inbound_rules = (
         _outbound_drop_rules(plan, *machines, match=random_match),
         _inbound_drop_rules(plan, *machines, match=random_match),
     )
-    from_others = tuple(f"iifname != {_link_set(plan, *machines)} {rule}" for rule in received.forward)
-    rules = Rules(sent.forward + from_others, sent.input, received.output)
+    from_others = tuple(f"iifname != {_link_set(plan, *machines)} {rule}" for rule in inbound_rules.forward)
+    rules = Rules(outbound_rules.forward + from_others, outbound_rules.input, inbound_rules.output)
     return Cut(plan.name, f"lose {sorted(hosts)} {percent}", rules, bridge_prefix(plan))
 
 

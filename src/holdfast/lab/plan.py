@@ -15,7 +15,7 @@ from holdfast.model.errors import KnownError
 LAB_NAME = re.compile(r"[a-z][a-z0-9-]{0,39}")
 HOST_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 IMAGE_NAME_LENGTH = 16
-# The key of a layout that holds the topology.
+# The key under which `layout` stores the topology.
 TOPOLOGY = "topology"
 
 Power = Literal["on", "off", "absent"]
@@ -52,10 +52,13 @@ class MachinePlan:
 
 @dataclass(frozen=True, slots=True)
 class LabPlan:
-    """The complete definition of a lab. ``folder`` is its owner, and ``name`` is unique on this computer.
+    """The complete definition of a lab.
 
-    ``commands``: run once in the machines' image, after its packages are installed.
-    ``other_networks``: the networks of additional sites, behind a router (`lab/router.py`).
+    - ``name``: unique on this computer.
+    - ``reserved``: the floating addresses, which neither a machine nor a gateway may get.
+    - ``folder``: the folder of the cluster file that the lab belongs to.
+    - ``commands``: commands that run once in the machines' image, after its packages are installed.
+    - ``other_networks``: the networks of additional sites, behind a router (`lab/router.py`).
     """
 
     name: str
@@ -144,7 +147,10 @@ def relay_link_name(lab: str, host: str) -> str:
 
 
 def bridge_mac(lab: str) -> str:
-    """Return a fixed MAC address. Otherwise the bridge uses a port's, and changes it when that machine stops."""
+    """Return a fixed MAC address for the bridge.
+
+    Without one, the bridge takes the address of a machine's port, and changes it when that machine stops.
+    """
     return mac_address("02:68", lab)
 
 

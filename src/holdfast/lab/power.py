@@ -26,7 +26,7 @@ def cut_power(lab: str, hosts: Sequence[str]) -> None:
 
     Raises LabError.
     """
-    booted = {
+    booted_machines = {
         machine_directory(lab, host): processes
         for host, processes in find_running_machines(lab).items()
         if host in hosts and processes.init
@@ -35,10 +35,10 @@ def cut_power(lab: str, hosts: Sequence[str]) -> None:
         with ExitStack() as stack:
             disks = {
                 machine_dir: stack.enter_context(disk.open_mount(machine_dir, processes.supervisor))
-                for machine_dir, processes in booted.items()
+                for machine_dir, processes in booted_machines.items()
                 if disk.has_image(machine_dir)
             }
-            # Links first: a server without power neither reports disk errors nor closes its connections.
+            # Cut the links first, so that no disk error and no closing of a connection reaches the other machines.
             network.set_links_down(lab, hosts)
             for machine_dir, descriptor in disks.items():
                 if descriptor is not None:
@@ -51,9 +51,11 @@ def cut_power(lab: str, hosts: Sequence[str]) -> None:
 def _kill_all(lab: str, hosts: Sequence[str]) -> None:
     """Send SIGKILL to each machine's PID 1, which also kills all its other processes, and wait for the exit."""
     started_s = time.monotonic()
-    while remaining := {host: processes for host, processes in find_running_machines(lab).items() if host in hosts}:
+    while running_machines := {
+        host: processes for host, processes in find_running_machines(lab).items() if host in hosts
+    }:
         waited_s = time.monotonic() - started_s
-        for host, processes in remaining.items():
+        for host, processes in running_machines.items():
             if waited_s > KILL_TIMEOUT_S:
                 raise LabError(f"machine {host} does not stop: process {processes.supervisor} survived SIGKILL")
             if processes.init is not None:

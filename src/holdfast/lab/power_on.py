@@ -1,7 +1,7 @@
 """A standalone command with which faults restore the power: `python -m holdfast.lab.power_on PLAN HOST...`.
 
-PLAN is the output of `serialize_plan`, so a dead man's switch needs no cluster file. Machines that have since been
-removed are skipped.
+PLAN is the output of `serialize_plan`, so that the undo timer of a fault can run this without the cluster file.
+Machines that have been removed in the meantime are skipped.
 """
 
 from collections.abc import Sequence
@@ -16,8 +16,8 @@ def main(arguments: Sequence[str]) -> None:
     """Power the machines on and wait until they answer SSH. Raises LabError."""
     plan_json, *hosts = arguments
     plan = parse_plan(plan_json)
-    if existing := [host for host in hosts if host in machine.machine_names(plan.name)]:
-        Lab(plan, lambda message: None).power_on(*existing)
+    if existing_hosts := [host for host in hosts if host in machine.machine_names(plan.name)]:
+        Lab(plan, lambda message: None).power_on(*existing_hosts)
 
 
 if __name__ == "__main__":

@@ -23,9 +23,10 @@ class Processes:
 
 @dataclass(frozen=True, slots=True)
 class ProcessStatus:
-    """The relevant fields of /proc/PID/status. `inner_pid` is 0 outside any PID namespace.
+    """The relevant fields of /proc/PID/status.
 
-    `has_program`: the process has a program loaded. That is false for kernel threads and exiting processes.
+    - ``inner_pid``: the PID inside the process's own PID namespace, or 0 if it has none.
+    - ``has_program``: whether a program is loaded. That is false for kernel threads and exiting processes.
     """
 
     parent: int
@@ -52,8 +53,8 @@ def find_running_machines(lab: str) -> dict[str, Processes]:
 def read_cmdline(pid: int) -> list[bytes]:
     """Return the command line of a process. It is empty if the process has exited.
 
-    It is also empty during an exec, for longer on a slow disk, which would make a starting machine look dead. So
-    this waits for the command line of any process that has a program loaded.
+    The kernel also shows an empty command line during an exec, which can take a while on a slow disk. A starting
+    machine would then look dead, so this function waits as long as the process has a program loaded.
     """
     deadline = time.monotonic() + TIMEOUT_S
     while not (cmdline := _read(f"/proc/{pid}/cmdline")) and time.monotonic() < deadline:

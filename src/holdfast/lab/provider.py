@@ -23,8 +23,9 @@ from holdfast.lab.provider_rules import OUTSIDE_LINK, UPLINK
 
 START_TIMEOUT_S = 20.0
 POLL_S = 0.05
-# New namespaces inherit some settings from this computer. proxy_arp keeps the addresses of a public block that are
-# not in the lab reachable: a package mirror may use one.
+# New namespaces inherit some settings from this computer, so set them explicitly. A machine expects all addresses of
+# its public block to be on its link. With proxy_arp it can still reach those that are not in the lab, such as a
+# package mirror.
 SYSCTL_SCRIPT = """
 set -eu
 cd /proc/sys/net
@@ -37,23 +38,24 @@ echo 0 | tee ipv4/conf/*/rp_filter ipv4/conf/*/send_redirects
 
 def ensure(plan: LabPlan, say: Say) -> None:
     """Set up the provider, the outside and the uplink, where missing. Raises LabError."""
-    provider_netns, outside = namespaces.provider_namespace(plan.name), namespaces.outside_namespace(plan.name)
-    for name in (provider_netns, outside):
+    provider_netns, outside_netns = namespaces.provider_namespace(plan.name), namespaces.outside_namespace(plan.name)
+    for name in (provider_netns, outside_netns):
         if not namespaces.exists(name):
             run(["ip", "netns", "add", name])
-    # This computer's network is invisible from the outside namespace. A caller in there implies an existing uplink.
-    if not namespaces.is_current(outside):
+    # From the outside namespace, this computer's network cannot be configured. But if the caller is in there, the lab
+    # exists, and so does its uplink.
+    if not namespaces.is_current(outside_netns):
         _ensure_uplink(plan, say)
     mac = bridge_mac(plan.name)
     bridges = [f"link add {name} address {mac} type bridge" for name in provider_rules.bridge_mtus(plan)]
     _add_ignoring_errors(
-        provider_netns, [*bridges, f"link add {OUTSIDE_LINK} type veth peer name eth0 netns {outside}"]
+        provider_netns, [*bridges, f"link add {OUTSIDE_LINK} type veth peer name eth0 netns {outside_netns}"]
     )
     namespace_prefix = namespaces.provider_prefix(plan.name)
     # Load the firewall before the routes, so no forbidden packet can leave.
     run([*namespace_prefix, "nft", "-f", "-"], provider_rules.render_firewall(plan))
     _run_ip_batch(provider_netns, provider_rules.route_commands(plan))
-    _run_ip_batch(outside, provider_rules.outside_route_commands())
+    _run_ip_batch(outside_netns, provider_rules.outside_route_commands())
     run([*namespace_prefix, "sh", "-c", SYSCTL_SCRIPT])
     if plan.other_networks:
         _ensure_site_router(plan)
@@ -61,7 +63,7 @@ def ensure(plan: LabPlan, say: Say) -> None:
 
 
 def remove(lab: str) -> None:
-    """Remove both namespaces, if they exist. Kills the provider's processes, but not those in the outside."""
+    """Remove both namespaces, if they exist. Only the processes in the provider's namespace are killed."""
     if namespaces.exists(namespaces.provider_namespace(lab)):
         for pid in run(["ip", "netns", "pids", namespaces.provider_namespace(lab)]).split():
             with suppress(ProcessLookupError):
@@ -92,12 +94,12 @@ def _ensure_site_router(plan: LabPlan) -> None:
         [f"tuntap add dev {device} mode tun", f"link set {device} up", *provider_rules.site_route_commands(plan)],
     )
 
-    def is_served() -> bool:
+    def is_router_running() -> bool:
         return run([*namespace_prefix, "cat", f"/sys/class/net/{device}/carrier"]).strip() == "1"
 
-    if not is_served():
+    if not is_router_running():
         detach([*namespace_prefix, *module_argv("router", plan.name)])
-        if not holds_within(is_served, START_TIMEOUT_S, POLL_S):
+        if not holds_within(is_router_running, START_TIMEOUT_S, POLL_S):
             raise LabError(
                 f"the router between the sites of lab {plan.name} did not start within {START_TIMEOUT_S:g} s"
             )

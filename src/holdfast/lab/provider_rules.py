@@ -89,24 +89,25 @@ def render_firewall(plan: LabPlan) -> str:
     The outside cannot reach private addresses, simulated addresses never reach the internet, and machines can send
     only from their own addresses.
     """
-    private, private_bridge = _render_set(private_networks(plan)), bridge_name(plan.name)
-    forward = [
-        f'oifname "{UPLINK}" ip daddr {private} drop',
-        f'oifname {{ "{UPLINK}", "{OUTSIDE_LINK}" }} ip saddr {private} drop',
+    private_set, private_bridge = _render_set(private_networks(plan)), bridge_name(plan.name)
+    forward_rules = [
+        f'oifname "{UPLINK}" ip daddr {private_set} drop',
+        f'oifname {{ "{UPLINK}", "{OUTSIDE_LINK}" }} ip saddr {private_set} drop',
         f'iifname "{UPLINK}" ct state != {{ established, related }} drop',
         # This computer's internet connection may have a smaller MTU than the provider's network.
         f'oifname "{UPLINK}" tcp flags syn tcp option maxseg size set rt mtu',
     ]
     if PUBLIC_BRIDGE in bridge_mtus(plan):
-        forward += [
+        forward_rules += [
             f'iifname "{private_bridge}" oifname != "{private_bridge}" drop',
             f'iifname != "{private_bridge}" oifname "{private_bridge}" drop',
         ]
     chains = {
-        "filter hook prerouting priority raw": [f'iifname "{OUTSIDE_LINK}" ip daddr {private} drop'],
-        "filter hook forward priority filter": forward,
+        "filter hook prerouting priority raw": [f'iifname "{OUTSIDE_LINK}" ip daddr {private_set} drop'],
+        "filter hook forward priority filter": forward_rules,
         "nat hook postrouting priority srcnat": [f'oifname "{UPLINK}" masquerade'],
-        # The router's own replies bypass the forward chain, and packets outside a connection are not masqueraded.
+        # The router's own replies bypass the forward chain, and packets that belong to no connection are not
+        # masqueraded. These rules keep both from leaking to the internet.
         "filter hook postrouting priority srcnat + 1": [
             f'oifname "{UPLINK}" ip daddr {_render_set(simulated_addresses(plan))} drop',
             f'oifname "{UPLINK}" ip saddr != {plan_uplink(plan).machines[0].address} drop',
@@ -130,14 +131,14 @@ def _anti_spoofing_rules(plan: LabPlan) -> Iterator[str]:
         return
     for machine in plan.machines:
         for interface in machine_interfaces(plan, machine):
-            floating = (
+            floating_addresses = (
                 plan.reserved
                 if machine.public in interface.ip_addresses and not anchor_address(plan, machine)
                 else ()
             )
-            allowed = _render_set((*interface.ip_addresses, *floating))
-            yield f'iifname "{interface.link}" ip saddr != {allowed} drop'
-            yield f'iifname "{interface.link}" arp saddr ip != {allowed} drop'
+            allowed_set = _render_set((*interface.ip_addresses, *floating_addresses))
+            yield f'iifname "{interface.link}" ip saddr != {allowed_set} drop'
+            yield f'iifname "{interface.link}" arp saddr ip != {allowed_set} drop'
 
 
 def floating_move_command(plan: LabPlan, floating: str, machine: MachinePlan) -> tuple[tuple[str, ...], str]:
@@ -149,7 +150,10 @@ def floating_move_command(plan: LabPlan, floating: str, machine: MachinePlan) ->
 
 
 def _render_nat_table(plan: LabPlan, table: str, private_by_public: Mapping[str, str]) -> str:
-    """Return a table for stateless NAT. The source is rewritten before connection tracking, the destination after."""
+    """Return a table for stateless NAT.
+
+    Source addresses are rewritten before connection tracking, and destination addresses after it.
+    """
     internal_addresses = _render_set((*private_networks(plan), METADATA_ADDRESS))
     outbound = [
         f"ip saddr {private} ip daddr != {internal_addresses} ip saddr set {public}"

@@ -40,7 +40,8 @@ WRITE_SCRIPT = """
 dd if=/dev/zero of=/var/lib/holdfast-drill.slow bs=4096 count=1 oflag=dsync status=none
 rm --force /var/lib/holdfast-drill.slow
 """
-# Lists the throttled device numbers, in the machine's directory. A restart may give the machine another device.
+# A file in the machine's directory that lists the throttled device numbers. They must be remembered, because a
+# restart may give the machine another loop device.
 STATE_FILE = "slow"
 
 
@@ -59,7 +60,7 @@ def throttle_disk(lab: str, host: str, writes_per_s: int) -> None:
     (machine_directory(lab, host) / STATE_FILE).write_text(
         "\n".join(sorted({*_throttled_devices(lab, host), device}))
     )
-    # At one byte per second, a block takes over an hour.
+    # A limit of 0 would mean no limit. To hang the disk, allow one byte per second: a block then takes over an hour.
     _set_limits([device], writes_per_s, 0 if writes_per_s else 1)
 
 

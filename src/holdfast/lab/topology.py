@@ -32,10 +32,12 @@ PUBLIC_BRIDGE = "public"
 
 @dataclass(frozen=True, slots=True)
 class NetworkInterface:
-    """A network interface of a machine; ``link`` and ``bridge`` are the provider's end of it.
+    """A network interface of a machine.
 
-    ``addresses`` have prefix lengths, and the primary one is first. ``destination`` is the network behind
-    ``gateway``. ``routers`` are the provider's own addresses on this link.
+    - ``link``, ``bridge``: the provider's end of the interface, and the bridge that this end is attached to.
+    - ``addresses``: the addresses with their prefix lengths, the primary one first.
+    - ``destination``: the network that is reached through ``gateway``.
+    - ``routers``: the provider's own addresses on this link.
     """
 
     name: str
@@ -62,13 +64,13 @@ def machine_interfaces(plan: LabPlan, machine: MachinePlan) -> tuple[NetworkInte
     """Return a machine's interfaces. The first has the default route; the last carries the traffic between hosts."""
     main_link, network = (link_name(plan.name, machine.name), bridge_name(plan.name)), find_network(plan, machine)
     public_link = (public_link_name(plan.name, machine.name), PUBLIC_BRIDGE)
-    private, public = f"{machine.address}/{prefix_length(network)}", machine.public
+    private_cidr, public_address = f"{machine.address}/{prefix_length(network)}", machine.public
     match plan.topology:
         case Topology.ROUTED:
             private_gateway = gateway(plan, network)
             return (
                 NetworkInterface(
-                    "eth0", *public_link, 1500, (f"{public}/32",), ROUTED_GATEWAY, routers=(ROUTED_GATEWAY,)
+                    "eth0", *public_link, 1500, (f"{public_address}/32",), ROUTED_GATEWAY, routers=(ROUTED_GATEWAY,)
                 ),
                 NetworkInterface(
                     "enp7s0",
@@ -82,25 +84,25 @@ def machine_interfaces(plan: LabPlan, machine: MachinePlan) -> tuple[NetworkInte
             )
         case Topology.ANCHOR:
             # With a /32, traffic to neighbours passes through the router, which translates anchor addresses.
-            addresses = (f"{public}/32", f"{anchor_address(plan, machine)}/{ANCHOR_NETWORK.prefixlen}")
-            routers = (_router_address(plan, public), _to_anchor_network(gateway(plan, network)))
+            addresses = (f"{public_address}/32", f"{anchor_address(plan, machine)}/{ANCHOR_NETWORK.prefixlen}")
+            routers = (_router_address(plan, public_address), _to_anchor_network(gateway(plan, network)))
             return (
                 NetworkInterface("eth0", *public_link, 1500, addresses, routers[0], routers=routers),
-                NetworkInterface("eth1", *main_link, 1500, (private,)),
+                NetworkInterface("eth1", *main_link, 1500, (private_cidr,)),
             )
         case Topology.NAT:
             addresses = (f"{machine.address}/24", f"{anchor_address(plan, machine)}/24")
             router = _router_address(plan, machine.address)
             return (NetworkInterface("ens5", *main_link, 1500, addresses, router, routers=(router,)),)
         case Topology.LAYER2:
-            router = _router_address(plan, public)
+            router = _router_address(plan, public_address)
             return (
-                NetworkInterface("eth0", *public_link, 1400, (f"{public}/24",), router, routers=(router,)),
-                NetworkInterface("eth1", *main_link, 1400, (private,)),
+                NetworkInterface("eth0", *public_link, 1400, (f"{public_address}/24",), router, routers=(router,)),
+                NetworkInterface("eth1", *main_link, 1400, (private_cidr,)),
             )
         case _:
-            router = _router_address(plan, public)
-            return (NetworkInterface("eth0", *main_link, 1500, (f"{public}/32",), router, routers=(router,)),)
+            router = _router_address(plan, public_address)
+            return (NetworkInterface("eth0", *main_link, 1500, (f"{public_address}/32",), router, routers=(router,)),)
 
 
 def anchor_address(plan: LabPlan, machine: MachinePlan) -> str:
@@ -108,7 +110,8 @@ def anchor_address(plan: LabPlan, machine: MachinePlan) -> str:
     if plan.topology is Topology.ANCHOR:
         return _to_anchor_network(machine.address)
     if plan.topology is Topology.NAT:
-        # A secondary address at the other end of the subnet. The primary one keeps the machine's public address.
+        # Use a secondary address in the other half of the /24. The primary address is taken: the machine's own public
+        # address is translated to it.
         return str(IPv4Address(int(IPv4Address(machine.address)) ^ 0x80))
     return ""
 
@@ -125,7 +128,10 @@ def private_networks(plan: LabPlan) -> tuple[str, ...]:
 
 
 def simulated_addresses(plan: LabPlan) -> tuple[str, ...]:
-    """Return the lab's public addresses. They may have real owners, so packets for them must never leave the lab."""
+    """Return the lab's public addresses.
+
+    Real hosts on the internet may have the same addresses, so packets for them must never leave the lab.
+    """
     routers = (
         router
         for machine in plan.machines
@@ -136,7 +142,10 @@ def simulated_addresses(plan: LabPlan) -> tuple[str, ...]:
 
 
 def plan_uplink(plan: LabPlan) -> LabPlan:
-    """Return the provider's uplink as a plain lab. It is link-local, so it shadows no network of this computer."""
+    """Return a plain lab whose only machine is the provider's router. This gives the router outbound access.
+
+    Its addresses are link-local, so they conflict with no network of this computer.
+    """
     network_address = IPv4Address("169.254.1.0") + 4 * (int(short_hash(plan.name), 16) % 8192)
     return LabPlan(
         plan.name, f"{network_address}/30", (MachinePlan("provider", str(network_address + 2)),), (), "", ()

@@ -10,7 +10,7 @@ from typing import Any
 from holdfast.lab.plan import LabPlan, MachinePlan, short_hash
 from holdfast.lab.topology import addresses_of
 
-# Chosen, not measured at any provider.
+# These values are assumptions; they were not measured at any provider.
 LATENCY_S = 0.2
 MOVE_S = 3.0
 REFUSE_EVERY = 3
@@ -20,7 +20,7 @@ REQUEST_QUOTA = 60
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """An HTTP request. ``find_sender`` is its source address."""
+    """An HTTP request. ``sender`` is its source address."""
 
     method: str
     path: str
@@ -71,7 +71,7 @@ class Move:
 
 
 class Cloud:
-    """A project at a provider. ``lead`` is called to reroute the network after a move. Not thread-safe."""
+    """A project at a provider. ``reroute`` is called to reroute the network after a move. Not thread-safe."""
 
     def __init__(
         self, plan: LabPlan, reroute: Callable[[Move], None], clock: Callable[[], float] = time.time
@@ -80,52 +80,52 @@ class Cloud:
         self.clock = clock
         self._reroute = reroute
         self._moves: list[Move] = []
-        self._pending: list[Move] = []
-        self._orders = 0
-        self._allowance, self._counted_s = float(REQUEST_QUOTA), clock()
+        self._pending_moves: list[Move] = []
+        self._move_requests = 0
+        self._quota_left, self._refilled_s = float(REQUEST_QUOTA), clock()
 
     @property
     def remaining(self) -> int:
         """The number of requests left in the quota."""
-        return int(self._allowance)
+        return int(self._quota_left)
 
     def admit(self, request: Request) -> Refusal | None:
         """Count a request against the quota, and return its refusal or None. Any non-empty token is valid."""
         if not request.token:
             return Refusal.UNAUTHORIZED
         now_s = self.clock()
-        self._allowance, self._counted_s = min(REQUEST_QUOTA, self._allowance + now_s - self._counted_s), now_s
-        if self._allowance < 1:
+        self._quota_left, self._refilled_s = min(REQUEST_QUOTA, self._quota_left + now_s - self._refilled_s), now_s
+        if self._quota_left < 1:
             return Refusal.LIMITED
-        self._allowance -= 1
+        self._quota_left -= 1
         return None
 
     def start_move(self, address: str, machine: MachinePlan | None) -> Move | Refusal:
-        """Start to move an address. The second order and every third after it fail, to simulate a flaky API."""
+        """Start to move an address. To simulate a flaky API, the 2nd, 5th, 8th, … attempt is refused."""
         if machine is None:
             return Refusal.INVALID
         if self.is_locked(address):
             return Refusal.LOCKED
-        self._orders += 1
-        if self._orders % REFUSE_EVERY == 2:
+        self._move_requests += 1
+        if self._move_requests % REFUSE_EVERY == 2:
             return Refusal.UNAVAILABLE
         move = Move(len(self._moves) + 1, address, machine, self.clock())
         self._moves.append(move)
-        self._pending.append(move)
+        self._pending_moves.append(move)
         return move
 
     def finish_moves(self) -> None:
         """Complete the moves that are due."""
-        while self._pending and self._pending[0].ends_s <= self.clock():
-            self._reroute(self._pending.pop(0))
+        while self._pending_moves and self._pending_moves[0].ends_s <= self.clock():
+            self._reroute(self._pending_moves.pop(0))
 
     def is_done(self, move: Move) -> bool:
         """Return whether a move has completed."""
-        return move not in self._pending
+        return move not in self._pending_moves
 
     def is_locked(self, address: str) -> bool:
         """Return whether a move of the address is pending."""
-        return any(move.address == address for move in self._pending)
+        return any(move.address == address for move in self._pending_moves)
 
     def holder(self, address: str) -> MachinePlan | None:
         """Return the machine that an address is routed to, if any."""

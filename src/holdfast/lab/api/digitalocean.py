@@ -26,10 +26,10 @@ def handle_request(cloud: Cloud, request: Request) -> Response:
     if isinstance(response, Refusal):
         status, code, message = ERRORS[response]
         response = Response(status, {"id": code, "message": message})
-    # The reset is when the oldest request no longer counts.
-    limit = {"limit": PER_HOUR, "remaining": cloud.remaining, "reset": int(cloud.clock()) + 1}
+    # DigitalOcean's "reset" header is the time at which the oldest request stops counting against the quota.
+    rate_limit = {"limit": PER_HOUR, "remaining": cloud.remaining, "reset": int(cloud.clock()) + 1}
     return Response(
-        response.status, response.body, {f"ratelimit-{name}": str(value) for name, value in limit.items()}
+        response.status, response.body, {f"ratelimit-{name}": str(value) for name, value in rate_limit.items()}
     )
 
 
@@ -74,13 +74,13 @@ def _reserved_ip_json(cloud: Cloud, address: str) -> dict[str, Any]:
 
 
 def _action_json(cloud: Cloud, move: Move) -> dict[str, Any]:
-    done = cloud.is_done(move)
+    is_done = cloud.is_done(move)
     return {
         "id": move.number,
-        "status": "completed" if done else "in-progress",
+        "status": "completed" if is_done else "in-progress",
         "type": "assign_ip",
         "started_at": format_timestamp(move.began_s),
-        "completed_at": format_timestamp(move.ends_s) if done else None,
+        "completed_at": format_timestamp(move.ends_s) if is_done else None,
         "resource_id": int(IPv4Address(move.address)),
         "resource_type": "reserved_ip",
         "region": REGION,

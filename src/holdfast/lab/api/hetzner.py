@@ -24,14 +24,14 @@ def handle_request(cloud: Cloud, request: Request) -> Response:
     if isinstance(response, Refusal):
         status, code, message = ERRORS[response]
         response = Response(status, {"error": {"code": code, "message": message, "details": None}})
-    # The reset is when the whole quota is restored, not when the next request is allowed.
-    limit = {
+    # Hetzner's "Reset" header is the time at which the whole quota is restored, not just the next request.
+    rate_limit = {
         "Limit": PER_HOUR,
         "Remaining": cloud.remaining,
         "Reset": int(cloud.clock()) + PER_HOUR - cloud.remaining,
     }
     return Response(
-        response.status, response.body, {f"RateLimit-{name}": str(value) for name, value in limit.items()}
+        response.status, response.body, {f"RateLimit-{name}": str(value) for name, value in rate_limit.items()}
     )
 
 
@@ -93,14 +93,14 @@ def _floating_ip_json(cloud: Cloud, address: str) -> dict[str, Any]:
 
 
 def _action_json(cloud: Cloud, move: Move) -> dict[str, Any]:
-    done = cloud.is_done(move)
+    is_done = cloud.is_done(move)
     return {
         "id": move.number,
         "command": "assign_floating_ip",
-        "status": "success" if done else "running",
-        "progress": 100 if done else 0,
+        "status": "success" if is_done else "running",
+        "progress": 100 if is_done else 0,
         "started": format_timestamp(move.began_s),
-        "finished": format_timestamp(move.ends_s) if done else None,
+        "finished": format_timestamp(move.ends_s) if is_done else None,
         "resources": [
             {"id": resource_id(move.machine.name), "type": "server"},
             {"id": resource_id(move.address), "type": "floating_ip"},

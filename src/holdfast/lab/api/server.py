@@ -36,7 +36,11 @@ DIALECTS: dict[Topology, Callable[[Cloud, Request], Response]] = {
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """A logged request with its status, or a move with the outcome `MOVED`. ``at_s`` is on the monotonic clock."""
+    """One line of the API log. ``at_s`` is on the monotonic clock.
+
+    For a request, ``what`` is its method and path, and ``outcome`` its HTTP status. For a completed move, ``what`` is
+    the address, and ``outcome`` is `MOVED`.
+    """
 
     at_s: float
     host: str
@@ -72,7 +76,7 @@ class ApiServer(ThreadingMixIn, TCPServer):
         # Requests without a token go to the metadata service, which is local and fast.
         time.sleep(LATENCY_S if request.token else 0)
         with self._lock:
-            # Machines may have been added.
+            # Read the plan again, because machines may have been added.
             plan = self._cloud.plan = self._read_plan()
             dialect, sender = DIALECTS.get(plan.topology), self._cloud.find_sender(request)
             answer = dialect(self._cloud, request) if dialect else Response(404, "this network has no API")
