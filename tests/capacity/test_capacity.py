@@ -69,12 +69,20 @@ SLOW = Activity("SELECT * FROM orders", "another session's lock", 5.0)
     ("step", "changes", "what"),
     [
         (replace(LATE, asking=0.98), {}, "this computer, which generates the load"),
-        (LATE, {"disk": 0.8}, "the disk of a"),
-        (LATE, {"busy": 0.97, "activities": (SLOW,)}, "the processors of a"),
-        (LATE, {"busy": 0.97, "activities": (replace(SLOW, waits_for=""),)}, "a slow statement in the database"),
-        (LATE, {"waiting": 0.9}, "the processors of a"),
+        (LATE, {"disk_wait_share": 0.8}, "the disk of a"),
+        (LATE, {"busy_share": 0.97, "activities": (SLOW,)}, "the processors of a"),
+        (
+            LATE,
+            {"busy_share": 0.97, "activities": (replace(SLOW, waits_for=""),)},
+            "a slow statement in the database",
+        ),
+        (LATE, {"cpu_wait_share": 0.9}, "the processors of a"),
         (LATE, {"activities": (SLOW, Activity("COMMIT", "", 0.5))}, "a slow statement in the database: SELECT"),
-        (LATE, {"process": ("python3", "app.service", 0.99)}, "app.service on a: one process uses a whole processor"),
+        (
+            LATE,
+            {"busiest_process": ("python3", "app.service", 0.99)},
+            "app.service on a: one process uses a whole processor",
+        ),
         (LATE, {}, "nothing on the servers is at its limit"),
     ],
 )

@@ -8,17 +8,17 @@ from holdfast.capacity.ramp import RateStep
 from holdfast.capacity.usage import HostUsage, sum_activities
 from holdfast.model.activity import Activity
 
-# Shares of the time at which a resource counts as saturated.
+# A resource counts as saturated if it is busy, or waited for, for at least this share of the time.
 GENERATOR_LIMIT, DISK_WAIT_LIMIT, CPU_BUSY_LIMIT, CPU_WAIT_LIMIT = 0.9, 0.5, 0.85, 0.8
-# Processors used by a single process, at which it counts as limited by one processor.
+# A process that uses this share of a processor counts as limited by the speed of one processor.
 SINGLE_PROCESS_LIMIT = 0.9
-# An activity dominates if it has this many concurrent sessions, and this share of all sessions.
+# A statement dominates if at least this many sessions, and this share of all sessions, run it at the same time.
 MIN_SESSIONS, MIN_SESSION_SHARE = 2.0, 0.5
 
 
 @dataclass(frozen=True, slots=True)
 class Bottleneck:
-    """The limit of a cluster: a one-sentence summary (``what``), the evidence, and a remedy."""
+    """The resource that limits a cluster: its name in one sentence (``what``), the evidence, and a remedy."""
 
     what: str
     evidence: tuple[str, ...] = ()
@@ -80,38 +80,38 @@ def _main_activity(usages: Sequence[HostUsage]) -> Activity | None:
 
 
 def _cpu_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
-    saturated = [
+    saturated_hosts = [
         usage for usage in usages if usage.busy + usage.stolen >= CPU_BUSY_LIMIT or usage.waiting >= CPU_WAIT_LIMIT
     ]
-    if not saturated:
+    if not saturated_hosts:
         return
-    units: Counter[str] = Counter()
-    for usage in saturated:
-        units.update(usage.units)
-    top_units = ", ".join(f"{name} {amount:.1f}" for name, amount in units.most_common(3))
+    cpu_by_unit: Counter[str] = Counter()
+    for usage in saturated_hosts:
+        cpu_by_unit.update(usage.units)
+    top_units = ", ".join(f"{name} {amount:.1f}" for name, amount in cpu_by_unit.most_common(3))
     evidence = [
         *(
             f"{usage.host}: {usage.busy:.0%} busy, processes wait {usage.waiting:.0%} of the time"
-            for usage in saturated
+            for usage in saturated_hosts
         ),
-        f"processors used by {top_units}",
+        f"busiest units, with the processors that each uses: {top_units}",
     ]
-    if stolen := [f"{usage.host} {usage.stolen:.0%}" for usage in saturated if usage.stolen >= 0.1]:
-        evidence.append(f"the hypervisor steals processor time: {', '.join(stolen)}")
-    activity = _main_activity(saturated)
+    if steal_times := [f"{usage.host} {usage.stolen:.0%}" for usage in saturated_hosts if usage.stolen >= 0.1]:
+        evidence.append(f"the hypervisor steals processor time: {', '.join(steal_times)}")
+    activity = _main_activity(saturated_hosts)
     if activity and not activity.waits_for:
-        evidence.insert(0, f"{activity.sessions:.1f} sessions at a time execute it")
+        evidence.insert(0, f"{activity.sessions:.1f} sessions at a time execute this statement")
         yield Bottleneck(f"{_SLOW_STATEMENT}: {activity.statement}", tuple(evidence), _SLOW_STATEMENT_REMEDY)
-    hosts = ", ".join(usage.host for usage in saturated)
+    hosts = ", ".join(usage.host for usage in saturated_hosts)
     yield Bottleneck(f"the processors of {hosts}", tuple(evidence), "more or faster processors")
 
 
 def _single_process_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     for usage in usages:
-        name, unit, used = usage.process
-        if used >= SINGLE_PROCESS_LIMIT:
+        name, unit, used_processors = usage.process
+        if used_processors >= SINGLE_PROCESS_LIMIT:
             yield Bottleneck(
                 f"{unit or name} on {usage.host}: one process uses a whole processor, and cannot use a second",
-                (f"{name} uses {used:.2f} processors, of {usage.processors}",),
+                (f"{name} uses {used_processors:.2f} of the {usage.processors} processors",),
                 "let it start more workers",
             )

@@ -9,7 +9,11 @@ from holdfast.drills.statistics import percentile
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """One request: its scheduled time, and its latency from then on. A failed one has None and a ``reason``."""
+    """One request.
+
+    ``due_s`` is its scheduled start, and ``latency_s`` counts from then. If the request failed, ``latency_s`` is None
+    and ``reason`` says why.
+    """
 
     due_s: float
     latency_s: float | None
@@ -18,7 +22,14 @@ class Visit:
 
 @dataclass(frozen=True, slots=True)
 class Tally:
-    """The numbers of all, failed (also by reason) and late requests, and the latency of the successful ones."""
+    """A summary of the requests that were sent at one rate.
+
+    - ``requests``: the number of all requests.
+    - ``failed``: the number of requests that failed.
+    - ``reasons``: the number of failed requests for each reason, the most frequent reason first.
+    - ``late``: the number of requests that succeeded, but took longer than the limit.
+    - ``median_s``, ``slowest_s``: the median and the highest latency of the successful requests.
+    """
 
     requests: int
     failed: int
@@ -32,7 +43,8 @@ def tally_visits(visits: Sequence[Visit], limit_s: float) -> Tally:
     """Summarize visits. A response that took longer than ``limit_s`` is late."""
     latencies_s = [visit.latency_s for visit in visits if visit.latency_s is not None]
     reasons = Counter(visit.reason for visit in visits if visit.latency_s is None)
-    late, median_s = sum(latency_s > limit_s for latency_s in latencies_s), percentile(latencies_s, 50) or 0.0
+    late_count = sum(latency_s > limit_s for latency_s in latencies_s)
+    median_s = percentile(latencies_s, 50) or 0.0
     return Tally(
-        len(visits), reasons.total(), dict(reasons.most_common()), late, median_s, max(latencies_s, default=0.0)
+        len(visits), reasons.total(), dict(reasons.most_common()), late_count, median_s, max(latencies_s, default=0.0)
     )

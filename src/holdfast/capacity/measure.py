@@ -22,11 +22,11 @@ from holdfast.runner import agent
 from holdfast.wire.base import Wire
 
 INITIAL_RATE_PER_S = 20.0
-# A stopped host restarts its services after this time, even if this process is killed.
+# A timer on a stopped host restarts its services after this time, in case this process is killed.
 AUTO_UNDO_S = 900.0
 RECOVERY_TIMEOUT_S = 180.0
 POLL_S = 1.0
-# The duration of one sample of the sessions, and its timeout on a busy host.
+# How long one sample of the database sessions lasts, and how long it may take on a busy host.
 SAMPLE_S, SAMPLE_TIMEOUT_S = 1.0, 20.0
 
 StatusReader = Callable[[], Awaitable[Status]]
@@ -34,9 +34,12 @@ StatusReader = Callable[[], Awaitable[Status]]
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """The requests per second that are served in time. ``without`` is the host that was out of service, or "".
+    """The result of one capacity test.
 
-    ``request_ms`` is the processor time of one request, summed over all hosts.
+    - ``without``: the host that was out of service, or "" if all hosts served.
+    - ``per_s``: the highest number of requests per second that was served in time.
+    - ``limit``: the bottleneck that prevented a higher rate.
+    - ``request_ms``: the processor time of one request, summed over all hosts.
     """
 
     without: str
@@ -69,30 +72,32 @@ class CapacityTest:
         return await self._find("", INITIAL_RATE_PER_S)
 
     async def find_without(self, host: str, first_per_s: float) -> Capacity:
-        """Find the capacity with the services of ``host`` stopped. Then restart them and wait for health."""
+        """Find the capacity with the services of ``host`` stopped. Then restart them and wait for the recovery."""
         async with self._out_of_service(host):
             return await self._find(host, first_per_s)
 
-    async def _find(self, without: str, first_per_s: float) -> Capacity:
+    async def _find(self, stopped_host: str, first_per_s: float) -> Capacity:
         steps: list[RateStep] = []
-        overload: tuple[RateStep, tuple[HostUsage, ...]] | None = None
+        lowest_overload: tuple[RateStep, tuple[HostUsage, ...]] | None = None
         request_ms = 0.0
         while (rate := next_rate(steps, first_per_s)) is not None:
-            step, usages = await self._run_step(rate, without)
+            step, usages = await self._run_step(rate, stopped_host)
             steps.append(step)
             self._environment.say(_format_step(step))
             if step.kept and rate == highest_served_rate(steps):
                 request_ms = sum(usage.used_processors for usage in usages) / rate * 1000
-            if not step.kept and (overload is None or rate <= overload[0].rate_per_s):
-                overload = step, usages
-        if overload is None:
+            if not step.kept and (lowest_overload is None or rate <= lowest_overload[0].rate_per_s):
+                lowest_overload = step, usages
+        if lowest_overload is None:
             raise LoadError("internal error: the search ended without overloading the cluster")
-        return Capacity(without, highest_served_rate(steps), tuple(steps), find_bottleneck(*overload), request_ms)
+        return Capacity(
+            stopped_host, highest_served_rate(steps), tuple(steps), find_bottleneck(*lowest_overload), request_ms
+        )
 
-    async def _run_step(self, rate_per_s: float, without: str) -> tuple[RateStep, tuple[HostUsage, ...]]:
-        finished, hosts = asyncio.Event(), [host for host in self._wires if host != without]
-        watchers = asyncio.gather(*(self._measure_usage(host, finished) for host in hosts))
-        step, usages = await asyncio.gather(self._visitors.run_step(rate_per_s, finished), watchers)
+    async def _run_step(self, rate_per_s: float, stopped_host: str) -> tuple[RateStep, tuple[HostUsage, ...]]:
+        finished, hosts = asyncio.Event(), [host for host in self._wires if host != stopped_host]
+        measurements = asyncio.gather(*(self._measure_usage(host, finished) for host in hosts))
+        step, usages = await asyncio.gather(self._visitors.run_step(rate_per_s, finished), measurements)
         return step, tuple(usages)
 
     async def _measure_usage(self, host: str, finished: asyncio.Event) -> HostUsage:
@@ -119,11 +124,14 @@ class CapacityTest:
 
     @asynccontextmanager
     async def _out_of_service(self, host: str) -> AsyncIterator[None]:
-        injector, stop = Injector(self._environment.connect), stop_services_injection(self._environment.design, host)
+        injector, injection = (
+            Injector(self._environment.connect),
+            stop_services_injection(self._environment.design, host),
+        )
         self._environment.say(f"taking {host} out of service")
         try:
             # The name is unique, because a killed test may have left its own (harmless) undo timer on the host.
-            await injector.inject(stop, f"load-without-{host}-{time.time_ns()}", AUTO_UNDO_S)
+            await injector.inject(injection, f"load-without-{host}-{time.time_ns()}", AUTO_UNDO_S)
             await self._visitors.wait_until_served()
             yield
         finally:
@@ -154,6 +162,6 @@ def stop_services_injection(design: Design, host: str) -> Injection:
 
 
 def _format_step(step: RateStep) -> str:
-    latency = f"95 of 100 within {step.slow_s * 1000:.0f} ms" if step.slow_s else "no answer"
-    failed = f", {step.failed} failed" if step.failed else ""
-    return f"{step.rate_per_s:7.0f} a second: {latency}{failed}{'' if step.kept else '  too much'}"
+    latency = f"95% answered within {step.slow_s * 1000:.0f} ms" if step.slow_s else "no answer"
+    failures = f", {step.failed} failed" if step.failed else ""
+    return f"{step.rate_per_s:7.0f} requests a second: {latency}{failures}{'' if step.kept else '  (overloaded)'}"

@@ -5,18 +5,22 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-# The rate grows by this factor until a step fails. The search ends when the limit is known to within `PRECISION`.
+# The rate grows by GROWTH_FACTOR until a step fails. The search ends when the lowest rate that failed is at most
+# PRECISION times the highest rate that was served.
 GROWTH_FACTOR, PRECISION = 1.6, 1.1
-# A single failure may be chance: a rate counts as too high only after this many.
+# A step may fail by chance, so a rate counts as too high only after this many failures.
 MAX_FAILURES = 3
 LOWEST_PER_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class RateStep:
-    """A request rate that was held for some seconds. ``kept`` is true if it was served in time.
+    """The result of holding one request rate for some seconds.
 
-    ``slow_s`` is the 95th percentile of the latency. ``asking`` is the load generator's share of one processor.
+    - ``kept``: whether the requests were served in time.
+    - ``slow_s``: the 95th percentile of the latency.
+    - ``failed``: the number of requests that failed.
+    - ``asking``: the share of one processor that this computer needed to generate the load.
     """
 
     rate_per_s: float
@@ -35,13 +39,13 @@ def next_rate(steps: Sequence[RateStep], first_per_s: float) -> float | None:
     """Return the next rate to try (per second), or None when the search is finished."""
     if not steps:
         return first_per_s
-    best = highest_served_rate(steps)
-    failures = Counter(step.rate_per_s for step in steps if not step.kept and step.rate_per_s > best)
+    served_rate = highest_served_rate(steps)
+    failures = Counter(step.rate_per_s for step in steps if not step.kept and step.rate_per_s > served_rate)
     if not failures:
-        return best * GROWTH_FACTOR
-    lowest = min(failures)
-    if failures[lowest] < MAX_FAILURES:
-        return lowest
-    if not best:
-        return lowest / 2 if lowest / 2 >= LOWEST_PER_S else None
-    return None if lowest / best <= PRECISION else math.sqrt(lowest * best)
+        return served_rate * GROWTH_FACTOR
+    failed_rate = min(failures)
+    if failures[failed_rate] < MAX_FAILURES:
+        return failed_rate
+    if not served_rate:
+        return failed_rate / 2 if failed_rate / 2 >= LOWEST_PER_S else None
+    return None if failed_rate / served_rate <= PRECISION else math.sqrt(failed_rate * served_rate)

@@ -12,11 +12,14 @@ from holdfast.model.activity import Activity
 class HostUsage:
     """The resource usage of a host. Shares range from 0 to 1.
 
-    ``processors``: their number. ``busy``: the share of their time spent on any work. ``stolen``: the share stolen by
-    the hypervisor. ``used_processors``: the number of processors used by the host's own processes. ``waiting`` and
-    ``disk``: the share of the time in which some process waited for a processor, or for the disk. ``units``: the
-    processors used, by unit. ``process``: the name, unit and processors used of the busiest process.
-    ``activities``: the work of its engines' sessions.
+    - ``busy_share``: the share of the processors' time that was spent on any work.
+    - ``stolen_share``: the share of the processors' time that the hypervisor took away.
+    - ``cpu_wait_share``, ``disk_wait_share``: the share of the time in which some process waited for a processor, and
+      for the disk.
+    - ``used_processors``: how many processors the host's own processes used, on average.
+    - ``processors_by_unit``: how many processors each of the five busiest systemd units used.
+    - ``busiest_process``: the name and the unit of the busiest process, and how many processors it used.
+    - ``activities``: the statements that the sessions of the host's databases were running.
     """
 
     host: str
@@ -42,9 +45,9 @@ def usage_between(
         for pid, process in after["processes"].items()
     }
     units: Counter[str] = Counter()
-    for process, used in process_usage.values():
-        units[process["unit"] or process["name"]] += used
-    busiest, busiest_used = max(
+    for process, used_processors in process_usage.values():
+        units[process["unit"] or process["name"]] += used_processors
+    busiest_process, busiest_processors = max(
         process_usage.values(), key=lambda entry: entry[1], default=({"name": "", "unit": ""}, 0.0)
     )
     return HostUsage(
@@ -55,7 +58,7 @@ def usage_between(
         waiting=(after["waited_s"] - before["waited_s"]) / interval_s,
         disk=(after["disk_waited_s"] - before["disk_waited_s"]) / interval_s,
         units=dict(units.most_common(5)),
-        process=(busiest["name"], busiest["unit"], busiest_used),
+        process=(busiest_process["name"], busiest_process["unit"], busiest_processors),
         used_processors=units.total(),
         activities=activities,
     )

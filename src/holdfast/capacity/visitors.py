@@ -27,7 +27,10 @@ TIMEOUT_S = 10.0
 
 
 class Visitors:
-    """Visitors who read pages; in the sample shop, one in ten orders. ``limit_s`` is the acceptable latency."""
+    """Visitors who read pages. In the sample shop, every tenth request places an order instead.
+
+    ``limit_s`` is the acceptable latency.
+    """
 
     def __init__(self, client: HttpRequester, pages: tuple[str, ...], limit_s: float) -> None:
         self._client, self._pages, self._limit_s = client, pages, limit_s
@@ -53,34 +56,34 @@ class Visitors:
 
     async def wait_until_served(self) -> None:
         """Wait until `SETTLED_STREAK` consecutive requests are served in time. Raises LoadError on timeout."""
-        started_s, in_a_row = time.monotonic(), 0
-        while in_a_row < SETTLED_STREAK:
+        started_s, streak = time.monotonic(), 0
+        while streak < SETTLED_STREAK:
             if time.monotonic() - started_s > SETTLE_TIMEOUT_S:
                 raise LoadError(f"visitors are not served in time after {SETTLE_TIMEOUT_S:g} s")
-            await self._visit(in_a_row, due_s := time.monotonic())
-            in_a_row = in_a_row + 1 if self._last_served_s >= due_s else 0
+            await self._visit(streak, due_s := time.monotonic())
+            streak = streak + 1 if self._last_served_s >= due_s else 0
             await asyncio.sleep(max(0.0, due_s + POLL_S - time.monotonic()))
 
     async def run_step(self, rate_per_s: float, finished: asyncio.Event) -> RateStep:
         """Send requests at a rate for some seconds and judge the step. ``finished`` is set when that time is up."""
-        issuer, cpu_start_s, started_s = RequestScheduler(), time.process_time(), time.monotonic()
+        scheduler, cpu_start_s, started_s = RequestScheduler(), time.process_time(), time.monotonic()
         self._visits, self._last_served_s = [], started_s + WARMUP_S
-        issuer.begin(rate_per_s, self._visit, started_s)
+        scheduler.begin(rate_per_s, self._visit, started_s)
         while (now_s := time.monotonic()) < started_s + STEP_DURATION_S and now_s < self._last_served_s + GIVE_UP_S:
             await asyncio.sleep(POLL_S)
         generator_cpu = (time.process_time() - cpu_start_s) / (time.monotonic() - started_s)
         finished.set()
         # Let pending requests finish before the next rate is tried.
-        await issuer.stop(2 * self._limit_s, lambda: None)
+        await scheduler.stop(2 * self._limit_s, lambda: None)
         return judge_step(rate_per_s, self._visits, started_s, self._limit_s, generator_cpu)
 
     async def run_fixed_rate(self, rate_per_s: float, duration_s: float) -> Tally:
         """Send requests at a rate for ``duration_s``, however well they are served, and return their tally."""
-        issuer, timeout_s = RequestScheduler(), max(TIMEOUT_S, 4 * self._limit_s)
+        scheduler, timeout_s = RequestScheduler(), max(TIMEOUT_S, 4 * self._limit_s)
         self._visits = []
-        issuer.begin(rate_per_s, partial(self._visit, timeout_s=timeout_s), time.monotonic())
+        scheduler.begin(rate_per_s, partial(self._visit, timeout_s=timeout_s), time.monotonic())
         await asyncio.sleep(duration_s)
-        await issuer.stop(timeout_s + GIVE_UP_S, lambda: None)
+        await scheduler.stop(timeout_s + GIVE_UP_S, lambda: None)
         return self.current_tally()
 
     def current_tally(self) -> Tally:
@@ -90,13 +93,13 @@ class Visitors:
     async def _visit(self, number: int, due_s: float, timeout_s: float = 0.0) -> None:
         timeout_s = timeout_s or 4 * self._limit_s
         if self._places_orders and number % ORDER_EVERY == 0:
-            # Vary the product, or the orders would only wait for each other.
+            # Vary the product, or all orders would wait for the lock on the same row.
             product = 1 + number // ORDER_EVERY % PRODUCTS
             result = await shop.order(self._client, f"load-{uuid4().hex}", timeout_s, product)
         else:
             page = self._pages[number % len(self._pages)]
-            read = shop.read if self._places_orders else shop.visit
-            result = await read(self._client, page, timeout_s)
+            read_page = shop.read if self._places_orders else shop.visit
+            result = await read_page(self._client, page, timeout_s)
         took_s = time.monotonic() - due_s if result.outcome is Outcome.OK else None
         self._visits.append(Visit(due_s, took_s, result.reason))
         if took_s is not None and took_s <= self._limit_s:
@@ -107,9 +110,9 @@ def judge_step(
     rate_per_s: float, visits: list[Visit], begun_s: float, limit_s: float, generator_cpu: float
 ) -> RateStep:
     """Judge a rate by the visits after the warm-up: 95 % must succeed within ``limit_s``."""
-    counted = [visit for visit in visits if visit.due_s >= begun_s + WARMUP_S] or visits
-    latencies_s = [visit.latency_s for visit in counted if visit.latency_s is not None]
-    in_time = sum(latency_s <= limit_s for latency_s in latencies_s)
-    passed = bool(counted) and in_time >= REQUIRED_SHARE * len(counted)
+    measured_visits = [visit for visit in visits if visit.due_s >= begun_s + WARMUP_S] or visits
+    latencies_s = [visit.latency_s for visit in measured_visits if visit.latency_s is not None]
+    timely_count = sum(latency_s <= limit_s for latency_s in latencies_s)
+    is_served = bool(measured_visits) and timely_count >= REQUIRED_SHARE * len(measured_visits)
     percentile_s = percentile(latencies_s, 100 * REQUIRED_SHARE) or 0.0
-    return RateStep(rate_per_s, passed, percentile_s, len(counted) - len(latencies_s), generator_cpu)
+    return RateStep(rate_per_s, is_served, percentile_s, len(measured_visits) - len(latencies_s), generator_cpu)
