@@ -35,15 +35,15 @@ def judge_access(host: str, facts: AuditFacts, designed_files: Mapping[str, File
 
 
 def _judge_files(host: str, facts: AuditFacts, designed_files: Mapping[str, File]) -> Iterator[Finding]:
-    for path, actual in facts.secrets.items():
-        part, mode = designed_files[path], actual.mode
-        if actual.open:
+    for path, permissions in facts.secrets.items():
+        part, mode = designed_files[path], permissions.mode
+        if permissions.open:
             severity, summary = Severity.HIGH, "can be read by every user and service of the server"
-        elif mode & ~part.mode or actual.owner != part.owner:
+        elif mode & ~part.mode or permissions.owner != part.owner:
             severity, summary = Severity.MEDIUM, "has wider permissions than it should"
         else:
             continue
-        evidence = f"{actual.owner} {mode:04o} instead of {part.owner} {part.mode:04o}"
+        evidence = f"{permissions.owner} {mode:04o} instead of {part.owner} {part.mode:04o}"
         yield make_finding(
             SECRETS, path, severity, f"{path} {summary}", evidence, "holdfast apply corrects them", (host,)
         )
@@ -131,7 +131,7 @@ def list_logins(facts: Mapping[str, AuditFacts]) -> tuple[Login, ...]:
 
 
 def summarize_checks(facts: Mapping[str, AuditFacts]) -> Iterator[Check | IncompleteCheck]:
-    """Yield the scope of each check, and an `IncompleteCheck` for each host whose private key search timed out."""
+    """Yield the scope of each check, and an `IncompleteCheck` for each host where the search for keys timed out."""
     file_count = sum(len(host_facts.secrets) for host_facts in facts.values())
     accounts = {account.user for host_facts in facts.values() for account in host_facts.accounts}
     keys = {

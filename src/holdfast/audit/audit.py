@@ -17,7 +17,7 @@ from holdfast.runner.agent import HelperError
 from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.wire.base import Wire
 
-# Query on the server → the check that is incomplete if the query fails.
+# For each query that runs on a server, the check that is incomplete if that query fails.
 CHECK_BY_QUERY = {
     "ssh": access.SSH,
     "sockets": ports.CHECK_NAME,
@@ -47,11 +47,11 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, aut
         *ports.summarize_checks(scan, scan_errors),
         *tls.summarize_checks(handshake_results),
     ]
-    unknown = [entry for entry in coverage if isinstance(entry, IncompleteCheck)]
-    skipped = {host.name: "left out on purpose" for host in design.spec.hosts if host.name not in facts}
-    unknown += [
+    incomplete_checks = [entry for entry in coverage if isinstance(entry, IncompleteCheck)]
+    skipped_hosts = {host.name: "left out on purpose" for host in design.spec.hosts if host.name not in facts}
+    incomplete_checks += [
         IncompleteCheck(SERVERS, reason, (host,))
-        for host, reason in {**skipped, **fleet.unreachable, **host_errors}.items()
+        for host, reason in {**skipped_hosts, **fleet.unreachable, **host_errors}.items()
     ]
     return Audit(
         cluster=design.spec.name,
@@ -62,7 +62,7 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, aut
         findings=rank_findings(
             [*_judge_hosts(design, facts, lists), *port_findings, *tls.judge_handshakes(handshake_results, now)]
         ),
-        unknown=merge_unknown(unknown),
+        unknown=merge_unknown(incomplete_checks),
         logins=access.list_logins(facts),
     )
 

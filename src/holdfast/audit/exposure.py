@@ -36,9 +36,10 @@ def build_exposure_report(installed: InstalledSoftware, lists: VulnerabilityList
 
 
 async def send_exposure(wire: Wire, lists: VulnerabilityLists) -> dict[str, Any]:
-    """Send a server its vulnerabilities and return them. Without the tracker's list, its last report stays.
+    """Send a server the list of its vulnerabilities, and return that list.
 
-    Raises AskError, WireError, and ValidationError for an unreadable answer.
+    If Debian's security tracker could not be read, nothing is sent, and the server keeps its previous list. Raises
+    HelperError, WireError, and ValidationError for an unreadable answer.
     """
     if TRACKER_FILE not in lists.dates:
         return {}

@@ -36,7 +36,10 @@ class AuthorizedKey:
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A user who can log in. ``password``: the password is not locked. ``no_password``: it is empty."""
+    """A user who can log in.
+
+    ``password`` is true if the user's password is not locked, and ``no_password`` is true if the password is empty.
+    """
 
     user: str
     uid: int
@@ -57,10 +60,16 @@ class InstalledPackage:
 
 @dataclass(frozen=True, slots=True)
 class AuditFacts:
-    """The report of one server; see `runner.onhost.audit`.
+    """The report of one server. The names of the fields are the keys that `runner.onhost.audit` sends.
 
-    ``failed``: errors by query. ``open_keys``: world-readable private keys. ``searched``: the search for them
-    finished. ``lists_s``: the Unix time of apt's lists, or 0. ``debians``: installed packages that come from Debian.
+    - ``failed``: the error of each query that failed, by the query's name.
+    - ``listening``: the ports that have a listener.
+    - ``ssh``: the effective settings of sshd.
+    - ``secrets``: the permissions of the design's files with secrets, by path.
+    - ``open_keys``: the paths of private keys that every user can read.
+    - ``searched``: whether the search for such keys finished in time.
+    - ``lists_s``: the Unix time at which apt's package lists were last updated, or 0.
+    - ``debians``: the names of the installed packages that come from Debian.
     """
 
     failed: dict[str, str]

@@ -14,7 +14,7 @@ from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpClient
 
 TRACKER_FILE, EXPLOITED_FILE = "trixie", "known_exploited_vulnerabilities.json"
-# File name → site, URL path and parser. Servers never download these lists.
+# For each list's file name: the base URL, the path and the parser. Only this computer downloads the lists.
 SOURCES: Mapping[str, tuple[str, str, Callable[[bytes], object]]] = {
     TRACKER_FILE: ("https://security-tracker.debian.org", "/tracker/debsecan/release/1/trixie", read_vulnerabilities),
     EXPLOITED_FILE: ("https://www.cisa.gov", f"/sites/default/files/feeds/{EXPLOITED_FILE}", read_exploited),
@@ -27,8 +27,8 @@ T = TypeVar("T")
 class VulnerabilityLists:
     """Vulnerabilities by source package, and the names of those that are known to be exploited.
 
-    ``dates`` has the modification time of each file that could be read. ``errors`` has the error of each file that
-    failed.
+    ``dates`` has the modification time of each list that could be read, and ``errors`` the error of each list that
+    could not be downloaded or read. Both are keyed by file name.
     """
 
     vulnerabilities: Mapping[str, tuple[Vulnerability, ...]] = field(default_factory=dict)
@@ -41,7 +41,7 @@ def read_lists(folder: Path, fetch_errors: Mapping[str, str]) -> VulnerabilityLi
     """Parse the lists in a folder. ``fetch_errors`` has the errors of failed downloads, by file name."""
     dates, errors = {}, dict(fetch_errors)
 
-    def read(name: str, parse: Callable[[bytes], T], default: T) -> T:
+    def read_list(name: str, parse: Callable[[bytes], T], default: T) -> T:
         path = folder / name
         try:
             parsed = parse(path.read_bytes())
@@ -56,8 +56,8 @@ def read_lists(folder: Path, fetch_errors: Mapping[str, str]) -> VulnerabilityLi
 
     no_vulnerabilities: Mapping[str, tuple[Vulnerability, ...]] = {}
     return VulnerabilityLists(
-        read(TRACKER_FILE, read_vulnerabilities, no_vulnerabilities),
-        read(EXPLOITED_FILE, read_exploited, frozenset()),
+        read_list(TRACKER_FILE, read_vulnerabilities, no_vulnerabilities),
+        read_list(EXPLOITED_FILE, read_exploited, frozenset()),
         dates,
         errors,
     )
@@ -66,8 +66,8 @@ def read_lists(folder: Path, fetch_errors: Mapping[str, str]) -> VulnerabilityLi
 async def download_lists(folder: Path) -> dict[str, str]:
     """Download all lists into a folder and return the errors by file name. A failed download keeps the old file."""
     errors = {}
-    for name, (site, path, parse) in SOURCES.items():
-        client = HttpClient(site, connect_timeout_s=CONNECT_TIMEOUT_S)
+    for name, (base_url, path, parse) in SOURCES.items():
+        client = HttpClient(base_url, connect_timeout_s=CONNECT_TIMEOUT_S)
         try:
             response = await client.ask("GET", path, timeout_s=FETCH_TIMEOUT_S)
             if response.status != HTTPStatus.OK:
@@ -75,7 +75,7 @@ async def download_lists(folder: Path) -> dict[str, str]:
             # Parse first: a proxy's error page must not replace a valid list.
             parse(response.body)
         except (NotSentError, UnansweredError, ValueError) as error:
-            errors[name] = f"{site}: {error}"
+            errors[name] = f"{base_url}: {error}"
             continue
         finally:
             await client.close()

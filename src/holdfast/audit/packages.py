@@ -44,34 +44,45 @@ def judge_packages(host: str, facts: AuditFacts, lists: VulnerabilityLists) -> I
 def urgent_vulnerabilities(
     packages: Iterable[InstalledPackage], kernel: str, lists: VulnerabilityLists
 ) -> Iterator[tuple[str, str, list[Vulnerability]]]:
-    """Yield each source package with its version and its vulnerabilities that have an update or are exploited."""
+    """Yield (source package, version, vulnerabilities) for each package that has urgent vulnerabilities.
+
+    A vulnerability is urgent if Debian has an update for it, or if it is known to be exploited.
+    """
     for source, version in source_versions(packages, kernel).items():
         vulnerabilities = [entry for entry in lists.vulnerabilities.get(source, ()) if entry.affects(version)]
-        if urgent := [entry for entry in vulnerabilities if entry.has_update or entry.name in lists.exploited]:
-            yield source, version, urgent
+        if urgent_entries := [
+            entry for entry in vulnerabilities if entry.has_update or entry.name in lists.exploited
+        ]:
+            yield source, version, urgent_entries
 
 
 def _vulnerability_finding(
-    host: str, source: str, version: str, urgent: list[Vulnerability], lists: VulnerabilityLists
+    host: str, source: str, version: str, urgent_entries: list[Vulnerability], lists: VulnerabilityLists
 ) -> Finding:
-    exploited = [entry for entry in urgent if entry.name in lists.exploited]
-    if exploited:
+    exploited_entries = [entry for entry in urgent_entries if entry.name in lists.exploited]
+    if exploited_entries:
         severity, summary = Severity.CRITICAL, "has vulnerabilities that are known to be exploited"
-    elif any(entry.remote for entry in urgent):
+    elif any(entry.remote for entry in urgent_entries):
         severity, summary = Severity.HIGH, "has remotely exploitable vulnerabilities"
     else:
         severity, summary = Severity.MEDIUM, "has known vulnerabilities"
-    worst_first = sorted(urgent, key=lambda entry: (entry not in exploited, not entry.remote, entry.name))
+    worst_first = sorted(
+        urgent_entries, key=lambda entry: (entry not in exploited_entries, not entry.remote, entry.name)
+    )
     evidence = f"version {version}: {join_limited(entry.name for entry in worst_first)}"
-    remedy = REMEDY if any(entry.has_update for entry in urgent) else "Debian has no update yet: stop or firewall it"
+    remedy = (
+        REMEDY
+        if any(entry.has_update for entry in urgent_entries)
+        else "Debian has no update yet: stop or firewall it"
+    )
     return make_finding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, (host,))
 
 
-def _find_third_party(host: str, facts: AuditFacts, updated: set[str]) -> Iterator[Finding]:
+def _find_third_party(host: str, facts: AuditFacts, updatable_from_debian: set[str]) -> Iterator[Finding]:
     """Yield a finding for each package that Debian has neither in the installed version nor in a newer one."""
     if not facts.debians:
         return
-    debian_packages = {*facts.debians, *updated}
+    debian_packages = {*facts.debians, *updatable_from_debian}
     for package in facts.packages:
         if package.name not in debian_packages:
             yield make_finding(
@@ -89,8 +100,8 @@ def summarize_checks(
     facts: Mapping[str, AuditFacts], lists: VulnerabilityLists, now: datetime
 ) -> Iterator[Check | IncompleteCheck]:
     """Yield the scope of each check, and an `IncompleteCheck` for each list that is missing or outdated."""
-    count = sum(len(host_facts.packages) for host_facts in facts.values())
-    unfixed = {
+    package_count = sum(len(host_facts.packages) for host_facts in facts.values())
+    unfixed_names = {
         vulnerability.name
         for host_facts in facts.values()
         for source, version in source_versions(host_facts.packages, host_facts.kernel).items()
@@ -100,11 +111,13 @@ def summarize_checks(
         and vulnerability.affects(version)
     }
     unfixed_remark = (
-        f"; {len(unfixed)} known vulnerabilities have no update from Debian yet" if lists.vulnerabilities else ""
+        f"; {len(unfixed_names)} known vulnerabilities have no update from Debian yet"
+        if lists.vulnerabilities
+        else ""
     )
-    yield Check(VULNERABILITIES, f"{count} packages on {len(facts)} servers{unfixed_remark}")
-    yield Check(UPDATES, f"{count} packages")
-    yield Check(THIRD_PARTY, f"{count} packages")
+    yield Check(VULNERABILITIES, f"{package_count} packages on {len(facts)} servers{unfixed_remark}")
+    yield Check(UPDATES, f"{package_count} packages")
+    yield Check(THIRD_PARTY, f"{package_count} packages")
     for name, label in (
         (TRACKER_FILE, "the list of vulnerabilities"),
         (EXPLOITED_FILE, "the list of exploited vulnerabilities"),

@@ -20,16 +20,19 @@ from holdfast.wire.base import Wire
 CHECK_NAME = "open ports"
 # These ports are scanned from outside regardless of what the servers report. A timeout means that they are filtered.
 WELL_KNOWN_PORTS, CONNECT_TIMEOUT_S = range(1, 1025), 1.0
-# Ephemeral UDP ports belong to a program's recent queries, and two more to DHCP clients. Neither are services.
+# UDP sockets on these ports are not services: an ephemeral port waits for the answer to a program's own query, and
+# ports 68 and 546 belong to DHCP clients.
 FIRST_EPHEMERAL_PORT, DHCP_CLIENT_PORTS = 32768, (68, 546)
 Target = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
 class PortScan:
-    """The connections that were attempted, and those accepted (``accepted``), by source host ("" for outside).
+    """The result of a port scan.
 
-    ``local_addresses`` has the source addresses that this computer used.
+    - ``attempts``, ``accepted``: the targets that were tried, and those that accepted the connection. Both are keyed
+      by the host that connected; "" stands for this computer, outside the cluster.
+    - ``local_addresses``: the source addresses that this computer used.
     """
 
     attempts: Mapping[str, tuple[Target, ...]]
@@ -54,38 +57,45 @@ def expected_targets(design: Design, source: str, client_addresses: Collection[s
 
     If ``source`` is "", the result is for an outside client at ``client_addresses``.
     """
-    address, public = {host.name: host.address for host in design.spec.hosts}, _public_addresses(design)
+    private_addresses = {host.name: host.address for host in design.spec.hosts}
+    public_addresses = _public_addresses(design)
     origins = (
-        [addresses[source] for addresses in (address, public) if source in addresses] if source else client_addresses
+        [addresses[source] for addresses in (private_addresses, public_addresses) if source in addresses]
+        if source
+        else client_addresses
     )
-    tcp = (flow for flow in design.flows if flow.protocol == "tcp")
-    flows = [flow for flow in tcp if flow.source in ("", source) and _admits_any(flow, origins)]
-    targets = {(address[flow.target], flow.port) for flow in flows if flow.target != source}
-    targets |= {(public[flow.target], flow.port) for flow in flows if not flow.source and flow.target in public}
+    tcp_flows = (flow for flow in design.flows if flow.protocol == "tcp")
+    flows = [flow for flow in tcp_flows if flow.source in ("", source) and _admits_any(flow, origins)]
+    targets = {(private_addresses[flow.target], flow.port) for flow in flows if flow.target != source}
+    targets |= {
+        (public_addresses[flow.target], flow.port)
+        for flow in flows
+        if not flow.source and flow.target in public_addresses
+    }
     if vip := design.spec.entry.vip:
         # The floating address is on one of the edge hosts.
-        edge = design.spec.hosts_of("edge")
-        targets |= {(vip, flow.port) for flow in flows if not flow.source and flow.target in edge}
+        edge_hosts = design.spec.hosts_of("edge")
+        targets |= {(vip, flow.port) for flow in flows if not flow.source and flow.target in edge_hosts}
     return frozenset(targets)
 
 
 def scan_targets(design: Design, listening_ports: Mapping[str, Iterable[int]]) -> Mapping[str, tuple[Target, ...]]:
     """Return the targets to scan, by source host ("" for outside). ``listening_ports`` is keyed by host."""
-    address = {host.name: host.address for host in design.spec.hosts}
+    private_addresses = {host.name: host.address for host in design.spec.hosts}
     vip = (design.spec.entry.vip,) if design.spec.entry.vip else ()
-    public = _public_addresses(design)
-    host_addresses = (*address.items(), *public.items())
-    # Skip transient ports: any client that connects there is mistaken for a member.
-    transient = [flow for flow in design.flows if flow.transient]
-    excluded = {
+    public_addresses = _public_addresses(design)
+    host_addresses = (*private_addresses.items(), *public_addresses.items())
+    # Skip ports that are open only during a transfer between members: the listener would take the scan for a member.
+    transient_flows = [flow for flow in design.flows if flow.transient]
+    excluded_targets = {
         (host_address, flow.port)
-        for flow in transient
+        for flow in transient_flows
         for host, host_address in host_addresses
         if host == flow.target
     }
     ports = {port for host_ports in listening_ports.values() for port in host_ports}
     ports |= {flow.port for flow in design.flows if flow.protocol == "tcp"}
-    external_addresses = (*(address | public).values(), *vip)
+    external_addresses = (*(private_addresses | public_addresses).values(), *vip)
     targets = {
         "": [
             (host_address, port)
@@ -98,7 +108,7 @@ def scan_targets(design: Design, listening_ports: Mapping[str, Iterable[int]]) -
             (host_address, port) for host, host_address in host_addresses if host != source for port in sorted(ports)
         ]
     return {
-        source: tuple(target for target in candidates if target not in excluded)
+        source: tuple(target for target in candidates if target not in excluded_targets)
         for source, candidates in targets.items()
     }
 
@@ -140,10 +150,14 @@ def _source_address_for(address: str) -> str:
 
 def find_unscanned_hosts(design: Design, accepted: Iterable[Target], hosts: Iterable[str]) -> dict[str, str]:
     """Return a reason for each host that accepted no connection from this computer, and so was not really scanned."""
-    reached = {address for address, _ in accepted}
+    reached_addresses = {address for address, _ in accepted}
     scanned_addresses = {host.name: host.external_address for host in map(design.spec.host, hosts)}
     reason = "this computer reaches no port at {}, so it was not scanned from outside; is its public address set?"
-    return {host: reason.format(address) for host, address in scanned_addresses.items() if address not in reached}
+    return {
+        host: reason.format(address)
+        for host, address in scanned_addresses.items()
+        if address not in reached_addresses
+    }
 
 
 def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], scan: PortScan) -> tuple[Finding, ...]:
@@ -151,10 +165,10 @@ def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], sca
     host_by_address = {
         address: host.name for host in design.spec.hosts for address in (host.address, host.public) if address
     }
-    reached: dict[tuple[str, str, int], list[str]] = {}
+    sources_by_port: dict[tuple[str, str, int], list[str]] = {}
     for source, accepted in sorted(scan.accepted.items()):
         for address, port in sorted(accepted - expected_targets(design, source, scan.local_addresses)):
-            reached.setdefault((host_by_address.get(address, address), "tcp", port), []).append(source)
+            sources_by_port.setdefault((host_by_address.get(address, address), "tcp", port), []).append(source)
     programs = {
         (host, listener.protocol, listener.port): listener.program
         for host, listeners in listening.items()
@@ -164,18 +178,18 @@ def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], sca
     }
     designed_ports = {(flow.target, flow.protocol, flow.port) for flow in design.flows}
     # A port on the floating address belongs to one of the hosts, and is usually reported for that host already.
-    host_ports = {port for host, _, port in reached if host in host_by_address.values()}
-    unexpected = {
+    host_ports = {port for host, _, port in sources_by_port if host in host_by_address.values()}
+    unexpected_ports = {
         key
-        for key in {*reached, *(programs.keys() - designed_ports)}
+        for key in {*sources_by_port, *(programs.keys() - designed_ports)}
         if key[0] in host_by_address.values() or key[2] not in host_ports
     }
     allowed_networks = {
         (flow.target, str(flow.protocol), flow.port): flow.networks for flow in design.flows if flow.networks
     }
     return tuple(
-        _port_finding(port, reached.get(port, []), programs.get(port), allowed_networks.get(port, ()))
-        for port in sorted(unexpected)
+        _port_finding(port, sources_by_port.get(port, []), programs.get(port), allowed_networks.get(port, ()))
+        for port in sorted(unexpected_ports)
     )
 
 
@@ -193,9 +207,9 @@ def _port_finding(
     listener_text = f"{program or 'a program'} listens" if program is not None else "the server reports no listener"
     names = [source or "outside" for source in dict.fromkeys(sources)]
     evidence = f"{listener_text}; it accepted a connection from {', '.join(names)}" if names else listener_text
-    stop = () if networks else (f"stop the listener ({program or 'see ss -tulpn'})",)
-    close = ("holdfast apply removes firewall rules that were added by hand",) if sources else ()
-    remedy = "; ".join((*stop, *close))
+    listener_remedy = () if networks else (f"stop the listener ({program or 'see ss -tulpn'})",)
+    firewall_remedy = ("holdfast apply removes firewall rules that were added by hand",) if sources else ()
+    remedy = "; ".join((*listener_remedy, *firewall_remedy))
     return make_finding(
         CHECK_NAME, f"{number}/{protocol}", severity, f"port {number}/{protocol} {summary}", evidence, remedy, (host,)
     )

@@ -13,7 +13,7 @@ SERVERS = "servers"
 
 @dataclass(frozen=True, slots=True)
 class IncompleteCheck:
-    """A check that could not be completed, and the reason. Empty ``hosts`` means all servers."""
+    """A check that could not be completed. ``why`` is the reason. If ``hosts`` is empty, all servers are affected."""
 
     check: str
     why: str
@@ -22,7 +22,7 @@ class IncompleteCheck:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One check of an audit. ``looked_at`` describes its scope."""
+    """One check of an audit. ``looked_at`` describes what the check examined."""
 
     name: str
     looked_at: str
@@ -30,7 +30,7 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """A way to log in to ``hosts``: a user, and in ``by`` a key or "a password"."""
+    """A way to log in to ``hosts`` as ``user``. ``by`` describes the accepted key, or is "a password"."""
 
     user: str
     by: str
@@ -39,9 +39,13 @@ class Login:
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """A complete audit. ``at`` is its time in ISO 8601, and ``former`` that of the previous audit ("" for none).
+    """A complete audit. The names of the fields are also the keys of the stored JSON.
 
-    ``new`` has the findings that appeared since the previous audit, and ``gone`` those that disappeared.
+    - ``holdfast``, ``digest``: the version of Holdfast, and the digest of the design.
+    - ``at``: the time of the audit, in ISO 8601.
+    - ``unknown``: the checks that could not be completed.
+    - ``former``: the time of the previous audit, or "" if there was none.
+    - ``new``, ``gone``: the findings that have appeared, and those that have disappeared, since the previous audit.
     """
 
     cluster: str
@@ -101,22 +105,27 @@ def compare_with_previous(audit: Audit, previous: Mapping[str, Any]) -> Audit:
     previous_findings = [_parse_finding(finding) for finding in previous["findings"]]
     previous_keys, current_keys = set(_finding_keys(previous_findings)), set(_finding_keys(audit.findings))
     # A finding that could not be checked this time may still exist.
-    unchecked = {(entry.check, host) for entry in audit.unknown for host in entry.hosts or ("",)}
-    gone = (
+    unchecked_pairs = {(entry.check, host) for entry in audit.unknown for host in entry.hosts or ("",)}
+    resolved_findings = (
         replace(
             finding,
             hosts=tuple(
-                host for host in finding.hosts if unchecked.isdisjoint(_required_checks(finding.check, host))
+                host for host in finding.hosts if unchecked_pairs.isdisjoint(_required_checks(finding.check, host))
             ),
         )
         for finding in _exclude_known(previous_findings, current_keys)
     )
-    new = tuple(_exclude_known(audit.findings, previous_keys))
-    return replace(audit, former=previous["at"], new=new, gone=tuple(finding for finding in gone if finding.hosts))
+    new_findings = tuple(_exclude_known(audit.findings, previous_keys))
+    return replace(
+        audit,
+        former=previous["at"],
+        new=new_findings,
+        gone=tuple(finding for finding in resolved_findings if finding.hosts),
+    )
 
 
 def _required_checks(check: str, host: str) -> set[tuple[str, str]]:
-    """Return the (check, host) pairs that must not be unknown for a host's finding to count as gone."""
+    """Return the (check, host) pairs that must have been completed before a host's finding counts as resolved."""
     return {(check, ""), (check, host), (SERVERS, host)}
 
 
@@ -137,7 +146,8 @@ def _finding_json(finding: Finding) -> dict[str, Any]:
 
 
 def _parse_finding(data: Mapping[str, Any]) -> Finding:
-    # Under its old name, each vulnerability of an earlier audit would be reported as gone.
+    # Earlier versions stored another name for this check. Without translating it, every vulnerability of such an
+    # audit would be reported as resolved.
     check = data["check"].replace("known holes", "known vulnerabilities")
     return Finding(
         **{**data, "check": check, "severity": Severity[data["severity"].upper()], "hosts": tuple(data["hosts"])}

@@ -37,10 +37,12 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True)
 class Handshake:
-    """The result of probing an endpoint. ``error`` is set if no handshake succeeded.
+    """The result of probing an endpoint.
 
-    ``trust_error``: the reason why browsers reject the certificate, or "". ``signed_by_cluster``: the cluster's CA
-    signed it. ``deprecated_versions``: the deprecated TLS versions that the endpoint accepts.
+    - ``error``: why no handshake succeeded, or "".
+    - ``trust_error``: why browsers reject the certificate, or "".
+    - ``signed_by_cluster``: whether the cluster's own CA signed the certificate.
+    - ``deprecated_versions``: the deprecated TLS versions that the endpoint accepts.
     """
 
     endpoint: Endpoint
@@ -85,18 +87,18 @@ def probe_endpoints(targets: Iterable[Endpoint], authority: Path) -> tuple[Hands
 def _probe_endpoint(
     endpoint: Endpoint, cluster_context: ssl.SSLContext | None, deprecated_contexts: dict[str, ssl.SSLContext]
 ) -> Handshake:
-    unverified = ssl.create_default_context()
-    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+    unverified_context = ssl.create_default_context()
+    unverified_context.check_hostname, unverified_context.verify_mode = False, ssl.CERT_NONE
     try:
-        certificate = x509.load_der_x509_certificate(_fetch_certificate(endpoint, unverified))
+        certificate = x509.load_der_x509_certificate(_fetch_certificate(endpoint, unverified_context))
     except (OSError, ValueError) as error:
         return Handshake(endpoint, error=str(error) or type(error).__name__)
-    refused = _handshake_error(endpoint, ssl.create_default_context())
+    trust_error = _handshake_error(endpoint, ssl.create_default_context())
     accepted_versions = tuple(
         name for name, context in deprecated_contexts.items() if not _handshake_error(endpoint, context)
     )
-    signed_by_cluster = bool(refused and cluster_context and not _handshake_error(endpoint, cluster_context))
-    return Handshake(endpoint, "", certificate.not_valid_after_utc, refused, signed_by_cluster, accepted_versions)
+    signed_by_cluster = bool(trust_error and cluster_context and not _handshake_error(endpoint, cluster_context))
+    return Handshake(endpoint, "", certificate.not_valid_after_utc, trust_error, signed_by_cluster, accepted_versions)
 
 
 def _context_for_version(version: ssl.TLSVersion) -> ssl.SSLContext:
@@ -122,10 +124,10 @@ def _handshake_error(endpoint: Endpoint, context: ssl.SSLContext) -> str:
 def _fetch_certificate(endpoint: Endpoint, context: ssl.SSLContext) -> bytes:
     """Perform a handshake and return the server's certificate in DER form. Raises OSError."""
     with (
-        socket.create_connection((endpoint.address, endpoint.port), TIMEOUT_S) as plain,
-        context.wrap_socket(plain, server_hostname=endpoint.name) as secured,
+        socket.create_connection((endpoint.address, endpoint.port), TIMEOUT_S) as tcp_socket,
+        context.wrap_socket(tcp_socket, server_hostname=endpoint.name) as tls_socket,
     ):
-        return secured.getpeercert(binary_form=True) or b""
+        return tls_socket.getpeercert(binary_form=True) or b""
 
 
 def judge_handshakes(handshakes: Iterable[Handshake], now: datetime) -> tuple[Finding, ...]:
@@ -138,12 +140,12 @@ def judge_handshakes(handshakes: Iterable[Handshake], now: datetime) -> tuple[Fi
 def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
     endpoint, hosts = f"{handshake.endpoint.name}:{handshake.endpoint.port}", (handshake.endpoint.host,)
     if handshake.expires and handshake.expires < now + EXPIRY_MARGIN:
-        expired = handshake.expires < now
+        is_expired = handshake.expires < now
         yield make_finding(
             CHECK_NAME,
             f"end of the certificate of {endpoint}",
-            Severity.HIGH if expired else Severity.MEDIUM,
-            f"the certificate of {endpoint} {'has expired' if expired else 'expires soon and was not renewed'}",
+            Severity.HIGH if is_expired else Severity.MEDIUM,
+            f"the certificate of {endpoint} {'has is_expired' if is_expired else 'expires soon and was not renewed'}",
             f"valid until {handshake.expires.astimezone(UTC):%Y-%m-%d %H:%M} UTC",
             "holdfast status names the reason; for your own certificate, replace its file and run holdfast apply",
             hosts,

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from holdfast.audit.facts import InstalledPackage
 from holdfast.audit.versions import version_sort_key
 
-# A list for one release; see the function `fetch_data` of debsecan 0.4.20.
+# The first line of the list for one release. For the format, see the function `fetch_data` of debsecan 0.4.20.
 FIRST_LINE = "VERSION 1"
 _RELEASE = re.compile(r"deb\d+")
 
@@ -18,9 +18,10 @@ _RELEASE = re.compile(r"deb\d+")
 class Vulnerability:
     """A vulnerability of a source package.
 
-    It is fixed since version ``fixed_version`` ("" if unfixed) and in versions ``other_fixed_versions``.
-
-    ``remote``: it can be exploited over the network. ``has_update``: Debian has an update for this release.
+    - ``fixed_version``: this version and all later ones are fixed; "" if there is no such version.
+    - ``other_fixed_versions``: older versions to which the fix was backported.
+    - ``is_remote``: whether the vulnerability can be exploited over the network.
+    - ``has_update``: whether Debian has an update for this release.
     """
 
     name: str
@@ -31,23 +32,25 @@ class Vulnerability:
 
     def affects(self, version: str) -> bool:
         """Return whether ``version`` of the source package is vulnerable."""
-        order = version_sort_key(version)
-        if self.fixed_version and order >= version_sort_key(self.fixed_version):
+        sort_key = version_sort_key(version)
+        if self.fixed_version and sort_key >= version_sort_key(self.fixed_version):
             return False
         return not any(
-            order == version_sort_key(other) or _is_later_in_same_release(version, other)
-            for other in self.other_fixed_versions
+            sort_key == version_sort_key(other_version) or _is_later_in_same_release(version, other_version)
+            for other_version in self.other_fixed_versions
         )
 
 
-def _is_later_in_same_release(version: str, fixed: str) -> bool:
-    """Return whether ``version`` is ``fixed_version`` or later in the same Debian release.
+def _is_later_in_same_release(version: str, fixed_version: str) -> bool:
+    """Return whether ``version`` is ``fixed_version`` or a later one for the same Debian release.
 
-    The list may predate it.
+    A later version contains the fix too, but the tracker's list may be too old to name it.
     """
     release = _RELEASE.findall(version)
     return (
-        bool(release) and release == _RELEASE.findall(fixed) and version_sort_key(version) >= version_sort_key(fixed)
+        bool(release)
+        and release == _RELEASE.findall(fixed_version)
+        and version_sort_key(version) >= version_sort_key(fixed_version)
     )
 
 
@@ -60,11 +63,11 @@ def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]
         names = [line.partition(",")[0] for line in iter(lines.__next__, "")]
         by_package: dict[str, list[Vulnerability]] = {}
         for line in iter(lines.__next__, ""):
-            package, number, flags, fixed, others = line.split(",", 4)
+            package, number, flags, fixed_version, other_versions = line.split(",", 4)
             # "B" marks an entry for a binary package. Only the lists for all releases have such entries.
             if flags[0] != "B":
                 entry = Vulnerability(
-                    names[int(number)], fixed, tuple(others.split()), flags[2] == "R", flags[3] == "F"
+                    names[int(number)], fixed_version, tuple(other_versions.split()), flags[2] == "R", flags[3] == "F"
                 )
                 by_package.setdefault(package, []).append(entry)
     except (zlib.error, StopIteration, IndexError, UnicodeDecodeError) as error:
@@ -85,7 +88,7 @@ def read_exploited(data: bytes) -> frozenset[str]:
 def source_versions(packages: Iterable[InstalledPackage], kernel: str) -> Mapping[str, str]:
     """Return the installed version of each source package.
 
-    Only the running kernel counts: old ones stay on the disk, unused.
+    For the source package ``linux``, only the running kernel counts: older kernels stay on the disk, unused.
     """
     versions = {}
     for package in packages:

@@ -22,7 +22,10 @@ def version_sort_key(version: str) -> VersionKey:
 
 
 def _part_sort_key(text: str) -> tuple[object, ...]:
-    """Return a key of alternating text and numbers. A missing number is 0, and only ~ sorts before the end."""
+    """Return a sort key for an upstream version or a revision: a sequence of (text, number) pairs.
+
+    A missing number counts as 0. The end of the string sorts after "~" and before every other character.
+    """
     pieces = [
         ((*map(_character_weight, letters), 0), int(digits or 0))
         for letters, digits in re.findall(r"([^0-9]*)([0-9]*)", text)
