@@ -11,10 +11,13 @@ PROC = Path("/proc")
 
 
 class Activity(NamedTuple):
-    """Cumulative counters of a set of processes. All except ``wakeups`` include their reaped children.
+    """Cumulative counters of a set of processes. All except ``wakeups`` include the children that have exited.
 
-    ``written_bytes`` counts writes to files, pipes and sockets; ``disk_bytes`` counts disk reads and writes.
-    ``wakeups`` is the only sign of a walk through a network file system, where each file is a round trip.
+    - ``written_bytes``: the bytes written to files, pipes and sockets.
+    - ``disk_bytes``: the bytes read from and written to disks.
+    - ``processor_s``: the processor time used.
+    - ``wakeups``: the voluntary context switches. A process that walks through a network file system raises only this
+      counter, because it mostly waits for one round trip after another.
     """
 
     written_bytes: float = 0
@@ -23,22 +26,24 @@ class Activity(NamedTuple):
     wakeups: float = 0
 
 
-# Rates per second. A program that polls several times a second stays below all of them.
+# A process counts as working if any counter grows faster than this, per second. A program that merely polls several
+# times a second stays below all of these rates.
 MIN_RATES = Activity(written_bytes=10_000, disk_bytes=64_000, processor_s=0.1, wakeups=50)
 
 
 class Stall(NamedTuple):
     """An alternative to a timeout: a command may run until it has done no work for ``seconds``.
 
-    Work is measured in its process tree and in the systemd ``unit`` that it waits for, if any. This is unsuitable
-    for a client that waits for a lock, or for a database server to execute its statement.
+    Work is measured in the command's process tree, and in the systemd ``unit`` that the command waits for, if any. Do
+    not use this limit for a client that waits for a lock or for a database server: such a client looks idle.
     """
 
     seconds: float
     unit: str = ""
 
 
-# Longer than the engines' own retries and lock waits, so that their error comes first.
+# The limit for commands that process an engine's data. It is longer than the engines' own retries and lock waits, so
+# that an engine can report its own error before it is killed.
 DATA_STALL = Stall(3600.0)
 
 
@@ -51,7 +56,7 @@ class StallWatch:
         self.interval_s = min(stall.seconds / 2, 30.0)
 
     def has_stalled(self) -> bool:
-        """Return whether every counter has stayed below its `MIN_RATES` for the whole limit."""
+        """Return whether all counters have grown more slowly than `MIN_RATES` for ``Stall.seconds``."""
         activity, now_s = self._measure(), time.monotonic()
         idle_s = now_s - self._baseline_s
         if any(new - old > rate * idle_s for new, old, rate in zip(activity, self._baseline, MIN_RATES, strict=True)):
@@ -62,8 +67,8 @@ class StallWatch:
         return idle_s >= self._stall.seconds
 
     def _measure(self) -> Activity:
-        in_unit = unit_processes([self._stall.unit]) if self._stall.unit else []
-        return measure_activity({*process_tree(self._pid), *in_unit})
+        unit_pids = unit_processes([self._stall.unit]) if self._stall.unit else []
+        return measure_activity({*process_tree(self._pid), *unit_pids})
 
 
 def process_tree(pid: int) -> list[int]:

@@ -1,7 +1,8 @@
 """The lifetime and location of a server's internal certificates.
 
-Key and certificate share one file, so they are replaced together. Engines present ``NAME.pem``, and
-``NAME.issuer.pem`` signs its renewals. Engines have their own copies, which the server renews as well.
+A private key and its certificate share one file, ``NAME.pem``, so they are replaced together. ``NAME.issuer.pem``
+holds the CA that signs the renewals of that certificate. Each engine reads its own copy of ``NAME.pem``, and the
+server updates these copies at each renewal.
 """
 
 import re
@@ -11,9 +12,9 @@ from pathlib import Path
 from holdfast.host.errors import HostError
 
 LIFETIME = timedelta(days=90)
-# Servers renew by themselves at this point; an apply finds less time left only if renewal has failed.
+# A server renews a certificate this long before it expires. If less time is left, the renewal has failed.
 RENEW_BEFORE = timedelta(days=30)
-# The verifier's clock may be behind the issuer's.
+# A certificate is valid from this long before it was issued, because the verifier's clock may be behind.
 BACKDATE = timedelta(hours=1)
 FOLDER = Path("/var/lib/holdfast/certificates")
 _PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----\n", re.DOTALL)
@@ -25,7 +26,10 @@ def paths_of(name: str) -> tuple[Path, Path]:
 
 
 def read_mark_value(mark: str) -> str:
-    """Return the PEM text for a design's mark ``NAME.crt`` (the chain) or ``NAME.key``. Raises HostError."""
+    """Return the PEM text that replaces a placeholder in a file of the design. Raises HostError.
+
+    ``mark`` is ``NAME.crt`` for the certificate chain, or ``NAME.key`` for the private key.
+    """
     name, _, kind = mark.rpartition(".")
     return read_pem_blocks(paths_of(name)[0], keys=kind == "key")
 

@@ -26,20 +26,20 @@ TIMED_OUT, NOT_FOUND = 124, 127
 PIPE, DEVNULL, STDOUT = subprocess.PIPE, subprocess.DEVNULL, subprocess.STDOUT
 # A generous bound on Python's startup time on a server of normal speed.
 USUAL_START_S = 0.05
-# The largest factor by which a timeout is stretched, so that every wait ends.
+# The largest factor by which a timeout is extended on a slow server, so that every wait ends.
 MAX_SLOWNESS = 20.0
 # A process that hangs on a dead disk or mount survives even SIGKILL.
 REAP_TIMEOUT_S = 2.0
 
 Argv = Sequence[str | Path]
-# Total seconds, or seconds without progress.
+# A command's time limit: either its total run time in seconds, or the time that it may spend without progress.
 Limit = float | Stall
 # One of `PIPE`, `DEVNULL` and `STDOUT`, an open file, or None to inherit the caller's stream.
 Stream = int | IO[Any] | None
 
 
 class Options(TypedDict, total=False):
-    """As for `subprocess.Popen`. Unless given, ``stdin`` is empty, and ``stdout`` and ``stderr`` are captured."""
+    """Options of `subprocess.Popen`. By default, ``stdin`` is empty, and ``stdout`` and ``stderr`` are captured."""
 
     stdin: Stream
     stdout: Stream
@@ -65,7 +65,7 @@ class Result(NamedTuple):
 
     @property
     def timed_out(self) -> bool:
-        """Whether the command was killed at its timeout, so that the result is not an answer."""
+        """Whether the command was killed at its timeout. Its outcome is then unknown."""
         return self.exit_code == TIMED_OUT
 
     @property
@@ -75,7 +75,7 @@ class Result(NamedTuple):
         return f"{self.program}: exit code {self.exit_code}" + (f": {last_lines}" if last_lines else "")
 
     def as_text(self) -> "Result":
-        """Return a copy with Unix line endings. Readers of probes expect them, even in HTTP headers."""
+        """Return a copy with Unix line endings, which the parsers of probe output expect even in HTTP headers."""
         stdout, stderr = (text.replace("\r\n", "\n").replace("\r", "\n") for text in (self.stdout, self.stderr))
         return self._replace(stdout=stdout, stderr=stderr)
 
@@ -97,8 +97,9 @@ def run(
 ) -> Result:
     """Run a command. Never raises: the exit code is `TIMED_OUT` at the timeout, `NOT_FOUND` if it cannot start.
 
-    ``feed`` is written to its stdin. With ``stretch``, the timeout assumes a server of normal speed and is multiplied
-    by this server's `slowness`. ``on_start`` is called with the process ID.
+    - ``stdin_data`` is written to the command's standard input.
+    - ``scale_timeout`` multiplies the timeout by the result of `measure_slowness`, to allow for a slow server.
+    - ``on_start`` is called with the process ID.
     """
     if feed is not None:
         options["stdin"] = PIPE
@@ -127,9 +128,9 @@ def systemctl(*arguments: str, timeout_s: float = 60.0) -> Result:
 
 @contextmanager
 def spawn(argv: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Iterator["subprocess.Popen[bytes]"]:
-    """Yield a running command. It is killed at the timeout and when the block ends, so ``wait()`` for it inside.
+    """Yield a running command. It is killed at the timeout or when the block ends, so call ``wait()`` in the block.
 
-    Raises OSError if it cannot start, and TimedOutError after the block if the timeout has killed it.
+    Raises OSError if the command cannot start, and TimedOutError after the block if it was killed at the timeout.
     """
     process = _spawn(argv, options)
     with _reap_on_exit(process), _enforce_limit(process, timeout_s) as expired:
@@ -158,7 +159,7 @@ def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options])
         source_result = Result(Path(source[0]).name, exit_code, stderr=_decode(stderr_file.read()))
     if sink_result.ok:
         return sink_result if source_result.ok else source_result
-    # Either may be the cause of the other's failure.
+    # If both commands failed, either may have caused the other's failure, so report the errors of both.
     return sink_result._replace(stderr=source_result.stderr + sink_result.stderr) if exit_code > 0 else sink_result
 
 
@@ -174,7 +175,7 @@ def become_user(user: str) -> None:
 def slowness() -> float:
     """Return how many times slower than normal this host currently is, from 1 to `MAX_SLOWNESS`.
 
-    Times a program's startup, because the load average does not reveal an emulated or throttled processor.
+    This measures how long Python takes to start: the load average does not reveal an emulated or throttled processor.
     """
     started_s = time.monotonic()
     run((sys.executable, "-I", "-S", "-c", ""), MAX_SLOWNESS * USUAL_START_S)
@@ -187,26 +188,28 @@ def _spawn(argv: Argv, options: Options) -> "subprocess.Popen[bytes]":
 
 
 def _collect(
-    process: "subprocess.Popen[bytes]", argv: Argv, timeout_s: float, feed: bytes | None, stretch: bool
+    process: "subprocess.Popen[bytes]", argv: Argv, timeout_s: float, stdin_data: bytes | None, scale_timeout: bool
 ) -> Result:
     program, started_s, waited_s, limit_s = Path(argv[0]).name, time.monotonic(), 0.0, timeout_s
     while waited_s < limit_s:
         try:
-            stdout, stderr = process.communicate(feed, limit_s - waited_s if math.isfinite(limit_s) else None)
+            stdout, stderr = process.communicate(stdin_data, limit_s - waited_s if math.isfinite(limit_s) else None)
         except subprocess.TimeoutExpired:
-            feed, waited_s = None, time.monotonic() - started_s
-            limit_s = max(limit_s, timeout_s * slowness()) if stretch else limit_s
+            stdin_data, waited_s = None, time.monotonic() - started_s
+            limit_s = max(limit_s, timeout_s * slowness()) if scale_timeout else limit_s
         else:
             return Result(program, process.returncode, _decode(stdout), _decode(stderr))
     _kill(process)
     return Result(program, TIMED_OUT, stderr=f"timed out after {round(limit_s, 1):g} s")
 
 
-def _collect_until_stall(process: "subprocess.Popen[bytes]", argv: Argv, stall: Stall, feed: bytes | None) -> Result:
+def _collect_until_stall(
+    process: "subprocess.Popen[bytes]", argv: Argv, stall: Stall, stdin_data: bytes | None
+) -> Result:
     program, watch = Path(argv[0]).name, StallWatch(process.pid, stall)
-    if process.stdin and feed is not None:
-        # After its first timeout `communicate` would send no more.
-        threading.Thread(target=_feed, args=(process.stdin, feed), daemon=True).start()
+    if process.stdin and stdin_data is not None:
+        # Write the input from a thread, because `communicate` stops sending it after its first timeout.
+        threading.Thread(target=_write_and_close, args=(process.stdin, stdin_data), daemon=True).start()
         process.stdin = None
     while True:
         try:
@@ -219,7 +222,7 @@ def _collect_until_stall(process: "subprocess.Popen[bytes]", argv: Argv, stall: 
             return Result(program, process.returncode, _decode(stdout), _decode(stderr))
 
 
-def _feed(stream: IO[bytes], data: bytes) -> None:
+def _write_and_close(stream: IO[bytes], data: bytes) -> None:
     with suppress(BrokenPipeError), stream:
         stream.write(data)
 

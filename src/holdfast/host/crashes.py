@@ -1,7 +1,8 @@
-"""Detect whether an engine exited with an error by itself, as evidence for a repair.
+"""Detect whether an engine has exited with an error. A program needs this evidence before it repairs any data.
 
-Engines log text from their clients, so a log line proves nothing. An exit status does: systemd records it, and
-journald takes the sender of a record (``_PID``) from the kernel. The output only narrows down the cause.
+A log line alone proves nothing, because engines also log text that their clients send. An exit status cannot be
+forged: systemd records it, and journald learns from the kernel that the record came from systemd (``_PID=1``). The
+engine's last output is used only to narrow down the cause of the exit.
 """
 
 import json
@@ -19,8 +20,8 @@ MAX_RECORDS = 1000
 def read_fatal_output(unit: str, since_s: float = 0.0) -> list[str]:
     """Return the last lines of a unit's previous run, if its main process exited with an error.
 
-    Returns no lines if it was stopped or killed, ended before this boot or before the Unix time ``since_s``, or if
-    the journal has no record. Call this from the unit's ExecStartPre. Raises TimedOutError.
+    Returns no lines if the process was stopped or killed, if it ended before this boot or before the Unix time
+    ``since_s``, or if the journal has no record of it. Call this from the unit's ExecStartPre. Raises TimedOutError.
     """
     current_run = os.environ.get("INVOCATION_ID")
     events = _read_journal(since_s, "_PID=1", f"UNIT={unit}")

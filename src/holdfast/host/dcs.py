@@ -1,6 +1,7 @@
 """A client for the JSON gateway of the dcs.
 
-Each program chooses its own timeout and number of attempts: an expiring lease cannot wait, but a restore can.
+Each program chooses its own timeout and number of attempts. The renewal of a lease, for example, must give up
+quickly, whereas a restore can afford to wait.
 """
 
 import http.client
@@ -28,8 +29,10 @@ def ask_once(endpoint: str, path: str, body: JsonObject, context: ssl.SSLContext
 class DcsGateway:
     """A client that tries the dcs members in turn, moving one that fails to the end of the list. Not thread-safe.
 
-    ``endpoints`` are host:port, nearest first. ``path`` is the gateway's URL prefix. ``context`` is called for each
-    connection, so it can reload certificates. With ``stays``, the connection is kept open between requests.
+    - ``endpoints``: the members as host:port, the nearest first.
+    - ``path``: the gateway's URL prefix.
+    - ``context``: returns the TLS context. It is called for each connection, so it can reload certificates.
+    - ``keep_alive``: keep the connection open between requests.
     """
 
     def __init__(
@@ -46,7 +49,10 @@ class DcsGateway:
         self._connection: http.client.HTTPSConnection | None = None
 
     def post(self, path: str, body: JsonObject, attempts: int = 0) -> JsonObject:
-        """Return the first response from up to ``attempts`` attempts (0: one for each member). Raises DcsError."""
+        """Send a request, and return the first response that a member gives. Raises DcsError.
+
+        ``attempts`` limits the number of attempts; 0 means one for each member.
+        """
         errors: dict[str, str] = {}
         for _ in range(attempts or len(self.endpoints)):
             try:

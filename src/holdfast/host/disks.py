@@ -19,16 +19,16 @@ from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
 
 MIB = 2**20
-# Below FULL_MIB of free space a database is about to get stuck. It starts only with ROOM_MIB, to avoid flapping.
-# (A dcs member that dies of a full disk frees 61 MiB.)
+# With less than FULL_MIB of free space, a database is about to get stuck. To avoid flapping, it may start again only
+# when START_FREE_MIB are free. That must exceed the 61 MiB that a dcs member releases when a full disk kills it.
 FULL_MIB, ROOM_MIB = 16, 128
 FULL_INODES = 100
 # A small write is flushed every WRITE_EVERY_S, and counts as quick if it takes less than QUICK_WRITE_S.
 WRITE_EVERY_S, QUICK_WRITE_S = 2.0, 1.0
-# Without a quick write, a disk is suspect after DOUBT_S and stalled after STALLED_S. (A rotating disk under a drill's
-# load has pauses of 3 s.)
+# The times without a quick write after which a disk counts as suspect, and as stalled. A healthy rotating disk can
+# pause for 3 s under the load of a drill.
 SUSPECT_AFTER_S, STALLED_AFTER_S = 4.0, 7.0
-# The most that one tick adds, so that a paused machine is not mistaken for a slow disk.
+# The most time that one `DiskMonitor.tick` may count, so that a paused machine is not mistaken for a slow disk.
 MAX_TICK_S = 1.0
 # How often a repository's disk is checked while a backup runs.
 BACKUP_WATCH_INTERVAL_S = 0.5
@@ -76,7 +76,10 @@ def find_copy_obstacle(folder: Path, size_bytes: int = 0) -> str:
 def run_backup(
     argv: commands.Argv, timeout_s: commands.Limit, refusal: Callable[[], str], **options: Unpack[commands.Options]
 ) -> commands.Result:
-    """Run a command as `commands.run` does, but stop it once ``refusal`` gives a reason. Raises BackupSpaceError."""
+    """Run a backup command as `commands.run` does, but stop it if its disk gets too full.
+
+    ``find_obstacle`` is polled, and returns the reason to stop or "". Raises BackupSpaceError with that reason.
+    """
     ended, reason = threading.Event(), refusal()
 
     def watch(pid: int) -> None:
@@ -101,9 +104,10 @@ def _find_existing_ancestor(folder: Path) -> Path:
 
 
 class DiskMonitor:
-    """Flushes a small write every few seconds, in a separate thread because a hung disk blocks it forever.
+    """Detects a slow or hung disk by flushing a small write every few seconds.
 
-    The owner must call `tick` at least once a second.
+    The writes run in a separate thread, because a hung disk blocks them forever. The caller must call `tick` at least
+    once a second. ``slow_for_s`` is the time since the last quick write.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -116,7 +120,7 @@ class DiskMonitor:
         run_in_background(self._write)
 
     def tick(self, now_s: float) -> None:
-        """Count the time since the last quick write; ``now_s`` is monotonic."""
+        """Add the time since the last tick to ``slow_for_s``. ``now_s`` comes from the monotonic clock."""
         self.slow_for_s += min(max(0.0, now_s - self._ticked_s), MAX_TICK_S)
         self._ticked_s = now_s
 

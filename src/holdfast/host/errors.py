@@ -6,4 +6,4 @@ class HostError(Exception):
 
 
 class TimedOutError(HostError):
-    """A command, a wait or a lock timed out. This is not an answer: the outcome is still unknown."""
+    """A command, a wait or a lock timed out. The operation may or may not have taken effect."""

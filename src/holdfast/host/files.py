@@ -2,7 +2,7 @@
 
 **Durability.** When a function here returns, its change survives a power cut; an earlier cut leaves the old file or
 the new one, never a partial file. A rename alone guarantees neither: it may reach the disk before the data, or not at
-all. So the data is flushed first, then renamed, then the folder is flushed. On tmpfs this costs nothing.
+all. So the file is flushed first, then renamed, and then its folder is flushed. On tmpfs this costs nothing.
 
 **Links.** A service can write to its own folders, and so can third-party code that a build runs: at any moment a name
 there can become a link to /etc. So a path is opened one folder at a time, and each operation is relative to the open
@@ -33,7 +33,7 @@ MAX_LINKS = 40
 DRAFT = re.compile(r"\.holdfast-[0-9a-f]{12}")
 # A draft of this age was left by a crash; a younger one may belong to another writer.
 ABANDONED_AFTER_S = 24 * 3600
-# Where packages, users and units are written; each may be a file system of its own.
+# The folders that change when packages, users and units are installed. Each may be a separate file system.
 SYSTEM = tuple(map(Path, ("/boot", "/etc", "/usr", "/usr/local", "/var/cache", "/var/lib")))
 # The operator's computer may have no O_PATH.
 _PATH_FLAGS = getattr(os, "O_PATH", os.O_RDONLY | os.O_NONBLOCK)
@@ -48,43 +48,49 @@ class UnsafePathError(HostError, OSError):
 def opened(path: Path, make: bool = False) -> Iterator[int]:
     """Yield an O_PATH descriptor, which can neither read nor write, for a file of any type.
 
-    With ``make``, missing folders are created. Raises FileNotFoundError, or UnsafePathError for an untrusted link.
+    With ``create_folders``, missing folders are created. Raises FileNotFoundError, or UnsafePathError if the path
+    leads through an untrusted link.
     """
     if not path.is_absolute() or ".." in path.parts:
         raise UnsafePathError(f"{path} is not an absolute path without '..': nothing was changed")
-    current, remaining, link_count, trusted = os.open("/", _PATH_FLAGS), [*reversed(path.parts[1:])], 0, True
+    current_fd, remaining_names, link_count, is_trusted = (
+        os.open("/", _PATH_FLAGS),
+        [*reversed(path.parts[1:])],
+        0,
+        True,
+    )
     try:
-        while remaining:
-            name = remaining.pop()
-            trusted = trusted and _is_root_only_writable(current)
-            child = _open_child(current, name, make)
-            metadata = os.fstat(child)
+        while remaining_names:
+            name = remaining_names.pop()
+            is_trusted = is_trusted and _is_root_only_writable(current_fd)
+            child_fd = _open_child(current_fd, name, make)
+            metadata = os.fstat(child_fd)
             if not stat.S_ISLNK(metadata.st_mode):
-                os.close(current)
-                current = child
+                os.close(current_fd)
+                current_fd = child_fd
                 continue
-            target = os.readlink("", dir_fd=child)
-            os.close(child)
+            target = os.readlink("", dir_fd=child_fd)
+            os.close(child_fd)
             link_count += 1
-            if not trusted or metadata.st_uid not in (0, os.geteuid()) or link_count > MAX_LINKS:
+            if not is_trusted or metadata.st_uid not in (0, os.geteuid()) or link_count > MAX_LINKS:
                 raise UnsafePathError(
-                    _format_link_refusal(f"{_describe_path(current)}/{name}", target, metadata.st_uid)
+                    _format_link_refusal(f"{_describe_path(current_fd)}/{name}", target, metadata.st_uid)
                 )
             if target.startswith("/"):
-                os.close(current)
-                current = os.open("/", _PATH_FLAGS)
-            remaining += [part for part in reversed(target.split("/")) if part not in ("", ".")]
-        yield current
+                os.close(current_fd)
+                current_fd = os.open("/", _PATH_FLAGS)
+            remaining_names += [part for part in reversed(target.split("/")) if part not in ("", ".")]
+        yield current_fd
     finally:
-        os.close(current)
+        os.close(current_fd)
 
 
-def _open_child(folder: int, name: str, make: bool) -> int:
+def _open_child(folder: int, name: str, create_folders: bool) -> int:
     flags = _PATH_FLAGS | os.O_NOFOLLOW
     try:
         return os.open(name, flags, dir_fd=folder)
     except FileNotFoundError:
-        if not make:
+        if not create_folders:
             raise
     with suppress(FileExistsError):
         os.mkdir(name, 0o755, dir_fd=folder)
@@ -98,7 +104,7 @@ def _is_root_only_writable(folder: int) -> bool:
 
 
 def _describe_path(descriptor: int) -> str:
-    # Without /proc, a refusal must not turn into "no such file".
+    # If /proc is not mounted, its FileNotFoundError must not replace the UnsafePathError that is being prepared.
     with suppress(FileNotFoundError):
         return str(Path(f"/proc/self/fd/{descriptor}").readlink()).rstrip("/")
     return "…"
@@ -117,7 +123,7 @@ def _format_link_refusal(link: str, target: str, owner: int) -> str:
 
 
 def status(path: Path) -> os.stat_result | None:
-    """Return the stat result of a path, or None if it does not exist. Raises UnsafePathError, see `opened`."""
+    """Return the stat result of a path, or None if it does not exist. Raises UnsafePathError, see `open_path`."""
     try:
         with opened(path) as descriptor:
             return os.fstat(descriptor)
@@ -126,13 +132,13 @@ def status(path: Path) -> os.stat_result | None:
 
 
 def is_file(path: Path) -> bool:
-    """Return whether the path is a regular file. Raises UnsafePathError, see `opened`."""
+    """Return whether the path is a regular file. Raises UnsafePathError, see `open_path`."""
     metadata = status(path)
     return metadata is not None and stat.S_ISREG(metadata.st_mode)
 
 
 def is_folder(path: Path) -> bool:
-    """Return whether the path is a directory. Raises UnsafePathError, see `opened`."""
+    """Return whether the path is a directory. Raises UnsafePathError, see `open_path`."""
     metadata = status(path)
     return metadata is not None and stat.S_ISDIR(metadata.st_mode)
 
@@ -183,7 +189,7 @@ def make_folder(path: Path, mode: int = 0o755, owner: int = -1, group: int = -1)
 
 
 def replace(path: Path, data: bytes | str, mode: int = 0o644, owner: int = -1, group: int = -1) -> None:
-    """Write a file atomically, creating missing folders. Owner -1 is the caller."""
+    """Write a file atomically, creating missing folders. If ``owner`` is -1, the caller owns the file."""
     with replacing(path, mode, owner, group) as file:
         file.write(data.encode() if isinstance(data, str) else data)
 
@@ -235,7 +241,8 @@ def hard_link(path: Path, source: Path) -> None:
 def remove(path: Path) -> None:
     """Remove a path recursively. A link is removed itself; its target is not touched.
 
-    A power cut can leave a directory partly removed. If that could be mistaken for a complete one, `move` it first.
+    A power cut can leave a directory partly removed. If the remains could be mistaken for the complete directory,
+    `move` it to another name first.
     """
     with suppress(FileNotFoundError, NotADirectoryError), opened(path.parent) as folder:
         _remove(folder, path.name)
@@ -243,7 +250,10 @@ def remove(path: Path) -> None:
 
 
 def discard(path: Path) -> None:
-    """Remove as `remove` does, but without flushing: for thousands of files that may harmlessly reappear."""
+    """Remove a path as `remove` does, but without flushing, so that it may reappear after a power cut.
+
+    This is much faster when thousands of files are removed.
+    """
     with suppress(FileNotFoundError, NotADirectoryError), opened(path.parent) as folder:
         _remove(folder, path.name)
 
@@ -267,9 +277,9 @@ def move(path: Path, target: Path) -> None:
 
 
 def flush(*folders: Path) -> None:
-    """Flush the file systems of these directories, so that other programs' writes are durable before being recorded.
+    """Flush the file systems that hold these directories. Links are followed, since flushing changes nothing.
 
-    Links are followed, since flushing changes nothing.
+    Call this after another program has written data, and before recording that the data is complete.
     """
     for folder in {path.stat().st_dev: path for path in folders if path.is_dir()}.values():
         descriptor = os.open(folder, _PATH_FLAGS | os.O_DIRECTORY)
@@ -328,7 +338,7 @@ def _rename(folder: int, name: str, other_folder: int, new_name: str) -> None:
 
 @contextmanager
 def _open_readable(folder: int) -> Iterator[int]:
-    """Reopen a folder as a descriptor that can be listed and flushed, unlike a descriptor from `opened`."""
+    """Reopen a folder as a descriptor that can be listed and flushed, unlike a descriptor from `open_path`."""
     readable = os.open(".", os.O_RDONLY | os.O_DIRECTORY, dir_fd=folder)
     try:
         yield readable

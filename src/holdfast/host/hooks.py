@@ -4,7 +4,10 @@ import re
 
 
 def masked_last_line(output: str, key: str) -> str:
-    """Return the last line of a command's output, with every long token from the key file masked."""
+    """Return the last line of a command's output, with secrets masked.
+
+    ``key`` is the content of the key file that the command received. Each of its long words counts as a secret.
+    """
     for token in re.findall(r"[\w+/.-]{12,}", key):
         output = output.replace(token, "***")
     return output.strip().rpartition("\n")[2][:300]

@@ -1,7 +1,7 @@
 """Kill the database's main process and all its children.
 
-The children are sessions that outlive the main process. They hold its shared memory, and while any of them lives, no
-new database process can start on the same data. A child that is itself suspended would live forever.
+The children serve client sessions, and can outlive the main process. They hold its shared memory, so no new database
+process can start on the same data while any of them is alive. A suspended child would never exit by itself.
 """
 
 import os
@@ -13,7 +13,7 @@ from pathlib import Path
 
 from holdfast.host.waiting import holds_within
 
-# A running process stops at once. One that is blocked on its disk is not waited for.
+# A running process is suspended at once. The timeout is short so that one that hangs on its disk causes no delay.
 SUSPEND_TIMEOUT_S, KILL_TIMEOUT_S = 0.3, 5.0
 
 
@@ -24,7 +24,11 @@ def describe_debugger(pid: int) -> str:
 
 
 def kill_with_children(pid: int, pid_file: Path, wait_s: float = KILL_TIMEOUT_S) -> str:
-    """Kill a process and its children if it runs in the folder of its pid file. Returns a report of the outcome."""
+    """Kill a database process and its children, and return a sentence that describes the outcome.
+
+    Nothing is killed unless the process's working directory is the folder of ``pid_file``: the pid may have been
+    reused.
+    """
     try:
         main_pidfd = os.pidfd_open(pid)
     except OSError as error:
@@ -46,7 +50,7 @@ def kill_with_children(pid: int, pid_file: Path, wait_s: float = KILL_TIMEOUT_S)
 
 
 def has_working_directory(pid: int, folder: Path) -> bool:
-    """Return whether a process has ``folder`` as its working directory, as a database has its data directory."""
+    """Return whether a process has ``folder`` as its working directory. A database works in its data directory."""
     try:
         return Path(f"/proc/{pid}/cwd").samefile(folder)
     except OSError:

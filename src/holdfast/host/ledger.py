@@ -8,14 +8,19 @@ from typing import Any, NotRequired, TypedDict, cast
 from holdfast.host.files import digest_of, hard_link, replace
 
 LEDGER = Path("/var/lib/holdfast/ledger.json")
-# Held by any process that changes this server. An operator writes their identity into it.
+# Every process that changes this server holds this lock. An operator's command records in it who runs it.
 APPLY_LOCK = Path("/run/holdfast-apply.lock")
-# Files beside the ledger: its previous version, and Holdfast's unit names for `/usr/sbin/policy-rc.d`, one per line.
+# Two files beside the ledger. The first is its previous version. The second lists Holdfast's units, one per line,
+# for `/usr/sbin/policy-rc.d`.
 PREVIOUS_LEDGER_NAME, UNITS_FILE_NAME = "ledger-before.json", "units"
 
 
 class LedgerEntry(TypedDict):
-    """A file or link as Holdfast wrote it. ``part`` is stored for a file with a certificate, to rewrite it."""
+    """A file or link as Holdfast wrote it.
+
+    ``part`` is the file's definition in the design. It is stored only for a file that contains a certificate, so that
+    the server can rewrite the file when it renews the certificate.
+    """
 
     member: str
     sha256: str
@@ -23,21 +28,24 @@ class LedgerEntry(TypedDict):
 
 
 class Ledger(TypedDict):
-    """Plain JSON rather than a record, because every ``look`` request passes it to the operator unchanged."""
+    """The content of the ledger. It is plain JSON, because the server passes it on to the operator unchanged."""
 
     files: dict[str, LedgerEntry]
     units: dict[str, dict[str, str]]
-    # By unit: "reload" or "restart".
+    # The action that is still pending for each unit: "reload" or "restart".
     owed: dict[str, str]
     # The folders of releases, the oldest first.
     archives: list[str]
-    # Packages whose units must not start, and packages that a power cut would leave half installed.
+    # The packages whose own units must not start.
     masked: list[str]
+    # The packages that are being installed. After a power cut, they are installed again.
     installing: list[str]
-    # The ID of the cluster's vault, the last design, the version that applied it, and the stamp of the state.
+    # The ID of the cluster's vault.
     vault: str
+    # The design that was applied last, and the version of Holdfast that applied it.
     design: str
     version: str
+    # The stamp that identifies this server's copy of the cluster's state.
     state: dict[str, Any]
 
 
@@ -47,17 +55,17 @@ def read_ledger() -> Ledger:
     A damaged ledger is replaced by its previous version; changes made since then show as drift.
     """
     try:
-        stored = json.loads(LEDGER.read_text())
+        stored_ledger = json.loads(LEDGER.read_text())
     except FileNotFoundError:
-        stored = {}
+        stored_ledger = {}
     except ValueError:
-        previous = LEDGER.with_name(PREVIOUS_LEDGER_NAME).read_bytes()
-        stored = json.loads(previous)
-        replace(LEDGER, previous, 0o600)
-    empty = Ledger(
+        previous_json = LEDGER.with_name(PREVIOUS_LEDGER_NAME).read_bytes()
+        stored_ledger = json.loads(previous_json)
+        replace(LEDGER, previous_json, 0o600)
+    empty_ledger = Ledger(
         files={}, units={}, owed={}, archives=[], masked=[], installing=[], vault="", design="", version="", state={}
     )
-    return cast(Ledger, empty | stored)
+    return cast(Ledger, empty_ledger | stored_ledger)
 
 
 def write_ledger(ledger: Ledger) -> None:

@@ -17,9 +17,9 @@ class LockBusyError(TimedOutError):
 
 @contextmanager
 def hold_lock(path: Path, timeout_s: float) -> Iterator[TextIO]:
-    """Hold an exclusive lock, and yield its file, which is created if need be. Timeout 0 tries once.
+    """Hold an exclusive lock on a file, and yield the open file. The file is created if it is missing.
 
-    Raises LockBusyError; see also `files.opened`.
+    With a timeout of 0, the lock is tried only once. Raises LockBusyError, and the errors of `files.open_path`.
     """
     with files.locking(path) as file:
         if not holds_within(lambda: _acquire(file), timeout_s, interval_s=0.05):

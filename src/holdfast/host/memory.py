@@ -1,4 +1,4 @@
-"""This host's memory, and each layer's share of it: memory [LAYER]"""
+"""Determine this host's memory, and each layer's share of it. It is also a program: ``memory [LAYER]``."""
 
 import re
 import sys
@@ -9,13 +9,14 @@ from holdfast.host import records
 from holdfast.model.memory_budget import CLAIMS_FILE, LIMIT_FILE, Claim, divide_memory
 
 MEMINFO = Path("/proc/meminfo")
-# Limit file → its unit in bytes. A container sees its own cgroup (version 2 or 1) at the root.
+# The files that may hold a memory limit, each with the unit of its value in bytes. Inside a container, the root of
+# /sys/fs/cgroup (version 2 or 1) is the container's own cgroup.
 LIMITS = {
     Path("/sys/fs/cgroup/memory.max"): 1,
     Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"): 1,
     Path(LIMIT_FILE): 2**20,
 }
-# Version 1.0.0 gave this much to every engine, and its hosts have no claims file.
+# Holdfast 1.0.0 gave this much to every engine. The hosts that it set up have no `CLAIMS_FILE`.
 FALLBACK_MB = 256
 
 
@@ -23,7 +24,7 @@ def total_mb() -> int:
     """Return the memory that this host may use, in MiB. Raises OSError."""
     sizes_bytes = [int(re.findall(r"MemTotal:\s*(\d+)", MEMINFO.read_text())[0]) * 1024]
     for path, unit_bytes in LIMITS.items():
-        # Missing, or "max".
+        # The file may be missing, or contain "max" for no limit.
         with suppress(OSError, ValueError):
             sizes_bytes.append(int(path.read_text()) * unit_bytes)
     return min(sizes_bytes) // 2**20
@@ -40,7 +41,7 @@ def share_mb(layer: str) -> int:
 
 
 def main(layer: str = "") -> None:
-    """Print one share as a number, or all as the facts of a probe."""
+    """Print the share of ``layer`` in MiB. Without a layer, print all shares as ``name=value`` lines for a probe."""
     if layer:
         print(share_mb(layer))
         return

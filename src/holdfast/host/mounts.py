@@ -6,11 +6,14 @@ from pathlib import Path
 DISK_FILE_SYSTEMS = ("ext4", "ext3", "xfs", "btrfs", "f2fs", "zfs")
 
 
-def file_systems(mounts: str) -> dict[str, str]:
-    """Return mount point → type, omitting bind mounts from the file system that contains them."""
+def file_systems(mounts_text: str) -> dict[str, str]:
+    """Return the file system type of each mount point.
+
+    A bind mount is omitted if it comes from the same device as the file system that contains its mount point.
+    """
     sources: dict[Path, str] = {}
     types = {}
-    entries = sorted((line.split()[:3] for line in mounts.splitlines()), key=lambda fields: fields[1])
+    entries = sorted((line.split()[:3] for line in mounts_text.splitlines()), key=lambda fields: fields[1])
     for source, mount_point, fs_type in entries:
         parent_source = next((sources[parent] for parent in Path(mount_point).parents if parent in sources), "")
         if parent_source != source:
@@ -18,9 +21,9 @@ def file_systems(mounts: str) -> dict[str, str]:
     return types
 
 
-def mount_points(mounts: str) -> dict[str, str]:
-    """Return mount point → type, omitting bind mounts that exist only to add ``nosymfollow``."""
-    real_mounts, lines = file_systems(mounts), (line.split() for line in mounts.splitlines())
+def mount_points(mounts_text: str) -> dict[str, str]:
+    """Return the file system type of each mount point, except for bind mounts that only add ``nosymfollow``."""
+    real_mounts, lines = file_systems(mounts_text), (line.split() for line in mounts_text.splitlines())
     return {
         mount_point: fs_type
         for _, mount_point, fs_type, options, *_ in lines

@@ -11,9 +11,10 @@ DELETED_FILE_ERROR = re.compile(r"tar: .*(: Stale file handle|: Read error at by
 
 
 def retry_on_deleted_files(pack: Callable[[], T], failure: type[Exception]) -> T:
-    """Call ``pack`` and return its result, retrying if a file was deleted while tar read it. Raises ``failure``.
+    """Call ``pack`` and return its result, retrying if a file was deleted while tar read it.
 
-    That error cannot be ignored, because tar has packed the file as zeros.
+    That error cannot simply be ignored, because tar has then packed the file as zeros. ``error_class`` is the
+    exception that ``pack`` raises when tar fails; it is passed on for other errors and after the last attempt.
     """
     for _ in range(MAX_ATTEMPTS - 1):
         try:

@@ -1,7 +1,7 @@
 """The only way for programs on different hosts to communicate: JSON over TLS, as lines or as an HTTP request.
 
-``folder`` always holds ``ca.crt``, ``host.crt`` and ``host.key``. Certificates are renewed while programs run, so
-this module never caches them permanently.
+Every ``folder`` parameter is a folder with the files ``ca.crt``, ``host.crt`` and ``host.key``. Certificates are
+renewed while programs run, so this module never caches them permanently.
 """
 
 import http.client
@@ -39,7 +39,10 @@ def anonymous_tls_context(folder: str | Path) -> ssl.SSLContext:
 
 @contextmanager
 def dial(address: Address, name: str, context: ssl.SSLContext, timeout_s: float) -> Iterator[ssl.SSLSocket]:
-    """Yield a connection to the peer whose certificate has ``name``, a host name or an address. Raises OSError."""
+    """Yield a TLS connection to a peer. Raises OSError.
+
+    ``name`` is the host name or address that the peer's certificate must contain.
+    """
     with (
         socket.create_connection(address, timeout_s) as tcp_socket,
         context.wrap_socket(tcp_socket, server_hostname=name) as tls_socket,
@@ -116,7 +119,7 @@ class TlsServer:
     ) -> None:
         self._files = [Path(folder, name) for name in ("ca.crt", "host.crt", "host.key")]
         self._handler, self._timeout_s, self._mutual = handler, timeout_s, mutual
-        self._loaded = self._load()
+        self._mtimes, self._context = self._load()
 
     def listen(self, address: Address) -> None:
         """Serve in the background, with one thread per client so that a slow one blocks no other. Raises OSError."""
@@ -126,13 +129,13 @@ class TlsServer:
         """Serve one TCP connection. Its errors are ignored: health checks and audits connect and hang up."""
         # During a renewal, key and certificate may not match; the previous pair then stays in use.
         with suppress(OSError):
-            if self._read_mtimes() != self._loaded[0]:
-                self._loaded = self._load()
+            if self._read_mtimes() != self._mtimes:
+                self._mtimes, self._context = self._load()
         with tcp_socket, suppress(OSError):
             tcp_socket.settimeout(self._timeout_s)
             tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(self._timeout_s * 1000))
-            with self._loaded[1].wrap_socket(tcp_socket, server_side=True) as tls_socket:
+            with self._context.wrap_socket(tcp_socket, server_side=True) as tls_socket:
                 self._handler(tls_socket)
 
     def _accept(self, listener: socket.socket) -> None:

@@ -12,19 +12,21 @@ from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, 
 
 def probe_of(settings: Mapping[str, Any]) -> Probe:
     """Rebuild a probe from the settings that `model/programs.py` wrote."""
-    read = partial(getattr(import_module(settings["module"]), settings["read"]), **settings["options"])
-    return Probe(settings["probe"], tuple(settings["argv"]), read, tuple(settings["units"]), settings["timeout_s"])
+    read_output = partial(getattr(import_module(settings["module"]), settings["read"]), **settings["options"])
+    return Probe(
+        settings["probe"], tuple(settings["argv"]), read_output, tuple(settings["units"]), settings["timeout_s"]
+    )
 
 
 def execute_probe(probe: Probe, factor: int = 1, *, stretch: bool = False) -> Output:
-    """Run a probe, with ``factor`` times its timeout. ``stretch``: as for `commands.run`."""
+    """Run a probe, with its timeout multiplied by ``timeout_factor``. See `commands.run` for ``scale_timeout``."""
     # Use a separate process group, so that the timeout also kills the probe's background processes.
     result = commands.run(probe.argv, probe.timeout_s * factor, stretch=stretch, process_group=0).as_text()
     return Output(result.exit_code) if result.timed_out else Output(result.exit_code, result.stdout, result.stderr)
 
 
 def execute_probes(probes: Sequence[Probe], *, stretch: bool = False) -> list[Output]:
-    """Run probes two at a time, so that serving clients takes priority. Probes that time out are retried once."""
+    """Run probes two at a time, to leave the processors to the clients. A probe that times out is retried once."""
     run_probe = partial(execute_probe, stretch=stretch)
     with ThreadPoolExecutor(2) as pool:
         outputs = list(pool.map(run_probe, probes))
@@ -40,7 +42,10 @@ def execute_probes(probes: Sequence[Probe], *, stretch: bool = False) -> list[Ou
 
 
 def readings(probes: Iterable[Mapping[str, Any]], *, stretch: bool = False) -> dict[str, Reading]:
-    """Return the worst reading of each member. ``stretch`` is for callers that can wait for a slow server."""
+    """Run the probes, and return the worst reading of each member.
+
+    With ``scale_timeout``, the probes get more time on a slow server.
+    """
     member_probes = [(settings["member"], probe_of(settings)) for settings in probes]
     by_member: dict[str, list[Reading]] = {}
     outputs = execute_probes([probe for _, probe in member_probes], stretch=stretch)

@@ -2,7 +2,7 @@
 
 A quarantine lies on the same file system as the data. Each repair adds one *entry*, a numbered folder. When one is
 added, the oldest entries are deleted until the rest fit the limits below. The newest entry always stays, so a
-quarantine holds at most `MAX_DISK_PERCENT` of its disk, or what one repair has replaced.
+quarantine exceeds `MAX_DISK_PERCENT` of its disk only if that entry alone is larger.
 """
 
 import os
@@ -17,7 +17,7 @@ from holdfast.host.errors import HostError
 
 MAX_DISK_PERCENT = 10
 MAX_ENTRIES = 20
-# The number gives the order, because a clock can go back.
+# An entry's name is a sequence number and a time. Entries are sorted by the number, because a clock can go back.
 _ENTRY_NAME = re.compile(r"\d{6}-\d{8}T\d{6}Z")
 _BLOCK_BYTES = 512
 

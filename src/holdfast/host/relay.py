@@ -1,7 +1,8 @@
 """A loopback relay that adds TLS to the database sessions of clients that do not support it.
 
 Databases negotiate TLS inside their own protocols, so a plain TLS tunnel does not work. Each engine provides the
-`Handshake` of its protocol; after it, bytes are forwarded unparsed. The relay has no password: clients log in.
+`Handshake` of its protocol; after it, bytes are forwarded unparsed. The relay knows no passwords:
+clients log in to the database themselves.
 """
 
 import asyncio
@@ -17,7 +18,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.notify import notify
 
 LOOPBACK = "127.0.0.1"
-# Longer than a session can wait at the router, first for a leader and then in the queue.
+# This exceeds the longest time that the router lets a session wait, first for a leader and then in its queue.
 HANDSHAKE_TIMEOUT_S = 60.0
 CHUNK_BYTES = 256 * 1024
 BACKLOG = 1024
@@ -32,10 +33,13 @@ class Stream:
 
 
 class PlaintextUpstream:
-    """The connection to the server before TLS. Unbuffered, so that injected plaintext cannot pass as encrypted."""
+    """The connection to the database server before TLS has started.
 
-    def __init__(self, connection: socket.socket, authority: str, closing: ExitStack) -> None:
-        self._connection, self._authority, self._closing = connection, authority, closing
+    It is unbuffered. With a buffer, plaintext that an attacker injects could later be mistaken for encrypted data.
+    """
+
+    def __init__(self, connection: socket.socket, ca_file: str, cleanup: ExitStack) -> None:
+        self._connection, self._ca_file, self._cleanup = connection, ca_file, cleanup
 
     async def readexactly(self, size_bytes: int) -> bytes:
         """Read exactly ``size_bytes`` bytes. Raises EOFError."""
@@ -54,7 +58,7 @@ class PlaintextUpstream:
         """Start TLS. Raises ssl.SSLError unless the server presents a certificate of the cluster."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         # Reload for each session, because a rotation replaces the file.
-        context.load_verify_locations(self._authority)
+        context.load_verify_locations(self._ca_file)
         return self._stream(
             *await asyncio.open_connection(sock=self._connection, ssl=context, server_hostname=LOOPBACK)
         )
@@ -65,8 +69,8 @@ class PlaintextUpstream:
 
     def _stream(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Stream:
         # The transport closes the socket from now on.
-        self._closing.pop_all()
-        self._closing.callback(writer.close)
+        self._cleanup.pop_all()
+        self._cleanup.callback(writer.close)
         return Stream(reader, writer)
 
 
@@ -74,15 +78,15 @@ class PlaintextUpstream:
 Handshake = Callable[[Stream, PlaintextUpstream], Awaitable[Stream]]
 
 
-def main(handshake: Handshake, authority: str, *routes: str) -> None:
-    """Serve forever. ``authority`` is the path of the CA file. Each route is ``LISTEN_PORT:ROUTER_PORT``."""
-    asyncio.run(_serve(handshake, authority, routes))
+def main(handshake: Handshake, ca_file: str, *routes: str) -> None:
+    """Serve forever. ``ca_file`` is the path of the CA file. Each route is ``LISTEN_PORT:ROUTER_PORT``."""
+    asyncio.run(_serve(handshake, ca_file, routes))
 
 
-async def _serve(handshake: Handshake, authority: str, routes: tuple[str, ...]) -> None:
+async def _serve(handshake: Handshake, ca_file: str, routes: tuple[str, ...]) -> None:
     servers = [
         await asyncio.start_server(
-            partial(relay_session, handshake, authority, int(router_port)),
+            partial(relay_session, handshake, ca_file, int(router_port)),
             LOOPBACK,
             int(listen_port),
             backlog=BACKLOG,
@@ -94,19 +98,19 @@ async def _serve(handshake: Handshake, authority: str, routes: tuple[str, ...]) 
 
 
 async def relay_session(
-    handshake: Handshake, authority: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    handshake: Handshake, ca_file: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
     """Relay one client to a port, until either side ends."""
     client = Stream(reader, writer)
     with ExitStack() as cleanup, ExitStack() as upstream:
         cleanup.callback(writer.close)
-        # Without the protocol's number asyncio leaves Nagle's algorithm on.
+        # asyncio turns Nagle's algorithm off only if the socket is created with IPPROTO_TCP.
         connection = upstream.enter_context(socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP))
         connection.setblocking(False)
         try:
             async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
                 await asyncio.get_running_loop().sock_connect(connection, (LOOPBACK, port))
-                server = await handshake(client, PlaintextUpstream(connection, authority, upstream))
+                server = await handshake(client, PlaintextUpstream(connection, ca_file, upstream))
         except (EOFError, ConnectionError):
             # The client disconnected, or the router has no leader and reports that itself.
             return

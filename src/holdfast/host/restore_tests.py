@@ -9,7 +9,7 @@ from holdfast.host import commands
 from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-# The key of a test that found no backup to restore.
+# Tests are recorded by repository. This key is used instead when no repository has a backup to restore.
 NO_REPOSITORY = "0"
 ON_LEADER_MESSAGE = "this host is the leader, so a replica tests the backups"
 NO_BACKUP_YET = "there is no backup to test yet"
@@ -19,10 +19,12 @@ FAILED_TEST = "failed its restore test"
 
 @dataclass(frozen=True, slots=True)
 class RestoreTest:
-    """The last restore test of one repository.
+    """The last restore test of one repository. Times are Unix times.
 
-    ``at`` is its start time, ``why`` the reason if it failed, and ``words`` a summary of the data read if it passed.
-    ``proven`` is the start time of the last test that passed, or 0 if none has.
+    - ``started_at``: when the test started.
+    - ``failure_reason``: why the test failed, or "" if it passed.
+    - ``last_passed_at``: the start of the last test that passed, or 0 if none has.
+    - ``summary``: a description of the data that the test read, if it passed.
     """
 
     at: float = 0
@@ -51,11 +53,14 @@ def record_attempt(test: Callable[[], str], previous: RestoreTest) -> RestoreTes
 
 @contextmanager
 def publishing_result(publish: Callable[[bool], None]) -> Iterator[None]:
-    """Call ``publish`` with whether the block passed, for retention and restores on other hosts."""
+    """Call ``publish`` after the block: with True if it succeeded, and with False if it raised HostError.
+
+    Other hosts need the result of a test to decide which backups to restore or to expire.
+    """
     try:
         yield
     except HostError:
-        # The failure of the test is the one to report.
+        # If publishing fails too, still raise the test's own error.
         with suppress(HostError):
             publish(False)
         raise
@@ -63,9 +68,10 @@ def publishing_result(publish: Callable[[bool], None]) -> Iterator[None]:
 
 
 def repository_fault(label: str, fault: str, tests: Sequence[bool] = ()) -> str:
-    """Return why the newest backup in a repository cannot be relied on, or "". Nothing expires meanwhile.
+    """Return why the newest backup in a repository cannot be relied on, or "" if it can.
 
-    ``label`` and ``fault`` describe that backup. ``tests`` lists whether each restore test passed, oldest first.
+    While there is such a reason, no older backup is expired. ``label`` names the newest backup, and ``fault`` is its
+    known defect or "". ``tests`` lists whether each restore test passed, oldest first.
     """
     if fault:
         return f"backup {label} {fault}"
@@ -77,16 +83,17 @@ def run_next(
 ) -> dict[str, RestoreTest]:
     """Test the least recently tested of ``repositories``; return the last test of every repository.
 
-    The weekly timer may fire before the first backup has finished. That is not a failure, which would last a week.
+    The weekly timer may fire before the first backup has finished. That is not recorded as a failure, because the
+    failure would be reported for a week, until the next test.
     """
     if not repositories and last_tests.keys() <= {NO_REPOSITORY}:
         print(NO_BACKUP_YET)
         return {}
     if not repositories:
         return {**last_tests, NO_REPOSITORY: RestoreTest(time.time(), "no repository has a backup")}
-    chosen = least_recently_tested(repositories, last_tests)
-    result = record_attempt(lambda: test(chosen), last_tests.get(chosen, RestoreTest()))
-    return {name: record for name, record in last_tests.items() if name != NO_REPOSITORY} | {chosen: result}
+    repository = least_recently_tested(repositories, last_tests)
+    result = record_attempt(lambda: test(repository), last_tests.get(repository, RestoreTest()))
+    return {name: record for name, record in last_tests.items() if name != NO_REPOSITORY} | {repository: result}
 
 
 def print_results(results: Iterable[tuple[str, RestoreTest]], since: float) -> bool:
@@ -98,9 +105,9 @@ def print_results(results: Iterable[tuple[str, RestoreTest]], since: float) -> b
 
 
 def run_now(unit: str, read_results: Callable[[], Iterable[tuple[str, RestoreTest]]]) -> bool:
-    """Run the weekly unit now, within its resource limits, and `print_results`.
+    """Run the systemd unit of the weekly test now, print the new results, and return whether all tests passed.
 
-    Raises HostError if it tested nothing.
+    Going through the unit keeps the test within the unit's resource limits. Raises HostError if nothing was tested.
     """
     started_at = time.time()
     commands.systemctl("start", unit, timeout_s=DATA_TIMEOUT_S)

@@ -19,17 +19,18 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S
 SPARE_BYTES = 1 << 30
 # A copy opened for manual inspection is stopped after this time.
 OPEN_FOR_S = WEEK_S
-# Production comes first.
+# These systemd properties keep a copy from slowing down the production database.
 RESOURCE_LIMITS = ("MemoryMax=1G", "CPUWeight=idle", "IOSchedulingClass=idle")
 STOP_TIMEOUT_S = 3600.0
 
 
 def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
-    """Return a command's stdout.
+    """Run a command and return its stdout.
 
-    Raises HostError with only its last lines, where Holdfast's programs put the error.
+    Raises HostError if it fails. The message has only the last lines of output, where Holdfast's programs print
+    errors.
     """
-    # Another user may have no access to the current working directory.
+    # The command may switch to a user who has no access to the current working directory.
     result = commands.run(argv, timeout_s, cwd="/")
     if not result.ok:
         raise HostError(" / ".join((result.stderr or result.stdout).strip().splitlines()[-3:]) or result.failure)
@@ -46,9 +47,10 @@ def require_room(folder: Path, backup_bytes: int) -> None:
 
 
 def begin_dump(folder: Path, backup_bytes: int) -> None:
-    """Raise HostError unless there is space for a restored copy and for the staging copy that is loaded from it.
+    """Prepare this program for dumping a restored copy into a staging copy.
 
-    Also makes SIGTERM unwind the program, so that the restored copy is removed.
+    Raises HostError unless there is space for both copies. Also turns SIGTERM into SystemExit, so that the restored
+    copy is removed if the program is stopped.
     """
     if reason := disks.find_copy_obstacle(folder, 2 * backup_bytes):
         raise HostError(reason)
@@ -81,7 +83,7 @@ class RestoredCopy:
             require_room(self.folder, backup_bytes)
             yield self.folder
         except BaseException:
-            # The first error is the one to report.
+            # If the removal fails too, still raise the original error.
             with suppress(HostError):
                 self.remove()
             raise
@@ -97,7 +99,11 @@ class RestoredCopy:
     def restoring_and_serving(
         self, backup_bytes: int, unit: str, server: Sequence[str], *properties: str
     ) -> Iterator[Path]:
-        """Yield the folder as `restoring` does; then run ``server`` in a unit that removes the copy when it ends."""
+        """Yield the folder as `restoring` does, and start a database server on the copy after the block.
+
+        The command ``server`` runs in the transient systemd unit ``unit``, with the additional unit ``properties``.
+        The copy is removed when that unit ends.
+        """
         commands.systemctl("stop", unit, timeout_s=STOP_TIMEOUT_S)
         with self.restoring(backup_bytes) as folder:
             yield folder
@@ -114,9 +120,11 @@ class OutdatedError(HostError):
 
 
 def refuse_outdated(own_s: float, other_s: float, folder: str, unanswered: Iterable[str]) -> None:
-    """Raise OutdatedError if the other site's newest backup, in ``folder``, ended after this site's: it led last.
+    """Raise OutdatedError if the other site has a newer backup than this site, and so was in charge more recently.
 
-    Also raises if that is unknown; ``unanswered`` holds the errors of the storages that could not be read.
+    ``local_end_s`` and ``other_end_s`` are the Unix times at which each site's newest backup ended. ``folder`` holds
+    the other site's backups. The error is also raised if a storage could not be read, as listed in
+    ``storage_errors``, because that storage may have a newer backup.
     """
     advice = 'see "When both sites are lost" in docs/how-to/second-site.md'
     if other_s > own_s:

@@ -1,4 +1,4 @@
-"""Let programs on a server find out which site is in charge, and report their data's status to the other site."""
+"""Let programs on a server find out which site is in charge, and report on their data to the other site."""
 
 import time
 from pathlib import Path
@@ -11,7 +11,8 @@ from holdfast.model.site_state import FRESH_S, REPORTS, VIEW, Report, SiteView
 def view() -> SiteView:
     """Return this host's current view of both sites.
 
-    Raises HostError if it is missing, malformed or older than `FRESH_S`: the other site may have taken over since.
+    Raises HostError if the view is missing, malformed or older than `FRESH_S`, because the other site may have taken
+    over in the meantime.
     """
     try:
         site_view = records.read(SiteView, Path(VIEW))
@@ -23,7 +24,7 @@ def view() -> SiteView:
 
 
 def report(layer: str, layer_report: Report | None) -> None:
-    """Publish this host's report on a layer, or withdraw it (None). It expires after `FRESH_S`. Raises OSError."""
+    """Publish this host's report on a layer; it expires after `FRESH_S`. None withdraws it. Raises OSError."""
     if layer_report:
         records.write(_report_path(layer), layer_report)
     else:

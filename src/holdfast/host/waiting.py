@@ -8,7 +8,7 @@ from typing import TypeVar
 from holdfast.host.errors import TimedOutError
 
 T = TypeVar("T")
-# For a daemon's main loop, and for waits that only the unit may end. Callers must document why they use it.
+# No timeout: for a daemon's main loop, and for waits that end when systemd stops the unit. Callers must say why.
 FOREVER = math.inf
 
 
@@ -40,7 +40,10 @@ def wait_until(description: str, condition: Callable[[], T | None], timeout_s: f
 def retry_call(
     action: Callable[[], T], errors: tuple[type[Exception], ...], timeout_s: float, interval_s: float
 ) -> T:
-    """Retry a call until it raises none of ``errors``, and return its result. At the timeout, raises the last one."""
+    """Call ``action`` until it raises none of ``errors``, and return its result.
+
+    At the timeout, the last error is raised.
+    """
     last_error: Exception
     for _ in polls(timeout_s, interval_s):
         try:

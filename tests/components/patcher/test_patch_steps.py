@@ -59,7 +59,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
         (state, "LOG", tmp_path / "log"),
         (files, "SYSTEM", ()),
         (commands, "run", made.run),
-        (queries, "readings", lambda _, **_how: {"postgres": Reading(State.OK, made.role)}),
+        (queries, "collect_readings", lambda _, **_how: {"postgres": Reading(State.OK, made.role)}),
         (apt, "_watch", lambda argv, _: made.run(("INSTALL", *argv), 0).stdout_or_raise()),
         (restarts, "reboot_reason", str),
         (restarts, "restart_outdated", str),

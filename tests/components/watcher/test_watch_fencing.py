@@ -55,10 +55,12 @@ class Voter(Dcs):
         self.written += [key for key, _ in txn.puts]
         return True
 
-    def nft(self, argv: tuple[str, ...], _timeout_s: float, feed: str | None = None, **_: Any) -> commands.Result:
+    def nft(
+        self, argv: tuple[str, ...], _timeout_s: float, stdin_data: str | None = None, **_: Any
+    ) -> commands.Result:
         if code := self.failing.get(argv[1]):
             return commands.Result("nft", code, stderr="no luck")
-        self.rules = self.rules if feed is None else feed
+        self.rules = self.rules if stdin_data is None else stdin_data
         return commands.Result("nft", 0, self.rules)
 
     @property

@@ -86,8 +86,8 @@ BUGS = (
         (
             Edit("runner/onhost/unpack.py", "    flush(new_dir)\n"),
             Edit("host/files.py", "        else:\n            _flush_disk(folder)\n"),
-            Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM)\n    return {}", "return {}"),
-            Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM)\n        if result.", "if result."),
+            Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM_FOLDERS)\n    return {}", "return {}"),
+            Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM_FOLDERS)\n        if result.", "if result."),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "postgres"),
         seed=24,
