@@ -7,7 +7,8 @@ import typer
 from holdfast.cli.common import FileOption
 from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.model.errors import Exit, UsageError
-from holdfast.views.go_live import ITEMS, Result, checklist_lines, evaluate_checklist
+from holdfast.views.checklist import checklist_lines
+from holdfast.views.go_live import ITEMS, Result, evaluate_checklist
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 from holdfast.workflows.go_live import collect_facts
@@ -22,11 +23,12 @@ def check_go_live(
 ) -> None:
     """Check the cluster file and the running cluster against the checklist for going live. No server is changed.
 
-    Exit code 3 while an item is open, else 5 if one is unknown. Items marked manual are yours to check.
+    The exit code is 3 if any item is open, and otherwise 5 if any could not be checked. You must check the items
+    marked manual yourself.
     """
     names = [item.name for item in ITEMS]
-    if unknown := [name for name in skip or () if name not in names]:
-        raise UsageError(f"--skip {unknown[0]}: no such item; known: {', '.join(names)}")
+    if unknown_names := [name for name in skip or () if name not in names]:
+        raise UsageError(f"--skip {unknown_names[0]}: no such item; known: {', '.join(names)}")
     cluster = open_cluster(file)
     say("checking the file, the servers and the backups")
     outcomes = evaluate_checklist(collect_facts(cluster), skip or ())

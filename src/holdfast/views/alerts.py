@@ -14,10 +14,10 @@ def alerts_lines(alerts: Iterable[ActiveAlert]) -> RenderableType:
     """Return every alert with its remedy."""
     lines = []
     for alert in alerts:
-        sign, colour = ("✖", "red") if alert.urgent else ("▲", "yellow")
-        since = f"since {alert.since.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+        symbol, colour = ("✖", "red") if alert.urgent else ("▲", "yellow")
+        start_text = f"since {alert.since.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
         lines += [
-            make_line((f"{sign} {clean(alert.what)}", colour), f" ({since})"),
+            make_line((f"{symbol} {clean(alert.what)}", colour), f" ({start_text})"),
             make_line(f"→ {clean(alert.remedy)}", indent=2, hang=2),
         ]
         lines += [

@@ -41,22 +41,22 @@ def headline(audit: Audit) -> str:
 
 def audit_lines(audit: Audit) -> RenderableType:
     """Render an audit for the terminal, with the most severe findings first."""
-    look = UNKNOWN if audit.unknown else CLEAN
+    marker = UNKNOWN if audit.unknown else CLEAN
     if audit.findings:
-        look = SEVERITIES[audit.findings[0].severity]
+        marker = SEVERITIES[audit.findings[0].severity]
     new_findings = set(audit.new)
-    lines = [make_line((f"{look.symbol} {audit.cluster}", look.style), f": {headline(audit)}"), BLANK]
+    lines = [make_line((f"{marker.symbol} {audit.cluster}", marker.style), f": {headline(audit)}"), BLANK]
     for finding in audit.findings:
         label = f"{finding.severity.label} new" if finding in new_findings else finding.severity.label
         lines += finding_lines(finding, label)
-    for unknown in audit.unknown:
-        prefix = f"{format_list(unknown.hosts)}: " if unknown.hosts else ""
-        lines.append(make_line((UNKNOWN.symbol, UNKNOWN.style), f" {prefix}{clean(unknown.why)}", hang=2))
+    for failed_check in audit.unknown:
+        prefix = f"{format_list(failed_check.hosts)}: " if failed_check.hosts else ""
+        lines.append(make_line((UNKNOWN.symbol, UNKNOWN.style), f" {prefix}{clean(failed_check.why)}", hang=2))
     if audit.former:
         lines += [BLANK, make_line(_describe_changes(audit))]
         lines += [
-            make_line(("gone: ", "green"), f"{format_list(old.hosts)}: {clean(old.what)}", indent=2)
-            for old in audit.gone
+            make_line(("gone: ", "green"), f"{format_list(finding.hosts)}: {clean(finding.what)}", indent=2)
+            for finding in audit.gone
         ]
     lines += [
         BLANK,
@@ -81,12 +81,12 @@ def audit_markdown(audit: Audit) -> str:
 
 def audit_page(audit: Audit) -> str:
     """Return the report as a self-contained HTML page."""
-    worst = _SEVERITY_VERDICTS[audit.findings[0].severity.label] if audit.findings else Verdict.KEPT
-    verdict = Verdict.UNKNOWN if audit.unknown and worst is Verdict.KEPT else worst
-    title, outcome, *rest = _report_blocks(audit)
+    worst_verdict = _SEVERITY_VERDICTS[audit.findings[0].severity.label] if audit.findings else Verdict.KEPT
+    verdict = Verdict.UNKNOWN if audit.unknown and worst_verdict is Verdict.KEPT else worst_verdict
+    title, outcome, *other_blocks = _report_blocks(audit)
     return html_document(
         f"{audit.cluster}: {headline(audit)}",
-        banner(verdict, (title, outcome)) + markdown_to_html(rest, _SEVERITY_VERDICTS),
+        banner(verdict, (title, outcome)) + markdown_to_html(other_blocks, _SEVERITY_VERDICTS),
     )
 
 
@@ -101,7 +101,10 @@ def _report_blocks(audit: Audit) -> list[str]:
         "## What could not be checked",
         table(
             ("what", "where", "why"),
-            ((unknown.check, format_hosts(unknown.hosts), unknown.why) for unknown in audit.unknown),
+            (
+                (failed_check.check, format_hosts(failed_check.hosts), failed_check.why)
+                for failed_check in audit.unknown
+            ),
         )
         or "Nothing: all checks ran.",
         "## What was checked",

@@ -29,12 +29,12 @@ def backups_lines(backups: Iterable[Backups], canaries: Iterable[Canary] = ()) -
         return Page((make_line(("✖ there are no backups", "bold red"), ": add backup: {} under layers"),))
     lines: list[Line] = []
     for database in unique(repo.database for repo in repositories):
-        selected = [repo for repo in repositories if repo.database == database]
-        rows = [[Text(title, "dim") for title in _TITLES], *map(_repository_row, selected)]
+        database_repos = [repo for repo in repositories if repo.database == database]
+        rows = [[Text(title, "dim") for title in _TITLES], *map(_repository_row, database_repos)]
         lines += [make_line((database, "bold")), *columns(rows, indent=2)]
         lines += [
             make_line(("✖ " + problem, "red"), indent=2, hang=2)
-            for repo in selected
+            for repo in database_repos
             for problem in _list_problems(repo)
         ]
         lines.append(BLANK)

@@ -12,31 +12,35 @@ def capacity_lines(capacities: Iterable[Capacity], workload: str, limit_s: float
 
     ``workload`` describes the requests, and ``limit_s`` is the latency limit.
     """
-    return Page(tuple(_result_lines(tuple(capacities), f"{workload}; 95 of 100 within {limit_s * 1000:g} ms")))
+    conditions = f"{workload}; 95 % of the requests are answered within {limit_s * 1000:g} ms"
+    return Page(tuple(_result_lines(tuple(capacities), conditions)))
 
 
 def tally_lines(tally: Tally, workload: str, limit_s: float) -> Page:
     """Render the failures and latencies of a fixed-rate test. The other arguments are as in `capacity_lines`."""
-    late = f"{tally.late:,} more took longer than {limit_s * 1000:g} ms"
-    times = f"half were answered within {tally.median_s * 1000:.0f} ms, the slowest after {tally.slowest_s:.1f} s"
+    late_text = f"{tally.late:,} other requests took longer than {limit_s * 1000:g} ms"
+    latency_text = (
+        f"half were answered within {tally.median_s * 1000:.0f} ms, the slowest after {tally.slowest_s:.1f} s"
+    )
     return Page(
         (
             make_line((f"{tally.failed:,} of {tally.requests:,} requests failed", "bold"), f" ({workload})"),
             *(make_line(f"{count:,}: {reason}", indent=4, hang=2) for reason, count in tally.reasons.items()),
-            *(make_line(detail, indent=2) for detail in (late, times) if tally.failed < tally.requests),
+            *(make_line(detail, indent=2) for detail in (late_text, latency_text) if tally.failed < tally.requests),
         )
     )
 
 
 def _result_lines(capacities: tuple[Capacity, ...], conditions: str) -> Iterator[Line]:
-    baseline, *degraded = capacities
+    baseline, *degraded_capacities = capacities
     yield make_line((f"{baseline.per_s:.0f} requests a second", "bold"), f" are served in time ({conditions})")
-    yield make_line(f"each takes {baseline.request_ms:.1f} ms of processor time, over all servers", indent=2)
+    yield make_line(f"each request takes {baseline.request_ms:.1f} ms of processor time on all servers", indent=2)
     yield from _bottleneck_lines(baseline)
-    for capacity in degraded:
+    for capacity in degraded_capacities:
         yield BLANK
-        share = f", {capacity.per_s / baseline.per_s:.0%} of that," if baseline.per_s else ""
-        yield make_line((f"without {capacity.without}: {capacity.per_s:.0f} a second", "bold"), f"{share} are left")
+        share = f" ({capacity.per_s / baseline.per_s:.0%} of the full capacity)" if baseline.per_s else ""
+        summary = f"without host {capacity.without}: {capacity.per_s:.0f} requests a second"
+        yield make_line((summary, "bold"), share)
         yield from _bottleneck_lines(capacity)
 
 

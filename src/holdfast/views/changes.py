@@ -19,22 +19,24 @@ from holdfast.views.symbols import ACTIONS, EFFECTS
 from holdfast.views.text import clean, counted, format_list
 
 # Up to this many additions to a member are listed; more are only counted.
-_LISTED_MAX = 2
+_MAX_LISTED_ADDITIONS = 2
 _RESTART_NOTICE = (
-    "Remaining members may restart one at a time, leaders after a switchover, each time their peers change."
+    "Whenever their peers change, the remaining members may restart one at a time; a leader switches over first."
 )
 _KINDS = ("package", "user", "directory", "archive", "file", "link", "unit", "step")
 
 
 def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType:
     """Render a plan. ``diffs`` adds the changed lines of each file; ``verbose`` lists every change separately."""
-    blocks = group_by_key((change.member, change) for change in plan.changes if change.effect is not Effect.TAKEOVER)
+    changes_by_member = group_by_key(
+        (change.member, change) for change in plan.changes if change.effect is not Effect.TAKEOVER
+    )
     lines: list[Line] = [_takeover_line(change) for change in plan.takeovers]
     if lines:
         lines.append(BLANK)
-    if blocks:
+    if changes_by_member:
         title = make_line((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
-        lines += [title, BLANK, *_member_lines(blocks, plan.new_hosts, diffs, verbose), BLANK]
+        lines += [title, BLANK, *_member_lines(changes_by_member, plan.new_hosts, diffs, verbose), BLANK]
     if plan.moves:
         moves = (make_line(f"{number}. {clean(move)}", indent=2, hang=3) for number, move in enumerate(plan.moves, 1))
         lines += [
@@ -59,13 +61,13 @@ def step_lines(step: Task | Plan | Restart | MatchRelease | Patch) -> Renderable
 
 
 def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
-    """Render the consequences of removing a cluster from all hosts except ``without``, and the data that stays."""
+    """Render what removing a cluster does, and which data stays. The hosts in ``without`` are not touched."""
     hosts = [host.name for host in design.spec.hosts if host.name not in without]
     data_folders = ((member, folder) for member in design.members for folder in data_folders_of(design, member))
-    places = group_by_key(((member.component, folder), member.host) for member, folder in data_folders)
+    hosts_by_folder = group_by_key(((member.component, folder), member.host) for member, folder in data_folders)
     rows = [
         (Text(name, "bold"), Text(folder), Text(f"on {format_list(data_hosts)}"))
-        for (name, folder), data_hosts in places.items()
+        for (name, folder), data_hosts in hosts_by_folder.items()
     ]
     return Page(
         (
@@ -77,33 +79,40 @@ def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
     )
 
 
-def _select_foldable(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
-    """Return the changes of a member to count rather than list: additions, and on a new host also steps and units."""
+def _select_changes_to_summarize(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
+    """Return those changes of a member that are shown only as a count.
+
+    On a new host, these are all additions, steps and units. Elsewhere, they are all changes of a new member.
+    """
     if on_new_host:
         return [change for change in changes if change.action == "+" or change.key.startswith(("step:", "unit:"))]
-    is_new = len(changes) > _LISTED_MAX and all(change.action == "+" and not change.drift for change in changes)
+    is_new = len(changes) > _MAX_LISTED_ADDITIONS and all(
+        change.action == "+" and not change.drift for change in changes
+    )
     return changes if is_new else ()
 
 
 def _member_lines(
-    blocks: Mapping[Member, Sequence[Change]], new_hosts: Sequence[str], diffs: bool, verbose: bool
+    changes_by_member: Mapping[Member, Sequence[Change]], new_hosts: Sequence[str], diffs: bool, verbose: bool
 ) -> Iterable[Line]:
     """Yield the changes of each member, starting with the changes that are only counted."""
-    folded = {
-        member: () if verbose else _select_foldable(changes, member.host in new_hosts)
-        for member, changes in blocks.items()
+    summarized_changes = {
+        member: () if verbose else _select_changes_to_summarize(changes, member.host in new_hosts)
+        for member, changes in changes_by_member.items()
     }
-    yield from columns(_summary_rows({member: changes for member, changes in folded.items() if changes}), indent=2)
-    for member, changes in blocks.items():
-        if rest := [change for change in changes if change not in folded[member]]:
-            yield from _member_block(member, rest, diffs)
+    yield from columns(
+        _summary_rows({member: changes for member, changes in summarized_changes.items() if changes}), indent=2
+    )
+    for member, changes in changes_by_member.items():
+        if listed_changes := [change for change in changes if change not in summarized_changes[member]]:
+            yield from _member_block(member, listed_changes, diffs)
 
 
-def _summary_rows(blocks: Mapping[Member, Sequence[Change]]) -> Iterable[Sequence[Text]]:
+def _summary_rows(changes_by_member: Mapping[Member, Sequence[Change]]) -> Iterable[Sequence[Text]]:
     """Yield one row for all members of a component that get the same kinds of parts."""
     rows = group_by_key(
         ((member.component, count_part_kinds(changes), max(change.effect for change in changes)), member.host)
-        for member, changes in blocks.items()
+        for member, changes in changes_by_member.items()
     )
     for (component, part_counts, effect), hosts in rows.items():
         name = Text.assemble(("+", ACTIONS["+"]), " ", (component, "bold"))
@@ -175,8 +184,8 @@ def summarize_plan(plan: Plan) -> Text:
     counts = Counter(change.action for change in plan.changes)
     totals = f"{counts['+']} to add, {counts['~']} to change, {counts['-']} to remove"
     line = Text.assemble((totals, "bold"), "; ", _describe_interruptions(plan))
-    drifted = sum(change.drift for change in plan.changes)
-    return line.append(f"; {drifted} drifted (not as the last apply left it)") if drifted else line
+    drift_count = sum(change.drift for change in plan.changes)
+    return line.append(f"; {drift_count} drifted (not as the last apply left it)") if drift_count else line
 
 
 def _describe_interruptions(plan: Plan) -> Text:

@@ -20,12 +20,16 @@ NO_ERRORS = "  the logs of that time show no failed request"
 
 def current_problem_lines(status: Status) -> Page:
     """Render the cluster's current problems, with their causes and remedies."""
-    all_healthy = (
+    healthy_lines = (
         make_line("  nothing: every member is healthy"),
         make_line("  → if the site still fails: holdfast runbook"),
     )
     return Page(
-        (make_line(("What is wrong now", "bold")), *(problem_report(status) or all_healthy), *_warning_lines(status))
+        (
+            make_line(("What is wrong now", "bold")),
+            *(problem_report(status) or healthy_lines),
+            *_warning_lines(status),
+        )
     )
 
 
@@ -42,7 +46,7 @@ def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, heal
     if not diagnosis.first:
         span = f"between {since.astimezone():%Y-%m-%d %H:%M} and {until.astimezone():%H:%M}"
         return Page((make_line(f"the logs {span} show no outage"), make_line("→ use --at to examine another time")))
-    parts = [
+    sections = [
         _section_lines("What happened first", (diagnosis.first,)),
         _section_lines("What else went wrong", diagnosis.others),
         _section_lines("What followed", diagnosis.followed),
@@ -50,13 +54,15 @@ def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, heal
         or (make_line(("What customers noticed", "bold")), make_line(NO_ERRORS)),
     ]
     remedies = dict.fromkeys(event.remedy for event in (diagnosis.first, *diagnosis.others) if event.remedy)
-    lines = [line for part in parts if part for line in (*part, BLANK)]
+    lines = [line for section in sections if section for line in (*section, BLANK)]
     evidence = make_line("  ", (clean(diagnosis.first.line)[:EVIDENCE_LENGTH], "dim"), hang=2)
     actions = [make_line(f"→ {remedy}", indent=2, hang=2) for remedy in remedies]
-    lead = SEE_ABOVE
+    introduction = SEE_ABOVE
     if healed:
-        lead = IF_IT_RECURS if actions else NO_ACTION_NEEDED
-    return Page((*lines[:2], evidence, *lines[2:], make_line(("What to do", "bold")), make_line(lead), *actions))
+        introduction = IF_IT_RECURS if actions else NO_ACTION_NEEDED
+    return Page(
+        (*lines[:2], evidence, *lines[2:], make_line(("What to do", "bold")), make_line(introduction), *actions)
+    )
 
 
 def _section_lines(title: str, events: Iterable[Event]) -> tuple[Line, ...]:

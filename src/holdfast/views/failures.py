@@ -23,7 +23,7 @@ READS_NOTICE = (
 
 
 def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str) -> Page:
-    """Render the cost of each single failure, and of the double failures that cost more than their two parts."""
+    """Render the cost of each single failure, and of each pair of failures that is worse than both taken alone."""
     single_costs, double_costs = tuple(singles), tuple(doubles)
     lines = [
         make_line(("When one thing fails", "bold")),
@@ -41,14 +41,16 @@ def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str)
 
 def additional_costs(singles: Iterable[Cost], doubles: Iterable[Cost]) -> Iterator[Cost]:
     """Yield the cost of each double failure, reduced to the lasting outages that neither failure causes alone."""
-    alone = {cost.failure.name: cost.outages for cost in singles}
+    outages_by_failure = {cost.failure.name: cost.outages for cost in singles}
     for cost in doubles:
-        parts = [alone[name] for name in cost.failure.parts]
+        single_outages = [outages_by_failure[name] for name in cost.failure.parts]
         extra_outages = {
             name: outage
             for name, outage in cost.outages.items()
             if outage.lasts_until_repair
-            and not any(part.get(name, outage).lasts_until_repair and name in part for part in parts)
+            and not any(
+                outages.get(name, outage).lasts_until_repair and name in outages for outages in single_outages
+            )
         }
         if extra_outages:
             yield Cost(cost.failure, extra_outages)
@@ -74,13 +76,16 @@ def group_by_outages(costs: Iterable[Cost]) -> Mapping[tuple[tuple[str, Outage],
 
 def describe_outage(outage: Outage) -> str:
     """Describe an outage: its effect, its duration and any possible data loss."""
-    how_long = "until repaired" if outage.lasts_until_repair else f"up to {outage.seconds:g} s"
-    lost = f"; {outage.lost} may be lost" if outage.lost else ""
-    return f"{outage.what} ({how_long}){lost}"
+    duration = "until repaired" if outage.lasts_until_repair else f"up to {outage.seconds:g} s"
+    loss_note = f"; {outage.lost} may be lost" if outage.lost else ""
+    return f"{outage.what} ({duration}){loss_note}"
 
 
 def describe_visitor_impact(cost: Cost) -> str:
-    """Describe a failure's effects on visitors, the longest first. Short outages are omitted beside a lasting one."""
+    """Describe a failure's effects on visitors, the longest first.
+
+    If any effect lasts until the failure is repaired, the effects that end by themselves are omitted.
+    """
     phrases = (
         f"{IMPACTS[impact]} "
         f"{'until the failure is repaired' if seconds == UNTIL_REPAIRED else f'for up to {seconds:g} s'}"

@@ -10,13 +10,13 @@ from holdfast.views.symbols import SEVERITIES, StyledSymbol
 from holdfast.views.text import clean, counted, format_list
 
 
-def finding_lines(finding: Finding, label: str = "", look: StyledSymbol | None = None) -> Iterator[Line]:
+def finding_lines(finding: Finding, label: str = "", styled_symbol: StyledSymbol | None = None) -> Iterator[Line]:
     """Yield a finding's location and problem, then its evidence and its remedy if it has them.
 
-    ``label`` is printed after the symbol. ``look`` replaces the symbol and colour of the finding's severity.
+    ``label`` is printed after the symbol. ``styled_symbol`` replaces the symbol and colour of the finding's severity.
     """
-    look = look or SEVERITIES[finding.severity]
-    marker = (f"{look.symbol} {label}".rstrip(), look.style)
+    styled_symbol = styled_symbol or SEVERITIES[finding.severity]
+    marker = (f"{styled_symbol.symbol} {label}".rstrip(), styled_symbol.style)
     location = (clean(finding.where) or format_list(finding.hosts), "bold")
     yield make_line(marker, " ", location, f": {clean(finding.what)}", hang=2)
     if finding.evidence:

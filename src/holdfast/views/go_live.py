@@ -1,6 +1,6 @@
 """The checklist for going live. Both the command and the documentation page are generated from `ITEMS`."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
@@ -14,14 +14,10 @@ from holdfast.model.aliases import respell_command
 from holdfast.model.backup import Backups
 from holdfast.model.backup_status import OVERDUE_AFTER_S
 from holdfast.model.errors import KnownError
-from holdfast.model.finding import Finding, Severity
+from holdfast.model.finding import Severity
 from holdfast.model.monitoring import MonitoringOptions
-from holdfast.model.probes import State
 from holdfast.runner.plan import Plan
 from holdfast.views.description.subject import RunRecord, Subject
-from holdfast.views.findings import finding_lines
-from holdfast.views.page import BLANK, Line, Page, make_line
-from holdfast.views.symbols import SEVERITIES, STATES, StyledSymbol
 from holdfast.views.text import counted, format_list, unique
 
 # Older test results no longer count as evidence.
@@ -61,7 +57,13 @@ class ChecklistFacts:
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A checklist item. ``remedy`` is Markdown, ``page`` is its how-to, and ``judge`` is None for a manual item."""
+    """An item of the checklist.
+
+    - ``goal``: the condition to be met, as a sentence.
+    - ``remedy``: how to meet it, in Markdown.
+    - ``page``: the page of the documentation that explains it, relative to ``docs/how-to``.
+    - ``judge``: the function that checks the item, or None if a person must check it.
+    """
 
     name: str
     goal: str
@@ -102,9 +104,9 @@ def _check_heartbeat(facts: ChecklistFacts) -> Outcome:
 
 def _check_applied(facts: ChecklistFacts) -> Outcome:
     plan = facts.plan()
-    pending = [] if plan.empty else [f"{counted(len(plan.changes) + len(plan.moves), 'change')} pending"]
-    unfinished = ["a command was interrupted"] if plan.unfinished else []
-    return _make_outcome(pending + unfinished, (f"{host} does not answer" for host in plan.unreachable))
+    pending_faults = [] if plan.empty else [f"{counted(len(plan.changes) + len(plan.moves), 'change')} pending"]
+    unfinished_faults = ["a command was interrupted"] if plan.unfinished else []
+    return _make_outcome(pending_faults + unfinished_faults, (f"{host} does not answer" for host in plan.unreachable))
 
 
 def _check_health(facts: ChecklistFacts) -> Outcome:
@@ -120,52 +122,60 @@ def _check_certificate(facts: ChecklistFacts) -> Outcome:
         return Outcome(Result.MANUAL, "visitors come through a load balancer: open the site in a browser")
     if not (handshakes := facts.handshakes()):
         return Outcome(Result.SKIPPED, "the cluster has no edge")
-    errors = (f"no handshake with {shake.endpoint.host}: {shake.error}" for shake in handshakes if shake.error)
+    errors = (
+        f"no handshake with {handshake.endpoint.host}: {handshake.error}"
+        for handshake in handshakes
+        if handshake.error
+    )
     return _make_outcome((finding.what for finding in tls.judge_handshakes(handshakes, facts.now)), errors)
 
 
 _NO_STORAGE = Outcome(Result.OPEN, "the file names no off-site storage")
 
 
-def _check_off_site(facts: ChecklistFacts, fault: Callable[[Backups], str]) -> Outcome:
-    """Check each off-site storage's backups of every database and application. ``fault`` returns a problem or ""."""
+def _check_off_site(facts: ChecklistFacts, find_fault: Callable[[Backups], str]) -> Outcome:
+    """Check the backups of every database and application in each off-site storage.
+
+    ``find_fault`` returns the problem of one repository, or "".
+    """
     if not facts.subject.offsite:
         return _NO_STORAGE
-    faults, doubts, expected = list[str](), list[str](), facts.expected_backups()
-    if not expected:
+    faults, doubts, expected_names = list[str](), list[str](), facts.expected_backups()
+    if not expected_names:
         return Outcome(Result.OPEN, "nothing is backed up: the file names no database, and no folder under files")
-    for place in facts.subject.offsite:
-        repos = [repo for repo in facts.backups() if repo.place == place and repo.database in expected]
-        faults += [f"{repo.database} on {place}: {reason}" for repo in repos if (reason := fault(repo))]
-        if missing := sorted(expected - {repo.database for repo in repos}):
-            doubts.append(f"{place} lists no backup of {format_list(missing)}")
+    for storage in facts.subject.offsite:
+        repos = [repo for repo in facts.backups() if repo.place == storage and repo.database in expected_names]
+        faults += [f"{repo.database} on {storage}: {reason}" for repo in repos if (reason := find_fault(repo))]
+        if missing_names := sorted(expected_names - {repo.database for repo in repos}):
+            doubts.append(f"{storage} lists no backup of {format_list(missing_names)}")
     return _make_outcome(faults, doubts)
 
 
 def _check_backup(facts: ChecklistFacts) -> Outcome:
-    def fault(repo: Backups) -> str:
+    def find_fault(repo: Backups) -> str:
         if repo.unrestorable_reason or repo.fault:
             return repo.unrestorable_reason or repo.fault
-        ended = repo.backups[-1].ended
-        return f"the newest is from {ended:%Y-%m-%d}" if (facts.now - ended).total_seconds() > OVERDUE_AFTER_S else ""
+        ended_at = repo.backups[-1].ended
+        is_overdue = (facts.now - ended_at).total_seconds() > OVERDUE_AFTER_S
+        return f"the newest is from {ended_at:%Y-%m-%d}" if is_overdue else ""
 
-    return _check_off_site(facts, fault)
+    return _check_off_site(facts, find_fault)
 
 
 def _check_restore(facts: ChecklistFacts) -> Outcome:
-    untested = f"no test has passed within {MAX_AGE.days} days"
+    untested_reason = f"no test has passed within {MAX_AGE.days} days"
     return _check_off_site(
-        facts, lambda repo: repo.problem if repo.proven and facts.now - repo.proven < MAX_AGE else untested
+        facts, lambda repo: repo.problem if repo.proven and facts.now - repo.proven < MAX_AGE else untested_reason
     )
 
 
 def _check_ransomware(facts: ChecklistFacts) -> Outcome:
     if not facts.subject.offsite:
         return _NO_STORAGE
-    answered = [probe for probe in facts.canaries() if probe.verdict is not canary.Verdict.UNKNOWN]
-    untried = sorted(set(facts.subject.offsite) - {probe.place for probe in answered})
-    exposed = (f"{probe.place}: {probe.why}" for probe in answered if probe.verdict is not canary.Verdict.PROTECTED)
-    return _make_outcome(exposed, (f"{place} could not be tested" for place in untried))
+    results = [result for result in facts.canaries() if result.verdict is not canary.Verdict.UNKNOWN]
+    untested_storages = sorted(set(facts.subject.offsite) - {result.place for result in results})
+    faults = (f"{result.place}: {result.why}" for result in results if result.verdict is not canary.Verdict.PROTECTED)
+    return _make_outcome(faults, (f"{storage} could not be tested" for storage in untested_storages))
 
 
 def _recent_records(facts: ChecklistFacts) -> list[RunRecord]:
@@ -178,19 +188,22 @@ def _check_last_run(
     facts: ChecklistFacts, command: str, judge: Callable[[RunRecord], Outcome] = lambda _: Outcome(Result.OK)
 ) -> Outcome:
     """Judge the last run of a command. A later change to the cluster invalidates the run's result."""
-    last = next((record for record in reversed(_recent_records(facts)) if record.run.command == command), None)
-    spelling = respell_command(command)
-    if last is None:
-        return Outcome(Result.OPEN, f"holdfast {spelling} has not run within {MAX_AGE.days} days")
-    if last.run.result != "done":
-        return Outcome(Result.OPEN, f"holdfast {spelling} did not pass: see holdfast show history {last.run.id}")
-    # The digest covers only the file, which may not have been applied yet, and no passwords or webhooks.
+    last_record = next((record for record in reversed(_recent_records(facts)) if record.run.command == command), None)
+    command_name = respell_command(command)
+    if last_record is None:
+        return Outcome(Result.OPEN, f"holdfast {command_name} has not run within {MAX_AGE.days} days")
+    if last_record.run.result != "done":
+        return Outcome(
+            Result.OPEN, f"holdfast {command_name} did not pass: see holdfast show history {last_record.run.id}"
+        )
+    # Comparing digests is not enough: the file may have been applied only after the run, and the digest does not
+    # cover passwords or webhooks.
     applied_since = any(
-        record.run.verb == "apply" and record.run.begun > last.run.begun for record in _recent_records(facts)
+        record.run.verb == "apply" and record.run.begun > last_record.run.begun for record in _recent_records(facts)
     )
-    if applied_since or last.run.digest != facts.subject.design.digest:
-        return Outcome(Result.OPEN, f"the cluster has changed since holdfast {spelling} ran on {last.day}")
-    return judge(last)
+    if applied_since or last_record.run.digest != facts.subject.design.digest:
+        return Outcome(Result.OPEN, f"the cluster has changed since holdfast {command_name} ran on {last_record.day}")
+    return judge(last_record)
 
 
 def _check_alerts(facts: ChecklistFacts) -> Outcome:
@@ -206,32 +219,34 @@ def _check_mail(facts: ChecklistFacts) -> Outcome:
 
 
 def _check_audit(facts: ChecklistFacts) -> Outcome:
-    def judge(last: RunRecord) -> Outcome:
-        if not last.results:
+    def judge(record: RunRecord) -> Outcome:
+        if not record.results:
             return Outcome(Result.UNKNOWN, "this folder lacks the results of the last audit")
-        serious = (entry for entry in last.results["findings"] if Severity[entry["severity"].upper()] > Severity.LOW)
+        serious_findings = (
+            entry for entry in record.results["findings"] if Severity[entry["severity"].upper()] > Severity.LOW
+        )
         return _make_outcome(
-            (entry["what"] for entry in serious), (entry["why"] for entry in last.results["unknown"])
+            (entry["what"] for entry in serious_findings), (entry["why"] for entry in record.results["unknown"])
         )
 
     return _check_last_run(facts, "audit", judge)
 
 
 def _check_drills(facts: ChecklistFacts) -> Outcome:
-    last = {
+    last_verdicts = {
         drill["name"]: drill["verdict"]
         for record in _recent_records(facts)
         for drill in record.results.get("drills", ())
     }
-    if not last:
+    if not last_verdicts:
         return Outcome(Result.OPEN, f"no drill has run on these servers within {MAX_AGE.days} days")
     return _make_outcome(
-        (f"{name} failed" for name, verdict in last.items() if verdict == Verdict.BROKEN),
-        (f"{name} was inconclusive" for name, verdict in last.items() if verdict != Verdict.KEPT),
+        (f"{name} failed" for name, verdict in last_verdicts.items() if verdict == Verdict.BROKEN),
+        (f"{name} was inconclusive" for name, verdict in last_verdicts.items() if verdict != Verdict.KEPT),
     )
 
 
-# In working order: items that change the cluster come before the tests.
+# The items are in the order in which to do them: those that change the cluster come before the tests.
 ITEMS = (
     Item(
         "design",
@@ -367,25 +382,3 @@ def _evaluate_item(item: Item, facts: ChecklistFacts) -> Outcome:
         return Outcome(Result.UNKNOWN, str(error))
     except ValueError as error:
         return Outcome(Result.UNKNOWN, f"an answer cannot be read: {error}")
-
-
-_LOOKS = {
-    Result.OK: STATES[State.OK],
-    Result.SKIPPED: StyledSymbol("·", "dim"),
-    Result.MANUAL: SEVERITIES[Severity.LOW],
-    Result.UNKNOWN: STATES[State.UNKNOWN],
-    Result.OPEN: SEVERITIES[Severity.HIGH],
-}
-
-
-def checklist_lines(outcomes: Checklist) -> Page:
-    """Render the items with their remaining work, followed by a count of each result."""
-    results = [outcome.result for _, outcome in outcomes]
-    tally = ", ".join(f"{results.count(result)} {result}" for result in reversed(Result) if result in results)
-    return Page((*(line for entry in outcomes for line in _item_lines(*entry)), BLANK, make_line((tally, "bold"))))
-
-
-def _item_lines(item: Item, outcome: Outcome) -> Iterator[Line]:
-    remedy = item.remedy if outcome.result in (Result.OPEN, Result.MANUAL) else ""
-    finding = Finding(item.goal, item.name, remedy, evidence=outcome.reason)
-    return finding_lines(finding, outcome.result, _LOOKS[outcome.result])

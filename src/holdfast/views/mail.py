@@ -25,9 +25,9 @@ def mail_lines(queued: Sequence[tuple[str, QueuedMail]]) -> RenderableType:
 
 
 def _entry_lines(host: str, mail: QueuedMail) -> Iterator[Line]:
-    accepted = f"{datetime.fromtimestamp(mail.accepted_s).astimezone():%Y-%m-%d %H:%M}"
+    accepted_at = f"{datetime.fromtimestamp(mail.accepted_s).astimezone():%Y-%m-%d %H:%M}"
     yield make_line(
-        f"{clean(mail.id)}  {accepted}  {clean(mail.application)}@{host}  ", Text(mail.state, COLOURS[mail.state])
+        f"{clean(mail.id)}  {accepted_at}  {clean(mail.application)}@{host}  ", Text(mail.state, COLOURS[mail.state])
     )
     yield make_line(clean(f"to {format_list(mail.to, 3)}: {mail.subject}"), indent=2, hang=2)
     if mail.reason:
@@ -38,14 +38,14 @@ def readable_mail(source: str) -> str:
     """Return the main headers and the text of a mail, decoded, so that its links can be followed."""
     try:
         message = message_from_string(source, policy=policy.default)
-        head = [f"{name}: {message[name]}" for name in SHOWN_HEADERS if name in message]
-        head += [f"Attachment: {name}" for part in message.walk() if (name := part.get_filename())]
+        header_lines = [f"{name}: {message[name]}" for name in SHOWN_HEADERS if name in message]
+        header_lines += [f"Attachment: {name}" for part in message.walk() if (name := part.get_filename())]
         body = message.get_body(("plain", "html"))
         is_encoded = body and str(body["Content-Transfer-Encoding"]).lower() in ("base64", "quoted-printable")
         text: object = ""
         if body is not None:
             text = body.get_content() if is_encoded else body.get_payload()
-        source = "\n".join((*head, "", str(text)))
+        source = "\n".join((*header_lines, "", str(text)))
     except (LookupError, ValueError, AttributeError, RecursionError):
         # Show malformed mail undecoded.
         pass

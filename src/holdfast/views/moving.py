@@ -17,9 +17,11 @@ MAX_TABLES_SHOWN = 20
 def describe_pace(label: str, done_bytes: float, total_bytes: float, seconds: float) -> str:
     """Describe a transfer's progress, speed and remaining time, after ``seconds`` of work."""
     share = done_bytes / total_bytes if total_bytes else 1.0
-    per_s = done_bytes / seconds if seconds else 0.0
-    progress = f"{label}: {share:.0%} of {format_decimal_size(total_bytes)}, {format_decimal_size(per_s)}/s"
-    return f"{progress}, {format_time_left((total_bytes - done_bytes) / per_s)} left" if per_s else progress
+    bytes_per_s = done_bytes / seconds if seconds else 0.0
+    progress = f"{label}: {share:.0%} of {format_decimal_size(total_bytes)}, {format_decimal_size(bytes_per_s)}/s"
+    return (
+        f"{progress}, {format_time_left((total_bytes - done_bytes) / bytes_per_s)} left" if bytes_per_s else progress
+    )
 
 
 def describe_dump_contents(name: str, contents: DumpContents) -> Iterable[str]:
@@ -32,20 +34,28 @@ def describe_dump_contents(name: str, contents: DumpContents) -> Iterable[str]:
 def arrival_lines(
     contents: DumpContents | None, loaded_rows: Mapping[str, int | None], files: Mapping[str, tuple[Size, Size]]
 ) -> RenderableType:
-    """Render a table of sent and arrived rows, files and bytes. It lists all mismatched tables, then the largest."""
-    rows = [heading_row("", "sent", "there")]
+    """Render a table that compares the rows, files and bytes that were sent with those that arrived.
+
+    Every database table whose counts differ is listed, followed by the largest other tables. ``files`` maps each
+    location to the size that was sent and the size that arrived.
+    """
+    rows = [heading_row("", "sent", "arrived")]
     if contents:
-        mismatched = [name for name in contents.rows if contents.rows[name] != loaded_rows.get(name)]
-        largest = sorted(contents.rows, key=lambda name: -contents.rows[name])
-        shown = tuple(dict.fromkeys((*mismatched, *largest)))[: max(MAX_TABLES_SHOWN, len(mismatched))]
-        rows += [_comparison_row(f"table {name}", contents.rows[name], loaded_rows.get(name)) for name in shown]
-        if len(shown) < len(contents.rows):
-            rest = set(contents.rows) - {*shown}
+        mismatched_tables = [name for name in contents.rows if contents.rows[name] != loaded_rows.get(name)]
+        tables_by_size = sorted(contents.rows, key=lambda name: -contents.rows[name])
+        shown_tables = tuple(dict.fromkeys((*mismatched_tables, *tables_by_size)))[
+            : max(MAX_TABLES_SHOWN, len(mismatched_tables))
+        ]
+        rows += [
+            _comparison_row(f"table {name}", contents.rows[name], loaded_rows.get(name)) for name in shown_tables
+        ]
+        if len(shown_tables) < len(contents.rows):
+            other_tables = set(contents.rows) - {*shown_tables}
             rows.append(
                 _comparison_row(
-                    f"{len(rest)} smaller tables",
-                    sum(map(contents.rows.__getitem__, rest)),
-                    sum(loaded_rows[name] or 0 for name in rest),
+                    f"{len(other_tables)} smaller tables",
+                    sum(map(contents.rows.__getitem__, other_tables)),
+                    sum(loaded_rows[name] or 0 for name in other_tables),
                 )
             )
         rows.append(
@@ -53,12 +63,16 @@ def arrival_lines(
                 "all rows", sum(contents.rows.values()), sum(count or 0 for count in loaded_rows.values())
             )
         )
-    for place, (sent, size) in files.items():
-        rows.append(_comparison_row(f"files {place}", sent.files, size.files))
-        rows.append(_comparison_row(f"bytes {place}", sent.size_bytes, size.size_bytes))
+    for location, (sent_size, arrived_size) in files.items():
+        rows.append(_comparison_row(f"files {location}", sent_size.files, arrived_size.files))
+        rows.append(_comparison_row(f"bytes {location}", sent_size.size_bytes, arrived_size.size_bytes))
     return Page(columns(rows))
 
 
-def _comparison_row(label: str, sent: int, arrived: int | None) -> tuple[Text, ...]:
-    arrived_text = "missing" if arrived is None else str(arrived)
-    return Text(clean(label)), Text(str(sent)), Text(arrived_text, "green" if sent == arrived else "red")
+def _comparison_row(label: str, sent_count: int, arrived_count: int | None) -> tuple[Text, ...]:
+    arrived_text = "missing" if arrived_count is None else str(arrived_count)
+    return (
+        Text(clean(label)),
+        Text(str(sent_count)),
+        Text(arrived_text, "green" if sent_count == arrived_count else "red"),
+    )

@@ -38,8 +38,8 @@ def wrap_line(line: Line, console: Console, width: int) -> Iterable[Text]:
         return
     hang = min(line.hang, max(width - _MIN_TEXT_WIDTH, 0))
     # Some characters are two columns wide.
-    cut = next(end for end in range(hang, -1, -1) if cell_len(line.text.plain[:end]) <= hang)
-    head, rest = line.text.divide([cut])
+    split_index = next(end for end in range(hang, -1, -1) if cell_len(line.text.plain[:end]) <= hang)
+    head, rest = line.text.divide([split_index])
     for index, piece in enumerate(rest.wrap(console, width - hang)):
         piece.rstrip()
         yield Text.assemble(head if index == 0 else " " * hang, piece)

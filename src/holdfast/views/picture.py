@@ -1,4 +1,4 @@
-"""The content of a design's picture: its rows from the edge down, and the links between members. Names no engine."""
+"""The content of a design's topology picture: the order of its rows, and the links between members."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -14,10 +14,10 @@ from holdfast.views.text import unique
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """All bindings of one kind between two members.
+    """All bindings of one kind between a client member and a server member.
 
-    ``same_host``: the need is limited to the client's host. ``connects``: the client connects, rather than only
-    reading terms.
+    - ``same_host``: the client accepts only a server on its own host.
+    - ``connects``: the client opens connections. Otherwise it only reads the server's terms, such as its address.
     """
 
     client: Member
@@ -44,10 +44,17 @@ def collect_links(design: Design) -> tuple[Link, ...]:
 
 
 def _make_link(bindings: list[Binding[Terms]]) -> Link:
-    first = bindings[0]
+    first_binding = bindings[0]
     ports = tuple(sorted({port for binding in bindings for port in binding.offer.ports}))
-    flow = any(binding.need.flow for binding in bindings)
-    return Link(first.client, first.server, first.offer.kind, ports, first.need.scope == "here", flow)
+    connects = any(binding.need.flow for binding in bindings)
+    return Link(
+        first_binding.client,
+        first_binding.server,
+        first_binding.offer.kind,
+        ports,
+        first_binding.need.scope == "here",
+        connects,
+    )
 
 
 def system_components(design: Design) -> tuple[str, ...]:
@@ -56,18 +63,18 @@ def system_components(design: Design) -> tuple[str, ...]:
 
 
 def row_components(design: Design) -> tuple[str, ...]:
-    """Return the non-system components from the edge down, each client above the components it uses."""
+    """Return the non-system components in row order: the edge first, and each client above its servers."""
     clients: dict[str, set[str]] = {name: set() for name in design.components if not design.components[name].system}
     for client, server in _dependency_pairs(design):
         if client in clients and server in clients and not _is_above(clients, server, client):
             clients[server].add(client)
-    return tuple(name for wave in topological_groups(clients) for name in wave)
+    return tuple(name for group in topological_groups(clients) for name in group)
 
 
 def _dependency_pairs(design: Design) -> tuple[tuple[str, str], ...]:
     # Needs that determine the start order come first; any other need is dropped if it would close a cycle.
-    ordered = sorted(design.bindings, key=lambda binding: (not binding.need.first, binding.client, binding.server))
-    pairs = unique((binding.client.component, binding.server.component) for binding in ordered)
+    bindings = sorted(design.bindings, key=lambda binding: (not binding.need.first, binding.client, binding.server))
+    pairs = unique((binding.client.component, binding.server.component) for binding in bindings)
     return tuple(pair for pair in pairs if pair[0] != pair[1])
 
 
@@ -76,7 +83,7 @@ def _is_above(clients: Mapping[str, set[str]], upper: str, lower: str) -> bool:
 
 
 def offered_ports(design: Design, component: str) -> Mapping[str, tuple[int, ...]]:
-    """Map each kind that a component's members offer to its ports."""
+    """Return the ports that a component's members offer, by kind of service."""
     offers = (
         (offer.kind, offer.port) for member in design.of(component) for offer in design.declarations[member].offers
     )
@@ -91,7 +98,10 @@ def find_public_members(design: Design) -> tuple[Member, ...]:
 
 
 def layer_of(design: Design, component: str) -> str:
-    """Return a component's layer kind, or "". A component without kind or offers takes the kind of one it uses."""
+    """Return the kind of layer that a component belongs to, or "".
+
+    A component that has no kind and offers no service is counted in the layer of a component that it uses.
+    """
     kind = design.components[component].kind
     if kind or offered_ports(design, component):
         return kind

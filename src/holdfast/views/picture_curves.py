@@ -9,15 +9,21 @@ from holdfast.views.picture import Link
 from holdfast.views.picture_layout import BOX_HEIGHT, GUTTER, Box, PictureLayout
 from holdfast.views.text import unique
 
-# The padding beside a box's outermost ports, and the distance between two tracks in a gutter.
+# The margin at each end of a box's edge in which no curve attaches.
 _PORT_PAD = 24
-_TRACK = 6
-_BEND = 30
+# A curve avoids boxes by running down the gutter beside them, on one of two tracks that are this far apart.
+_TRACK_GAP = 6
+# The height over which a curve turns into or out of its track.
+_BEND_HEIGHT = 30
 
 
 @dataclass(frozen=True)
 class Ports:
-    """The points where curves attach to boxes: one port for each component at the other end."""
+    """The points where curves attach to boxes. A box has one point for each component that it is linked to.
+
+    - ``servers_by_component``: the components that are linked to a box's bottom edge, from left to right.
+    - ``clients_by_component``: the components that are linked to its top edge.
+    """
 
     layout: PictureLayout
     below: Mapping[str, tuple[str, ...]]
@@ -34,9 +40,9 @@ class Ports:
         return _port_x(box, self.above[link.server.component], link.client.component), box.y
 
 
-def _port_x(box: Box, others: tuple[str, ...], other: str) -> float:
-    step = (box.width - 2 * _PORT_PAD) / (len(others) + 1)
-    return box.x + _PORT_PAD + step * (others.index(other) + 1)
+def _port_x(box: Box, linked_components: tuple[str, ...], component: str) -> float:
+    step = (box.width - 2 * _PORT_PAD) / (len(linked_components) + 1)
+    return box.x + _PORT_PAD + step * (linked_components.index(component) + 1)
 
 
 def drawable_links(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, ...]:
@@ -52,16 +58,16 @@ def drawable_links(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, 
 
 
 def assign_ports(layout: PictureLayout, links: Iterable[Link]) -> Ports:
-    """Assign ports to all links, ordered by the row at the other end so that curves rarely cross."""
+    """Assign attachment points to all links. They are sorted by the other end's row, so that curves rarely cross."""
     pairs = unique((link.client.component, link.server.component) for link in links)
     names = [row.component for row in layout.rows]
-    below = {
+    servers_by_component = {
         name: tuple(sorted((server for client, server in pairs if client == name), key=names.index)) for name in names
     }
-    above = {
+    clients_by_component = {
         name: tuple(sorted((client for client, server in pairs if server == name), key=names.index)) for name in names
     }
-    return Ports(layout, below, above)
+    return Ports(layout, servers_by_component, clients_by_component)
 
 
 def curve_path(box_ports: Ports, link: Link) -> str:
@@ -74,11 +80,11 @@ def curve_path(box_ports: Ports, link: Link) -> str:
 
 def _has_obstacles(layout: PictureLayout, link: Link) -> bool:
     """Return whether other boxes may lie on the direct path from client to server."""
-    upper, lower = layout.row_of(link.client.component), layout.row_of(link.server.component)
-    between = [row.component for row in layout.rows[upper + 1 : lower]]
+    client_row, server_row = layout.row_of(link.client.component), layout.row_of(link.server.component)
+    components_between = [row.component for row in layout.rows[client_row + 1 : server_row]]
     if link.client.host == link.server.host:
-        return any(Member(name, link.server.host) in layout.boxes for name in between)
-    return bool(between)
+        return any(Member(name, link.server.host) in layout.boxes for name in components_between)
+    return bool(components_between)
 
 
 def _direct_path(start: tuple[float, float], end: tuple[float, float]) -> str:
@@ -91,15 +97,15 @@ def _track_x(box_ports: Ports, link: Link) -> float:
     """Return the x coordinate at which the curve descends, in the server's gutter that faces the client."""
     box = box_ports.layout.boxes[link.server]
     clients = box_ports.above[link.server.component]
-    offset = GUTTER / 2 - _TRACK / 2 + _TRACK * (clients.index(link.client.component) % 2)
+    offset = GUTTER / 2 - _TRACK_GAP / 2 + _TRACK_GAP * (clients.index(link.client.component) % 2)
     return box.x - offset if box_ports.layout.boxes[link.client].x < box.x else box.right + offset
 
 
 def _detour_path(start: tuple[float, float], end: tuple[float, float], x: float, server: Box) -> str:
     (x1, y1), (x2, y2) = start, end
-    enter, leave = y1 + _BEND + 8, server.y - _BEND
-    down = f"C{x1:g} {y1 + _BEND:g} {x:g} {y1 + 8:g} {x:g} {enter:g}V{leave:g}"
-    return f"M{x1:g} {y1:g}{down}C{x:g} {y2 - 6:g} {x2:g} {y2 - _BEND + 4:g} {x2:g} {y2:g}"
+    track_top, track_bottom = y1 + _BEND_HEIGHT + 8, server.y - _BEND_HEIGHT
+    descent = f"C{x1:g} {y1 + _BEND_HEIGHT:g} {x:g} {y1 + 8:g} {x:g} {track_top:g}V{track_bottom:g}"
+    return f"M{x1:g} {y1:g}{descent}C{x:g} {y2 - 6:g} {x2:g} {y2 - _BEND_HEIGHT + 4:g} {x2:g} {y2:g}"
 
 
 def peer_path(layout: PictureLayout, component: str, hosts: Iterable[str]) -> str:

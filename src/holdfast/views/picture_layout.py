@@ -1,4 +1,8 @@
-"""The picture's layout: a row per component and a column per host, grouped by zone. Lengths are in pixels."""
+"""The picture's layout: a row per component and a column per host, grouped by zone. Lengths are in pixels.
+
+A host is drawn as a *card*. The card holds a *box* for each member, and below those a small *chip* for each member of
+a system component. The *gutter* is the space between the boxes and the card's edge.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -52,7 +56,7 @@ class Box:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A component's row. ``lines`` is the label on its left, and ``y`` the top edge of its boxes."""
+    """A component's row. ``label_lines`` is the label on its left, and ``y`` the top edge of its boxes."""
 
     component: str
     label_lines: tuple[str, ...]
@@ -72,8 +76,10 @@ class Label:
 class PictureLayout:
     """The picture's size and the positions of its elements.
 
-    ``host_boxes`` are hosts, ``boxes`` members, ``chips`` system members, and ``entry_point`` is the visitors' entry
-    point.
+    - ``zones``, ``host_boxes``: the frame of each zone and the card of each host, by name.
+    - ``boxes``: the box of each ordinary member.
+    - ``chips``: the chip of each member of a system component.
+    - ``entry_point``: the box above the zones that stands for the address at which visitors arrive.
     """
 
     width: float
@@ -93,18 +99,18 @@ class PictureLayout:
 def lay_out(design: Design) -> PictureLayout:
     """Compute the positions of all elements in a design's picture."""
     top = TITLE_HEIGHT + ENTRY_HEIGHT
-    first_row = top + ZONE_HEAD + CARD_HEAD
-    order = row_components(design)
+    first_row_y = top + ZONE_HEAD + CARD_HEAD
+    components = row_components(design)
     placed_rows = tuple(
-        Row(name, _row_label(design, name), first_row + index * ROW_PITCH) for index, name in enumerate(order)
+        Row(name, _row_label(design, name), first_row_y + index * ROW_PITCH) for index, name in enumerate(components)
     )
-    chips_y = first_row + len(order) * ROW_PITCH - (ROW_PITCH - BOX_HEIGHT) + 22
+    chips_y = first_row_y + len(components) * ROW_PITCH - (ROW_PITCH - BOX_HEIGHT) + 22
     chip_rows = wrap_into_rows(system_components(design), chip_width, CARD_WIDTH - 12, CHIP_GAP)
     card_height = chips_y + len(chip_rows) * (CHIP_HEIGHT + CHIP_GAP) + 10 - (top + ZONE_HEAD)
     zone_boxes, cards = _place_hosts(design, top, card_height)
     right_edge = max(zone.right for zone in zone_boxes.values())
     width = max(right_edge + MARGIN, MIN_WIDTH)
-    door = Box((MARGIN + LABELS_WIDTH + right_edge) / 2 - 112, TITLE_HEIGHT, 224, 50)
+    entry_box = Box((MARGIN + LABELS_WIDTH + right_edge) / 2 - 112, TITLE_HEIGHT, 224, 50)
     return PictureLayout(
         width=width,
         height=top + ZONE_HEAD + card_height + ZONE_PAD + LEGEND_HEIGHT,
@@ -113,7 +119,7 @@ def lay_out(design: Design) -> PictureLayout:
         host_boxes=cards,
         boxes=_place_members(design, placed_rows, cards),
         chips=_place_chips(design, chip_rows, cards, chips_y),
-        entry_point=door,
+        entry_point=entry_box,
     )
 
 
@@ -125,8 +131,8 @@ def _row_label(design: Design, component: str) -> tuple[str, ...]:
 
 def merge_row_labels(layout: PictureLayout) -> tuple[Label, ...]:
     """Return the row labels; adjacent rows of one layer share a label."""
-    groups = [(label, list(run)) for label, run in groupby(layout.rows, key=lambda row: row.label_lines)]
-    return tuple(Label(label, run[0].y, run[-1].y + BOX_HEIGHT) for label, run in groups if label)
+    groups = [(label, list(rows)) for label, rows in groupby(layout.rows, key=lambda row: row.label_lines)]
+    return tuple(Label(label, rows[0].y, rows[-1].y + BOX_HEIGHT) for label, rows in groups if label)
 
 
 def _place_hosts(design: Design, top: float, card_height: float) -> tuple[dict[str, Box], dict[str, Box]]:

@@ -8,7 +8,12 @@ from holdfast.model.probes import State
 
 @dataclass(frozen=True, slots=True)
 class Theme:
-    """The colours of a theme. ``hues`` are for the rows; ``states`` has each state's symbol and background colour."""
+    """The colours of a theme.
+
+    - ``on_colour``: the colour of text on a coloured background, such as a badge.
+    - ``hues``: the colours that distinguish the rows.
+    - ``states``: for each state, the colour of its symbol and the background colour of a box.
+    """
 
     page: str
     zone: str

@@ -18,12 +18,12 @@ def preflight_lines(preflight: Preflight) -> RenderableType:
         for obstacle in obstacles
         for line in finding_lines(obstacle, "refused" if obstacle.fails_preflight else "warning")
     ]
-    look = SEVERITIES[max(obstacle.severity for obstacle in obstacles)] if obstacles else STATES[State.OK]
+    marker = SEVERITIES[max(obstacle.severity for obstacle in obstacles)] if obstacles else STATES[State.OK]
     return Page(
         (
             *lines,
             *([BLANK] if lines else []),
-            make_line((look.symbol, look.style), f" {summarize_preflight(preflight)}", hang=2),
+            make_line((marker.symbol, marker.style), f" {summarize_preflight(preflight)}", hang=2),
         )
     )
 
@@ -35,6 +35,6 @@ def summarize_preflight(preflight: Preflight) -> str:
     result = join_names([counted(number, noun) for number, noun in counts if number]) or "no problems found"
     if not preflight.examined and not preflight.obstacles:
         return "preflight: every host is set up already; holdfast status shows their state"
-    rest = f" ({format_list(preflight.set_up)}: set up already)" if preflight.set_up else ""
+    skipped_note = f" ({format_list(preflight.set_up)}: set up already)" if preflight.set_up else ""
     scope = f" of {format_list(preflight.examined)}" if preflight.examined else ""
-    return f"preflight{scope}: {result}{rest}"
+    return f"preflight{scope}: {result}{skipped_note}"

@@ -29,9 +29,9 @@ def proposal_lines(proposal: Proposal) -> Page:
     if proposal.alternatives:
         rows = [[Text(cell) for cell in alternative_row(proposal, option)] for option in proposal.alternatives]
         lines += [BLANK, *columns([[Text(title, "dim") for title in ALTERNATIVE_COLUMNS], *rows], indent=2)]
-    aim = "For a plan that fits" if proposal.refusals else "To pay less"
+    purpose = "For a plan that fits" if proposal.refusals else "To pay less"
     remedies = (_describe_remedy(proposal, remedy) for remedy in proposal.remedies)
-    lines += _section_lines(f"{aim}, add one of these to the command", remedies)
+    lines += _section_lines(f"{purpose}, add one of these to the command", remedies)
     lines += _section_lines("Check these answers", describe_answers(proposal))
     return Page((*lines, BLANK))
 
@@ -57,19 +57,20 @@ def describe_recommendation(proposal: Proposal) -> Iterator[str]:
 def _suggest_hosting(proposal: Proposal) -> Iterator[str]:
     """Recommend a hosting service if it meets the goals and costs less than the cluster, wages included.
 
-    Only stated goals count: an assumed goal must not sell a cluster to somebody who does not need one.
+    Only the goals that the user has stated count. A goal that Holdfast merely assumed must not lead it to recommend a
+    cluster to somebody who does not need one.
     """
-    prices, given = proposal.prices, proposal.answers.given.keys()
-    others = (option for option in proposal.alternatives if not option.by_holdfast or option == proposal.cluster)
-    suitable = (option for option in others if given.isdisjoint(dict(option.misses)))
-    best = min(suitable, key=lambda option: option.monthly_with_wages(prices), default=None)
-    if best is None or best.by_holdfast:
+    prices, answered_keys = proposal.prices, proposal.answers.given.keys()
+    candidates = (option for option in proposal.alternatives if not option.by_holdfast or option == proposal.cluster)
+    suitable_options = (option for option in candidates if answered_keys.isdisjoint(dict(option.misses)))
+    cheapest = min(suitable_options, key=lambda option: option.monthly_with_wages(prices), default=None)
+    if cheapest is None or cheapest.by_holdfast:
         return
-    caveat = f" The catch: {'; '.join(reason for _, reason in best.misses)}." if best.misses else ""
+    caveat = f" The catch: {'; '.join(reason for _, reason in cheapest.misses)}." if cheapest.misses else ""
     yield (
-        f"You may not need Holdfast: {best.name} meets the goals that you gave, for about "
-        f"{prices.format_price(best.monthly)} a month, "
-        f"or {prices.format_price(best.monthly_with_wages(prices))} with wages.{caveat}"
+        f"You may not need Holdfast: {cheapest.name} meets the goals that you gave, for about "
+        f"{prices.format_price(cheapest.monthly)} a month, "
+        f"or {prices.format_price(cheapest.monthly_with_wages(prices))} with wages.{caveat}"
     )
 
 
@@ -90,7 +91,7 @@ def describe_plan(proposal: Proposal) -> Iterator[str]:
     if answers.existing:
         yield (
             f"You have {counted(answers.existing, 'server')}, and the plan needs "
-            f"{sum(size.count for size in cluster.sizes)}. What you pay for yours today is not in the price."
+            f"{sum(size.count for size in cluster.sizes)}. The price excludes what you pay for them today."
         )
     costs = ", ".join(f"{item} {prices.format_price(price)}" for item, price in cluster.costs) or "none"
     yield (
@@ -161,9 +162,13 @@ def describe_answers(proposal: Proposal) -> Iterator[str]:
     """Yield sentences on how the answers were understood, which were assumed, and which parts were not used."""
     answers = proposal.answers
     if proposal.alternatives or proposal.remedies:
-        understood = (f"{key}: {format_answer(answers, key)}" for key in answers.given if key not in FREE_TEXT_KEYS)
-        yield f"Understood: {'; '.join((str(answers), *understood))}."
-        if assumed := [f"{key}: {value}" for key, value in assumptions(answers)]:
-            yield f"Assumed: {'; '.join(assumed)}."
-    if unused := [f'"{text}" ({key})' for key, text in answers.unused if not text.startswith(CONDITION_PREFIX)]:
-        yield f"Not used: {'; '.join(unused)}."
+        stated_answers = (
+            f"{key}: {format_answer(answers, key)}" for key in answers.given if key not in FREE_TEXT_KEYS
+        )
+        yield f"Understood: {'; '.join((str(answers), *stated_answers))}."
+        if assumed_answers := [f"{key}: {value}" for key, value in assumptions(answers)]:
+            yield f"Assumed: {'; '.join(assumed_answers)}."
+    if unused_phrases := [
+        f'"{text}" ({key})' for key, text in answers.unused if not text.startswith(CONDITION_PREFIX)
+    ]:
+        yield f"Not used: {'; '.join(unused_phrases)}."

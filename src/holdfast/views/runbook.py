@@ -47,17 +47,17 @@ def section_text(name: str) -> str:
 def _table_as_list(table: str) -> Iterator[str]:
     """Yield the rows of a table as a list: in columns, commands would be broken across lines."""
     for row in table.splitlines()[2:]:
-        *first, last = row.strip("| ").split(" | ")
-        yield f"- {': '.join(first)}\n  → {last}\n"
+        *leading_cells, last_cell = row.strip("| ").split(" | ")
+        yield f"- {': '.join(leading_cells)}\n  → {last_cell}\n"
 
 
-def _rewrite_links(text: str, link: Callable[[str, str], str]) -> str:
+def _rewrite_links(text: str, format_link: Callable[[str, str], str]) -> str:
     """Rewrite links within the runbook with ``link(label, anchor)``. Links to other pages become plain text."""
 
     def rewrite(match: re.Match[str]) -> str:
         label, page = match["words"], match["page"]
         if any(runbook_path.endswith(page) for runbook_path in PAGES):
-            return link(label, match["anchor"] or Path(page).stem)
+            return format_link(label, match["anchor"] or Path(page).stem)
         return f"{label} (docs/{page})"
 
     return _LINK.sub(rewrite, text)

@@ -7,24 +7,28 @@ from collections.abc import Sequence
 from holdfast.model.grouping import group_by_key
 from holdfast.moving.promotion import Change
 
-# A plugin, theme or WordPress core folder gets one line. Other files are listed singly: they may not belong there.
+# The changes in a plugin, a theme or a folder of WordPress itself are summarized in one line. Any other file is
+# listed on its own, so that the operator notices a file that should not be there.
 _GROUP = re.compile(
     r"(.*/)?(wp-content/(plugins|themes)/[^/]+|wp-content/languages|wp-admin|wp-includes|vendor/[^/]+)/"
 )
 
 
 def change_lines(changes: Sequence[Change]) -> list[str]:
-    """Return a line for each plugin or file that can be promoted, then one for each that is left out."""
-    promotable = group_by_key((_group_name(change.name), change.kind) for change in changes if not change.left_out)
+    """Return a line for each plugin or file that can be promoted, then for each one that cannot, with the reason."""
+    kinds_by_group = group_by_key(
+        (_group_name(change.name), change.kind) for change in changes if not change.left_out
+    )
     lines = [
-        f"{name}  {_format_counts(kinds) if name.endswith('/') else kinds[0]}" for name, kinds in promotable.items()
+        f"{name}  {_format_counts(kinds) if name.endswith('/') else kinds[0]}"
+        for name, kinds in kinds_by_group.items()
     ]
-    left_out = group_by_key(
+    excluded_names = group_by_key(
         ((_group_name(change.name), change.left_out), change.name) for change in changes if change.left_out
     )
-    for (_, reason), (first, *others) in left_out.items():
-        more = f" and {len(others)} more" if others else ""
-        lines.append(f"left out: {first!a}{more}: {reason}")
+    for (_, reason), (first_name, *other_names) in excluded_names.items():
+        suffix = f" and {len(other_names)} more" if other_names else ""
+        lines.append(f"left out: {first_name!a}{suffix}: {reason}")
     return lines
 
 

@@ -16,7 +16,7 @@ from holdfast.views.symbols import HEALTH, LEADING_ROLES, STATES, urgency_key
 from holdfast.views.text import clean, counted, format_list, plural, unique
 
 NOT_AVAILABLE = "not available here"
-_RUNBOOK = "→ troubleshooting, step by step: holdfast runbook"
+_RUNBOOK_HINT = "→ troubleshooting, step by step: holdfast runbook"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,25 +37,27 @@ class StatusView:
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Yield the lines, for rich."""
-        grid = _grid(self.status)
+        grid = _grid_lines(self.status)
         fits = max(line.text.cell_len for line in grid) <= options.max_width
         overview = grid if fits else _component_summary(self.status)
-        yield Page((headline(self.status), *problem_report(self.status), BLANK, *overview, *_warnings(self.status)))
+        yield Page(
+            (headline(self.status), *problem_report(self.status), BLANK, *overview, *_warning_lines(self.status))
+        )
 
 
 def problem_report(status: Status) -> tuple[Line, ...]:
     """Return the current problems with their causes and remedies; no lines for a healthy cluster."""
-    runbook = () if status.health == HEALTHY else (make_line((_RUNBOOK, "cyan"), indent=2, hang=2),)
-    return (*_violations(status.violations), *_problem_lines(problems(status)), *runbook)
+    runbook = () if status.health == HEALTHY else (make_line((_RUNBOOK_HINT, "cyan"), indent=2, hang=2),)
+    return (*_violation_lines(status.violations), *_problem_lines(problems(status)), *runbook)
 
 
 def headline(status: Status) -> Line:
     """Return the summary line: cluster, health, holder of the floating address, design, members by state."""
-    look = HEALTH[status.health]
-    line = Text.assemble((f"{look.symbol} {status.health.upper()}", look.style), "  ", (status.cluster, "bold"))
+    marker = HEALTH[status.health]
+    line = Text.assemble((f"{marker.symbol} {status.health.upper()}", marker.style), "  ", (status.cluster, "bold"))
     if status.vip:
-        held = f"{status.vip} on {status.vip_holder}" if status.vip_holder else f"{status.vip} on no host"
-        line.append("   ").append(held, "" if status.vip_holder else "bold red")
+        vip_text = f"{status.vip} on {status.vip_holder}" if status.vip_holder else f"{status.vip} on no host"
+        line.append("   ").append(vip_text, "" if status.vip_holder else "bold red")
     if status.term:
         line.append(f"   {status.term.site} in charge (term {status.term.number})")
         line.append("".join(f", standby {layer} {lag_s:.0f} s behind" for layer, lag_s in status.behind_s.items()))
@@ -83,25 +85,26 @@ def _components(status: Status) -> tuple[str, ...]:
     return unique(member.component for member, _ in status.members)
 
 
-def _cell(reading: Reading | None) -> Text:
+def _member_cell(reading: Reading | None) -> Text:
     if reading is None:
         return Text("")
     if not reading.available:
         return Text(NOT_AVAILABLE, "dim")
-    look = STATES[reading.state]
+    marker = STATES[reading.state]
     label = reading.role or ("" if reading.state is State.OK else reading.state.value)
-    style = "" if reading.role else look.style
+    style = "" if reading.role else marker.style
     if reading.role in LEADING_ROLES:
         style = "bold"
-    return Text.assemble((look.symbol, look.style), f" {label}" if not style else (f" {label}", style))
+    return Text.assemble((marker.symbol, marker.style), f" {label}" if not style else (f" {label}", style))
 
 
-def _grid(status: Status) -> tuple[Line, ...]:
+def _grid_lines(status: Status) -> tuple[Line, ...]:
     readings = dict(status.members)
     hosts = _hosts(status)
     head = [Text(), *(Text(host, "bold") for host in hosts)]
     rows = [
-        [Text(name), *(_cell(readings.get(Member(name, host))) for host in hosts)] for name in _components(status)
+        [Text(name), *(_member_cell(readings.get(Member(name, host))) for host in hosts)]
+        for name in _components(status)
     ]
     return columns([head, *rows], indent=2)
 
@@ -111,11 +114,13 @@ def _component_summary(status: Status) -> tuple[Line, ...]:
     for name in _components(status):
         members = [(member, reading) for member, reading in status.members if member.component == name]
         states = [reading.state for _, reading in members if reading.available]
-        rows.append([Text(name), _counts(states), _roles(members) if states else Text(NOT_AVAILABLE, "dim")])
+        rows.append(
+            [Text(name), _state_counts_cell(states), _roles_cell(members) if states else Text(NOT_AVAILABLE, "dim")]
+        )
     return columns(rows, indent=2)
 
 
-def _counts(states: Iterable[State]) -> Text:
+def _state_counts_cell(states: Iterable[State]) -> Text:
     counts = Counter(states)
     parts = [
         Text(f"{STATES[state].symbol} {counts[state]}", STATES[state].style)
@@ -124,13 +129,13 @@ def _counts(states: Iterable[State]) -> Text:
     return Text("  ").join(parts)
 
 
-def _roles(members: Iterable[tuple[Member, Reading]]) -> Text:
-    holders = group_by_key((reading.role, member.host) for member, reading in members if reading.role)
-    leading_first = sorted(holders, key=lambda role: (role not in LEADING_ROLES, role))
-    return Text(", ").join(_role(role, holders[role]) for role in leading_first)
+def _roles_cell(members: Iterable[tuple[Member, Reading]]) -> Text:
+    hosts_by_role = group_by_key((reading.role, member.host) for member, reading in members if reading.role)
+    sorted_roles = sorted(hosts_by_role, key=lambda role: (role not in LEADING_ROLES, role))
+    return Text(", ").join(_role_text(role, hosts_by_role[role]) for role in sorted_roles)
 
 
-def _role(role: str, hosts: list[str]) -> Text:
+def _role_text(role: str, hosts: list[str]) -> Text:
     if role in LEADING_ROLES or len(hosts) == 1:
         return Text(f"{role} {format_list(hosts)}", "bold" if role in LEADING_ROLES else "")
     return Text(f"{len(hosts)} {plural(role)}")
@@ -143,12 +148,12 @@ def problems(status: Status) -> tuple[Problem, ...]:
         problem for host, readings in sorted(by_host.items()) for problem in _problems_on(host, dict(readings))
     ]
     subjects = (problem.subject for problem in all_problems)
-    lost_hosts = [subject.removeprefix(_HOST) for subject in subjects if subject.startswith(_HOST)]
+    lost_hosts = [subject.removeprefix(_HOST_PREFIX) for subject in subjects if subject.startswith(_HOST_PREFIX)]
     if lost_hosts:
         # A problem without a known remedy is probably caused by the lost host, and ends with the failover.
         apply_command = " --without ".join((APPLY, *lost_hosts))
         all_problems = [
-            replace(problem, remedy=problem.remedy.replace(APPLY, apply_command) or _WATCH)
+            replace(problem, remedy=problem.remedy.replace(APPLY, apply_command) or _WATCH_COMMAND)
             for problem in all_problems
         ]
     return tuple(sorted(all_problems, key=lambda problem: urgency_key(problem.state), reverse=True))
@@ -168,18 +173,20 @@ def _problems_on(host: str, readings: Mapping[Member, Reading]) -> tuple[Problem
 
 def _host_problem(host: str, state: State, reason: str) -> Problem:
     remedy = f"check its power and network (in the lab: holdfast lab power on {host})"
-    return Problem(f"{_HOST}{host}", state, clean(reason), remedy if state is not State.STARTING else _WATCH)
+    return Problem(
+        f"{_HOST_PREFIX}{host}", state, clean(reason), remedy if state is not State.STARTING else _WATCH_COMMAND
+    )
 
 
-_HOST = "host "
-_WATCH = "holdfast status --watch"
+_HOST_PREFIX = "host "
+_WATCH_COMMAND = "holdfast status --watch"
 
 
 def _remedy(reading: Reading) -> str:
-    return _WATCH if reading.state is State.STARTING else clean(reading.remedy)
+    return _WATCH_COMMAND if reading.state is State.STARTING else clean(reading.remedy)
 
 
-def _warnings(status: Status) -> Iterable[Line]:
+def _warning_lines(status: Status) -> Iterable[Line]:
     warnings = group_by_key(
         (clean(reading.warning), member.name) for member, reading in status.members if reading.warning
     )
@@ -201,12 +208,12 @@ def _problem_lines(all_problems: tuple[Problem, ...]) -> Iterable[Line]:
 
 
 def _problem_row(problem: Problem) -> tuple[Text, ...]:
-    look = STATES[problem.state]
-    subject = Text.assemble((look.symbol, look.style), " ", (problem.subject, "bold"))
-    return subject, Text(problem.state.value, look.style), Text(problem.reason or "no reason given")
+    marker = STATES[problem.state]
+    subject = Text.assemble((marker.symbol, marker.style), " ", (problem.subject, "bold"))
+    return subject, Text(problem.state.value, marker.style), Text(problem.reason or "no reason given")
 
 
-def _violations(sentences: tuple[str, ...]) -> Iterable[Line]:
+def _violation_lines(sentences: tuple[str, ...]) -> Iterable[Line]:
     if not sentences:
         return
     yield BLANK

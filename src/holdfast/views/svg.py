@@ -45,12 +45,14 @@ def topology_svg(design: Design, status: Status | None = None) -> str:
 def topology_template(design: Design) -> str:
     """Return the picture without its heading, for a web page that fills in the status.
 
-    Members and hosts carry their names in data attributes, and the legend has every state symbol. The picture does
-    not depend on the release.
+    Members and hosts carry their names in data attributes, and the legend has every state symbol. The heading is
+    omitted because it names the design, so the picture would change with every release.
     """
     layout = lay_out(design)
-    pending = dict.fromkeys(design.members, Reading(State.STARTING))
-    return _document(design, layout, _body(design, layout, None, pending), top=layout.entry_point.y - MARGIN)
+    placeholder_readings = dict.fromkeys(design.members, Reading(State.STARTING))
+    return _document(
+        design, layout, _body(design, layout, None, placeholder_readings), top=layout.entry_point.y - MARGIN
+    )
 
 
 def _body(
@@ -58,16 +60,16 @@ def _body(
 ) -> Iterable[str]:
     """Yield all elements below the heading."""
     holder = status.vip_holder if status else ""
-    yield from (_zone(name, box) for name, box in layout.zones.items())
-    yield from map(_label, merge_row_labels(layout))
+    yield from (_draw_zone(name, box) for name, box in layout.zones.items())
+    yield from map(_draw_label, merge_row_labels(layout))
     yield from _entry_point(design, layout, status)
     for host, box in layout.host_boxes.items():
         yield _host_box(design, host, box, _failed_host_state(host, readings), host == holder)
-    yield from _peers(design, layout)
+    yield from _draw_peer_links(design, layout)
     yield from _link_curves(design, layout, readings)
-    yield from (_member(design, layout, member, readings.get(member)) for member in layout.boxes)
-    yield from (_chip(member, box, readings.get(member)) for member, box in layout.chips.items())
-    yield from _legend(layout, bool(readings))
+    yield from (_draw_member(design, layout, member, readings.get(member)) for member in layout.boxes)
+    yield from (_draw_chip(member, box, readings.get(member)) for member, box in layout.chips.items())
+    yield from _draw_legend(layout, bool(readings))
 
 
 def _document(design: Design, layout: PictureLayout, parts: Iterable[str], top: float = 0) -> str:
@@ -75,11 +77,11 @@ def _document(design: Design, layout: PictureLayout, parts: Iterable[str], top: 
     title = xml(f"Topology of {design.spec.name}")
     hosts = counted(len(design.spec.hosts), "host")
     design_suffix = "" if top else f", design {design.name}"
-    about = xml(f"{counted(len(design.members), 'member')} on {hosts}{design_suffix}")
+    description = xml(f"{counted(len(design.members), 'member')} on {hosts}{design_suffix}")
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" class="holdfast" role="img" aria-label="{title}" '
         f'width="{width}" height="{height}" viewBox="0 {top:g} {width} {height}">',
-        f"<title>{title}</title><desc>{about}</desc>",
+        f"<title>{title}</title><desc>{description}</desc>",
         f"<style>{css()}</style>",
         rect(Box(0, 0, layout.width, layout.height), "page", 0),
         *parts,
@@ -94,18 +96,18 @@ def _heading(design: Design, layout: PictureLayout, status: Status | None) -> It
     yield text(MARGIN, 66, f"{count} on {format_spread(design)} · design {design.name}", "sub")
     yield text(MARGIN, 84, f"promised: {format_promises(design.spec.promises)}", "sub")
     if status:
-        yield _health(layout, status)
+        yield _draw_health(layout, status)
         yield text(MARGIN, 106, truncate("; ".join(status.violations), 110), "alarm")
 
 
-def _health(layout: PictureLayout, status: Status) -> str:
+def _draw_health(layout: PictureLayout, status: Status) -> str:
     word = status.health.upper()
     pill = Box(layout.width - MARGIN - 40 - 9 * len(word), 24, 40 + 9 * len(word), 30)
     shape = rect(pill, f"pill {_HEALTH_STATE[status.health]}", 15)
     return shape + text(pill.middle, pill.y + 19.5, word, "pill-name", "middle")
 
 
-def _zone(name: str, box: Box) -> str:
+def _draw_zone(name: str, box: Box) -> str:
     return group(
         rect(box, "zone", 16),
         text(box.x + 16, box.y + 22, truncate(name, 24), "zone-name"),
@@ -113,7 +115,7 @@ def _zone(name: str, box: Box) -> str:
     )
 
 
-def _label(label: Label) -> str:
+def _draw_label(label: Label) -> str:
     first_y = (label.top + label.bottom) / 2 + 4 - 7.5 * (len(label.lines) - 1)
     lines = [
         text(MARGIN, first_y + 15 * index, truncate(word, 12), "label") for index, word in enumerate(label.lines)
@@ -179,23 +181,25 @@ def _failed_host_state(host: str, readings: Mapping[Member, Reading]) -> State |
 
 def _host_box(design: Design, host: str, box: Box, failed_state: State | None, holds_vip: bool) -> str:
     address, zone = design.spec.host(host).address, design.spec.host(host).zone
-    badge = _badge(box.right - 18, box.y + 15, "VIP") if holds_vip else ""
+    badge = _draw_badge(box.right - 18, box.y + 15, "VIP") if holds_vip else ""
     return group(
         rect(box, "card holder" if holds_vip else "card", 12),
         text(box.x + 18, box.y + 27, truncate(host, 12 if holds_vip or failed_state else 17), "host"),
         text(box.x + 18, box.y + 45, address, "address"),
-        _badge(box.right - 18, box.y + 15, failed_state.value, f"pill {failed_state}") if failed_state else badge,
+        _draw_badge(box.right - 18, box.y + 15, failed_state.value, f"pill {failed_state}")
+        if failed_state
+        else badge,
         title=f"{host}, {address}, zone {zone}",
         data_host=xml(host),
     )
 
 
-def _badge(right: float, y: float, word: str, class_: str = "badge") -> str:
+def _draw_badge(right: float, y: float, word: str, class_: str = "badge") -> str:
     box = Box(right - 14 - 6.6 * len(word), y, 14 + 6.6 * len(word), 16)
     return rect(box, class_, 8) + text(box.middle, y + 11.8, word, "badge-name", "middle")
 
 
-def _peers(design: Design, layout: PictureLayout) -> Iterable[str]:
+def _draw_peer_links(design: Design, layout: PictureLayout) -> Iterable[str]:
     for row in layout.rows:
         reasons = peer_reasons(design, row.component)
         hosts = [member.host for member in design.of(row.component)]
@@ -207,46 +211,46 @@ def _peers(design: Design, layout: PictureLayout) -> Iterable[str]:
 def _link_curves(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
     drawn_links = drawable_links(layout, collect_links(design))
     box_ports = assign_ports(layout, drawn_links)
-    silent = {member for member, reading in readings.items() if reading.state in _NO_ANSWER}
+    unavailable_members = {member for member, reading in readings.items() if reading.state in _NO_ANSWER}
     pairs = group_by_key(((link.client, link.server), link) for link in drawn_links)
     for (client, server), pair_links in pairs.items():
-        classes = ["tie", _hue(layout, server.component)]
+        classes = ["tie", _hue_class(layout, server.component)]
         if client.host == server.host:
             classes.append("here")
-        if silent & {client, server}:
+        if unavailable_members & {client, server}:
             classes.append("off")
         yield path(
             curve_path(box_ports, pair_links[0]), " ".join(classes), "; ".join(link.sentence for link in pair_links)
         )
     for x, y, component in dict.fromkeys((*box_ports.end_point(link), link.server.component) for link in drawn_links):
-        yield tag("circle", cx=x, cy=y, r=2.6, class_=f"port {_hue(layout, component)}")
+        yield tag("circle", cx=x, cy=y, r=2.6, class_=f"port {_hue_class(layout, component)}")
 
 
-def _hue(layout: PictureLayout, component: str) -> str:
+def _hue_class(layout: PictureLayout, component: str) -> str:
     return f"h{layout.row_of(component) % HUES}"
 
 
-def _member(design: Design, layout: PictureLayout, member: Member, reading: Reading | None) -> str:
+def _draw_member(design: Design, layout: PictureLayout, member: Member, reading: Reading | None) -> str:
     box = layout.boxes[member]
     state = f" {reading.state_label}" if reading else ""
     stripe = Box(box.x + 5, box.y + 8, 4, box.height - 16)
-    detail = _detail(design, member, box, reading)
+    detail = _draw_detail(design, member, box, reading)
     return group(
         rect(box, f"box{state}", 9),
-        rect(stripe, f"stripe {_hue(layout, member.component)}", 2),
+        rect(stripe, f"stripe {_hue_class(layout, member.component)}", 2),
         text(box.x + 18, box.y + (19.5 if detail else 27.5), truncate(member.component, 14), "name"),
         detail,
-        _sign(box.right - 16, box.y + 15.5, reading),
+        _draw_reading_symbol(box.right - 16, box.y + 15.5, reading),
         title=_member_tooltip(member, reading),
         data_member=xml(member.name),
     )
 
 
-def _detail(design: Design, member: Member, box: Box, reading: Reading | None) -> str:
+def _draw_detail(design: Design, member: Member, box: Box, reading: Reading | None) -> str:
     """Return the second line of a member's box: its role, else its state if not OK, else its ports."""
     role = reading.role if reading else ""
     if role in design.components[member.component].leading.roles:
-        return _badge(box.x + 32 + 6.6 * len(role), box.y + 25, role)
+        return _draw_badge(box.x + 32 + 6.6 * len(role), box.y + 25, role)
     label = role or (
         reading.state.value if reading and reading.state is not State.OK else _format_ports(design, member)
     )
@@ -265,27 +269,27 @@ def _member_tooltip(member: Member, reading: Reading | None) -> str:
     return ", ".join(parts) + (f": {reading.reason}" if reading.reason else "")
 
 
-def _sign(x: float, y: float, reading: Reading | None) -> str:
-    return _sign_of(x, y, reading.state) if reading and reading.available else ""
+def _draw_reading_symbol(x: float, y: float, reading: Reading | None) -> str:
+    return _draw_state_symbol(x, y, reading.state) if reading and reading.available else ""
 
 
-def _sign_of(x: float, y: float, state: State) -> str:
-    place = f"translate({x:g} {y:g})"
-    return tag("path", d=SIGNS[state], transform=place, fill_rule="evenodd", class_=f"sign {state}")
+def _draw_state_symbol(x: float, y: float, state: State) -> str:
+    transform = f"translate({x:g} {y:g})"
+    return tag("path", d=SIGNS[state], transform=transform, fill_rule="evenodd", class_=f"sign {state}")
 
 
-def _chip(member: Member, box: Box, reading: Reading | None) -> str:
+def _draw_chip(member: Member, box: Box, reading: Reading | None) -> str:
     state = f" {reading.state_label}" if reading else ""
     return group(
         rect(box, f"chip{state}", box.height / 2),
         text(box.middle + (6 if reading else 0), box.y + 15, member.component, "chip-name", "middle"),
-        _sign(box.x + 11, box.y + 11, reading),
+        _draw_reading_symbol(box.x + 11, box.y + 11, reading),
         title=_member_tooltip(member, reading),
         data_member=xml(member.name),
     )
 
 
-def _legend(layout: PictureLayout, coloured: bool) -> Iterable[str]:
+def _draw_legend(layout: PictureLayout, coloured: bool) -> Iterable[str]:
     y = layout.height - LEGEND_HEIGHT / 2 + 4
     x = float(MARGIN)
     for label, sample in (("uses", "tie h0 here"), ("on another host", "tie h0"), ("peers", "peer")):
@@ -294,5 +298,5 @@ def _legend(layout: PictureLayout, coloured: bool) -> Iterable[str]:
     if not coloured:
         return
     for state in State:
-        yield _sign_of(x + 6, y - 4, state) + text(x + 17, y, state.value, "small")
+        yield _draw_state_symbol(x + 6, y - 4, state) + text(x + 17, y, state.value, "small")
         x += 38 + 6.6 * len(state.value)

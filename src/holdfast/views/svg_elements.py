@@ -29,7 +29,7 @@ def _format_value(value: str | float) -> str:
 
 
 def text(x: float, y: float, content: str, class_: str, anchor: str = "start") -> str:
-    """Return a text element; ``content`` is escaped."""
+    """Return a text element. This function escapes ``content``."""
     return tag("text", xml(content), x=x, y=y, class_=class_, text_anchor=anchor)
 
 

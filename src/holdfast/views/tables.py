@@ -1,4 +1,4 @@
-"""Text tables of findings, past runs and settings."""
+"""Text tables of past runs and of settings."""
 
 import json
 from collections.abc import Iterable
@@ -48,20 +48,20 @@ def _result_cell(result: str) -> Text:
 
 def explain_lines(rows: Iterable[Setting]) -> RenderableType:
     """Return all effective settings. Each description appears once, and values set by the user are highlighted."""
-    explained: set[str] = set()
+    shown_docs: set[str] = set()
     lines = [heading_row("key", "origin", "value")]
     for row in rows:
-        lines.append(_setting_row(row, "" if row.doc in explained else row.doc))
-        explained.add(row.doc)
+        lines.append(_setting_row(row, "" if row.doc in shown_docs else row.doc))
+        shown_docs.add(row.doc)
     return Page(columns(lines))
 
 
 def _setting_row(row: Setting, doc: str) -> tuple[Text, ...]:
-    given = row.origin == "given"
-    value = Text.assemble((format_value(row.value), "bold" if given else ""))
+    is_user_value = row.origin == "given"
+    value = Text.assemble((format_value(row.value), "bold" if is_user_value else ""))
     if doc:
         value.append(f"  # {clean(doc)}", "dim")
-    return Text(row.name), Text(row.origin, "green" if given else "dim"), value
+    return Text(row.name), Text(row.origin, "green" if is_user_value else "dim"), value
 
 
 def format_value(value: object) -> str:

@@ -42,13 +42,16 @@ def show_plain(text: str) -> None:
 
 
 def print_event(event: Event) -> None:
-    """Print an event. A waiting event replaces the previous line on a terminal, and is omitted elsewhere."""
+    """Print an event of a running command.
+
+    An event that only reports a wait replaces the previous line on a terminal, and is omitted without a terminal.
+    """
     if not stderr_console.is_terminal:
         if not event.waiting:
             say(event.text)
         return
-    clear = "\x1b[1A\x1b[2K" if event.waiting else ""
-    sys.stderr.write(clear + strip_control_chars(event.text)[: stderr_console.width - 1] + "\n")
+    erase_sequence = "\x1b[1A\x1b[2K" if event.waiting else ""
+    sys.stderr.write(erase_sequence + strip_control_chars(event.text)[: stderr_console.width - 1] + "\n")
 
 
 def confirm(question: str, yes: bool) -> None:

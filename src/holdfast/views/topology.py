@@ -16,11 +16,11 @@ _GAP = 2
 
 def topology_text(design: Design, width: int = WIDTH) -> str:
     """Return the picture as text, no wider than ``width`` unless long names prevent that."""
-    order = row_components(design)
-    boxes = [_zone(design, zone, order) for zone in zones(design)]
+    row_order = row_components(design)
+    boxes = [_zone_box(design, zone, row_order) for zone in zones(design)]
     parts = [
         [_title(design), f"promised: {format_promises(design.spec.promises)}"],
-        _edge(design),
+        _entry_lines(design),
         [line for row in wrap_into_rows(boxes, lambda box: len(box[0]), width, _GAP) for line in _side_by_side(row)],
         _section("Connections between machines", _flow_table(design)),
         _section("On the same machine", _local_table(design)),
@@ -46,8 +46,8 @@ def format_spread(design: Design) -> str:
 
 def format_promises(promises: Promises) -> str:
     """Return the promises in one line: ``writes back within 30 s, loss of at most 5 s (maximum availability)``."""
-    bounded = f"loss of at most {promises.rpo_s:g} s" if promises.rpo_s else "no loss of acknowledged writes"
-    loss = "loss unbounded" if isinf(promises.rpo_s) else bounded
+    loss_limit = f"loss of at most {promises.rpo_s:g} s" if promises.rpo_s else "no loss of acknowledged writes"
+    loss = "loss unbounded" if isinf(promises.rpo_s) else loss_limit
     return f"writes back within {promises.rto_s:g} s, {loss} (maximum {promises.durability.value})"
 
 
@@ -61,7 +61,7 @@ def hosts_in(design: Design, zone: str) -> tuple[Host, ...]:
     return tuple(host for host in design.spec.hosts if host.zone == zone)
 
 
-def _edge(design: Design) -> list[str]:
+def _entry_lines(design: Design) -> list[str]:
     public_members = find_public_members(design)
     if not public_members:
         return []
@@ -73,21 +73,25 @@ def _edge(design: Design) -> list[str]:
     return [f"clients{vip_hop} ──▶ {', '.join(names)} on {format_list(hosts)}"]
 
 
-def _zone(design: Design, zone: str, order: tuple[str, ...]) -> list[str]:
+def _zone_box(design: Design, zone: str, row_order: tuple[str, ...]) -> list[str]:
     """Return the box of a zone, with its name in the top border and its hosts stacked inside."""
     body: list[str] = []
     for host in hosts_in(design, zone):
-        body += ([""] if body else []) + _host(design, host, order)
-    inner = max(len(zone) + 2, *(len(line) for line in body))
-    top = f"┌─ {zone} {'─' * (inner - len(zone) - 1)}┐"
-    return [top, *(f"│ {line:<{inner}} │" for line in body), f"└{'─' * (inner + 2)}┘"]
+        body += ([""] if body else []) + _host_lines(design, host, row_order)
+    inner_width = max(len(zone) + 2, *(len(line) for line in body))
+    top = f"┌─ {zone} {'─' * (inner_width - len(zone) - 1)}┐"
+    return [top, *(f"│ {line:<{inner_width}} │" for line in body), f"└{'─' * (inner_width + 2)}┘"]
 
 
-def _host(design: Design, host: Host, order: tuple[str, ...]) -> list[str]:
+def _host_lines(design: Design, host: Host, row_order: tuple[str, ...]) -> list[str]:
     components = {member.component for member in design.on(host.name)}
-    component_lines = [f"  {name}" for name in order if name in components]
-    system = [name for name in system_components(design) if name in components]
-    return [f"{host.name}  {host.address}", *component_lines, *([f"  ({', '.join(system)})"] if system else [])]
+    component_lines = [f"  {name}" for name in row_order if name in components]
+    system_names = [name for name in system_components(design) if name in components]
+    return [
+        f"{host.name}  {host.address}",
+        *component_lines,
+        *([f"  ({', '.join(system_names)})"] if system_names else []),
+    ]
 
 
 def _side_by_side(boxes: Sequence[list[str]]) -> list[str]:
@@ -114,8 +118,8 @@ def _flow_line(design: Design, reason: str, flows: Iterable[Flow]) -> tuple[str,
     ports = ", ".join(map(str, sorted({flow.port for flow in all_flows})))
     sources = {flow.source for flow in all_flows}
     targets = format_hosts((flow.target for flow in all_flows), all_hosts)
-    outside = ", ".join(all_flows[0].networks) or "anywhere"
-    route = f"{outside if '' in sources else format_hosts(sources, all_hosts)} ──▶ {targets}"
+    external_sources = ", ".join(all_flows[0].networks) or "anywhere"
+    route = f"{external_sources if '' in sources else format_hosts(sources, all_hosts)} ──▶ {targets}"
     return f"{all_flows[0].protocol} {ports}", reason, route
 
 

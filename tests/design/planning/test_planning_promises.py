@@ -23,7 +23,7 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
 @pytest.mark.slow
 def test_what_comes_on_top_of_the_price_stands_beside_it(desk: Desk) -> None:
     printed = desk.holdfast("init", "-ahosting=Hetzner", "-aexisting=2", "-aextras=websockets")[1]
-    assert "What you pay for yours today is not in the price" in printed.partition("Costs:")[0]
+    assert "The price excludes what you pay for them today" in printed.partition("Costs:")[0]
     assert "services that Holdfast does not run" not in printed
 
 

@@ -22,24 +22,30 @@ class Situation(NamedTuple):
 def describe_server_failure(subject: Subject) -> str:
     """Return a sentence that says whether the main site survives the failure of any one server."""
     costs = _server_costs(subject)
-    if fatal := [cost.failure.name for cost in costs if cost.longest_impact_s == UNTIL_REPAIRED]:
-        return f"There is a single point of failure: server {join_names(fatal, 'or')}."
+    if fatal_servers := [cost.failure.name for cost in costs if cost.longest_impact_s == UNTIL_REPAIRED]:
+        return f"There is a single point of failure: server {join_names(fatal_servers, 'or')}."
     return "If any one server fails, the others take over automatically."
 
 
 def list_situations(subject: Subject) -> Iterator[Situation]:
     """Yield the events that matter to an owner, from the most likely to the rarest."""
-    design, servers = subject.main_design, _server_costs(subject)
-    zones = [cost_of(design, failure) for failure in single_failures(design) if len(failure.hosts) > 1]
-    pairs = [cost_of(design, failure) for failure in double_failures(design) if failure.hosts == set(failure.parts)]
-    for costs in _group_by_recovery(servers):
-        is_any = len(costs) == len(servers) > 1
-        yield _make_situation("Any one server fails" if is_any else f"Server {_name_failures(costs)} fails", costs)
-    for costs in _group_by_recovery(zones):
+    design, server_costs = subject.main_design, _server_costs(subject)
+    zone_costs = [cost_of(design, failure) for failure in single_failures(design) if len(failure.hosts) > 1]
+    pair_costs = [
+        cost_of(design, failure) for failure in double_failures(design) if failure.hosts == set(failure.parts)
+    ]
+    for costs in _group_by_recovery(server_costs):
+        covers_all_servers = len(costs) == len(server_costs) > 1
+        yield _make_situation(
+            "Any one server fails" if covers_all_servers else f"Server {_name_failures(costs)} fails", costs
+        )
+    for costs in _group_by_recovery(zone_costs):
         yield _make_situation(f"All of {_name_failures(costs)} fails", costs)
-    for costs in _group_by_recovery(pairs):
-        some_pairs = f"Two servers fail at once ({len(costs)} of the {len(pairs)} possible pairs)"
-        yield _make_situation("Any two servers fail at once" if len(costs) == len(pairs) else some_pairs, costs)
+    for costs in _group_by_recovery(pair_costs):
+        some_pairs_event = f"Two servers fail at once ({len(costs)} of the {len(pair_costs)} possible pairs)"
+        yield _make_situation(
+            "Any two servers fail at once" if len(costs) == len(pair_costs) else some_pairs_event, costs
+        )
     if subject.spec.sites:
         yield Situation(
             "The main site is cut off or destroyed",
@@ -66,17 +72,19 @@ def _name_failures(costs: Sequence[Cost]) -> str:
 
 def _group_by_recovery(costs: Sequence[Cost]) -> list[list[Cost]]:
     """Group failures: first those that the cluster recovers from automatically, then those that need a repair."""
-    automatic = [cost for cost in costs if cost.longest_impact_s < UNTIL_REPAIRED]
-    lasting = [cost for cost in costs if cost.longest_impact_s == UNTIL_REPAIRED]
-    return [group for group in (automatic, lasting) if group]
+    automatic_costs = [cost for cost in costs if cost.longest_impact_s < UNTIL_REPAIRED]
+    lasting_costs = [cost for cost in costs if cost.longest_impact_s == UNTIL_REPAIRED]
+    return [group for group in (automatic_costs, lasting_costs) if group]
 
 
 def _make_situation(event: str, costs: Sequence[Cost]) -> Situation:
     """Return the row for the worst case among several failures."""
     outages = {f"{cost.failure.name}: {name}": outage for cost in costs for name, outage in cost.outages.items()}
-    worst = Cost(Failure("any"), outages)
-    recovery = "Somebody brings a server back" if worst.longest_impact_s == UNTIL_REPAIRED else "Automatic"
-    return Situation(event, capitalize_first(describe_visitor_impact(worst)), _describe_data_loss(worst), recovery)
+    worst_cost = Cost(Failure("any"), outages)
+    recovery = "Somebody brings a server back" if worst_cost.longest_impact_s == UNTIL_REPAIRED else "Automatic"
+    return Situation(
+        event, capitalize_first(describe_visitor_impact(worst_cost)), _describe_data_loss(worst_cost), recovery
+    )
 
 
 def _describe_data_loss(cost: Cost) -> str:
@@ -86,22 +94,22 @@ def _describe_data_loss(cost: Cost) -> str:
         for outage in cost.outages.values()
         if outage.impact in (Impact.DATABASE, Impact.UPLOADS, Impact.EVERYBODY)
     ]
-    if lost := unique(outage.lost for outage in outages if outage.lost):
-        return f"Possibly {join_names(lost)}"
+    if losses := unique(outage.lost for outage in outages if outage.lost):
+        return f"Possibly {join_names(losses)}"
     return "None, if the disks survive" if any(outage.lasts_until_repair for outage in outages) else "None"
 
 
 def _accidental_deletion(subject: Subject) -> Situation:
-    event, noticed = "Somebody deletes data in the cluster by mistake", "The data is missing"
+    event, visitor_impact = "Somebody deletes data in the cluster by mistake", "The data is missing"
     if not subject.backup:
-        return Situation(event, noticed, "All that was deleted", "None: there are no backups")
-    lost = f"None if noticed within {subject.backup.keep[:-1]} days, except files less than an hour old"
-    return Situation(event, noticed, lost, "Somebody restores it from a backup")
+        return Situation(event, visitor_impact, "All that was deleted", "None: there are no backups")
+    data_loss = f"None if noticed within {subject.backup.keep[:-1]} days, except files less than an hour old"
+    return Situation(event, visitor_impact, data_loss, "Somebody restores it from a backup")
 
 
 def _total_loss(subject: Subject) -> Situation:
-    event, noticed = "A fire destroys all servers", "The service is unreachable until it is rebuilt"
+    event, visitor_impact = "A fire destroys all servers", "The service is unreachable until it is rebuilt"
     if not subject.offsite:
-        return Situation(event, noticed, "Everything in the cluster", "None: there is no off-site backup")
-    lost = "The last minute of databases, and the last hour of files"
-    return Situation(event, noticed, lost, "Somebody restores the off-site backup to new servers")
+        return Situation(event, visitor_impact, "Everything in the cluster", "None: there is no off-site backup")
+    data_loss = "The last minute of databases, and the last hour of files"
+    return Situation(event, visitor_impact, data_loss, "Somebody restores the off-site backup to new servers")

@@ -1,4 +1,4 @@
-"""Subject: the facts about a cluster from which the design document and the go-live checklist are derived."""
+"""The facts about a cluster from which the design document and the go-live checklist are derived."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -30,9 +30,12 @@ class RunRecord:
 
 @dataclass(frozen=True)
 class Subject:
-    """A design with its findings, proposal and test records.
+    """The cluster that a document or checklist describes.
 
-    ``proposal`` is None if there are no answers to `holdfast init`. ``moves`` is keyed by application.
+    - ``findings``: the weaknesses of the design.
+    - ``proposal``: the assessment of the answers given to `holdfast init`, or None if there are no answers.
+    - ``records``: the earlier runs in the cluster's folder, with their results.
+    - ``moves``: for each application, the estimate for moving its data in from the old system.
     """
 
     design: Design
@@ -49,7 +52,7 @@ class Subject:
 
     @property
     def spec(self) -> Spec:
-        """The spec of the main site; its ``other`` is the standby site."""
+        """The spec of the main site. Its field ``other`` describes the standby site."""
         return self.main_design.spec
 
     @property
@@ -66,8 +69,8 @@ class Subject:
     @property
     def stores_data(self) -> bool:
         """Whether the cluster has a database or a folder for uploads."""
-        sites = (layer.options for layer in self.spec.layers.values() if isinstance(layer.options, SiteOptions))
-        return bool(self.spec.of_kind("database")) or any(site.files for site in sites)
+        app_options = (layer.options for layer in self.spec.layers.values() if isinstance(layer.options, SiteOptions))
+        return bool(self.spec.of_kind("database")) or any(options.files for options in app_options)
 
     @property
     def alerts_somebody(self) -> bool:

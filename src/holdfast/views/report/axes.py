@@ -46,18 +46,20 @@ def nice_step(minimum: float) -> float:
     return next(factor * scale for factor in (1, 2, 5, 10) if factor * scale >= minimum * (1 - 1e-9))
 
 
-def time_axis(time: TimeScale, top: float, bottom: float) -> str:
+def time_axis(time_scale: TimeScale, top: float, bottom: float) -> str:
     """Return the vertical grid lines, with their times in seconds below them."""
-    lines = (tag("path", d=f"M{time.x(tick):g} {top:g}V{bottom:g}", class_="grid") for tick in time.ticks())
-    labels = (text(time.x(tick), bottom + 16, f"{tick:g} s", "tick", "middle") for tick in time.ticks())
+    lines = (
+        tag("path", d=f"M{time_scale.x(tick):g} {top:g}V{bottom:g}", class_="grid") for tick in time_scale.ticks()
+    )
+    labels = (text(time_scale.x(tick), bottom + 16, f"{tick:g} s", "tick", "middle") for tick in time_scale.ticks())
     return "".join((*lines, *labels))
 
 
-def fault_bands(drill: DrillRecord, time: TimeScale, top: float, bottom: float) -> str:
+def fault_bands(drill: DrillRecord, time_scale: TimeScale, top: float, bottom: float) -> str:
     """Return a background band for each fault."""
     bands = (
         group(
-            rect(time.box(fault.from_s, fault.to_s, top, bottom - top), "band", 0),
+            rect(time_scale.box(fault.from_s, fault.to_s, top, bottom - top), "band", 0),
             title=f"{fault.title}, {format_offset(fault.from_s)} to {format_offset(fault.to_s)}",
         )
         for fault in drill.faults

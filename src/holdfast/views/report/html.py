@@ -18,7 +18,7 @@ from holdfast.views.report.markdown import (
 from holdfast.views.report.outcomes import format_count, format_duration, format_offset, headline
 from holdfast.views.svg_elements import xml
 
-# The limit for all plots of a page together: a page of one megabyte still opens on a phone.
+# The most points in all plots of a page together. They take about a megabyte, which a phone can still open.
 _MAX_PAGE_POINTS = 40_000
 # With more drills than this, the drills that kept their promises are collapsed.
 _MAX_EXPANDED_DRILLS = 3
@@ -33,7 +33,7 @@ addEventListener('afterprint',()=>drills.forEach(d=>{d.open=d.dataset.was==='tru
 
 
 def html(proof: Proof) -> str:
-    """Return the HTML report of a proof."""
+    """Return the HTML report of a proof, which is the result of a suite of drills."""
     max_points = min(latency.MAX_POINTS, _MAX_PAGE_POINTS // max(len(proof.drills), 1))
     body = (
         banner(worst(drill.verdict for drill in proof.drills), title_blocks(proof)),
@@ -67,16 +67,16 @@ def _drill_section(index: int, drill: DrillRecord, drill_count: int, max_points:
 
 def _figures(drill: DrillRecord, name: str, max_points: int) -> Iterator[str]:
     moment_kinds = {moment.kind for moment in drill.moments}
-    keys = [(f'<span class="swatch {kind}"></span>', label) for kind, label in _SWATCHES.items()]
-    keys += [(mark, label) for kind, mark, label in timeline.legend() if kind in moment_kinds]
-    yield _figure("Timeline", timeline.timeline(drill, name), keys, events_table(drill))
+    legend_entries = [(f'<span class="swatch {kind}"></span>', label) for kind, label in _SWATCHES.items()]
+    legend_entries += [(mark, label) for kind, mark, label in timeline.legend() if kind in moment_kinds]
+    yield _figure("Timeline", timeline.timeline(drill, name), legend_entries, events_table(drill))
     if plot := latency.latency_plot(drill, name, max_points):
         yield _figure("Latency of every operation", plot, latency.legend(), _latency_table(drill))
 
 
-def _figure(heading: str, svg: str, keys: Iterable[tuple[str, str]], data_table: str) -> str:
+def _figure(heading: str, svg: str, legend_entries: Iterable[tuple[str, str]], data_table: str) -> str:
     """Return a picture with its legend. ``data_table`` has the same data in Markdown, for screen readers."""
-    legend = "".join(f"<li>{mark}{label}</li>" for mark, label in keys)
+    legend = "".join(f"<li>{mark}{label}</li>" for mark, label in legend_entries)
     details = (
         f'<details class="twin"><summary>The same as a table</summary>{markdown_to_html([data_table])}</details>'
         if data_table

@@ -1,7 +1,7 @@
-"""Render a proof as JUnit XML for build servers, with one test case per drill.
+"""Render the results of a suite of drills (a `Proof`) as JUnit XML, with one test case per drill.
 
-A drill with an unknown verdict is an *error*, not *skipped*: build servers show skipped tests in green, and an
-inconclusive drill must not look like a pass. A fault that cannot be injected here is skipped: it was never tried.
+A drill with an unknown verdict is reported as an *error*. Build servers show *skipped* tests in green, and an
+inconclusive drill must not look like a pass. Only a fault that cannot be injected here is reported as skipped.
 """
 
 from collections.abc import Iterable, Mapping
@@ -98,8 +98,8 @@ def _failure_reasons(drill: DrillRecord) -> Iterable[str]:
 
 def _output_lines(drill: DrillRecord) -> Iterable[str]:
     yield f"{drill.title}: {drill.reason}"
-    for injected in drill.faults:
-        yield f"{injected.title} ({describe_target(injected)}): {'; '.join(injected.evidence) or 'no evidence'}"
+    for fault in drill.faults:
+        yield f"{fault.title} ({describe_target(fault)}): {'; '.join(fault.evidence) or 'no evidence'}"
     for path in drill.paths:
         yield f"{path.name}: {path.acknowledged} acknowledged, longest gap {format_duration(path.longest_gap_s)}"
     yield f"lost: {describe_loss(drill.paths)}; healed {describe_recovery(drill)}"

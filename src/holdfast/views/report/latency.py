@@ -13,7 +13,7 @@ from holdfast.views.svg_elements import tag, text, xml
 TOP, BOTTOM = 10.0, 250.0
 MAX_POINTS = 3000
 _MIN_LATENCY_S = 0.001
-_SLICES = 12
+_SLICE_COUNT = 12
 # In drawing order, so that unsuccessful operations cover successful ones.
 OUTCOMES: Mapping[str, str] = {"ok": "acknowledged", "indeterminate": "indeterminate", "fail": "failed"}
 # Markers: a dot (a zero-length line with round caps), an open diamond and a cross.
@@ -47,18 +47,20 @@ def latency_plot(drill: DrillRecord, name: str, max_points: int = MAX_POINTS) ->
     """Return the plot with at most ``max_points`` points, or "" if there are none. ``name`` makes its ids unique."""
     if not drill.points:
         return ""
-    time, scale = TimeScale(drill.length_s), scale_for(drill.points)
+    time_scale, scale = TimeScale(drill.length_s), scale_for(drill.points)
     points = downsample(drill.points, drill.length_s, max_points)
     body = (
-        fault_bands(drill, time, TOP, BOTTOM),
+        fault_bands(drill, time_scale, TOP, BOTTOM),
         *_draw_grid(scale),
-        time_axis(time, TOP, BOTTOM),
-        *(_draw_points(outcome, points, time, scale) for outcome in OUTCOMES),
+        time_axis(time_scale, TOP, BOTTOM),
+        *(_draw_points(outcome, points, time_scale, scale) for outcome in OUTCOMES),
     )
-    shown = (
-        "" if len(points) == len(drill.points) else f", {format_count(len(points))} of them drawn, the extremes kept"
+    sampling_note = (
+        ""
+        if len(points) == len(drill.points)
+        else f", of which {format_count(len(points))} are drawn, including the extremes"
     )
-    description = f"{format_count(len(drill.points))} operations{shown}. The table below says the same."
+    description = f"{format_count(len(drill.points))} operations{sampling_note}. The table below says the same."
     return plot_svg(f"{name}-latency", xml(f"Latency during {drill.title}"), xml(description), BOTTOM + 24, body)
 
 
@@ -79,10 +81,12 @@ def _draw_grid(scale: LatencyScale) -> Iterator[str]:
         )
 
 
-def _draw_points(outcome: str, points: Iterable[LatencyPoint], time: TimeScale, scale: LatencyScale) -> str:
+def _draw_points(outcome: str, points: Iterable[LatencyPoint], time_scale: TimeScale, scale: LatencyScale) -> str:
     # Round to pixels, and draw each position only once.
     pixels = {
-        (round(time.x(point.at_s)), round(scale.y(point.took_s))) for point in points if _has_outcome(point, outcome)
+        (round(time_scale.x(point.at_s)), round(scale.y(point.took_s)))
+        for point in points
+        if _has_outcome(point, outcome)
     }
     shapes = "".join(f"M{x} {y}{_SHAPES[outcome]}" for x, y in sorted(pixels))
     return tag("path", d=shapes, class_=f"dot {outcome}") if shapes else ""
@@ -99,16 +103,18 @@ def downsample(points: Sequence[LatencyPoint], length_s: float, max_points: int)
     """
     if len(points) <= max_points:
         return tuple(points)
-    parts = max(max_points // (4 * len(OUTCOMES)), 1)
+    span_count = max(max_points // (4 * len(OUTCOMES)), 1)
     groups: dict[tuple[int, str], list[LatencyPoint]] = {}
     for point in points:
-        part = int(min(max(point.at_s / length_s, 0), 1) * (parts - 1)) if length_s > 0 else 0
-        groups.setdefault((part, point.outcome if point.outcome in OUTCOMES else ""), []).append(point)
-    extremes = {end for group in groups.values() for end in (min(group, key=_latency_s), max(group, key=_latency_s))}
-    others = [point for point in points if point not in extremes]
-    remaining = max(max_points - len(extremes), 0)
-    step = math.ceil(len(others) / remaining) if remaining else len(others) + 1
-    return tuple(sorted([*extremes, *others[::step]], key=lambda point: point.at_s)[:max_points])
+        span_index = int(min(max(point.at_s / length_s, 0), 1) * (span_count - 1)) if length_s > 0 else 0
+        groups.setdefault((span_index, point.outcome if point.outcome in OUTCOMES else ""), []).append(point)
+    extremes = {
+        extreme for group in groups.values() for extreme in (min(group, key=_latency_s), max(group, key=_latency_s))
+    }
+    other_points = [point for point in points if point not in extremes]
+    spare_count = max(max_points - len(extremes), 0)
+    step = math.ceil(len(other_points) / spare_count) if spare_count else len(other_points) + 1
+    return tuple(sorted([*extremes, *other_points[::step]], key=lambda point: point.at_s)[:max_points])
 
 
 def _latency_s(point: LatencyPoint) -> float:
@@ -117,8 +123,8 @@ def _latency_s(point: LatencyPoint) -> float:
 
 def time_slices(drill: DrillRecord) -> tuple[Slice, ...]:
     """Summarize the operations in twelve equal time spans, as a numeric version of the plot."""
-    width_s = drill.length_s / _SLICES if drill.length_s > 0 else 1.0
-    groups = group_by_key((min(max(int(point.at_s / width_s), 0), _SLICES - 1), point) for point in drill.points)
+    width_s = drill.length_s / _SLICE_COUNT if drill.length_s > 0 else 1.0
+    groups = group_by_key((min(max(int(point.at_s / width_s), 0), _SLICE_COUNT - 1), point) for point in drill.points)
     return tuple(_make_slice(index, width_s, groups[index]) for index in sorted(groups))
 
 

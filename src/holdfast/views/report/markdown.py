@@ -1,4 +1,4 @@
-"""Render a proof as Markdown, for a repository, a ticket or an email."""
+"""Render the results of a suite of drills (a `Proof`) as Markdown, for a repository, a ticket or an email."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -65,8 +65,8 @@ def _escape_unless_code(match: re.Match[str]) -> str:
 def code_block(text: str) -> str:
     """Return one line as a code block, with a fence longer than any run of backticks in the line."""
     line = clean(text) or "not recorded"
-    longest = max((len(run) for run in re.findall("`+", line)), default=0)
-    fence = "`" * max(3, longest + 1)
+    longest_run = max((len(run) for run in re.findall("`+", line)), default=0)
+    fence = "`" * max(3, longest_run + 1)
     return f"{fence}sh\n{line}\n{fence}"
 
 
@@ -104,13 +104,13 @@ def wrap_blocks(blocks: Iterable[str]) -> str:
 def _wrap_line(line: str) -> str:
     if line.startswith(("|", "#", "!")):
         return line
-    item = re.match(r"- |\d+\. ", line)
+    list_marker = re.match(r"- |\d+\. ", line)
     # Never break inside a code span, or before text that would start a list.
-    glued = re.sub(r"`[^`]*`| (?=\d+\. |[-+#] )", lambda match: match[0].replace(" ", "\0"), line)
+    protected_line = re.sub(r"`[^`]*`| (?=\d+\. |[-+#] )", lambda match: match[0].replace(" ", "\0"), line)
     lines = wrap(
-        glued,
+        protected_line,
         WIDTH,
-        subsequent_indent=" " * (item.end() if item else 0),
+        subsequent_indent=" " * (list_marker.end() if list_marker else 0),
         break_on_hyphens=False,
         break_long_words=False,
     )
@@ -134,14 +134,14 @@ def overview_blocks(proof: Proof) -> Iterator[str]:
 def _promises_table(proof: Proof) -> str:
     rows = (
         (
-            worst.promise.sentence,
-            worst.promise.target,
-            worst.promise.measured,
-            worst.promise.verdict.value,
-            worst.drill,
-            str(worst.drills),
+            result.promise.sentence,
+            result.promise.target,
+            result.promise.measured,
+            result.promise.verdict.value,
+            result.drill,
+            str(result.drills),
         )
-        for worst in worst_promises(proof.drills)
+        for result in worst_promises(proof.drills)
     )
     return table(("promise", "target", "worst measured", "verdict", "in the drill", "drills"), rows, 5)
 

@@ -1,4 +1,8 @@
-"""Pure helpers shared by all drill reports: they format verdicts, counts and worst results."""
+"""Pure helpers shared by all drill reports: they format verdicts, counts and worst results.
+
+A `Proof` is the result of a suite of drills. A *path* is one kind of request that the drill's clients send, such as
+writing an order.
+"""
 
 import re
 from collections import Counter
@@ -29,7 +33,11 @@ PHASES = ("detect", "elect", "promote", "route")
 
 @dataclass(frozen=True, slots=True)
 class WorstResult:
-    """The worst result of a promise. ``drill`` produced it; ``drills`` counts the drills that tested the promise."""
+    """The worst result of one promise in a suite.
+
+    ``drill_title`` names the drill that had this result, and ``drill_count`` counts the drills that tested the
+    promise.
+    """
 
     promise: Promise
     drill: str
@@ -95,7 +103,7 @@ def headline(proof: Proof) -> str:
 
 
 def is_write(path: PathStatistics) -> bool:
-    """Return whether a path writes."""
+    """Return whether the requests of a client path write data."""
     return "write" in without_application(path.name).lower().split()
 
 
@@ -106,7 +114,7 @@ def count_writes(proof: Proof) -> int:
 
 def injected_faults(proof: Proof) -> tuple[InjectedFault, ...]:
     """Return every fault that was injected."""
-    return tuple(injected for drill in proof.drills for injected in drill.faults)
+    return tuple(fault for drill in proof.drills for fault in drill.faults)
 
 
 def count_violations(drills: Iterable[DrillRecord]) -> int:
@@ -118,18 +126,18 @@ def count_violations(drills: Iterable[DrillRecord]) -> int:
 
 
 def summarize_proof(proof: Proof) -> str:
-    """Summarize a proof as counts of violations, drills, writes and faults, plus its seed. It proves no more."""
-    injected = [fault for fault in injected_faults(proof) if fault.confirmed]
+    """Summarize a proof in one line: the numbers of violations, drills, writes and faults, and the seed."""
+    confirmed_faults = [fault for fault in injected_faults(proof) if fault.confirmed]
     totals = f"{counted(len(proof.drills), 'drill')}, {_format_plural(count_writes(proof), 'acknowledged write')}"
-    return f"{_describe_violations(proof)} in {totals}, {counted(len(injected), 'fault')}, seed {proof.seed}"
+    return f"{_describe_violations(proof)} in {totals}, {counted(len(confirmed_faults), 'fault')}, seed {proof.seed}"
 
 
 def _describe_violations(proof: Proof) -> str:
-    violation_count, broken = count_violations(proof.drills), count_verdicts(proof)[Verdict.BROKEN]
+    violation_count, broken_count = count_violations(proof.drills), count_verdicts(proof)[Verdict.BROKEN]
     if violation_count:
         return counted(violation_count, "violation")
     # A drill can be broken without violating a rule or promise, for example if the cluster stays unhealthy.
-    return f"{counted(broken, 'broken drill')}" if broken else "no violation"
+    return f"{counted(broken_count, 'broken drill')}" if broken_count else "no violation"
 
 
 def _format_plural(value: int, noun: str) -> str:
@@ -148,15 +156,17 @@ def path_gap_s(drill: DrillRecord, name: str) -> float | None:
 
 def count_lost_writes(paths: Sequence[PathStatistics]) -> int | None:
     """Return how many acknowledged writes were lost; None when nothing was read back."""
-    known = [path.lost for path in paths if path.lost is not None]
-    return sum(known) if known else None
+    counts = [path.lost for path in paths if path.lost is not None]
+    return sum(counts) if counts else None
 
 
 def describe_lossy_paths(paths: Sequence[PathStatistics]) -> str:
     """List the paths that lost writes or could not be read back. Returns "" if there are none."""
-    with_loss = unique(path.name for path in paths if path.lost)
-    unverified = unique(path.name for path in paths if is_write(path) and path.lost is None and path.acknowledged)
-    return "; ".join((*with_loss, *(f"{name} not read back" for name in unverified)))
+    lossy_names = unique(path.name for path in paths if path.lost)
+    unverified_names = unique(
+        path.name for path in paths if is_write(path) and path.lost is None and path.acknowledged
+    )
+    return "; ".join((*lossy_names, *(f"{name} not read back" for name in unverified_names)))
 
 
 def describe_loss(paths: Sequence[PathStatistics]) -> str:
@@ -170,7 +180,7 @@ def describe_loss(paths: Sequence[PathStatistics]) -> str:
 def worst_promises(drills: Iterable[DrillRecord]) -> tuple[WorstResult, ...]:
     """Return the worst result of each promise."""
     groups = group_by_key(
-        ((promise.sentence, promise.target), (promise, run.title)) for run in drills for promise in run.promises
+        ((promise.sentence, promise.target), (promise, drill.title)) for drill in drills for promise in drill.promises
     )
     return tuple(_pick_worst(results) for results in groups.values())
 
@@ -189,10 +199,12 @@ def parse_amount(text: str) -> float:
 
 
 def failover_phases(drill: DrillRecord) -> tuple[tuple[str, float], ...]:
-    """Return the phases of the failover, the known ones in their order, then any others by time."""
-    known = [(name, drill.phases_s[name]) for name in PHASES if name in drill.phases_s]
-    others = sorted((item for item in drill.phases_s.items() if item[0] not in PHASES), key=lambda item: item[1])
-    return (*known, *others)
+    """Return the name and time of each failover phase: first those in `PHASES`, then any others, sorted by time."""
+    known_phases = [(name, drill.phases_s[name]) for name in PHASES if name in drill.phases_s]
+    other_phases = sorted(
+        (item for item in drill.phases_s.items() if item[0] not in PHASES), key=lambda item: item[1]
+    )
+    return (*known_phases, *other_phases)
 
 
 def describe_recovery(drill: DrillRecord) -> str:
@@ -205,7 +217,7 @@ def describe_recovery(drill: DrillRecord) -> str:
 
 
 def describe_old_side(drill: DrillRecord) -> str:
-    """Describe how long the isolated side kept acknowledging writes."""
+    """Describe how long the hosts that the fault cut off (the "old side") kept acknowledging writes."""
     if drill.old_side_acked_s is None:
         return "not watched"
     if drill.old_side_acked_s <= 0:
@@ -219,18 +231,18 @@ def describe_moment(moment: Moment) -> str:
     return moment.text if names_host else f"{moment.host}: {moment.text}"
 
 
-def describe_target(injected: InjectedFault) -> str:
+def describe_target(fault: InjectedFault) -> str:
     """Describe where a fault was injected: its target, and the hosts that the target resolved to."""
-    hosts = format_list(injected.hosts, 9)
-    return f"{injected.target} = {hosts}" if injected.target and injected.target != hosts else hosts or "nobody"
+    hosts = format_list(fault.hosts, 9)
+    return f"{fault.target} = {hosts}" if fault.target and fault.target != hosts else hosts or "nobody"
 
 
-def describe_period(injected: InjectedFault) -> str:
+def describe_period(fault: InjectedFault) -> str:
     """Describe when a fault was active."""
-    if injected.to_s <= injected.from_s:
-        return f"at {format_offset(injected.from_s)}"
-    switch = ", ended by its dead man's switch" if injected.by_switch else ""
-    return f"{format_offset(injected.from_s)} to {format_offset(injected.to_s)}{switch}"
+    if fault.to_s <= fault.from_s:
+        return f"at {format_offset(fault.from_s)}"
+    switch_note = ", ended by its dead man's switch" if fault.by_switch else ""
+    return f"{format_offset(fault.from_s)} to {format_offset(fault.to_s)}{switch_note}"
 
 
 def generic_fault_title(fault: Unsupported) -> str:

@@ -1,4 +1,4 @@
-"""The result of ``make demo``, one power cut while customers use the shop, as data and as plain sentences."""
+"""The result of ``make demo``, which cuts one host's power while customers use the shop, as data and as text."""
 
 from dataclasses import asdict, dataclass
 from typing import Any
@@ -16,7 +16,7 @@ STEADY_S = 3.0
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """A time span of the demo, in seconds on the history's clock."""
+    """A time span of the demo, in seconds on the clock that also timed the customers' requests."""
 
     from_s: float
     to_s: float
@@ -26,9 +26,14 @@ class Phase:
 class DemoResult:
     """The measurements of the demo.
 
-    ``host`` lost its power, and ``leader`` led the database at the end. ``outage`` runs from the cut to power-on, and
-    ``recovery`` from then until the load ended. ``healthy_after_s`` is the time from power-on until every member was
-    healthy, or None after a timeout. ``writes_came_back`` is whether orders resumed while the host was off.
+    - ``host``: the host that lost its power.
+    - ``leader``: the host that led the database at the end.
+    - ``outage``: the time from the power cut until power was restored.
+    - ``recovery``: the time from then until the customers stopped.
+    - ``healthy_after_s``: how long after power was restored every member was healthy; None if that timed out.
+    - ``writes_came_back``: whether orders succeeded again while the host was still off.
+    - ``history``: every request of the customers.
+    - ``checks``: the results of verifying the stored orders.
     """
 
     host: str
@@ -54,12 +59,12 @@ class DemoResult:
         """Whether the promises were kept; None (inconclusive) if no write succeeded before the cut."""
         if not [at_s for at_s in success_times(self.history, RequestKind.WRITE) if at_s < self.outage.from_s]:
             return None
-        in_time = self.writes_came_back and self.gap_s(RequestKind.WRITE) <= self.promised_rto_s
-        return in_time and not self.broken and self.healthy_after_s is not None
+        met_rto = self.writes_came_back and self.gap_s(RequestKind.WRITE) <= self.promised_rto_s
+        return met_rto and not self.broken and self.healthy_after_s is not None
 
     @property
     def broken(self) -> tuple[CheckResult, ...]:
-        """The checks of the orders that failed."""
+        """The checks in ``checks`` that have found a violation."""
         return tuple(check for check in self.checks if check.verdict is Verdict.BROKEN)
 
     def as_json(self) -> dict[str, Any]:
@@ -146,14 +151,14 @@ def _describe_failures(result: DemoResult, kind: RequestKind) -> str:
     return f"{sum(op.failed_tries for op in operations)} of {sum(op.tries for op in operations)} requests failed"
 
 
-def _describe_latency(numbers: PathStatistics) -> str:
-    return f"half took at most {format_seconds(numbers.p50_s)}, 99 % at most {format_seconds(numbers.p99_s)}"
+def _describe_latency(statistics: PathStatistics) -> str:
+    return f"half took at most {format_seconds(statistics.p50_s)}, 99 % at most {format_seconds(statistics.p99_s)}"
 
 
 def _describe_order_loss(result: DemoResult) -> tuple[str, ...]:
     writes = result.writes
-    main = f"Loss: {writes.lost} of {writes.acknowledged} acknowledged orders lost (all were read back)."
-    return (main, *(f"  {check.rule}: {check.text} {', '.join(check.examples)}" for check in result.broken))
+    summary = f"Loss: {writes.lost} of {writes.acknowledged} acknowledged orders lost (all were read back)."
+    return (summary, *(f"  {check.rule}: {check.text} {', '.join(check.examples)}" for check in result.broken))
 
 
 def _describe_recovery(result: DemoResult) -> str:

@@ -127,34 +127,41 @@ th{font-size:7.5pt}
 
 def css() -> str:
     """Return the whole style sheet. Printing always uses the light theme."""
-    dark = f"@media screen and (prefers-color-scheme:dark){{{_theme_css(DARK)}}}"
+    dark_rules = f"@media screen and (prefers-color-scheme:dark){{{_theme_css(DARK)}}}"
     scheme = ":root{color-scheme:light dark}@media print{:root{color-scheme:light}}"
-    return "\n".join((scheme, _theme_css(LIGHT), dark, _PAGE, _TABLES, _DRILLS, _PLOTS, _NARROW))
+    return "\n".join((scheme, _theme_css(LIGHT), dark_rules, _PAGE, _TABLES, _DRILLS, _PLOTS, _NARROW))
 
 
 def _theme_css(theme: Theme) -> str:
-    inks, signs = _TEXT_COLOURS[theme.page], {verdict: theme.states[state][0] for verdict, state in STATES.items()}
-    light = theme is LIGHT
-    root = {
+    text_colours, icon_colours = (
+        _TEXT_COLOURS[theme.page],
+        {verdict: theme.states[state][0] for verdict, state in STATES.items()},
+    )
+    is_light = theme is LIGHT
+    root_variables = {
         "page": theme.page,
         "zone": theme.zone,
         "card": theme.card,
         "edge": theme.card_edge,
-        "line": "#e6ebf2" if light else "#263445",
+        "line": "#e6ebf2" if is_light else "#263445",
         "text": theme.text,
-        "muted": "#526176" if light else "#a3b1c2",
+        "muted": "#526176" if is_light else "#a3b1c2",
         "accent": theme.accent,
-        "good": signs[Verdict.KEPT],
-        "bad": inks[Verdict.BROKEN],
-        "warn": "#a85800" if light else theme.states[State.DEGRADED][0],
-        "fault": "#d98a1f" if light else "#d79a3f",
+        "good": icon_colours[Verdict.KEPT],
+        "bad": text_colours[Verdict.BROKEN],
+        "warn": "#a85800" if is_light else theme.states[State.DEGRADED][0],
+        "fault": "#d98a1f" if is_light else "#d79a3f",
         "on-fault": "#231500",
-        "served": "#b9cbe6" if light else "#3b5273",
-        "hole": "#fdeaea" if light else "#421c1f",
+        "served": "#b9cbe6" if is_light else "#3b5273",
+        "hole": "#fdeaea" if is_light else "#421c1f",
     }
-    rules = [_variables_rule(":root", root)]
+    rules = [_variables_rule(":root", root_variables)]
     for verdict in Verdict:
-        colours = {"sign": signs[verdict], "ink": inks[verdict], "tint": _BACKGROUND_COLOURS[theme.page][verdict]}
+        colours = {
+            "sign": icon_colours[verdict],
+            "ink": text_colours[verdict],
+            "tint": _BACKGROUND_COLOURS[theme.page][verdict],
+        }
         rules.append(_variables_rule(f".{verdict.value}", colours))
     return "".join(rules)
 

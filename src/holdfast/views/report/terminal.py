@@ -47,13 +47,13 @@ _MAX_TITLE_LENGTH = 44
 
 def drill_summary_lines(drill: DrillRecord) -> RenderableType:
     """Summarize a drill in at most 15 lines: its verdict, faults, measurements, and the command to repeat it."""
-    look = VERDICTS[drill.verdict]
-    first = make_line(
-        (f"{look.symbol} {drill.verdict.value.upper()}", look.style), "  ", (clean(drill.title), "bold"), hang=2
+    marker = VERDICTS[drill.verdict]
+    heading = make_line(
+        (f"{marker.symbol} {drill.verdict.value.upper()}", marker.style), "  ", (clean(drill.title), "bold"), hang=2
     )
     reason = make_line(clean(drill.reason), indent=2)
     lines = (
-        first,
+        heading,
         reason,
         *_fault_lines(drill.faults),
         *_path_lines(drill.paths),
@@ -67,43 +67,47 @@ def drill_summary_lines(drill: DrillRecord) -> RenderableType:
     return Page(lines)
 
 
-def _fault_lines(injected: Sequence[InjectedFault]) -> Iterable[Line]:
-    for fault in injected[:_MAX_FAULTS]:
+def _fault_lines(faults: Sequence[InjectedFault]) -> Iterable[Line]:
+    for fault in faults[:_MAX_FAULTS]:
         evidence = "; ".join(fault.evidence) or "no evidence"
         yield make_line(
             ("done: ", "dim"), clean(f"{fault.title} ({describe_target(fault)}); {evidence}"), indent=2, hang=6
         )
-    if len(injected) > _MAX_FAULTS:
-        yield make_line(("done: ", "dim"), f"and {counted(len(injected) - _MAX_FAULTS, 'more fault')}", indent=2)
+    if len(faults) > _MAX_FAULTS:
+        yield make_line(("done: ", "dim"), f"and {counted(len(faults) - _MAX_FAULTS, 'more fault')}", indent=2)
 
 
 def _path_lines(paths: Sequence[PathStatistics]) -> Iterable[Line]:
     # If there are too many paths, show those with the longest gaps.
-    longest = sorted(range(len(paths)), key=lambda index: -paths[index].longest_gap_s)[:_MAX_PATHS]
-    return columns((_path_row(paths[index]) for index in sorted(longest)), indent=2)
+    shown_indexes = sorted(range(len(paths)), key=lambda index: -paths[index].longest_gap_s)[:_MAX_PATHS]
+    return columns((_path_row(paths[index]) for index in sorted(shown_indexes)), indent=2)
 
 
 def _path_row(path: PathStatistics) -> tuple[Text, ...]:
-    doubt = f", {format_count(path.indeterminate)} in doubt" if path.indeterminate else ""
+    doubt_note = f", {format_count(path.indeterminate)} in doubt" if path.indeterminate else ""
     return (
         Text(clean(path.name)),
         Text.assemble("longest gap ", (format_duration(path.longest_gap_s), "bold")),
-        Text(f"{format_count(path.acknowledged)} acknowledged, {format_count(path.failed)} failed{doubt}"),
+        Text(f"{format_count(path.acknowledged)} acknowledged, {format_count(path.failed)} failed{doubt_note}"),
         Text(f"p50 {format_duration(path.p50_s)}, p99 {format_duration(path.p99_s)}", "dim"),
     )
 
 
 def _promise_lines(promises: Sequence[Promise]) -> Iterable[Line]:
-    kept = sum(promise.verdict is Verdict.KEPT for promise in promises)
+    kept_count = sum(promise.verdict is Verdict.KEPT for promise in promises)
     worst_verdict = worst(promise.verdict for promise in promises)
     if not promises:
         return
-    unmet = next(
+    unmet_promise = next(
         (promise for promise in promises if promise.verdict is worst_verdict and worst_verdict is not Verdict.KEPT),
         None,
     )
-    detail = f": {unmet.sentence}: promised {unmet.target}, measured {unmet.measured}" if unmet else ""
-    count = f"{kept} of {counted(len(promises), 'promise')} kept"
+    detail = (
+        f": {unmet_promise.sentence}: promised {unmet_promise.target}, measured {unmet_promise.measured}"
+        if unmet_promise
+        else ""
+    )
+    count = f"{kept_count} of {counted(len(promises), 'promise')} kept"
     yield make_line(("promises: ", "dim"), (count, VERDICTS[worst_verdict].style), clean(detail), indent=2, hang=10)
 
 
@@ -120,7 +124,7 @@ def _loss_line(drill: DrillRecord) -> Line:
 
 
 def _allowed_loss_lines(drill: DrillRecord) -> Iterable[Line]:
-    """Yield the size of a permitted loss, and how close to the fault it occurred."""
+    """Yield a line for each loss of cached writes that the promises permit, with its size and time."""
     if count_lost_writes(drill.paths):
         for check in drill.checks:
             if check.rule.endswith(CACHE_LOST) and check.verdict is Verdict.KEPT:
@@ -136,10 +140,12 @@ def _recovery_line(drill: DrillRecord) -> Line:
 
 
 def _broken_rule_lines(checks: Sequence[CheckResult]) -> Iterable[Line]:
-    failed = [check for check in checks if check.verdict is Verdict.BROKEN]
-    if failed:
-        others = f" (and {counted(len(failed) - 1, 'more rule')} broken)" if len(failed) > 1 else ""
-        message = clean(f"{failed[0].rule}: {failed[0].text}{others}")
+    failed_checks = [check for check in checks if check.verdict is Verdict.BROKEN]
+    if failed_checks:
+        others_note = (
+            f" (and {counted(len(failed_checks) - 1, 'more rule')} broken)" if len(failed_checks) > 1 else ""
+        )
+        message = clean(f"{failed_checks[0].rule}: {failed_checks[0].text}{others_note}")
         yield make_line((f"✖ {message}", "bold red"), indent=2, hang=2)
 
 
@@ -148,7 +154,7 @@ def proof_table_lines(proof: Proof) -> RenderableType:
     names = path_names(proof.drills)
     head = heading_row("drill", "verdict", *map(clean, names), "lost")
     rows = columns([head, *(_matrix_row(drill, names) for drill in proof.drills)])
-    skipped = counted(len(proof.unsupported), "fault")
+    unsupported_text = counted(len(proof.unsupported), "fault")
     lines = [
         *rows,
         BLANK,
@@ -156,17 +162,17 @@ def proof_table_lines(proof: Proof) -> RenderableType:
     ]
     lines += [make_line(summarize_proof(proof))]
     if proof.unsupported:
-        lines.append(make_line((f"{skipped} unsupported here: the report says why", "dim")))
+        lines.append(make_line((f"{unsupported_text} unsupported here: the report says why", "dim")))
     return Page((*lines, make_line(("repeat: ", "dim"), (clean(proof.repeat), "cyan"))))
 
 
 def _matrix_row(drill: DrillRecord, names: Iterable[str]) -> tuple[Text, ...]:
-    look = VERDICTS[drill.verdict]
+    marker = VERDICTS[drill.verdict]
     gaps = (Text(format_duration(path_gap_s(drill, name))) for name in names)
     loss_cell = Text(clean(describe_loss(drill.paths)), "bold red" if count_lost_writes(drill.paths) else "")
     return (
         Text(truncate(clean(drill.title), _MAX_TITLE_LENGTH)),
-        Text(f"{look.symbol} {drill.verdict.value}", look.style),
+        Text(f"{marker.symbol} {drill.verdict.value}", marker.style),
         *gaps,
         loss_cell,
     )

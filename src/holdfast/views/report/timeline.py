@@ -13,7 +13,7 @@ from holdfast.views.report.outcomes import describe_moment, format_duration, for
 from holdfast.views.svg_elements import group, path, rect, tag, text, truncate, xml
 from holdfast.views.text import format_list
 
-_LANE, _ROW = 30.0, 19.0
+_LANE_HEIGHT, _ROW_HEIGHT = 30.0, 19.0
 _CHAR_WIDTH = 5.9  # mean width of a character in a label, in px
 _MAX_ROWS = 6
 # Shorter gaps would be too small to see, so they are not drawn.
@@ -38,9 +38,10 @@ LANES: Mapping[str, str] = {
 
 @dataclass(frozen=True, slots=True)
 class PlacedMoment:
-    """A moment placed in a row.
+    """An event of the drill (a `Moment`), with its position in a lane of the timeline.
 
-    ``label`` is its label, empty if none fits; ``label_on_left`` puts it left of the mark.
+    ``label`` is empty if there is no room for it. With ``label_on_left``, it is drawn to the left of the event's
+    mark.
     """
 
     moment: Moment
@@ -51,25 +52,25 @@ class PlacedMoment:
 
 def timeline(drill: DrillRecord, name: str) -> str:
     """Return the timeline; ``name`` makes its ids unique on the page."""
-    time = TimeScale(drill.length_s)
+    time_scale = TimeScale(drill.length_s)
     body: list[str] = []
     y = 8.0
-    for injected in drill.faults:
-        body.append(_fault(injected, time, y))
+    for fault in drill.faults:
+        body.append(_draw_fault(fault, time_scale, y))
         y += 22
-    body.append(_label("faults", 8, y - 8) if drill.faults else "")
-    for path_numbers in drill.paths:
-        body.append(_lane(drill, path_numbers, time, y + 6))
-        y += _LANE
+    body.append(_draw_label("faults", 8, y - 8) if drill.faults else "")
+    for statistics in drill.paths:
+        body.append(_draw_lane(drill, statistics, time_scale, y + 6))
+        y += _LANE_HEIGHT
     y += 8
     for kind in LANES:
-        placed = place_moments(moments_of_kind(drill, kind), time)
-        if placed:
-            body += [_rule(y), *_draw_moments(kind, placed, time, y + 4)]
-            y += 8 + _ROW * (1 + max(note.row for note in placed))
-    grounds = (fault_bands(drill, time, 4, y), time_axis(time, 4, y))
+        placements = place_moments(moments_of_kind(drill, kind), time_scale)
+        if placements:
+            body += [_draw_separator(y), *_draw_moments(kind, placements, time_scale, y + 4)]
+            y += 8 + _ROW_HEIGHT * (1 + max(placement.row for placement in placements))
+    background = (fault_bands(drill, time_scale, 4, y), time_axis(time_scale, 4, y))
     return plot_svg(
-        f"{name}-time", xml(f"Timeline of {drill.title}"), xml(_describe(drill)), y + 24, (*grounds, *body)
+        f"{name}-time", xml(f"Timeline of {drill.title}"), xml(_describe(drill)), y + 24, (*background, *body)
     )
 
 
@@ -78,127 +79,129 @@ def _describe(drill: DrillRecord) -> str:
         f"{fault.title} from {format_offset(fault.from_s)} to {format_offset(fault.to_s)}" for fault in drill.faults
     )
     gaps = "; ".join(
-        f"{numbers.name}: longest gap {format_duration(numbers.longest_gap_s)}" for numbers in drill.paths
+        f"{statistics.name}: longest gap {format_duration(statistics.longest_gap_s)}" for statistics in drill.paths
     )
     return f"{faults or 'no fault'}. {gaps}. The table below says the same."
 
 
-def _label(label: str, top: float, height: float) -> str:
+def _draw_label(label: str, top: float, height: float) -> str:
     return text(LEFT - 12, top + height / 2 + 4, truncate(label, 15), "lane-name", "end")
 
 
-def _rule(y: float) -> str:
+def _draw_separator(y: float) -> str:
     return tag("path", d=f"M8 {y:g}H{RIGHT:g}", class_="rule")
 
 
-def _fault(injected: InjectedFault, time: TimeScale, y: float) -> str:
-    box = time.box(injected.from_s, injected.to_s, y, 16)
-    caveat = "" if injected.confirmed else " (without evidence)"
-    label = truncate(f"{injected.fault}: {format_list(injected.hosts, 4)}{caveat}", 60)
+def _draw_fault(fault: InjectedFault, time_scale: TimeScale, y: float) -> str:
+    box = time_scale.box(fault.from_s, fault.to_s, y, 16)
+    caveat = "" if fault.confirmed else " (without evidence)"
+    label = truncate(f"{fault.fault}: {format_list(fault.hosts, 4)}{caveat}", 60)
     label_width = _CHAR_WIDTH * len(label) + 12
-    class_ = "fault" if injected.confirmed else "fault blunt"
+    class_ = "fault" if fault.confirmed else "fault blunt"
     if box.width > label_width:
-        caption = text(box.x + 8, y + 12, label, "on-fault" if injected.confirmed else "note")
+        caption = text(box.x + 8, y + 12, label, "on-fault" if fault.confirmed else "note")
     elif box.right + label_width < RIGHT:
         caption = text(box.right + 6, y + 12, label, "note")
     else:
         caption = text(box.x - 6, y + 12, label, "note", "end")
-    return group(rect(box, class_, 3), caption, title=f"{injected.title}{caveat}")
+    return group(rect(box, class_, 3), caption, title=f"{fault.title}{caveat}")
 
 
-def find_visible_gaps(drill: DrillRecord, numbers: PathStatistics) -> tuple[Gap, ...]:
+def find_visible_gaps(drill: DrillRecord, statistics: PathStatistics) -> tuple[Gap, ...]:
     """Return the visible gaps of a client path: the longest one, and any others between its successful requests."""
-    longest = Gap(numbers.gap_from_s, numbers.gap_from_s + numbers.longest_gap_s)
+    longest_gap = Gap(statistics.gap_from_s, statistics.gap_from_s + statistics.longest_gap_s)
     success_times_s = sorted(
-        point.at_s + point.took_s for point in drill.points if point.path == numbers.name and point.outcome == "ok"
+        point.at_s + point.took_s for point in drill.points if point.path == statistics.name and point.outcome == "ok"
     )
     intervals = [Gap(before, after) for before, after in pairwise(success_times_s)]
     # The points may be a sample, so only an interval far longer than the median counts as a gap.
     threshold_s = (
         max(_MIN_GAP_S, drill.length_s / 150, 8 * median(gap.length_s for gap in intervals)) if intervals else 0.0
     )
-    others = (gap for gap in intervals if gap.length_s >= threshold_s and not _overlaps(gap, longest))
-    shown = [longest] if longest.length_s >= min(_MIN_GAP_S, drill.length_s / 150) else []
-    return tuple(sorted((*shown, *others), key=lambda gap: gap.from_s))
+    other_gaps = (gap for gap in intervals if gap.length_s >= threshold_s and not _overlaps(gap, longest_gap))
+    visible_gaps = [longest_gap] if longest_gap.length_s >= min(_MIN_GAP_S, drill.length_s / 150) else []
+    return tuple(sorted((*visible_gaps, *other_gaps), key=lambda gap: gap.from_s))
 
 
 def _overlaps(first: Gap, second: Gap) -> bool:
     return first.from_s < second.to_s and second.from_s < first.to_s
 
 
-def _lane(drill: DrillRecord, numbers: PathStatistics, time: TimeScale, y: float) -> str:
-    visible_gaps = find_visible_gaps(drill, numbers)
+def _draw_lane(drill: DrillRecord, statistics: PathStatistics, time_scale: TimeScale, y: float) -> str:
+    visible_gaps = find_visible_gaps(drill, statistics)
     edges = [0.0, *(edge for gap in visible_gaps for edge in (gap.from_s, gap.to_s)), drill.length_s]
-    served = zip(edges[::2], edges[1::2], strict=True)
-    bars = [rect(time.box(start, end, y, 18), "served", 3) for start, end in served if end > start]
-    holes = [_draw_gap(gap, time, y) for gap in visible_gaps]
+    served_spans = zip(edges[::2], edges[1::2], strict=True)
+    bars = [rect(time_scale.box(start, end, y, 18), "served", 3) for start, end in served_spans if end > start]
+    gap_shapes = [_draw_gap(gap, time_scale, y) for gap in visible_gaps]
     title = (
-        f"{numbers.name}: longest gap {format_duration(numbers.longest_gap_s)} "
-        f"from {format_offset(numbers.gap_from_s)}"
+        f"{statistics.name}: longest gap {format_duration(statistics.longest_gap_s)} "
+        f"from {format_offset(statistics.gap_from_s)}"
     )
-    return _label(numbers.name, y, 18) + group(*bars, *holes, title=title)
+    return _draw_label(statistics.name, y, 18) + group(*bars, *gap_shapes, title=title)
 
 
-def _draw_gap(gap: Gap, time: TimeScale, y: float) -> str:
-    box = time.box(gap.from_s, gap.to_s, y, 18)
+def _draw_gap(gap: Gap, time_scale: TimeScale, y: float) -> str:
+    box = time_scale.box(gap.from_s, gap.to_s, y, 18)
     label = format_duration(gap.length_s)
     if box.width >= _CHAR_WIDTH * len(label) + 8:
         return rect(box, "hole", 2) + text(box.middle, y + 13, label, "hole-name", "middle")
-    fits = box.right + _CHAR_WIDTH * len(label) + 12 < RIGHT
-    beside = text(box.right + 6 if fits else box.x - 6, y + 13, label, "on-served", "start" if fits else "end")
-    return rect(box, "hole", 2) + beside
+    fits_on_right = box.right + _CHAR_WIDTH * len(label) + 12 < RIGHT
+    caption = text(
+        box.right + 6 if fits_on_right else box.x - 6, y + 13, label, "on-served", "start" if fits_on_right else "end"
+    )
+    return rect(box, "hole", 2) + caption
 
 
-def place_moments(lane_moments: Sequence[Moment], time: TimeScale) -> tuple[PlacedMoment, ...]:
+def place_moments(lane_moments: Sequence[Moment], time_scale: TimeScale) -> tuple[PlacedMoment, ...]:
     """Assign each moment a row in which its label overlaps no other. If no row is free, the label is dropped."""
     row_ends = [0.0] * _MAX_ROWS
-    placed = []
+    placements = []
     for moment in lane_moments:
         label = truncate(describe_moment(moment), 64)
-        left, right, before = _extent(moment, label, time)
+        left, right, label_on_left = _extent(moment, label, time_scale)
         row = next((index for index, end in enumerate(row_ends) if end <= left), None)
         if row is None:
-            placed.append(PlacedMoment(moment, _MAX_ROWS - 1, ""))
+            placements.append(PlacedMoment(moment, _MAX_ROWS - 1, ""))
         else:
-            placed.append(PlacedMoment(moment, row, label, before))
+            placements.append(PlacedMoment(moment, row, label, label_on_left))
             row_ends[row] = right
-    return tuple(placed)
+    return tuple(placements)
 
 
-def _extent(moment: Moment, label: str, time: TimeScale) -> tuple[float, float, bool]:
+def _extent(moment: Moment, label: str, time_scale: TimeScale) -> tuple[float, float, bool]:
     """Return the left and right edge of a moment with its label, and whether the label precedes the mark."""
-    begin, width = time.x(moment.at_s), _CHAR_WIDTH * len(label) + 14
-    end = time.x(moment.until_s) if moment.until_s is not None else begin
-    inside = end - begin > width + 8
-    right = max(end, begin + width + 6) if inside or end == begin else end + width
+    begin, width = time_scale.x(moment.at_s), _CHAR_WIDTH * len(label) + 14
+    end = time_scale.x(moment.until_s) if moment.until_s is not None else begin
+    label_fits_in_bar = end - begin > width + 8
+    right = max(end, begin + width + 6) if label_fits_in_bar or end == begin else end + width
     if right <= RIGHT:
         return begin - 6, right + 6, False
     return begin - width, max(end, begin) + 6, True
 
 
-def _draw_moments(kind: str, placed: Sequence[PlacedMoment], time: TimeScale, y: float) -> Iterable[str]:
-    yield _label(LANES[kind], y, _ROW)
-    for note in placed:
-        yield _draw_moment(kind, note, time, y + _ROW * note.row + _ROW / 2)
+def _draw_moments(kind: str, placements: Sequence[PlacedMoment], time_scale: TimeScale, y: float) -> Iterable[str]:
+    yield _draw_label(LANES[kind], y, _ROW_HEIGHT)
+    for placement in placements:
+        yield _draw_moment(kind, placement, time_scale, y + _ROW_HEIGHT * placement.row + _ROW_HEIGHT / 2)
 
 
-def _draw_moment(kind: str, note: PlacedMoment, time: TimeScale, y: float) -> str:
-    moment, x = note.moment, time.x(note.moment.at_s)
-    end = x if moment.until_s is None else time.x(moment.until_s)
+def _draw_moment(kind: str, placement: PlacedMoment, time_scale: TimeScale, y: float) -> str:
+    moment, x = placement.moment, time_scale.x(placement.moment.at_s)
+    end = x if moment.until_s is None else time_scale.x(moment.until_s)
     bar = rect(Box(x, y - 5, end - x, 10), f"span {kind}", 3) if end > x else ""
     mark = tag("path", d=MARKS[kind], transform=f"translate({x:g} {y:g})", class_=f"mark {kind}")
     until = "" if moment.until_s is None else f" to {format_offset(moment.until_s)}"
     title = f"{format_offset(moment.at_s)}{until}: {describe_moment(moment)}"
-    return group(bar, mark, _moment_label(note, x, end, y + 4), title=title)
+    return group(bar, mark, _moment_label(placement, x, end, y + 4), title=title)
 
 
-def _moment_label(note: PlacedMoment, x: float, end: float, y: float) -> str:
-    if not note.label:
+def _moment_label(placement: PlacedMoment, x: float, end: float, y: float) -> str:
+    if not placement.label:
         return ""
-    if note.label_on_left:
-        return text(x - 9, y, note.label, "note", "end")
-    inside = end - x > _CHAR_WIDTH * len(note.label) + 22
-    return text(x + 9 if inside or end == x else end + 6, y, note.label, "note")
+    if placement.label_on_left:
+        return text(x - 9, y, placement.label, "note", "end")
+    label_fits_in_bar = end - x > _CHAR_WIDTH * len(placement.label) + 22
+    return text(x + 9 if label_fits_in_bar or end == x else end + 6, y, placement.label, "note")
 
 
 def legend() -> Iterable[tuple[str, str, str]]:
