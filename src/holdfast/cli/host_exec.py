@@ -24,14 +24,14 @@ def host_exec(
 ) -> None:
     """Run a command as root on one host, on all, or on the hosts that have a role now.
 
-    Each line of its output begins with the name of the host. The exit code is the highest of all hosts'; a host that
-    does not answer counts as 3, and the others go on without it. Pipes and variables need a shell: sh -c '…'.
+    Each line of its output begins with the name of the host. The exit code is the highest one of any host. A host
+    that does not answer counts as exit code 3, and the others go on. Pipes and variables need a shell: sh -c '…'.
     """
     design = open_design(file)
     cluster = cluster_of(file, design)
     hosts = find_static_hosts(design, target) or candidate_hosts(target, design, asyncio.run(cluster.status()))
     with on_interrupt("the command may still be running on some hosts"):
-        results = asyncio.run(run_on_each_host(cluster, hosts, command, live=output is Format.TEXT))
+        results = asyncio.run(run_on_each_host(cluster, hosts, command, print_live=output is Format.TEXT))
     if output is Format.JSON:
         data = [
             {"host": result.host, "exit_code": result.exit_code, "output": list(result.output)} for result in results

@@ -17,12 +17,12 @@ from holdfast.workflows.clusters import authority_file, refuse_real_addresses
 AUDIT_FILE = RESULT_FILES["audit"]
 
 
-def audit_cluster(cluster: Cluster, lists: Path | None) -> tuple[Audit, Path]:
+def audit_cluster(cluster: Cluster, lists_folder: Path | None) -> tuple[Audit, Path]:
     """Audit a cluster and write the reports. Return the audit and the folder of the reports."""
-    file, previous = cluster.file, _read_previous_audit(cluster.file)
+    file, previous_audit = cluster.file, _read_previous_audit(cluster.file)
     refuse_real_addresses(file, cluster.design.spec)
     with record_run(file, "audit", cluster.design.digest) as run:
-        result = compare_with_previous(asyncio.run(_run_audit(cluster, lists)), previous)
+        result = compare_with_previous(asyncio.run(_run_audit(cluster, lists_folder)), previous_audit)
         run.write(AUDIT_FILE, result.as_json())
         run.write_text("report.md", audit_markdown(result))
         run.write_text("report.html", audit_page(result))
@@ -38,5 +38,5 @@ async def _run_audit(cluster: Cluster, lists_folder: Path | None) -> Audit:
 
 def _read_previous_audit(file: Path) -> dict[str, Any]:
     """Return the stored result of the last audit, or {} if there is none."""
-    past = (read_json(Path(run.folder) / AUDIT_FILE) for run in reversed(past_runs(file)) if run.verb == "audit")
-    return next(filter(None, past), {})
+    results = (read_json(Path(run.folder) / AUDIT_FILE) for run in reversed(past_runs(file)) if run.verb == "audit")
+    return next(filter(None, results), {})

@@ -15,7 +15,10 @@ from holdfast.workflows.clusters import site_in_charge, without_standby
 
 
 def resolve_source_folder(cluster: Cluster, source: str) -> str:
-    """Return the off-site folder that --from selects; "" for the site in charge. Raises UsageError, RunError."""
+    """Return the folder in the off-site storage that the option --from selects. Raises UsageError, RunError.
+
+    ``source`` is a site's name or number. Returns "" if it is empty or names the site in charge.
+    """
     if not source:
         return ""
     spec = cluster.design.spec
@@ -36,16 +39,20 @@ def take_backups(cluster: Cluster, yes: bool) -> None:
     )
     readings = asyncio.run(cluster.observe(backup_members)) if backup_members else {}
     leaders = frozenset(member for member in backup_members if gate.is_leader(design, member, readings))
-    corrupt = frozenset(member for member, reading in readings.items() if Code.DATA_CORRUPT in reading.warnings)
-    operation = plan_backup(design, datetime.now(UTC), cluster.without, leaders=leaders, corrupt=corrupt)
+    corrupt_members = frozenset(
+        member for member, reading in readings.items() if Code.DATA_CORRUPT in reading.warnings
+    )
+    operation = plan_backup(design, datetime.now(UTC), cluster.without, leaders=leaders, corrupt=corrupt_members)
     show_and_perform(cluster, operation, yes)
 
 
 def run_restore_tests(cluster: Cluster, yes: bool) -> None:
     """Test a restore of each database at the site in charge, after confirmation. Raises RunError."""
-    active = cluster.design.at(site_in_charge(cluster))
+    active_design = cluster.design.at(site_in_charge(cluster))
     readings = {
-        member: reading for member, reading in asyncio.run(cluster.status()).members if member in active.contexts
+        member: reading
+        for member, reading in asyncio.run(cluster.status()).members
+        if member in active_design.contexts
     }
-    operation = plan_restore_tests(active, datetime.now(UTC), readings)
+    operation = plan_restore_tests(active_design, datetime.now(UTC), readings)
     show_and_perform(cluster, operation, yes)

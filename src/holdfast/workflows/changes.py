@@ -28,7 +28,8 @@ def apply_plan(
 ) -> None:
     """Show a plan, confirm it and apply it. Raises UnreachableError if a host did not answer, or UnfitError.
 
-    ``command`` is the stored name of the command that requested the plan, and that resumes it if interrupted.
+    ``command`` is the command that requested the plan, as the history records it. After an interruption, the operator
+    is told to run that command again.
     """
     spec = cluster.design.spec
     require_all_hosts(plan, "nothing was changed; --without leaves a host out")
@@ -98,8 +99,8 @@ def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
     releases = Releases.beside(file)
     for source in spec.sources.values():
         if releases.history(source.name) and release_of(file, spec, source) != source.digest:
-            verb = f"holdfast release{release_argument(spec, source.name)}"
-            say(f"{source.path} is not the live release ({source.digest[:12]}): {verb} puts it live")
+            command = f"holdfast release{release_argument(spec, source.name)}"
+            say(f"{source.path} is not the live release ({source.digest[:12]}): {command} puts it live")
 
 
 def release_argument(spec: Spec, layer: str) -> str:
@@ -108,9 +109,10 @@ def release_argument(spec: Spec, layer: str) -> str:
 
 
 def store_release(file: Path, spec: Spec, source: Source) -> None:
-    """Store a source directory as the planned release. Raises RunError if it has changed since the plan.
+    """Store a source directory as the planned release. Raises RunError if it has changed since the plan was made.
 
-    A built release must exist already: its digest is not that of its source files.
+    A release that needs a build cannot be made from the source files here, so this only checks that it exists
+    already.
     """
     _require_unchanged_source(file, spec, source)
     source_part, recipe = split_release_name(source.digest)[0], recipe_of(file, spec, source)
@@ -129,9 +131,9 @@ def build_missing_artifacts(cluster: Cluster) -> None:
     """Build on a server the release artifacts that the design needs and that are missing. Raises RunError."""
     file, spec, releases = cluster.file, cluster.design.spec, Releases.beside(cluster.file)
     for source in spec.sources.values():
-        missing = releases.missing(source.digest)
-        recipe = recipe_of(file, spec, source) if missing else None
-        if recipe and not set(missing).isdisjoint(recipe.built_digests(source.digest)):
+        missing_digests = releases.missing(source.digest)
+        recipe = recipe_of(file, spec, source) if missing_digests else None
+        if recipe and not set(missing_digests).isdisjoint(recipe.built_digests(source.digest)):
             _require_unchanged_source(file, spec, source)
             say(f"building {source.path}: {recipe.what}")
             asyncio.run(cluster.build(source.name, recipe, source.digest, tree_of(file, spec, source)))

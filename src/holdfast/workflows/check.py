@@ -44,7 +44,7 @@ def collect_findings(file: Path, design: Design) -> tuple[Finding, ...]:
 def source_findings(file: Path, design: Design) -> Iterator[Finding]:
     """Yield the problems found in the applications' source files, each with its location and remedy.
 
-    A finding that occurs in many places is reported once.
+    A finding that occurs more than `MAX_REPEATED_FINDINGS` times is reported only once, with a count.
     """
     groups = group_by_key(((finding.what, finding.remedy), finding) for finding in _scan_sources(file, design))
     for first, *duplicates in groups.values():
@@ -63,8 +63,8 @@ def _scan_sources(file: Path, design: Design) -> Iterator[Finding]:
             entries = tree_of(file, spec, source)
             names = tuple(path for path, _, mode in entries if mode != LINK_MODE)
             links = tuple(path for path, _, mode in entries if mode == LINK_MODE)
-            read = partial(_read_head, file.resolve().parent / source.path)
-            yield from weaknesses_of(spec, spec.layers[name], Tree(names, read, links))
+            read_file = partial(_read_head, file.resolve().parent / source.path)
+            yield from weaknesses_of(spec, spec.layers[name], Tree(names, read_file, links))
 
 
 def _read_head(root: Path, name: str) -> str:

@@ -33,13 +33,13 @@ CLUSTER_FILE = Path("cluster.yaml")
 
 def resolve_application(file: Path, spec: Spec, name: str, option: str = "--app") -> str:
     """Return the layer name of the selected application. Raises UsageError if it is unknown or ambiguous."""
-    known = [layer.name for layer in spec.of_kind("app")]
-    if name in known or (not name and len(known) == 1):
-        return name or known[0]
-    if not known:
+    app_names = [layer.name for layer in spec.of_kind("app")]
+    if name in app_names or (not name and len(app_names) == 1):
+        return name or app_names[0]
+    if not app_names:
         raise UsageError(f"{file} has no application")
     problem = f"{file}: there is no application {name}" if name else "which application?"
-    raise UsageError(f"{problem} {option} takes one of: {', '.join(known)}")
+    raise UsageError(f"{problem} {option} takes one of: {', '.join(app_names)}")
 
 
 def open_design(file: Path) -> Design:
@@ -58,34 +58,37 @@ def open_cluster(file: Path, timeout_s: float = gate.TIMEOUT_S, without: Sequenc
 def cluster_of(
     file: Path, design: Design, timeout_s: float = gate.TIMEOUT_S, without: Sequence[str] | None = None
 ) -> Cluster:
-    """Return the Cluster for a cluster file and its design.
+    """Return the Cluster for a cluster file and its design. ``without`` names hosts that are not contacted.
 
-    Raises VaultError, and UsageError if ``without`` has an unknown host or all hosts, or if lab and production mix.
+    Raises VaultError. Raises UsageError if ``without`` names an unknown host or all hosts, or if a lab would use the
+    state or services of production, or the reverse.
     """
     if is_lab(file):
         refuse_real_state(state_folder(file))
         refuse_outside_services(file, design.spec)
     else:
         refuse_lab_state(state_folder(file))
-    known, without = {host.name for host in design.spec.hosts}, without or ()
+    host_names, without = {host.name for host in design.spec.hosts}, without or ()
     vault = Vault.beside(file)
     layout = read_layout(vault.path.parent) if without else None
     former_hosts = layout.host_names if layout else set()
     for host in without:
-        if host not in known | former_hosts:
-            raise UsageError(f"--without {host}: no such host in {file}; known: {', '.join(sorted(known))}")
-    if known <= set(without):
+        if host not in host_names | former_hosts:
+            raise UsageError(f"--without {host}: no such host in {file}; known: {', '.join(sorted(host_names))}")
+    if host_names <= set(without):
         raise UsageError(f"--without leaves out every host of {file}: no host is left to ask")
 
     async def open_wire(host: str) -> Wire:
         return await connect(address_of(file, design.spec, host))
 
-    async def reach(host: Host) -> Wire:
+    async def connect_to_host(host: Host) -> Wire:
         return await connect(address_of(file, replace(design.spec, hosts=(host,)), host.name))
 
-    # Lazy and cached: most commands need neither value, and a plan reads them several times.
-    rendered = cache(lambda: {PICTURE: topology_template(design), **_runbook(design.spec)})
-    return Cluster(file, design, vault, open_wire, print_event, timeout_s, frozenset(without), rendered, reach)
+    # The picture and the runbook are rendered on first use: most commands need neither, but a plan reads them often.
+    render_pages = cache(lambda: {PICTURE: topology_template(design), **_runbook(design.spec)})
+    return Cluster(
+        file, design, vault, open_wire, print_event, timeout_s, frozenset(without), render_pages, connect_to_host
+    )
 
 
 def _runbook(spec: Spec) -> dict[str, str]:
@@ -109,8 +112,8 @@ def site_in_charge(cluster: Cluster) -> str:
 def without_standby(cluster: Cluster) -> Cluster:
     """Return a cluster that leaves out the hosts of its standby site, if it has one. Raises RunError."""
     site = site_in_charge(cluster)
-    standby = {host.name for host in cluster.design.spec.hosts if host.site != site}
-    return replace(cluster, without=cluster.without | standby) if standby else cluster
+    standby_hosts = {host.name for host in cluster.design.spec.hosts if host.site != site}
+    return replace(cluster, without=cluster.without | standby_hosts) if standby_hosts else cluster
 
 
 async def keep_open(wire: Wire) -> None:
@@ -166,9 +169,10 @@ def is_lab(file: Path) -> bool:
 
 
 def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
-    """Return the public and floating addresses in a lab's file that lead to real servers; none without a lab.
+    """Return the public and floating addresses in a lab's cluster file that lead to real servers.
 
-    Raises LabError for a lab that plays a provider, unless called from its "outside" network namespace.
+    Returns no addresses if the file has no lab. Raises LabError if the lab simulates a provider and this process is
+    not in the lab's "outside" network namespace.
     """
     if not is_lab(file) or uses_public_addresses(file.resolve().parent):
         return ()
@@ -182,11 +186,11 @@ def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
 
 
 def refuse_real_addresses(file: Path, spec: Spec) -> None:
-    """Raise UsageError or LabError if scans or visitors that are meant for a lab would reach real servers."""
-    if real := addresses_outside_lab(file, spec):
+    """Raise UsageError or LabError if a scan or test load that is meant for a lab would reach real servers."""
+    if real_addresses := addresses_outside_lab(file, spec):
         raise UsageError(
-            f"{file}: this folder has a lab, but {', '.join(real)} would lead to real servers; after holdfast lab "
-            "down, simulate their provider (holdfast lab up --network), or use a holdfast lab copy"
+            f"{file}: this folder has a lab, but {', '.join(real_addresses)} would lead to real servers; "
+            "after holdfast lab down, simulate their provider (holdfast lab up --network), or use a holdfast lab copy"
         )
 
 

@@ -29,8 +29,8 @@ from holdfast.workflows.lab import new_lab
 
 EXAMPLE = Path(__file__).parents[1] / "demo-files"
 DATABASE_LAYER = "database"
-# The drill, and how long the machine stays off: long enough that the others must take over.
-POWER_CUT, OFF_S = "leader-power-off", 20.0
+# The drill that the demo runs, and how long it keeps the machine off: long enough for the others to take over.
+DRILL_NAME, POWER_OFF_S = "leader-power-off", 20.0
 MAX_PROGRESS_WIDTH = 72
 
 
@@ -75,8 +75,8 @@ def write_example(folder: Path) -> None:
 def _run_power_cut(file: Path, cluster: Cluster) -> DemoResult:
     """Cut the database leader's power under customer load. Raises RunError if the drill cannot be run."""
     design, pace = cluster.design, CustomerPace()
-    scenario = find_scenario(design, POWER_CUT)
-    scenario = replace(scenario, faults=tuple(replace(fault, hold_s=OFF_S) for fault in scenario.faults))
+    scenario = find_scenario(design, DRILL_NAME)
+    scenario = replace(scenario, faults=tuple(replace(fault, hold_s=POWER_OFF_S) for fault in scenario.faults))
     say(f"    each second, {pace.reads_per_s:g} customers browse and {pace.writes_per_s:g} order")
     try:
         with measurement_lock(file, "demo"), raised_priority():

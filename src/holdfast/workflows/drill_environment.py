@@ -54,12 +54,12 @@ def environment_of(file: Path, design: Design) -> Environment:
             "allow it with `drills: {allowed: true}`, or try it in a lab first: holdfast lab copy"
         )
     vault, progress = Vault.beside(file), Progress(sys.stderr)
-    ca = authority_file(file)
+    ca_file = authority_file(file)
 
-    async def open_wire(place: str) -> Wire:
-        if place == HYPERVISOR:
+    async def open_wire(target: str) -> Wire:
+        if target == HYPERVISOR:
             return LocalWire()
-        return await connect(replace(address_of(file, design.spec, place), keepalive_timeout_s=KEEPALIVE_TIMEOUT_S))
+        return await connect(replace(address_of(file, design.spec, target), keepalive_timeout_s=KEEPALIVE_TIMEOUT_S))
 
     return Environment(
         design=design,
@@ -68,7 +68,7 @@ def environment_of(file: Path, design: Design) -> Environment:
         hypervisor=LabHypervisor(lab.plan) if lab else None,
         secrets=vault.values_for(design, authority.now()),
         secret_names=vault.secret_names(),
-        ca=ca,
+        ca=ca_file,
         say=progress.say,
         show_status=progress.live,
         maintenance=maintenance_of(file, design),

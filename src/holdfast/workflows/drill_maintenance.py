@@ -1,7 +1,7 @@
 """Maintenance that an operator may perform during a drill: a switchover, a release, a bad release, an apply.
 
-The pinned release never changes. A drill's versions are separate designs, so the next apply restores the live
-version however the drill ends.
+A drill never changes the record of which release is live. It applies temporary designs instead, so the next apply
+brings the live release back, however the drill has ended.
 """
 
 from collections.abc import Callable, Mapping
@@ -33,7 +33,7 @@ BAD_RELEASE_TIMEOUT_S = 15.0
 MARKER_FILE = "holdfast-drill.txt"
 GOOD_RELEASE_TEXT = "Made by a drill: the live version and this note.\n"
 BAD_RELEASE_TEXT = "Made by a drill: a build that was cut off. The application is not in it.\n"
-# A comment in systemd unit files.
+# A drill appends this comment to a systemd unit file, to cause harmless drift.
 DRIFT_COMMENT = b"# changed by a drill\n"
 
 
@@ -45,7 +45,7 @@ def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
         member for member in members_offering(design, "sql") if not is_additional_layer(design, member.component)
     ):
         actions[SWITCHOVER] = Maintenance(
-            lambda under_way: _switch_over(_with_start_callback(cluster_of(file, design), under_way), sql_members)
+            lambda on_start: _switch_over(_with_start_callback(cluster_of(file, design), on_start), sql_members)
         )
     if design.spec.sources:
         actions[RELEASE] = Maintenance(application.release, application.repair)
@@ -54,28 +54,35 @@ def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
         actions[APPLY] = Maintenance(application.apply, application.repair)
     if design.spec.sites:
         for name in (SITE_SWITCH, SITE_FAILOVER):
-            trip = _RoundTrip(cluster_of(file, design, SITE_SWITCH_TIMEOUT_S), lost=name == SITE_FAILOVER)
-            actions[name] = Maintenance(trip.switch_away, trip.switch_back)
+            round_trip = _RoundTrip(
+                cluster_of(file, design, SITE_SWITCH_TIMEOUT_S), is_failover=name == SITE_FAILOVER
+            )
+            actions[name] = Maintenance(round_trip.switch_away, round_trip.switch_back)
     return actions
 
 
 @dataclass(slots=True)
 class _RoundTrip:
-    """A switch to the other site, and a planned switch back. ``original_site`` is the site originally in charge."""
+    """A switch to the other site, followed by a planned switch back.
+
+    With ``is_failover``, the first switch treats the site in charge as lost. ``original_site`` remembers that site.
+    """
 
     cluster: Cluster
-    lost: bool
+    is_failover: bool
     original_site: str = ""
 
-    async def switch_away(self, under_way: ChangeCallback) -> None:
+    async def switch_away(self, on_start: ChangeCallback) -> None:
         """Switch as ``holdfast site switch`` does, including its wait for unreachable hosts. Raises RunError."""
         design = self.cluster.design
         readings = await self.cluster.observe(find_term_keepers(design))
         self.original_site = find_site_in_charge(readings)
-        other = next(site.name for site in design.spec.sites if site.name != self.original_site)
-        silent = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
-        cluster = _with_start_callback(replace(self.cluster, without=silent), under_way)
-        await cluster.carry_out(plan_site_switch(design, other, self.lost, readings))
+        other_site = next(site.name for site in design.spec.sites if site.name != self.original_site)
+        unreachable_hosts = frozenset(
+            member.host for member, reading in readings.items() if reading.facts == UNREACHABLE
+        )
+        cluster = _with_start_callback(replace(self.cluster, without=unreachable_hosts), on_start)
+        await cluster.carry_out(plan_site_switch(design, other_site, self.is_failover, readings))
 
     async def switch_back(self) -> None:
         """Put the original site back in charge. Raises RunError if the switch fails."""
@@ -92,27 +99,27 @@ class _ApplicationMaintenance:
     file: Path
     design: Design
 
-    async def release(self, under_way: ChangeCallback) -> str:
+    async def release(self, on_start: ChangeCallback) -> str:
         """Release the live version plus a marker file: the same application with a new digest."""
         await self._require_applied()
         await self._apply_design(
-            self._design_with_sources(self._unpack_with_marker), RESTART_TIMEOUT_S, "release", under_way
+            self._design_with_sources(self._unpack_with_marker), RESTART_TIMEOUT_S, "release", on_start
         )
         return "the same application, released once more"
 
-    async def release_broken_version(self, under_way: ChangeCallback) -> str:
-        """Release a version without the application in it. Raises RunError when it is not refused."""
+    async def release_broken_version(self, on_start: ChangeCallback) -> str:
+        """Release a version that lacks the application. Raises RunError if it passes the health gate nevertheless."""
         await self._require_applied()
         try:
             await self._apply_design(
-                self._design_with_sources(_write_truncated_build), BAD_RELEASE_TIMEOUT_S, "release", under_way
+                self._design_with_sources(_write_truncated_build), BAD_RELEASE_TIMEOUT_S, "release", on_start
             )
         except GateError as error:
             await self._apply_design(self.design, RESTART_TIMEOUT_S, "rollback")
             return f"refused ({str(error).splitlines()[0]}), and the version before came back by itself"
         raise RunError("a version without the application became healthy: its health check proves nothing")
 
-    async def apply(self, under_way: ChangeCallback) -> str:
+    async def apply(self, on_start: ChangeCallback) -> str:
         """Change a file of the application on every host by hand, then apply the same design."""
         await self._require_applied()
         connect = cluster_of(self.file, self.design).connect
@@ -124,7 +131,7 @@ class _ApplicationMaintenance:
                 await wire.close()
             if result.exit_code:
                 raise RunError(f"{host}: {path} could not be changed: {result.stderr.strip()}")
-        await self._apply_design(self.design, RESTART_TIMEOUT_S, "apply", under_way)
+        await self._apply_design(self.design, RESTART_TIMEOUT_S, "apply", on_start)
         return f"a changed file on {', '.join(self.unit_files())} was repaired"
 
     async def repair(self) -> None:
@@ -155,11 +162,11 @@ class _ApplicationMaintenance:
         return plan
 
     async def _apply_design(
-        self, design: Design, gate_timeout_s: float, verb: str, under_way: ChangeCallback = lambda: None
+        self, design: Design, gate_timeout_s: float, verb: str, on_start: ChangeCallback = lambda: None
     ) -> None:
         plan = await self._plan(design, gate_timeout_s)
         if not plan.empty:
-            await _with_start_callback(cluster_of(self.file, design, gate_timeout_s), under_way).apply(plan, verb)
+            await _with_start_callback(cluster_of(self.file, design, gate_timeout_s), on_start).apply(plan, verb)
 
     def _design_with_sources(self, populate: Callable[[str, Path], None]) -> Design:
         """Return the design with each source replaced by the files that ``populate`` writes into a folder."""
@@ -183,11 +190,11 @@ class _ApplicationMaintenance:
         (folder / MARKER_FILE).write_text(GOOD_RELEASE_TEXT)
 
 
-def _with_start_callback(cluster: Cluster, under_way: ChangeCallback) -> Cluster:
-    """Return a copy of the cluster that calls ``under_way`` on every event, to signal that the change has begun."""
+def _with_start_callback(cluster: Cluster, on_start: ChangeCallback) -> Cluster:
+    """Return a copy of the cluster that calls ``on_start`` on every event, to signal that the change has begun."""
 
     def tell(event: Event) -> None:
-        under_way()
+        on_start()
         cluster.tell(event)
 
     return replace(cluster, tell=tell)

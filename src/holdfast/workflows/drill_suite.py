@@ -56,23 +56,25 @@ def choose_seed(seed: int | None) -> int:
 
 def find_scenario(design: Design, name: str) -> Scenario:
     """Return a drill of a design by its name. Raises UsageError."""
-    known = {scenario.name: scenario for scenario in scenarios(design)}
-    if name not in known:
-        suggestion = closest_match(name, known)
+    scenarios_by_name = {scenario.name: scenario for scenario in scenarios(design)}
+    if name not in scenarios_by_name:
+        suggestion = closest_match(name, scenarios_by_name)
         raise UsageError(
             f"no drill {name!r}; " + (f"did you mean {suggestion!r}?" if suggestion else "see holdfast drill list")
         )
-    return known[name]
+    return scenarios_by_name[name]
 
 
-def confirm_by_name(environment: Environment, yes: bool, what: str = "This breaks the running cluster") -> None:
+def confirm_by_name(
+    environment: Environment, yes: bool, consequence: str = "This breaks the running cluster"
+) -> None:
     """On real servers, require the user to type the cluster's name, because the next step disrupts its users."""
     if yes or environment.hypervisor is not None:
         return
     if not sys.stdin.isatty():
-        raise RunError(f"{what}. These are real servers, and there is no terminal to confirm on: add --yes")
+        raise RunError(f"{consequence}. These are real servers, and there is no terminal to confirm on: add --yes")
     name = environment.design.spec.name
-    if read_answer(f"{what}. Type its name ({name}) to continue") != name:
+    if read_answer(f"{consequence}. Type its name ({name}) to continue") != name:
         raise RunError("the name does not match; nothing was done")
 
 
@@ -92,32 +94,37 @@ class Suite:
 
 
 async def run_drills(
-    environment: Environment, suite: Suite, runnable: tuple[Scenario, ...], missing: tuple[Unsupported, ...]
+    environment: Environment,
+    suite: Suite,
+    drill_scenarios: tuple[Scenario, ...],
+    unsupported_drills: tuple[Unsupported, ...],
 ) -> Proof:
-    """Run drills and return their proof. The report is written after each drill, so an aborted suite has one."""
+    """Run drills and return their results. The report is rewritten after each drill, in case the suite is aborted."""
     begun_s = time.monotonic()
     engines = await engine_versions(environment)
     records: list[DrillRecord] = []
-    proof = _build_proof(environment, suite, engines, 0.0, (), missing)
-    for scenario in runnable:
+    proof = _build_proof(environment, suite, engines, 0.0, (), unsupported_drills)
+    for scenario in drill_scenarios:
         records.append(await _run_and_record(environment, suite, scenario))
         if suite.shows_each_drill:
             show(drill_summary_lines(records[-1]))
-        proof = _build_proof(environment, suite, engines, time.monotonic() - begun_s, tuple(records), missing)
+        proof = _build_proof(
+            environment, suite, engines, time.monotonic() - begun_s, tuple(records), unsupported_drills
+        )
         _write_proof(suite.run, proof)
     return proof
 
 
 async def _run_and_record(environment: Environment, suite: Suite, scenario: Scenario) -> DrillRecord:
     """Run one drill and save its record, journals and histories. Raises RunError if it could not be run."""
-    begun, seed, folder = _now(), suite.seed_of(scenario), suite.run.folder / scenario.name
+    started_at, seed, folder = _now(), suite.seed_of(scenario), suite.run.folder / scenario.name
     environment.say(f"drill {scenario.name}: {scenario.title}")
     try:
         drill = await run_drill(environment, scenario, seed)
     except DrillError as error:
         raise RunError(str(error)) from error
     record = build_record(
-        drill, environment.design, begun, f"holdfast drill run {scenario.name} --seed {seed} -f {suite.file}"
+        drill, environment.design, started_at, f"holdfast drill run {scenario.name} --seed {seed} -f {suite.file}"
     )
     _save_record(folder, record, drill.observations.journals)
     _write_histories(folder / "history.jsonl", drill.loads.histories)
@@ -149,10 +156,10 @@ def _build_proof(
     engines: Mapping[str, str],
     length_s: float,
     records: tuple[DrillRecord, ...],
-    missing: tuple[Unsupported, ...],
+    unsupported_drills: tuple[Unsupported, ...],
 ) -> Proof:
-    design, promised = environment.design, environment.design.spec.promises
-    where = "a lab of machines on one computer" if environment.hypervisor else "real servers"
+    design, promises = environment.design, environment.design.spec.promises
+    location = "a lab of machines on one computer" if environment.hypervisor else "real servers"
     repeat_command = f"holdfast drill prove --{suite.name} --seed {suite.seed} -f {suite.file}"
     if suite.name == "drill":
         repeat_command = records[0].repeat if records else ""
@@ -165,14 +172,14 @@ def _build_proof(
         seed=suite.seed,
         begun=records[0].begun if records else _now(),
         length_s=length_s,
-        machine=f"{where}; the clients ran on {platform.machine()}, Linux {platform.release()}",
+        machine=f"{location}; the clients ran on {platform.machine()}, Linux {platform.release()}",
         promises={
-            "rto": f"{promised.rto_s:g} s",
-            "rpo": f"{promised.rpo_s:g} s",
-            "durability": promised.durability.value,
+            "rto": f"{promises.rto_s:g} s",
+            "rpo": f"{promises.rpo_s:g} s",
+            "durability": promises.durability.value,
         },
         drills=records,
-        unsupported=missing,
+        unsupported=unsupported_drills,
         repeat=repeat_command,
         topology_svg=topology_svg(design),
         limits=LIMITS,
@@ -202,7 +209,7 @@ def run_suite(
     """Run those of the selected drills that are possible here. Return the proof and the folder of its reports."""
     design = environment.design
     obstacles = {scenario.name: reason for scenario in selected if (reason := find_obstacle(scenario, environment))}
-    missing = (
+    unsupported_drills = (
         *unsupported_faults(design),
         *(
             Unsupported(scenario.name, scenario.title, scenario.codes, obstacles[scenario.name])
@@ -212,6 +219,6 @@ def run_suite(
     )
     with record_experiment(file, "prove", design.digest, INTERRUPT_MESSAGE) as run:
         suite = Suite(name, file, seed, run, shows_each_drill)
-        playable = tuple(scenario for scenario in selected if scenario.name not in obstacles)
-        proof = asyncio.run(run_drills(environment, suite, playable, missing))
+        possible_drills = tuple(scenario for scenario in selected if scenario.name not in obstacles)
+        proof = asyncio.run(run_drills(environment, suite, possible_drills, unsupported_drills))
     return proof, run.folder

@@ -47,7 +47,7 @@ def _export_database(cluster: Cluster, database: Database, target: Path) -> None
     component = cluster.design.member_name_for(database.layer)
     roles = cluster.design.components[component].leading.roles
     readings = asyncio.run(cluster.status()).members
-    # A replica may be behind, and may cancel a long query.
+    # Dump from the leader: a replica may be behind, and may cancel a long query.
     leaders = [member.host for member, reading in readings if member.component == component and reading.role in roles]
     say(f"dumping database {database.name}")
     asyncio.run(_download(cluster, dict.fromkeys(leaders, (*database.terms.dump_command, database.name)), target))
@@ -61,13 +61,18 @@ def _export_files(cluster: Cluster, layer: str, folders: Sequence[str], target: 
     commands = {location.member.host: pack_command(location, folders) for location in locations}
     host = retry_on_deleted_files(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
     say(f"{target.name}: {counted(measure_archive(target).files, 'file')}")
-    unshared = [folder for folder in folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared]
-    if unshared and locations[1:]:
-        say(f"each host has its own {format_list(unshared)}: these are the files of {host}")
+    unshared_folders = [
+        folder for folder in folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared
+    ]
+    if unshared_folders and locations[1:]:
+        say(f"each host has its own {format_list(unshared_folders)}: these are the files of {host}")
 
 
 async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], target: Path) -> str:
-    """Save the stdout of the first reachable host's command, and return that host. Raises RunError, WireError."""
+    """Run a command on the first reachable host, save its stdout in ``target``, and return the host's name.
+
+    ``commands`` has the command for each candidate host. Raises RunError, WireError.
+    """
     async with cluster.reachable() as fleet:
         host = next((name for name in commands if name in fleet.wires), "")
         if not host:

@@ -20,22 +20,25 @@ def collect_facts(cluster: Cluster) -> ChecklistFacts:
     """Return the inputs of the checklist. Servers are queried only when an item needs them."""
     file, design, in_lab = cluster.file, cluster.design, is_lab(cluster.file)
     # Results from a former lab in this folder do not apply to the real servers.
-    past = tuple(record for record in read_run_records(file) if record.run.lab == in_lab)
-    active = cache(lambda: without_standby(cluster))
+    run_records = tuple(record for record in read_run_records(file) if record.run.lab == in_lab)
+    active_cluster = cache(lambda: without_standby(cluster))
     return ChecklistFacts(
-        Subject(design, collect_findings(file, design), records=past),
+        Subject(design, collect_findings(file, design), records=run_records),
         datetime.now(UTC),
         status=lambda: asyncio.run(cluster.status(thorough=True)),
         plan=lambda: asyncio.run(cluster.plan()),
-        backups=cache(lambda: asyncio.run(active().backups(thorough=True))),
-        expected_backups=lambda: expected_backups(design, active().without),
-        canaries=lambda: asyncio.run(try_canaries(active())),
+        backups=cache(lambda: asyncio.run(active_cluster().backups(thorough=True))),
+        expected_backups=lambda: expected_backups(design, active_cluster().without),
+        canaries=lambda: asyncio.run(try_canaries(active_cluster())),
         handshakes=lambda: _handshakes(cluster),
     )
 
 
 def _handshakes(cluster: Cluster) -> tuple[tls.Handshake, ...]:
-    """Test TLS on each edge host directly: DNS may still point to the old site. The console is not for visitors."""
+    """Test TLS on each edge host directly, because DNS may still point to the old site.
+
+    The web console's port is skipped, since visitors do not use it.
+    """
     refuse_real_addresses(cluster.file, cluster.design.spec)
     edges = (endpoint for endpoint in tls.public_endpoints(cluster.design) if endpoint.port != PAGE_PORT)
     return tls.probe_endpoints(edges, authority_file(cluster.file))

@@ -67,7 +67,7 @@ from holdfast.workflows.measurements import estimate_move, read_run_records
 
 COMMAND = "import"
 PROGRESS_INTERVAL_S = 0.5
-ALL_OR_NOTHING = "tables and files are replaced only when all have arrived; run the same command to continue"
+RESUME_HINT = "tables and files are replaced only when all have arrived; run the same command to continue"
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,12 @@ class FilesImport:
 
 @dataclass(frozen=True, slots=True)
 class ExistingData:
-    """Describes the data that an import would replace. ``lacking`` lists tables and views missing from the dump."""
+    """The data in the cluster that an import would replace.
+
+    - ``tables``: a sentence about the database's tables, or "" if there are none.
+    - ``folders``: a sentence about each folder that has files.
+    - ``tables_not_in_dump``: the existing tables and views that the dump does not contain.
+    """
 
     tables: str
     folders: tuple[str, ...]
@@ -104,7 +109,10 @@ class ExistingData:
 
 @dataclass(slots=True)
 class ImportResult:
-    """The result and duration of an import. ``files`` maps each location to the size sent and the size present."""
+    """The result of an import, and how long the dump and the files took.
+
+    ``files`` maps each location to the size that was sent and the size that arrived.
+    """
 
     loaded: LoadResult = field(default_factory=lambda: LoadResult({}))
     files: dict[str, tuple[Size, Size]] = field(default_factory=dict)
@@ -124,55 +132,60 @@ def import_site(
     # Do the cheap checks first.
     database = dump and find_database(design, layer)
     with prepare_files(file, design, layer, _find_uploads(design, layer, files, into) if files else {}) as uploads:
-        data = read_dump(dump, database) if dump and database else None
+        dump_import = read_dump(dump, database) if dump and database else None
         if not plan:
-            run_import(cluster_of(file, design), layer, data, uploads, replace, yes)
+            run_import(cluster_of(file, design), layer, dump_import, uploads, replace, yes)
             return
         answers = load_answers(file)
         app_answers = answers if len(design.spec.of_kind("app")) == 1 else None
-        dump_bytes, upload_bytes = _sizes(data, uploads)
+        dump_bytes, upload_bytes = _sizes(dump_import, uploads)
         upload_size = Size(sum(upload.tree.size.files for upload in uploads), upload_bytes)
         move = estimate_move(layer, read_run_records(file), app_answers, dump_bytes, upload_size)
         show_plain(wrap_blocks(move_plan(design, layer, move, answers)).removesuffix("\n"))
-        if data or uploads:
-            _dry_run(file, design, data, uploads)
+        if dump_import or uploads:
+            _dry_run(file, design, dump_import, uploads)
 
 
 def run_import(
-    cluster: Cluster, layer: str, data: DumpImport | None, files: Sequence[FilesImport], replace: bool, yes: bool
+    cluster: Cluster,
+    layer: str,
+    dump_import: DumpImport | None,
+    files: Sequence[FilesImport],
+    replace: bool,
+    yes: bool,
 ) -> None:
     """Confirm, import, and open the application. Raises UsageError, DumpError, RunError and WireError."""
     design = cluster.design
-    existing = asyncio.run(_inspect_target(cluster, data, files))
-    if existing.words and not replace:
-        raise UsageError("\n".join((*existing.words, "nothing was changed; --replace overwrites all of this")))
-    for description in existing.words:
+    old_data = asyncio.run(_inspect_target(cluster, dump_import, files))
+    if old_data.words and not replace:
+        raise UsageError("\n".join((*old_data.words, "nothing was changed; --replace overwrites all of this")))
+    for description in old_data.words:
         say(f"{description}: they will be deleted")
-    _warn_of_dropped_tables(existing)
+    _warn_of_dropped_tables(old_data)
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
     # The cluster is not locked during the prompt, so check again.
-    if not yes and len(asyncio.run(_inspect_target(cluster, data, files)).words) > len(existing.words):
+    if not yes and len(asyncio.run(_inspect_target(cluster, dump_import, files)).words) > len(old_data.words):
         raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the same command to see which")
-    with on_interrupt(ALL_OR_NOTHING), record_run(cluster.file, COMMAND, design.digest) as run:
-        if data and existing.tables and design.spec.of_kind("backup"):
-            _back_up_data(without_standby(cluster), data.database.layer)
-        arrived = asyncio.run(_import_dump(cluster, data, replace)) if data else ImportResult()
-        if existing.folders and design.spec.of_kind("backup"):
+    with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
+        if dump_import and old_data.tables and design.spec.of_kind("backup"):
+            _back_up_data(without_standby(cluster), dump_import.database.layer)
+        result = asyncio.run(_import_dump(cluster, dump_import, replace)) if dump_import else ImportResult()
+        if old_data.folders and design.spec.of_kind("backup"):
             _back_up_files(without_standby(cluster), layer)
         for upload in files:
-            asyncio.run(_import_files(cluster, upload, arrived))
-        _report_result(data, arrived)
-        parts = zip(("dump", "files"), _sizes(data, files), (arrived.dump_s, arrived.files_s), strict=True)
+            asyncio.run(_import_files(cluster, upload, result))
+        _report_result(dump_import, result)
+        parts = zip(("dump", "files"), _sizes(dump_import, files), (result.dump_s, result.files_s), strict=True)
         timings = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
         run.write(RESULT_FILES[COMMAND], {"schema_version": 1, "application": layer, **timings})
     if is_closed(design, layer):
-        if data or not has_database(design, layer):
+        if dump_import or not has_database(design, layer):
             _open_to_visitors(cluster, layer, yes)
         else:
             say(f"{layer} stays closed until its database is imported")
     if files and design.spec.of_kind("backup"):
         # The database's WAL or binlog is archived at once. Files would wait for up to an hour.
-        say("all has arrived, and is now backed up; if this stops, holdfast backup run does it")
+        say("everything has arrived, and is now backed up; if this is interrupted, run holdfast backup run")
         _back_up_files(without_standby(open_cluster(cluster.file)), layer)
     say("done: everything was imported. Next: check the site")
 
@@ -186,39 +199,40 @@ def is_closed(design: Design, layer: str) -> bool:
 def _open_to_visitors(cluster: Cluster, layer: str, yes: bool) -> None:
     cluster.vault.record_import(layer)
     cluster.vault.save()
-    say(f"opening {layer} to visitors; if this stops, holdfast apply does it")
-    opened = open_cluster(cluster.file)
-    apply_plan(opened, asyncio.run(opened.plan()), yes, diffs=False)
+    say(f"opening {layer} to visitors; if this is interrupted, run holdfast apply")
+    opened_cluster = open_cluster(cluster.file)
+    apply_plan(opened_cluster, asyncio.run(opened_cluster.plan()), yes, diffs=False)
 
 
-def _dry_run(file: Path, design: Design, data: DumpImport | None, files: Sequence[FilesImport]) -> None:
+def _dry_run(file: Path, design: Design, dump_import: DumpImport | None, files: Sequence[FilesImport]) -> None:
     """Try the import without putting anything in place. Raises the same errors as a real import."""
     if read_layout(file.resolve().parent / FOLDER) is None:
         say("Only the database can tell whether it takes every statement: run this again after holdfast apply")
         return
     cluster = cluster_of(file, design)
-    existing = asyncio.run(_inspect_target(cluster, data, files))
-    for description in existing.words:
+    old_data = asyncio.run(_inspect_target(cluster, dump_import, files))
+    for description in old_data.words:
         say(f"{description}: the import needs --replace")
-    _warn_of_dropped_tables(existing)
-    if data:
+    _warn_of_dropped_tables(old_data)
+    if dump_import:
         with on_interrupt("the application's data was not changed"):
-            loaded = asyncio.run(_import_dump(cluster, data, bool(existing.tables), trial=True)).loaded
-        _report_result(data, ImportResult(loaded))
+            loaded = asyncio.run(_import_dump(cluster, dump_import, bool(old_data.tables), trial=True)).loaded
+        _report_result(dump_import, ImportResult(loaded))
         say("the database took the whole dump in a trial, which is removed again")
 
 
-def _warn_of_dropped_tables(present: ExistingData) -> None:
-    if present.lacking:
-        say(f"not in the dump, so --replace deletes them and nothing takes their place: {', '.join(present.lacking)}")
+def _warn_of_dropped_tables(old_data: ExistingData) -> None:
+    if old_data.lacking:
+        names = ", ".join(old_data.lacking)
+        say(f"not in the dump, so --replace deletes them and nothing takes their place: {names}")
 
 
-def _sizes(data: DumpImport | None, files: Sequence[FilesImport]) -> tuple[int, int]:
-    return data.dump.stat().st_size if data else 0, sum(upload.tree.size.size_bytes for upload in files)
+def _sizes(dump_import: DumpImport | None, files: Sequence[FilesImport]) -> tuple[int, int]:
+    return dump_import.dump.stat().st_size if dump_import else 0, sum(upload.tree.size.size_bytes for upload in files)
 
 
 def _back_up_data(cluster: Cluster, layer: str) -> None:
-    """Make a backup unless a repository has all of the database's log. Raises RunError."""
+    """Take a backup, unless some repository can already restore the database's present state. Raises RunError."""
     repositories = [
         repository for repository in asyncio.run(cluster.backups(thorough=True)) if repository.database == layer
     ]
@@ -230,10 +244,10 @@ def _back_up_data(cluster: Cluster, layer: str) -> None:
 
 
 def _back_up_files(cluster: Cluster, layer: str) -> None:
-    """Back up the application's files now, because the hourly backup lacks the newest. Raises RunError."""
+    """Back up the application's files now, because the last hourly backup lacks the newest ones. Raises RunError."""
     spec = cluster.design.spec
-    excluded = cluster.without | {host.name for host in spec.hosts if host.name not in spec.layers[layer].hosts}
-    steps = plan_backup(cluster.design, datetime.now(UTC), excluded, only_files=True).steps
+    excluded_hosts = cluster.without | {host.name for host in spec.hosts if host.name not in spec.layers[layer].hosts}
+    steps = plan_backup(cluster.design, datetime.now(UTC), excluded_hosts, only_files=True).steps
     show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
     say(f"the present files are in the backups for two days: holdfast restore --layer {layer} --to {moment}")
@@ -263,16 +277,16 @@ def prepare_files(
     file: Path, design: Design, layer: str, uploads: Mapping[str, OldUploads]
 ) -> Iterator[list[FilesImport]]:
     """Yield each folder's files with their targets, and print their number. Raises the errors of `open_file_tree`."""
-    with ExitStack() as unpacked:
-        prepared = []
+    with ExitStack() as cleanup:
+        imports = []
         for folder, old_uploads in uploads.items():
             transfer.require_copy_tool()
             say(f"{old_uploads.path}: {counted(old_uploads.size.files, 'file')} for {folder}")
             if old_uploads.links:
                 say(f"left out, as links or special files: {format_list(old_uploads.links)}")
-            tree = unpacked.enter_context(open_file_tree(old_uploads, file.resolve().parent / FOLDER))
-            prepared.append(FilesImport(tree, find_upload_folders(design, layer, folder)))
-        yield prepared
+            tree = cleanup.enter_context(open_file_tree(old_uploads, file.resolve().parent / FOLDER))
+            imports.append(FilesImport(tree, find_upload_folders(design, layer, folder)))
+        yield imports
 
 
 @contextmanager
@@ -298,63 +312,71 @@ def _access(cluster: Cluster, fleet: Fleet, database: Database) -> Access:
     return Access(fleet, database, password, authority_file(cluster.file))
 
 
-async def _inspect_target(cluster: Cluster, data: DumpImport | None, files: Sequence[FilesImport]) -> ExistingData:
+async def _inspect_target(
+    cluster: Cluster, dump_import: DumpImport | None, files: Sequence[FilesImport]
+) -> ExistingData:
     """Return the data that would be replaced. Raises DumpError or RunError if the import does not fit beside it."""
-    tables, folders, lacking = "", list[str](), list[str]()
+    tables, folders, tables_not_in_dump = "", list[str](), list[str]()
     async with cluster.hold_lock(COMMAND) as fleet:
-        # A stale state folder may consider a site closed that a colleague has opened.
+        # With an outdated state folder, an application that a colleague has opened might still count as closed.
         stamps = (listing["stamp"] for listing in (await state.list_server_states(fleet)).values())
         state.refuse_stale(stamps, cluster.vault.path.parent)
-        if data:
-            database = data.database
-            await require_free_space(fleet, database, data.contents.size_bytes)
+        if dump_import:
+            database = dump_import.database
+            await require_free_space(fleet, database, dump_import.contents.size_bytes)
             async with _access(cluster, fleet, database).as_application() as session:
                 if names := await run_script(session, database.dumps.existing_tables(database.name)):
                     table_summary = f"{counted(len(names), 'table')} of {database.layer} ({format_list(names)})"
                     tables = f"database {database.name} has {table_summary}"
                     # A dump may quote names that need no quotes.
-                    dumped = {name.replace('"', "") for name in (*data.contents.rows, *data.contents.views)}
-                    lacking = [clean(name) for name in names if name.replace('"', "") not in dumped]
+                    dumped_names = {
+                        name.replace('"', "") for name in (*dump_import.contents.rows, *dump_import.contents.views)
+                    }
+                    tables_not_in_dump = [clean(name) for name in names if name.replace('"', "") not in dumped_names]
         # Check space first: comparing folders writes a marker, which fails less clearly on a full disk.
-        await transfer.require_space(fleet, [(place, upload.tree) for upload in files for place in upload.places])
+        await transfer.require_space(fleet, [(target, upload.tree) for upload in files for target in upload.places])
         for upload in files:
-            for place in await find_distinct_folders(fleet, upload.places):
-                if (size := await count(fleet.wires[place.member.host], place)).files:
-                    folders.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
-    return ExistingData(tables, tuple(folders), tuple(lacking))
+            for target in await find_distinct_folders(fleet, upload.places):
+                if (size := await count(fleet.wires[target.member.host], target)).files:
+                    folders.append(
+                        f"folder {target.folder} on {target.member.host} has {counted(size.files, 'file')}"
+                    )
+    return ExistingData(tables, tuple(folders), tuple(tables_not_in_dump))
 
 
-async def _import_dump(cluster: Cluster, data: DumpImport, replace: bool, trial: bool = False) -> ImportResult:
+async def _import_dump(cluster: Cluster, dump_import: DumpImport, replace: bool, trial: bool = False) -> ImportResult:
     async with cluster.hold_lock(COMMAND) as fleet:
         begun_s = time.monotonic()
-        with _progress_callback("loading the dump", data.dump.stat().st_size) as on_progress:
-            access = _access(cluster, fleet, data.database)
-            loaded = await load(access, InputFile(data.dump, on_progress), data.contents.rows, replace, trial)
-    return ImportResult(loaded, dump_s=data.read_s + time.monotonic() - begun_s)
+        with _progress_callback("loading the dump", dump_import.dump.stat().st_size) as on_progress:
+            access = _access(cluster, fleet, dump_import.database)
+            loaded = await load(
+                access, InputFile(dump_import.dump, on_progress), dump_import.contents.rows, replace, trial
+            )
+    return ImportResult(loaded, dump_s=dump_import.read_s + time.monotonic() - begun_s)
 
 
-async def _import_files(cluster: Cluster, files: FilesImport, arrived: ImportResult) -> None:
+async def _import_files(cluster: Cluster, files: FilesImport, result: ImportResult) -> None:
     async with cluster.hold_lock(COMMAND) as fleet:
         begun_s, size = time.monotonic(), files.tree.size
-        for place in await find_distinct_folders(fleet, files.places):
-            wire, location = fleet.wires[place.member.host], f"in {place.folder} on {place.member.host}"
-            changed = await transfer.find_changed_files(wire, place, files.tree)
-            say(f"{changed.size.files:,} of {counted(size.files, 'file')} are new or changed {location}")
-            await transfer.deliver(wire, place, changed, transfer.Reporter(_progress_callback, say))
-            arrived.files[location] = size, await transfer.publish(wire, place, files.tree, changed)
-        arrived.files_s += time.monotonic() - begun_s
+        for target in await find_distinct_folders(fleet, files.places):
+            wire, location = fleet.wires[target.member.host], f"in {target.folder} on {target.member.host}"
+            changed_tree = await transfer.find_changed_files(wire, target, files.tree)
+            say(f"{changed_tree.size.files:,} of {counted(size.files, 'file')} are new or changed {location}")
+            await transfer.deliver(wire, target, changed_tree, transfer.Reporter(_progress_callback, say))
+            result.files[location] = size, await transfer.publish(wire, target, files.tree, changed_tree)
+        result.files_s += time.monotonic() - begun_s
 
 
-def _report_result(data: DumpImport | None, arrived: ImportResult) -> None:
+def _report_result(dump_import: DumpImport | None, result: ImportResult) -> None:
     """Report the imported rows and files. Raises RunError if the counts differ from those sent."""
-    in_dump, counts = data.contents.rows if data else {}, arrived.loaded.rows
-    sent = {table: rows for table, rows in in_dump.items() if table in counts}
-    show(arrival_lines(DumpContents(sent) if data else None, counts, arrived.files))
-    for table in (name for name in in_dump if in_dump[name] and name not in counts):
-        say(f"left out, as the table belongs to an extension: {counted(in_dump[table], 'row')} of {table}")
-    for statement in arrived.loaded.refused:
+    dump_rows, loaded_rows = dump_import.contents.rows if dump_import else {}, result.loaded.rows
+    sent_rows = {table: rows for table, rows in dump_rows.items() if table in loaded_rows}
+    show(arrival_lines(DumpContents(sent_rows) if dump_import else None, loaded_rows, result.files))
+    for table in (name for name in dump_rows if dump_rows[name] and name not in loaded_rows):
+        say(f"left out, as the table belongs to an extension: {counted(dump_rows[table], 'row')} of {table}")
+    for statement in result.loaded.refused:
         say(f"the database rejected this statement, and imported the rest: {statement}")
-    if sent != counts:
+    if sent_rows != loaded_rows:
         raise RunError("the tables have other numbers of rows than the dump; do its triggers add or remove some?")
-    if any(size != actual for size, actual in arrived.files.values()):
+    if any(size != actual for size, actual in result.files.values()):
         raise RunError("the counts differ from what was sent; is the application writing already?")

@@ -32,18 +32,21 @@ from holdfast.views.text import format_list
 from holdfast.workflows.clusters import open_design
 
 WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
+# The files of the sample application for each runtime, separated by spaces.
 SAMPLES = {"python": "main.py", "php": "{root}/index.php", "static": "{root}/index.html", "node": "server.js"}
 SAMPLES["container"] = "Containerfile main.py"
+# A lab is suggested only for a cluster with at most this many hosts.
 LARGEST_LAB = 6
 
 
 def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_servers: Servers | None) -> bool:
-    """Show the proposal for the answers in ``answers``, and write the cluster file unless it was edited or applied.
+    """Show the proposal for the user's answers, and write the cluster file unless it was edited or applied.
 
-    Returns whether Holdfast fits. Raises KnownError if the file exists and there is nothing to plan for it.
+    Returns whether Holdfast fits the user's needs. Raises KnownError if the file exists and there are no answers, or
+    if servers are given for a file that must not be overwritten.
     """
-    applied = (file.parent / ".holdfast/vault.json").exists()
-    is_user_file = file.exists() and (applied or not first.is_unedited(cluster_text(file)))
+    was_applied = (file.parent / ".holdfast/vault.json").exists()
+    is_user_file = file.exists() and (was_applied or not first.is_unedited(cluster_text(file)))
     if (is_user_file and given_servers) or (file.exists() and not answers):
         raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
     if not answers:
@@ -78,10 +81,10 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
 def _save_answers(file: Path, answers: Answers) -> None:
     """Write answers and prices beside the cluster file. Unchanged answers are not rewritten, so comments survive."""
     try:
-        saved = load_answers(file)
+        saved_answers = load_answers(file)
     except SpecError:
-        saved = None
-    if saved != answers:
+        saved_answers = None
+    if saved_answers != answers:
         (file.parent / ANSWERS_FILE).write_text(format_answers_file(answers), encoding="utf-8")
     if not (file.parent / PRICES_FILE).exists():
         (file.parent / PRICES_FILE).write_text(PRICES)
@@ -134,9 +137,9 @@ def _previous_servers(file: Path, answers: Answers) -> Servers | None:
     servers = Servers(sites[0], spec.by_site[0].entry.vip or "", sites[1] if spec.sites else {})
     if servers.in_lab:
         return None
-    public = {host.name: host.public for host in spec.hosts if host.public and not spec.wireguard}
-    standby = servers.standby if answers.second_place is SecondPlace.STANDBY else {}
-    return replace(servers, standby=standby, public=public, subnet=str(spec.by_site[0].network))
+    public_addresses = {host.name: host.public for host in spec.hosts if host.public and not spec.wireguard}
+    standby_servers = servers.standby if answers.second_place is SecondPlace.STANDBY else {}
+    return replace(servers, standby=standby_servers, public=public_addresses, subnet=str(spec.by_site[0].network))
 
 
 def cluster_name(file: Path) -> str:

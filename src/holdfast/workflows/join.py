@@ -19,21 +19,23 @@ from holdfast.workflows.clusters import address_of, open_cluster
 HOST_KEYS_VARIABLE = "HOLDFAST_HOST_KEYS"
 
 
-def join_cluster(file: Path, copy: Path | None) -> None:
-    """Fetch the state from the servers, or from the state folder ``copy`` of a backup. Raises WrongKeyError."""
+def join_cluster(file: Path, backup_folder: Path | None) -> None:
+    """Fetch the state from the servers, or from its copy in ``backup_folder``. Raises WrongKeyError."""
     cluster = open_cluster(file)
-    _pin_host_keys(file, cluster.design.spec)
+    _trust_host_keys(file, cluster.design.spec)
     problem = "the recovery key is missing"
     for key in _candidate_keys(cluster.vault):
         try:
             state = asyncio.run(
-                pull_from_folder(copy, key, cluster.vault.path.parent) if copy else cluster.pull_state(key)
+                pull_from_folder(backup_folder, key, cluster.vault.path.parent)
+                if backup_folder
+                else cluster.pull_state(key)
             )
         except WrongKeyError as error:
             problem = str(error)
         else:
-            # The pulled state brings its own host keys, which lack servers that are new in the cluster file.
-            _pin_host_keys(file, cluster.design.spec)
+            # The fetched state has replaced the known host keys, and lacks those of newly added servers.
+            _trust_host_keys(file, cluster.design.spec)
             for warning in state.warnings:
                 say(warning)
             say(f"fetched the cluster's state as {state.stamp.by} left it at {state.stamp.at}. Next: holdfast plan")
@@ -43,12 +45,12 @@ def join_cluster(file: Path, copy: Path | None) -> None:
     )
 
 
-def _pin_host_keys(file: Path, spec: Spec) -> None:
-    """Pin the SSH host keys from the environment, if it has any. Raises UsageError if a host's key is missing."""
-    if not (given := os.environ.get(HOST_KEYS_VARIABLE)):
+def _trust_host_keys(file: Path, spec: Spec) -> None:
+    """Trust the SSH host keys in HOLDFAST_HOST_KEYS, if that is set. Raises UsageError if a key is missing."""
+    if not (keys_json := os.environ.get(HOST_KEYS_VARIABLE)):
         return
     try:
-        keys = dict(json.loads(given))
+        keys = dict(json.loads(keys_json))
     except (ValueError, TypeError):
         raise UsageError(f"{HOST_KEYS_VARIABLE} is not the content of a .holdfast/known_hosts.json") from None
     for host_address in (address_of(file, spec, host.name) for host in spec.hosts if not host.host_key):
@@ -62,8 +64,8 @@ def _pin_host_keys(file: Path, spec: Spec) -> None:
 
 def _candidate_keys(vault: Vault) -> Iterator[str]:
     """Yield the recovery keys to try. The user is prompted only after all other keys have failed."""
-    if given := os.environ.get(KEY_VARIABLE):
-        yield given
+    if environment_key := os.environ.get(KEY_VARIABLE):
+        yield environment_key
     if not vault.is_new:
         yield vault.recovery_key
     if sys.stdin.isatty():

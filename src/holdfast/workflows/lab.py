@@ -26,13 +26,13 @@ def check_topology(file: Path, spec: Spec, topology: Topology) -> None:
     if topology is not Topology.PUBLIC and spec.wireguard:
         raise UsageError(f"{file}: with wireguard, hosts have public addresses only: use --network public")
     announce = spec.entry.announce
-    # Only a provider's API can be replaced by the lab's. A command or a name server would be the real one.
+    # The lab can imitate only a provider's API. If `announce` names a command or a name server, the real one is used.
     if announce and (topology is Topology.PLAIN or not announce.provider):
         addresses = (announce.dns, *(site.entry.vip for site in spec.by_site), *(host.public for host in spec.hosts))
-        if real := [address for address in addresses if address and IPv4Address(address).is_global]:
+        if real_addresses := [address for address in addresses if address and IPv4Address(address).is_global]:
             raise UsageError(
-                f"{file}: {real[0]} is a real address, and announce would divert customers from the real servers: "
-                "use a holdfast lab copy"
+                f"{file}: {real_addresses[0]} is a real address, and announce would divert customers from the real "
+                "servers: use a holdfast lab copy"
             )
     if topology is not Topology.PLAIN and announce and announce.provider and announce.endpoint != ENDPOINT:
         raise UsageError(f"{file}: the lab would call the real provider: add `endpoint: {ENDPOINT}` to announce")
@@ -59,19 +59,22 @@ def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology |
 def lab_of(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:
     """Return the lab that belongs to a cluster file's folder, without creating anything.
 
-    ``topology`` defaults to the one that the lab was created with.
+    With ``bare``, the machines start without the design's packages. ``topology`` defaults to the one that the lab was
+    created with.
     """
-    spec, folder, path = design.spec, file.resolve().parent, _key_file(file)
-    key = asyncssh.read_private_key(path).export_public_key("openssh").decode().strip() if path.exists() else ""
-    name = lab_name(spec.name, folder, key)
+    spec, folder, key_file = design.spec, file.resolve().parent, _key_file(file)
+    public_key = (
+        asyncssh.read_private_key(key_file).export_public_key("openssh").decode().strip() if key_file.exists() else ""
+    )
+    name = lab_name(spec.name, folder, public_key)
     topology = topology or read_topology(name)
-    plain_lab = topology is Topology.PLAIN
+    is_plain = topology is Topology.PLAIN
     plan = LabPlan(
         name=name,
         network=str(spec.network),
-        machines=tuple(MachinePlan(host.name, host.address, "" if plain_lab else host.public) for host in spec.hosts),
-        packages=(*(() if bare else design.packages()), *(() if plain_lab else guest.PACKAGES)),
-        authorized_key=key,
+        machines=tuple(MachinePlan(host.name, host.address, "" if is_plain else host.public) for host in spec.hosts),
+        packages=(*(() if bare else design.packages()), *(() if is_plain else guest.PACKAGES)),
+        authorized_key=public_key,
         reserved=tuple(site.entry.vip for site in spec.by_site if site.entry.vip),
         other_networks=tuple(str(site.network) for site in spec.sites[1:]),
         folder=str(folder),

@@ -23,16 +23,19 @@ from holdfast.workflows.clusters import authority_file, cluster_of, open_design,
 from holdfast.workflows.drill_environment import environment_of, record_experiment
 from holdfast.workflows.drill_suite import confirm_by_name
 
-# Visitors share this many persistent connections. Otherwise a short delay causes a storm of new ones, and more delay.
+# The simulated visitors share this many persistent connections. Without a limit, a short delay would make them open
+# many new connections, which would cause further delay.
 CONNECTIONS = 64
 
 
 @dataclass(frozen=True, slots=True)
 class LoadOptions:
-    """The options of a load test. ``within_s`` is the time that an answer may take.
+    """The options of a load test.
 
-    With ``rate_per_s``, that rate is held for ``duration_s``. Otherwise the test searches for the highest rate, and
-    with ``failures`` repeats the search with each host down.
+    - ``pages``: the paths that the simulated visitors request.
+    - ``latency_limit_s``: the time that an answer may take.
+    - ``with_failures``: repeat the search for the highest rate with each host down in turn.
+    - ``rate_per_s``: hold this rate for ``duration_s``. If it is None, the test searches for the highest rate.
     """
 
     app: str
@@ -45,14 +48,14 @@ class LoadOptions:
 
 def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str, object], Page]:
     """Run a load test and record it. Return its results as JSON data and as text. Raises UsageError, RunError."""
-    within_s, rate_per_s = options.within_s, options.rate_per_s
+    latency_limit_s, rate_per_s = options.within_s, options.rate_per_s
     design = open_design(file)
     target = _target_application(file, design, options.app)
     environment = environment_of(file, design)
     confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
     # With --rate the floating address may move during the test, which requires new connections.
-    edge = target.client if rate_per_s else replace(target.client, connections=CONNECTIONS, renewal_s=math.inf)
-    visitors = Visitors(edge, options.pages or (target.page,), within_s)
+    client = target.client if rate_per_s else replace(target.client, connections=CONNECTIONS, renewal_s=math.inf)
+    visitors = Visitors(client, options.pages or (target.page,), latency_limit_s)
 
     async def measure() -> tuple[dict[str, object], Page]:
         try:
@@ -60,26 +63,31 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
             if rate_per_s:
                 tally = await _hold_rate(visitors, rate_per_s, options.duration_s)
                 results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": to_json_data(tally)}
-                return results, tally_lines(tally, workload, within_s)
+                return results, tally_lines(tally, workload, latency_limit_s)
             capacities = await _measure(file, environment, visitors, options.failures)
-            page = capacity_lines(capacities, workload, within_s)
+            page = capacity_lines(capacities, workload, latency_limit_s)
             return {"visitors": workload, "capacity": list(map(to_json_data, capacities))}, page
         finally:
-            await edge.close()
+            await client.close()
 
-    stop_text = "the load test has stopped; check the cluster with holdfast status"
+    interrupt_message = "the load test has stopped; check the cluster with holdfast status"
     # A fixed rate may run alongside other commands; a search for the limit needs the cluster to itself.
     run_context = (
         record_run(file, "load", design.digest)
         if rate_per_s
-        else record_experiment(file, "load", design.digest, stop_text)
+        else record_experiment(file, "load", design.digest, interrupt_message)
     )
     with run_context as run:
         try:
             results, lines = asyncio.run(measure())
         except (LoadError, InjectionError) as error:
             raise RunError(str(error)) from error
-        data = {"schema_version": 1, "cluster": design.spec.name, "application": target.name, "within_s": within_s}
+        data = {
+            "schema_version": 1,
+            "cluster": design.spec.name,
+            "application": target.name,
+            "within_s": latency_limit_s,
+        }
         run.write(RESULT_FILES["load"], data | results)
     if environment.hypervisor:
         say("The lab's machines share this computer's processors with the load generator. Real servers are faster.")
@@ -97,11 +105,11 @@ async def _hold_rate(visitors: Visitors, rate_per_s: float, duration_s: float) -
         raise
 
 
-async def _measure(file: Path, environment: Environment, visitors: Visitors, failures: bool) -> list[Capacity]:
+async def _measure(file: Path, environment: Environment, visitors: Visitors, with_failures: bool) -> list[Capacity]:
     cluster = cluster_of(file, environment.design)
     async with CapacityTest(environment, visitors, cluster.status) as test:
         capacities = [await test.find()]
-        if failures:
+        if with_failures:
             for host in environment.design.spec.hosts:
                 capacities.append(await test.find_without(host.name, max(1.0, capacities[0].per_s / 2)))
         return capacities

@@ -19,23 +19,26 @@ T = TypeVar("T")
 
 
 def select_for_retry(mails: Sequence[HostMail], named: bool) -> list[HostMail]:
-    """Return the mails that may be sent again. ``named`` means that the operator explicitly asked for held mail."""
-    excluded = (MailState.CAUGHT,) if named else (MailState.CAUGHT, MailState.HELD)
-    return [(host, mail) for host, mail in mails if mail.state not in excluded]
+    """Return the mails that may be sent again. Mail that is held as possible spam needs ``include_held``."""
+    excluded_states = (MailState.CAUGHT,) if named else (MailState.CAUGHT, MailState.HELD)
+    return [(host, mail) for host, mail in mails if mail.state not in excluded_states]
 
 
 def find_mails(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held: bool = False) -> list[HostMail]:
-    """Return the mails that meet every condition. Raises UsageError for an unknown ID or application."""
-    queued, spec = ask_relays(cluster, Relays.list_queued), cluster.design.spec
-    copies = (StagingNames(spec.layers[name]).layer for name in spec.stagings)
+    """Return the queued mails that pass all filters. Raises UsageError for an unknown ID or application.
+
+    The filters are ``ids``, the application ``app``, and ``held_only``. An empty filter matches every mail.
+    """
+    queued_mails, spec = ask_relays(cluster, Relays.list_queued), cluster.design.spec
+    staging_layers = (StagingNames(spec.layers[name]).layer for name in spec.stagings)
     # An application that was removed from the file may still have mail.
-    if app and app not in {*copies, *(mail.application for _, mail in queued)}:
+    if app and app not in {*staging_layers, *(mail.application for _, mail in queued_mails)}:
         resolve_application(file, spec, app)
-    if unknown := set(ids) - {mail.id for _, mail in queued}:
-        raise UsageError(f"no host has the mail {min(unknown)}: it may have been sent; see holdfast mail list")
+    if unknown_ids := set(ids) - {mail.id for _, mail in queued_mails}:
+        raise UsageError(f"no host has the mail {min(unknown_ids)}: it may have been sent; see holdfast mail list")
     return [
         (host, mail)
-        for host, mail in queued
+        for host, mail in queued_mails
         if (not ids or mail.id in ids)
         and app in ("", mail.application)
         and (not held or mail.state is MailState.HELD)
@@ -47,9 +50,9 @@ def act_on_mails(cluster: Cluster, verb: str, mails: Sequence[HostMail]) -> str:
     return ask_relays(cluster, lambda relays: relays.act(verb, mails), {host for host, _ in mails}) if mails else ""
 
 
-def ask_relays(cluster: Cluster, query: Callable[[Relays], Awaitable[T]], only: Container[str] = ()) -> T:
-    """Query the relays of all hosts, or of those in ``only``. Raises RunError if none answers."""
-    hosts = tuple(host for host in relay_hosts(cluster.design) if not only or host in only)
+def ask_relays(cluster: Cluster, query: Callable[[Relays], Awaitable[T]], only_hosts: Container[str] = ()) -> T:
+    """Query the relays of all hosts, or of those in ``only_hosts``. Raises RunError if none answers."""
+    hosts = tuple(host for host in relay_hosts(cluster.design) if not only_hosts or host in only_hosts)
 
     async def ask() -> T:
         async with cluster.reachable() as fleet:

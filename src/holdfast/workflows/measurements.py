@@ -1,4 +1,4 @@
-"""Measurements from the earlier runs in this folder."""
+"""Read the results of earlier runs, and estimate from them how long moving an application in will take."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -10,9 +10,10 @@ from holdfast.moving.uploads import Size
 from holdfast.runner.runs import RESULT_FILES, past_runs, read_json
 from holdfast.views.description.subject import RunRecord
 
-# Dumps are compressed and have no indexes, but one smaller than this share of the data was only a sample.
+# An earlier import that was smaller than this share of the expected size was only a sample, and is ignored. The share
+# is low because even a full dump is far smaller than its database: it is compressed and has no indexes.
 SAMPLE_THRESHOLD = 0.02
-UNKNOWN = Size()
+UNKNOWN_SIZE = Size()
 
 
 def read_run_records(file: Path) -> Iterator[RunRecord]:
@@ -22,12 +23,19 @@ def read_run_records(file: Path) -> Iterator[RunRecord]:
 
 
 def estimate_move(
-    application: str, past: Iterable[RunRecord], answers: Answers | None, dump_bytes: int = 0, uploads: Size = UNKNOWN
+    application: str,
+    run_records: Iterable[RunRecord],
+    answers: Answers | None,
+    dump_bytes: int = 0,
+    uploads: Size = UNKNOWN_SIZE,
 ) -> Move:
-    """Estimate the move of an application. The sizes are those of the given dump and uploads, 0 for none."""
+    """Estimate how long moving an application in will take, using the timings of earlier imports if there are any.
+
+    ``dump_bytes`` and ``uploads`` are the actual sizes. If they are 0, the sizes in ``answers`` are used.
+    """
     imports = [
         record
-        for record in past
+        for record in run_records
         if record.run.verb == "import" and not record.run.lab and record.results.get("application") == application
     ]
     data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb * answers.uploads_share_on_disk) if answers else (0, 0)
@@ -40,9 +48,11 @@ def estimate_move(
 def _estimate_transfer(imports: Iterable[RunRecord], part: str, actual_bytes: int, answered_gb: float) -> Transfer:
     expected_bytes = actual_bytes or answered_gb * 1e9
     rehearsals = (Rehearsal(record.day, **record.results[part]) for record in imports if part in record.results)
-    full_size = [rehearsal for rehearsal in rehearsals if rehearsal.size_bytes >= SAMPLE_THRESHOLD * expected_bytes]
-    if not full_size:
+    full_rehearsals = [
+        rehearsal for rehearsal in rehearsals if rehearsal.size_bytes >= SAMPLE_THRESHOLD * expected_bytes
+    ]
+    if not full_rehearsals:
         return Transfer(expected_bytes)
     # The size of a database does not predict the size of its dump, whereas uploads keep their size.
     size_bytes = actual_bytes if part == "dump" else expected_bytes
-    return Transfer(size_bytes or full_size[-1].size_bytes, full_size[-1])
+    return Transfer(size_bytes or full_rehearsals[-1].size_bytes, full_rehearsals[-1])

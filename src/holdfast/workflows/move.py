@@ -1,4 +1,4 @@
-"""Move a WordPress site in. Finished steps are skipped, so the same command resumes."""
+"""Move an existing WordPress site into a cluster. Finished steps are skipped, so an interrupted move can resume."""
 
 import asyncio
 import re
@@ -44,15 +44,15 @@ _URL = re.compile(r"(?:https://)?([a-z0-9][a-z0-9.-]*)/?")
 
 
 def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replace_data: bool, yes: bool) -> None:
-    """Move in the site in ``folder`` with its ``dump``.
+    """Move the WordPress site in ``folder``, whose database is in ``dump``, into the cluster of ``file``.
 
-    With ``replace_data``, replace the data of a site that is open.
+    If the site is already open to visitors, its data is imported again only with ``replace_data``.
     """
     site = _read_old_site(folder, file)
     # A draft design for reading the dump: nothing is written until the dump has been checked.
-    draft = make_design(spec_of(wordpress.render_cluster_file(cluster_name(file), site, MoveOptions())))
-    data = read_dump(dump, find_database(draft, LAYER))
-    origin = wordpress.find_origin(site, InputFile(dump), data.database.dumps)
+    draft_design = make_design(spec_of(wordpress.render_cluster_file(cluster_name(file), site, MoveOptions())))
+    dump_import = read_dump(dump, find_database(draft_design, LAYER))
+    origin = wordpress.find_origin(site, InputFile(dump), dump_import.database.dumps)
     _copy_site_code(site, origin, file.parent / SOURCE)
     _write_cluster_file(file, site, origin, options, replace_data)
     design = open_design(file)
@@ -60,7 +60,7 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
     _warn_of_old_address(site, origin, host, file.parent / SOURCE)
     show(findings_lines(collect_findings(file, design)))
     summarize_file(file, design)
-    if _waits_for_lab(file, design):
+    if _needs_lab(file, design):
         say(
             f"Next: sudo holdfast lab up, and {RERUN_HINT}. "
             "Or name your servers: holdfast app move FOLDER DUMP ADDRESS..."
@@ -69,7 +69,7 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
     cluster = open_cluster(file)
     apply_plan(cluster, asyncio.run(cluster.plan()), yes, diffs=False, command="move")
     if is_closed(design, LAYER) or replace_data:
-        _import_data(file, site, data, DumpRewriter(site, origin, host), yes)
+        _import_data(file, site, dump_import, DumpRewriter(site, origin, host), yes)
         say(f"the site is open at https://{host}/")
     else:
         say("the site is open already, so its data stays as it is; --replace imports the dump and the uploads")
@@ -85,10 +85,10 @@ def host_of_url(url: str) -> str:
 
 
 def _site_host(design: Design) -> str:
-    return host_of_url(_options(design).get("environment", {}).get("SITE_URL", ""))
+    return host_of_url(_app_options(design).get("environment", {}).get("SITE_URL", ""))
 
 
-def _options(design: Design) -> dict[str, Any]:
+def _app_options(design: Design) -> dict[str, Any]:
     if LAYER not in design.spec.layers:
         raise KnownError(f"the cluster file has no layer {LAYER} any more: {wordpress.MANUAL_ADVICE}")
     return design.spec.layers[LAYER].options.model_dump()
@@ -113,9 +113,9 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
         if options != MoveOptions():
             say(f"{file} was edited, so it stays as it is: the servers and options of this command are ignored")
         return
-    previous = _previous_options(file) if old_text else MoveOptions()
-    options = options.over(replace(previous, rehearsal=False) if replace_data else previous)
-    if old_text and options.servers != previous.servers and read_layout(file.resolve().parent / FOLDER):
+    previous_options = _previous_options(file) if old_text else MoveOptions()
+    options = options.over(replace(previous_options, rehearsal=False) if replace_data else previous_options)
+    if old_text and options.servers != previous_options.servers and read_layout(file.resolve().parent / FOLDER):
         raise UsageError(
             f"{file} runs on other servers. Omit the addresses, or remove its lab: sudo holdfast lab down"
         )
@@ -123,8 +123,8 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
         options = replace(options, host=origin.hosts[0].partition(":")[0])
     if options.mail.get("password") and not (file.parent / PASSWORD_FILE).exists():
         _ask_password(file.resolve().parent / PASSWORD_FILE, options.mail["user"])
-    if previous.rehearsal and not options.rehearsal:
-        # The site closes again, or its cron would begin on the rehearsal's old data.
+    if previous_options.rehearsal and not options.rehearsal:
+        # Close the site until the next import. Otherwise WordPress's cron would run on the rehearsal's old data.
         vault = Vault.beside(file)
         vault.forget_imports()
         vault.save()
@@ -160,8 +160,8 @@ def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
     if source.exists():
         say(f"{source}/ already exists. If the old site's code has changed, delete it and run {RERUN_HINT}")
         return
-    changed = wordpress.copy_code(site, origin, source)
-    say(f"{source}/ has the site's code, with new settings in {', '.join(changed)}")
+    changed_files = wordpress.copy_code(site, origin, source)
+    say(f"{source}/ has the site's code, with new settings in {', '.join(changed_files)}")
     if site.links:
         say(f"left out, as links or special files: {format_list(site.links)}")
     if site.backups:
@@ -180,27 +180,27 @@ def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
 def _warn_of_old_address(site: OldSite, origin: Origin, host: str, source: Path) -> None:
     """List the files that mention the old host. Code is not rewritten: that could create a redirect loop."""
     old_host = origin.hosts[0]
-    if old_host != host and (places := tuple(wordpress.find_mentions(source, site.code, old_host))):
-        say(f"these files in {source}/ still name {old_host}: {format_list(places)}")
+    if old_host != host and (paths := tuple(wordpress.find_mentions(source, site.code, old_host))):
+        say(f"these files in {source}/ still name {old_host}: {format_list(paths)}")
 
 
-def _waits_for_lab(file: Path, design: Design) -> bool:
+def _needs_lab(file: Path, design: Design) -> bool:
     hosts = {host.name: host.address for host in design.spec.hosts}
     return hosts == lab_servers(MIN_SERVERS).hosts and not (file.parent / FOLDER / LAB_KEY_FILE).exists()
 
 
-def _import_data(file: Path, site: OldSite, data: DumpImport, rewriter: DumpRewriter, yes: bool) -> None:
+def _import_data(file: Path, site: OldSite, dump_import: DumpImport, rewriter: DumpRewriter, yes: bool) -> None:
     cluster = open_cluster(file)
     design = cluster.design
     database = find_database(design, LAYER)
     if not database.dumps.load_with_edits:
         raise KnownError(f"layer {database.layer} cannot hold the data of WordPress: its engine was changed")
     database = replace(database, dumps=replace(database.dumps, load=database.dumps.load_with_edits(rewriter)))
-    folders = filter(site.brings, _options(design)["files"])
+    folders = filter(site.brings, _app_options(design)["files"])
     uploads = {folder: examine(site.folder / folder, folder) for folder in folders}
-    with prepare_files(file, design, LAYER, uploads) as prepared:
+    with prepare_files(file, design, LAYER, uploads) as file_imports:
         # Any data in a closed site is left from an interrupted attempt.
-        run_import(cluster, LAYER, replace(data, database=database), prepared, replace=True, yes=yes)
+        run_import(cluster, LAYER, replace(dump_import, database=database), file_imports, replace=True, yes=yes)
     say(f"the old address or folder was replaced in {counted(rewriter.changed.total(), 'value')}")
     if rewriter.left:
         values = counted(rewriter.left.total(), "value")

@@ -30,14 +30,18 @@ from holdfast.workflows.changes import perform
 from holdfast.workflows.clusters import resolve_application
 from holdfast.workflows.drill_environment import find_lab
 
-_ALL_HOSTS = "nothing was changed: patching takes one host out of service, so all must be up"
+_ALL_HOSTS_NEEDED = "nothing was changed: patching takes one host out of service, so all must be up"
 
 
 @dataclass(frozen=True, slots=True)
 class PatchOptions:
-    """The updates to install: the packages in ``names``, ``everything``, a ``rollback``, or else security updates.
+    """The options of ``holdfast host patch``. By default, only security updates are installed.
 
-    ``despite`` names applications whose health is ignored. ``lists`` is a folder with vulnerability lists.
+    - ``package_names``: update only these packages.
+    - ``all_updates``: install every available update.
+    - ``rollback``: go back to the versions that were installed before the last run.
+    - ``ignored_apps``: the applications whose health is ignored.
+    - ``lists_folder``: a folder with vulnerability lists, which are otherwise downloaded.
     """
 
     names: tuple[str, ...]
@@ -48,43 +52,51 @@ class PatchOptions:
     timeout_s: float
 
 
-def patch_hosts(cluster: Cluster, options: PatchOptions, check: bool, yes: bool) -> None:
-    """Show the pending updates and, unless ``check``, install them after confirmation. Raises RunError."""
+def patch_hosts(cluster: Cluster, options: PatchOptions, check_only: bool, yes: bool) -> None:
+    """Show the pending updates and, unless ``check_only``, install them after confirmation. Raises RunError."""
     file, rollback = cluster.file, options.rollback
     cluster = _with_reboots(cluster)
-    ignored = tuple(resolve_application(file, cluster.design.spec, name, "--despite") for name in options.despite)
+    ignored_apps = tuple(
+        resolve_application(file, cluster.design.spec, name, "--despite") for name in options.despite
+    )
     vuln_lists = VulnerabilityLists() if rollback else asyncio.run(load_newest_lists(file, options.lists))
     for name, reason in vuln_lists.errors.items():
-        since = f" since {vuln_lists.dates[name]:%Y-%m-%d}" if name in vuln_lists.dates else ""
-        say(f"no data on exploited or remote vulnerabilities{since} ({reason})")
-    order = Order(
-        datetime.now(UTC).isoformat(timespec="seconds"), back=rollback, timeout_s=options.timeout_s, despite=ignored
+        date_note = f" since {vuln_lists.dates[name]:%Y-%m-%d}" if name in vuln_lists.dates else ""
+        say(f"no data on exploited or remote vulnerabilities{date_note} ({reason})")
+    patch_order = Order(
+        datetime.now(UTC).isoformat(timespec="seconds"),
+        back=rollback,
+        timeout_s=options.timeout_s,
+        despite=ignored_apps,
     )
-    steps = asyncio.run(_plan_patches(cluster, order, options.names, options.everything, vuln_lists))
+    steps = asyncio.run(_plan_patches(cluster, patch_order, options.names, options.everything, vuln_lists))
     for step in steps:
         show(step_lines(step))
     if not steps:
         say("there is nothing to roll back" if rollback else "there is nothing to patch")
-    elif not check:
+    elif not check_only:
         arguments = options.names
         if rollback:
             arguments = ("--rollback",)
         elif options.everything:
             arguments = ("--all",)
-        command = " ".join(("patch", *arguments, *(f"--despite {name}" for name in ignored)))
+        command = " ".join(("patch", *arguments, *(f"--despite {name}" for name in ignored_apps)))
         perform(cluster, Operation(command, steps), yes)
         say(f"{'rolled back' if rollback else 'patched'} {counted(len(steps), 'host')}. Next: holdfast status")
 
 
 def _with_reboots(cluster: Cluster) -> Cluster:
-    """Simulate reboots in a lab, whose machines power off instead: switch them on again when connecting."""
+    """Return a cluster that simulates reboots in a lab.
+
+    A lab machine powers off when it is told to reboot, so the next connection to it switches it on again.
+    """
     lab = find_lab(cluster.file, cluster.design)
     if lab is None:
         return cluster
-    were_on = find_running_machines(lab.plan.name).keys()
+    running_hosts = find_running_machines(lab.plan.name).keys()
 
     async def connect(host: str) -> Wire:
-        if host in were_on and host not in find_running_machines(lab.plan.name):
+        if host in running_hosts and host not in find_running_machines(lab.plan.name):
             await asyncio.to_thread(lab.power_on, host)
         return await cluster.connect(host)
 
@@ -92,15 +104,15 @@ def _with_reboots(cluster: Cluster) -> Cluster:
 
 
 async def _plan_patches(
-    cluster: Cluster, order: Order, names: tuple[str, ...], everything: bool, lists: VulnerabilityLists
+    cluster: Cluster, patch_order: Order, names: tuple[str, ...], all_updates: bool, lists: VulnerabilityLists
 ) -> tuple[Patch, ...]:
     """Ask every host for its pending updates, and plan the steps. Raises UnreachableError, RunError, UsageError."""
 
-    async def ask(host: str, wire: Wire) -> Pending:
+    async def query_host(host: str, wire: Wire) -> Pending:
         try:
             exposure = await send_exposure(wire, lists)
             answer = await patching.call_patch_tool(
-                wire, "pending", {"names": names, "all": everything, "back": order.back}
+                wire, "pending", {"names": names, "all": all_updates, "back": patch_order.back}
             )
             updates = TypeAdapter(Pending).validate_json(answer)
         except ValidationError as error:
@@ -108,38 +120,40 @@ async def _plan_patches(
         _warn_of_exposure(host, updates, exposure)
         return updates
 
-    await _follow_running_patches(cluster, order.back)
+    await _follow_running_patches(cluster, patch_order.back)
     say("asking the hosts about their packages")
     async with cluster.connected() as fleet:
         if fleet.unreachable:
-            raise UnreachableError("\n".join([*fleet.unreachable.values(), _ALL_HOSTS]))
-        pending, failures = await run_on_hosts(fleet, ask)
+            raise UnreachableError("\n".join([*fleet.unreachable.values(), _ALL_HOSTS_NEEDED]))
+        updates_by_host, failures = await run_on_hosts(fleet, query_host)
         if failures:
             raise RunError(
                 "\n".join([*(f"{host}: {reason}" for host, reason in failures.items()), "nothing was changed"])
             )
-        if unknown := [
-            name for name in names if all(name in host_updates.absent for host_updates in pending.values())
+        if unknown_names := [
+            name for name in names if all(name in host_updates.absent for host_updates in updates_by_host.values())
         ]:
-            raise UsageError(f"no host has a package called {', '.join(unknown)}; nothing was changed")
-        return patching.plan_patch_steps(cluster.design, pending, await observe(cluster.design, fleet), order)
+            raise UsageError(f"no host has a package called {', '.join(unknown_names)}; nothing was changed")
+        return patching.plan_patch_steps(
+            cluster.design, updates_by_host, await observe(cluster.design, fleet), patch_order
+        )
 
 
 async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
-    """Wait for hosts that are being patched already. Raises RunError if one fails, unless rolling ``rollback``."""
-    hidden = cluster.vault.secret_names()
+    """Wait for hosts that are being patched already. Raises RunError if one fails, unless ``rollback`` is set."""
+    secret_names = cluster.vault.secret_names()
 
     def tell(event: Event) -> None:
-        cluster.tell(replace(event, text=redact_secrets(event.text, hidden)))
+        cluster.tell(replace(event, text=redact_secrets(event.text, secret_names)))
 
-    # Without the lock: scheduled patch runs would wait for it.
+    # Do not take the cluster's lock here, because a scheduled patch run would wait for it.
     async with cluster.connected() as fleet:
         hosts = await patching.find_patching_hosts(fleet)
         if hosts:
             say(f"patching is under way on {', '.join(hosts)}: following it first")
         failures = await asyncio.gather(*(patching.follow(fleet, host, cluster.connect, tell) for host in hosts))
     if any(failures) and not rollback:
-        raise RunError(redact_secrets("\n".join(filter(None, failures)), hidden))
+        raise RunError(redact_secrets("\n".join(filter(None, failures)), secret_names))
 
 
 def _warn_of_exposure(host: str, pending: Pending, exposure: Mapping[str, Any]) -> None:

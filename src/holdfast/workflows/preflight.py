@@ -27,7 +27,7 @@ def require_preflight_pass(cluster: Cluster, plan: Plan) -> None:
         return
     say(f"examining the new servers: {format_list(plan.new_hosts)}")
     result = asyncio.run(examine_servers(cluster))
-    # The plan lists these itself, and --take-over may allow them.
+    # Ignore conflicting services here: the plan lists them itself, and --take-over may allow stopping them.
     result = replace(
         result, obstacles=tuple(obstacle for obstacle in result.obstacles if obstacle.check != Check.TAKEOVER)
     )

@@ -78,7 +78,7 @@ def _cluster_with_release(
     timeout_s: float,
     without: Sequence[str] | None = None,
 ) -> Cluster:
-    """Return the cluster as designed with the last release of ``history`` live in a layer."""
+    """Return the cluster whose design runs the last release of ``history`` in ``layer``."""
     sources = {**spec.sources, layer: replace(spec.sources[layer], digest=history[-1])}
     return cluster_of(file, make_design(replace(spec, sources=sources)), timeout_s, without)
 
@@ -89,12 +89,12 @@ def _roll_out(
     old_history: ReleaseHistory,
     history: ReleaseHistory,
     prepare: Callable[[], None],
-    hint: str,
+    resume_hint: str,
     yes: bool,
 ) -> None:
     """Show the plan, confirm, and roll out the last release of ``history``. Restore ``old_history`` on failure.
 
-    ``prepare`` runs just before the new history is saved. ``hint`` explains how to continue after an interruption.
+    ``prepare`` runs just before the new history is saved. ``resume_hint`` is printed after an interruption.
     """
     releases = Releases.beside(cluster.file)
     plan, planned_at_s = asyncio.run(cluster.plan()), time.monotonic()
@@ -118,14 +118,14 @@ def _roll_out(
         say("nothing to change: every host runs this release")
         return
     show(plan_lines(plan, diffs=False))
-    migrates = any(change.migrates for change in plan.changes)
-    if migrates and (stall := asyncio.run(_describe_migration_stall(cluster, layer))):
-        say(stall)
+    has_migration = any(change.migrates for change in plan.changes)
+    if has_migration and (stall_warning := asyncio.run(_describe_migration_stall(cluster, layer))):
+        say(stall_warning)
     spec = cluster.design.spec
     subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
     confirm(f"Put release {history[-1][:12]} of {subject} live?", yes)
     build_missing_artifacts(cluster)
-    with on_interrupt(f"{hint}; a running before_release will finish"):
+    with on_interrupt(f"{resume_hint}; a running before_release will finish"):
         try:
             asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s), select_release))
         except RunError as error:
@@ -164,8 +164,8 @@ async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
 def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
     app_component = cluster.design.member_name_for(layer)
     # Changes that interrupt nothing are allowed: a new worker needs its firewall rule.
-    interrupted = (change.member for change in plan.changes if change.is_intrusive)
-    other_members = sorted({member.name for member in interrupted if member.component != app_component})
+    interrupted_members = (change.member for change in plan.changes if change.is_intrusive)
+    other_members = sorted({member.name for member in interrupted_members if member.component != app_component})
     if other_members:
         raise RunError(f"there are other changes to make first ({', '.join(other_members)}): holdfast apply")
 
@@ -175,8 +175,8 @@ def _roll_back(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:
         raise RunError("there is no earlier release to go back to")
     print_error(f"going back to {history[-1][:12]}")
     Releases.beside(cluster.file).set_history(layer, history)
-    previous = _cluster_with_release(
+    previous_cluster = _cluster_with_release(
         cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.without)
     )
-    asyncio.run(previous.apply(asyncio.run(previous.plan()), "rollback"))
+    asyncio.run(previous_cluster.apply(asyncio.run(previous_cluster.plan()), "rollback"))
     Releases.beside(cluster.file).prune()

@@ -74,7 +74,7 @@ def print_lines(lines: Sequence[str]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class HostResult:
-    """The result of a command on one host. If ``exit_code`` is None (unknown), ``why`` gives the reason."""
+    """The result of a command on one host. If the exit code is unknown, it is None and ``error`` has the reason."""
 
     host: str
     exit_code: int | None
@@ -83,26 +83,29 @@ class HostResult:
 
 
 def find_static_hosts(design: Design, target: str) -> tuple[str, ...]:
-    """Return the hosts for a host name, a layer or ``all``; none for a role, which depends on the status."""
+    """Return the hosts that ``target`` selects, if it is a host name, a layer or ``all``.
+
+    Returns no hosts for a role such as ``leader``, because only the cluster's status shows who has that role.
+    """
     all_hosts = tuple(host.name for host in design.spec.hosts)
     layers = {name: layer.hosts for name, layer in design.spec.layers.items()}
     return {**layers, "all": all_hosts, **{name: (name,) for name in all_hosts}}.get(target, ())
 
 
 async def run_on_each_host(
-    cluster: Cluster, hosts: Sequence[str], command: Sequence[str], live: bool
+    cluster: Cluster, hosts: Sequence[str], command: Sequence[str], print_live: bool
 ) -> list[HostResult]:
-    """Run a command on all ``hosts`` at once. With ``live``, print the output as it arrives."""
-    return await asyncio.gather(*(_run_on_host(cluster, host, command, live) for host in hosts))
+    """Run a command on all ``hosts`` at once. With ``print_live``, print the output as it arrives."""
+    return await asyncio.gather(*(_run_on_host(cluster, host, command, print_live) for host in hosts))
 
 
-async def _run_on_host(cluster: Cluster, host: str, command: Sequence[str], live: bool) -> HostResult:
-    """Run a command on one host. With ``live``, print its output as it arrives."""
+async def _run_on_host(cluster: Cluster, host: str, command: Sequence[str], print_live: bool) -> HostResult:
+    """Run a command on one host. With ``print_live``, print its output as it arrives."""
     output_lines: list[str] = []
 
     def on_output(lines: Sequence[str]) -> None:
         output_lines.extend(lines)
-        if live:
+        if print_live:
             for line in lines:
                 show_plain(f"{host}: {line}")
 

@@ -39,7 +39,7 @@ def replace_hosts(
     if replaces_all:
         forget_layout(cluster.vault.path.parent)
     if set(hosts) & set(design.spec.hosts_of("edge")):
-        # The old server had the key of the public certificate, and may have planted its own.
+        # Replace the public certificate's key: an intruder on the old server may have read or replaced it.
         cluster.vault.start_generation()
     plan = asyncio.run(cluster.plan())
     command = " ".join(("replace", *hosts))
@@ -54,9 +54,9 @@ def rebuild_member(cluster: Cluster, layer: str, host: str, yes: bool) -> None:
     say(f"{member.name} is healthy. Next: holdfast status")
 
 
-def refuse_irreplaceable(design: Design, hosts: list[str], remaining: Cluster) -> None:
+def refuse_irreplaceable(design: Design, hosts: list[str], remaining_cluster: Cluster) -> None:
     """Raise RunError if the remaining cluster cannot do without ``hosts``."""
-    status = asyncio.run(remaining.status())
+    status = asyncio.run(remaining_cluster.status())
     readings = dict(status.members)
     standby_hosts = {host.name for host in design.spec.hosts if status.term and host.site != status.term.site}
     if standby_hosts == set(hosts) and status.serving:

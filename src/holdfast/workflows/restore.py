@@ -38,7 +38,13 @@ from holdfast.workflows.clusters import address_of
 class RestoreOptions:
     """The options of ``holdfast restore``.
 
-    ``target_spec`` is the recovery target in the form that engines take, and ``target_args`` as it is typed.
+    - ``target_spec``: the recovery target in the form that engines take.
+    - ``target_args``: the same target as command-line arguments.
+    - ``as_copy``: restore a separate copy beside the running database.
+    - ``database``, ``table``: restore only this part of the data.
+    - ``missing_only``: restore only the files that no longer exist.
+    - ``keep_release``: do not go back to the release that matches the restored data.
+    - ``without_undo``: restore even if the backups lack some of the present data.
     """
 
     layer: str
@@ -78,13 +84,13 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
         other.name for other in design.spec.of_kind("database") if design.member_name_for(other.name) != engine
     ]:
         say(f"this restores the layer {layer} only; for another database, use --layer {' or '.join(other_layers)}")
-    # The leader archives its newest WAL or binlog first.
+    # A thorough listing makes the leader archive its newest WAL or binlog first.
     repositories = [repo for repo in asyncio.run(cluster.backups(thorough=True)) if repo.database == layer]
     sources = _find_repositories(cluster, layer, target_spec, repositories)
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
     targets = asyncio.run(cluster.find_recovery_targets(engine, target_spec, readings))
-    for doubt in restore_warnings(targets[-1].at, sources):
-        say(doubt)
+    for warning in restore_warnings(targets[-1].at, sources):
+        say(warning)
     if options.beside:
         _restore_beside(cluster, engine, shlex.join((*command_args, "--beside")), targets[-1], readings, yes)
         return
@@ -93,7 +99,7 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
         part_args = (f"--{name}={value}" for name, value in (("database", database), ("table", table)) if value)
         command = shlex.join((*command_args, *part_args))
         part_names = (database, table) if table else (database,)
-        # Existing data is untouched and still records its release. A database that was dropped may not.
+        # Restoring a table leaves the database's release unchanged. A whole restored database may need another one.
         match_steps = () if table else release_steps(cluster, engine, None, keep_release)
         _restore_part(cluster, engine, command, targets[-1], part_names, readings, match_steps, yes)
         return
@@ -112,7 +118,7 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     say(describe_consequence(target, layer))
     show_and_confirm(cluster, operation, yes)
     if not target.begun:
-        # The search and the confirmation may have taken minutes.
+        # Finding the target and waiting for confirmation may have taken minutes, so the leader may have changed.
         refuse_changed_leader(design, engine, readings, asyncio.run(cluster.observe(tuple(design.of(engine)))))
     perform(cluster, operation, yes=True)
     undo_command = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
@@ -146,8 +152,8 @@ def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task,
     if options.beside or options.table or options.database or moment == BEFORE_DROP:
         raise UsageError(f"{layer} has files: use --to, --latest or --undo, and --missing if only some are gone")
     command = ("restore", "--layer", layer, *options.target_args, *(("--missing",) if options.missing else ()))
-    at = None if moment in (LATEST, UNDO) else datetime.fromisoformat(moment)
-    match_steps = release_steps(cluster, cluster.design.member_name_for(layer), at, options.keep_release)
+    target_time = None if moment in (LATEST, UNDO) else datetime.fromisoformat(moment)
+    match_steps = release_steps(cluster, cluster.design.member_name_for(layer), target_time, options.keep_release)
     show_and_perform(cluster, Operation(shlex.join(command), (*tasks, *match_steps)), yes)
     if options.missing:
         say("each host has listed any files it restored. A backup lacks files deleted before it was taken:")
@@ -160,12 +166,12 @@ def _restore_beside(
     cluster: Cluster, engine: str, command: str, target: RecoveryTarget, readings: Mapping[Member, Reading], yes: bool
 ) -> None:
     refuse_unfinished_restore(target)
-    copy = plan_restored_copy(cluster.design, engine, target, datetime.now(UTC), readings, cluster.without)
+    copy_plan = plan_restored_copy(cluster.design, engine, target, datetime.now(UTC), readings, cluster.without)
     say(f"the copy is of {describe_recovery_target(target)}")
-    show(step_lines(copy.task))
-    perform(cluster, Operation(command, (copy.task,)), yes)
-    address = address_of(cluster.file, cluster.design.spec, copy.task.member.host)
-    say(f"done: the copy is running. Connect to it with\n  {format_ssh_command(address, copy.open_argv)}")
+    show(step_lines(copy_plan.task))
+    perform(cluster, Operation(command, (copy_plan.task,)), yes)
+    address = address_of(cluster.file, cluster.design.spec, copy_plan.task.member.host)
+    say(f"done: the copy is running. Connect to it with\n  {format_ssh_command(address, copy_plan.open_argv)}")
 
 
 def _restore_part(
@@ -193,26 +199,31 @@ def refuse_unfinished_restore(target: RecoveryTarget) -> None:
 def _find_recovery_engine(design: Design, layer: str) -> str:
     engine = design.member_name_for(layer)
     if not engine or design.components[engine].recovery is None:
-        restorable = [name for name in design.spec.layers if design.components[design.member_name_for(name)].recovery]
-        raise RunError(f"layer {layer} cannot be restored; restorable layers: {', '.join(restorable) or 'none'}")
+        restorable_layers = [
+            name for name in design.spec.layers if design.components[design.member_name_for(name)].recovery
+        ]
+        raise RunError(
+            f"layer {layer} cannot be restored; restorable layers: {', '.join(restorable_layers) or 'none'}"
+        )
     return engine
 
 
 def refuse_target_outside_backups(target: str, repositories: list[Backups], hint: str = "") -> None:
-    """Raise RunError if no repository (``repositories``) has a backup, or ``target`` predates the oldest."""
+    """Raise RunError if none of the repositories has a backup, or if ``target`` is before the oldest backup."""
     if not repositories:
         raise RunError(NO_BACKUPS)
-    oldest = [repo.oldest for repo in repositories if repo.oldest]
-    if not oldest:
+    oldest_times = [repo.oldest for repo in repositories if repo.oldest]
+    if not oldest_times:
         raise RunError("\n".join(f"{repo.place} has no backup: {repo.problem}" for repo in repositories) + hint)
-    if target not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(target) < min(oldest):
+    if target not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(target) < min(oldest_times):
         raise RunError(
-            f"the oldest backup is from {format_local_and_utc(min(oldest))}: nothing before it can be restored{hint}"
+            f"the oldest backup is from {format_local_and_utc(min(oldest_times))}: "
+            f"nothing before it can be restored{hint}"
         )
 
 
-def restore_warnings(at: datetime | None, repositories: list[Backups]) -> list[str]:
-    """Return reasons why a restore to ``at`` (None: the newest state) may fail or miss commits.
+def restore_warnings(target_time: datetime | None, repositories: list[Backups]) -> list[str]:
+    """Return reasons why a restore to ``target_time`` (None: the newest state) may fail or miss commits.
 
     A gap is only a warning: one repository may fill another's gap, and only the replay shows whether it does.
     """
@@ -221,7 +232,11 @@ def restore_warnings(at: datetime | None, repositories: list[Backups]) -> list[s
         for repo in repositories
         if not repo.backups
     ]
-    gaps = [_find_gap_start(at, repo) for repo in repositories if repo.oldest and (at is None or repo.oldest <= at)]
+    gaps = [
+        _find_gap_start(target_time, repo)
+        for repo in repositories
+        if repo.oldest and (target_time is None or repo.oldest <= target_time)
+    ]
     if gaps and all(gaps):
         last_gap_start = format_local_and_utc(max(filter(None, gaps)))
         remedy = f"choose {last_gap_start} or earlier, or a time after the next backup"
@@ -231,11 +246,11 @@ def restore_warnings(at: datetime | None, repositories: list[Backups]) -> list[s
     return warnings
 
 
-def _find_gap_start(at: datetime | None, repository: Backups) -> datetime | None:
-    """Return the start of the repository's gap that contains ``at``, or None if no gap does."""
-    if repository.is_cut and repository.newest and (at is None or at > repository.newest):
+def _find_gap_start(target_time: datetime | None, repository: Backups) -> datetime | None:
+    """Return the start of the repository's gap that contains ``target_time``, or None if no gap does."""
+    if repository.is_cut and repository.newest and (target_time is None or target_time > repository.newest):
         return repository.newest
-    return next((begin for begin, end in repository.gaps if at and begin < at < end), None)
+    return next((begin for begin, end in repository.gaps if target_time and begin < target_time < end), None)
 
 
 def refuse_irreversible(repositories: list[Backups]) -> None:

@@ -26,8 +26,8 @@ def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: fl
     """Begin or continue a rotation, after confirmation. Raises UsageError, UnreachableError, RunError."""
     cluster = open_cluster(file, timeout_s)
     is_first_run = cluster.vault.phase is Phase.NONE
-    new_key = is_first_run and not keep_recovery_key
-    if new_key and os.environ.get(KEY_VARIABLE):
+    replaces_recovery_key = is_first_run and not keep_recovery_key
+    if replaces_recovery_key and os.environ.get(KEY_VARIABLE):
         raise UsageError(
             f"{KEY_VARIABLE} is set, as in a CI job, and a new recovery key would be lost with the job's folder: "
             "add --keep-recovery-key, or unset the variable if this is your own computer"
@@ -40,10 +40,10 @@ def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: fl
         if is_first_run:
             raise RunError(f"the servers differ from {file}: run holdfast apply first; nothing was changed")
         show(plan_lines(pending_plan, False))
-    show("\n".join(_describe_rotation(cluster, new_key)))
+    show("\n".join(_describe_rotation(cluster, replaces_recovery_key)))
     confirm(f"Rotate the secrets of cluster {cluster.design.spec.name}?", yes)
-    if new_key:
-        # This comes first: the old key must never decrypt a copy of the state that has the new secrets.
+    if replaces_recovery_key:
+        # Replace the recovery key first: the old key must never decrypt a copy of the state with the new secrets.
         cluster.vault.forget_recovery_key()
         say(
             "from phase 1 on, only this folder has the new recovery key: "
@@ -61,9 +61,9 @@ def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: fl
     say("\n".join(_describe_result(cluster, keep_recovery_key)))
 
 
-def _describe_rotation(cluster: Cluster, new_key: bool) -> Iterator[str]:
+def _describe_rotation(cluster: Cluster, replaces_recovery_key: bool) -> Iterator[str]:
     design = cluster.design
-    key_suffix = ", the recovery key" if new_key else ""
+    key_suffix = ", the recovery key" if replaces_recovery_key else ""
     yield f"replaced: {len(design.certificates())} certificates and their CAs{key_suffix}"
     if passwords := [secret.name for secret in design.secrets() if secret.rotates]:
         yield f"  passwords: {', '.join(passwords)}"

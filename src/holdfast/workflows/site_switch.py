@@ -18,36 +18,41 @@ from holdfast.views.terminal import say
 from holdfast.workflows.changes import show_and_perform
 
 
-def switch_site(cluster: Cluster, to: str, lost: bool, yes: bool) -> None:
-    """Put the site ``to`` in charge. With ``lost``, do not wait for the other site's data. Raises RunError."""
+def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: bool) -> None:
+    """Put ``new_site`` in charge. Raises RunError.
+
+    With ``other_site_lost``, the switch does not wait for the other site's data.
+    """
     file, design, started_s = cluster.file, cluster.design, time.monotonic()
     layout = read_layout(cluster.vault.path.parent)
     if layout and layout.removed_site:
         raise RunError(f"site {layout.removed_site} was removed: take it out of {file}, and finish holdfast apply")
-    if layout and (layout.unsettled or layout.outdated) and not lost:
+    if layout and (layout.unsettled or layout.outdated) and not other_site_lost:
         # A site would not wait for the last commits of a member that is missing from its configuration,
         # and would wait forever for a member that has left.
         raise RunError(
             "a change of hosts is not finished on all hosts: run holdfast apply first; nothing was changed"
         )
     readings = asyncio.run(cluster.observe(find_term_keepers(design)))
-    unreachable = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
+    unreachable_hosts = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
     milestones = {
-        f"gave up on {', '.join(sorted(unreachable))}" if unreachable else "all hosts answered": time.monotonic()
+        f"gave up on {', '.join(sorted(unreachable_hosts))}"
+        if unreachable_hosts
+        else "all hosts answered": time.monotonic()
     }
     operation = plan_site_switch(
-        design, to, lost, readings, lambda name: milestones.setdefault(name, time.monotonic())
+        design, new_site, other_site_lost, readings, lambda name: milestones.setdefault(name, time.monotonic())
     )
-    show_and_perform(replace(cluster, without=unreachable), operation, yes)
+    show_and_perform(replace(cluster, without=unreachable_hosts), operation, yes)
     say(
         "since the command began: "
         + "; ".join(f"{at_s - started_s:.1f} s {name}" for name, at_s in milestones.items())
     )
-    if build_backup_start_commands(site := design.at(to)):
-        delayed_hosts = asyncio.run(start_backups(site, cluster.connect, unreachable))
+    if build_backup_start_commands(site_design := design.at(new_site)):
+        delayed_hosts = asyncio.run(start_backups(site_design, cluster.connect, unreachable_hosts))
         say(
             f"backups on {', '.join(delayed_hosts)} wait for their timers"
             if delayed_hosts
-            else f"backups have started at {to}"
+            else f"backups have started at {new_site}"
         )
         say("the earliest recovery target after the switch is the end of the first backup: see holdfast backup list")

@@ -45,43 +45,43 @@ from holdfast.workflows.restore import refuse_target_outside_backups, refuse_unf
 def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
     """Create or replace an application's staging copy under the DNS name ``name``. Raises UsageError, RunError."""
     requested_at, spec = datetime.now(UTC), load(file)
-    site = spec.layers[resolve_application(file, spec, app)]
-    if reason := find_obstacle(spec, site):
+    layer = spec.layers[resolve_application(file, spec, app)]
+    if reason := find_obstacle(spec, layer):
         raise UsageError(reason)
-    domain, existing = _choose_domain(spec, site, name), spec.stagings.get(site.name)
-    host, dump = _choose_host_and_dump(cluster_of(file, make_design(spec)), site)
-    cluster = _cluster_with_staging(file, spec, site, Staging(domain, host))
+    domain, old_staging = _choose_domain(spec, layer, name), spec.stagings.get(layer.name)
+    host, dump_argv = _choose_host_and_dump(cluster_of(file, make_design(spec)), layer)
+    cluster = _cluster_with_staging(file, spec, layer, Staging(domain, host))
     plan = _plan_and_show(cluster)
-    task = tasks.fill_task(cluster.design.contexts[Member(StagingNames(site).member, host)], dump, requested_at)
+    task = tasks.fill_task(cluster.design.contexts[Member(StagingNames(layer).member, host)], dump_argv, requested_at)
     show(step_lines(task))
-    if existing:
-        say(f"unpromoted changes on {existing.domain} will be lost: holdfast staging status lists them")
+    if old_staging:
+        say(f"unpromoted changes on {old_staging.domain} will be lost: holdfast staging status lists them")
     old_authority = authority_file(file).read_text()
-    perform(cluster, Operation(format_command(spec, site, "create"), (task,) if plan.empty else (plan, task)), yes)
+    perform(cluster, Operation(format_command(spec, layer, "create"), (task,) if plan.empty else (plan, task)), yes)
     if authority_file(file).read_text() != old_authority and not spec.entry.acme:
         say(f"{authority_file(file)} covers the new name now: whoever has imported it must import it again")
     say(
         f"done: https://{domain}/ serves the copy, once DNS points there. "
-        f"Next: holdfast {format_command(spec, site, 'login')}"
+        f"Next: holdfast {format_command(spec, layer, 'login')}"
     )
 
 
 def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeout_s: float) -> None:
     """Write the copy's changes (all, or those in ``paths``) into the source, and release it. Raises RunError."""
-    cluster, site, staging = open_staging(file, app)
+    cluster, layer, staging = open_staging(file, app)
     spec = cluster.design.spec
-    source = spec.sources[site.name]
+    source = spec.sources[layer.name]
     folder = (file.resolve().parent / source.path).resolve()
-    changes = promotion.list_changes(asyncio.run(fetch_listing(cluster, site, staging)), paths)
+    changes = promotion.list_changes(asyncio.run(fetch_listing(cluster, layer, staging)), paths)
     if paths and not changes:
         raise UsageError(
-            f"nothing to promote in {', '.join(paths)}: see holdfast {format_command(spec, site, 'status')}"
+            f"nothing to promote in {', '.join(paths)}: see holdfast {format_command(spec, layer, 'status')}"
         )
-    promotable = [change for change in changes if not change.left_out]
+    accepted_changes = [change for change in changes if not change.left_out]
     show("\n".join(change_lines(changes) or ["the copy has no changes that are not promoted"]))
     recipe = recipe_of(file, spec, source)
     has_finish_step = bool(recipe and recipe.finish)
-    conflicts = list(promotion.find_conflicts(folder, promotable, private_files(file, spec), has_finish_step))
+    conflicts = list(promotion.find_conflicts(folder, accepted_changes, private_files(file, spec), has_finish_step))
     if conflicts:
         remedy = "name the paths that you want, or make a new copy"
         raise RunError(
@@ -89,71 +89,72 @@ def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeo
                 (f"these changes conflict with {source.path}, so nothing was promoted; {remedy}:", *conflicts)
             )
         )
-    promotion.require_free_space(folder, promotable)
+    promotion.require_free_space(folder, accepted_changes)
     if release_of(file, spec, source) != source.digest:
         say(f"{source.path} differs from the live release already: those changes are released, too")
-    if promotable:
+    if accepted_changes:
         confirm(f"Write these changes into {source.path}?", yes)
-        with on_interrupt(f"run holdfast {format_command(spec, site, 'promote')} again to continue"):
-            asyncio.run(_promote_changes(cluster, site, staging, promotable, folder))
-    release_source(file, site.name, yes, timeout_s)
-    if promotable:
-        say(f"To go back: holdfast release rollback{release_argument(spec, site.name)}")
+        with on_interrupt(f"run holdfast {format_command(spec, layer, 'promote')} again to continue"):
+            asyncio.run(_promote_changes(cluster, layer, staging, accepted_changes, folder))
+    release_source(file, layer.name, yes, timeout_s)
+    if accepted_changes:
+        say(f"To go back: holdfast release rollback{release_argument(spec, layer.name)}")
 
 
 def remove_staging(file: Path, app: str, yes: bool) -> None:
     """Remove an application's staging copy and all its data, after confirmation. Raises RunError."""
     spec = load(file)
-    site = spec.layers[resolve_application(file, spec, app)]
-    cluster, command = _cluster_with_staging(file, spec, site, None), format_command(spec, site, "remove")
+    layer = spec.layers[resolve_application(file, spec, app)]
+    cluster, command = _cluster_with_staging(file, spec, layer, None), format_command(spec, layer, "remove")
     for name in cluster.vault.unused_secrets(cluster.design):
-        if name.startswith(StagingNames(site).secrets):
+        if name.startswith(StagingNames(layer).secrets):
             cluster.vault.set_operator_secret(name, "")
     plan = _plan_and_show(cluster)
-    confirm(f"Remove the staging copy of {site.name}, and its unpromoted changes?", yes)
+    confirm(f"Remove the staging copy of {layer.name}, and its unpromoted changes?", yes)
     with on_interrupt(f"run holdfast {command} again to continue"):
         # Stop the copy first: an apply removes its firewall rules long before it stops its units.
-        asyncio.run(_run_on_all_hosts(cluster, command, tasks.halt_command(site)))
-        # There is no relay if the copy's host is gone, or was never set up.
+        asyncio.run(_run_on_all_hosts(cluster, command, tasks.halt_command(layer)))
+        # There is no mail relay to ask if the copy's host is gone, or was never set up.
         with suppress(RunError):
-            asyncio.run(_drop_mail(cluster_of(file, make_design(spec)), site))
+            asyncio.run(_drop_mail(cluster_of(file, make_design(spec)), layer))
         perform(cluster, Operation(command, (plan,)), yes=True)
-        asyncio.run(_run_on_all_hosts(cluster, command, tasks.purge_command(site)))
-    say(f"done: {site.name} has no staging copy")
+        asyncio.run(_run_on_all_hosts(cluster, command, tasks.purge_command(layer)))
+    say(f"done: {layer.name} has no staging copy")
 
 
-def format_command(spec: Spec, site: Layer, verb: str) -> str:
+def format_command(spec: Spec, layer: Layer, verb: str) -> str:
     """Return a staging command without the program name; it has --app if there are several applications."""
-    return f"staging {verb}" + (f" --app {site.name}" if len(spec.of_kind("app")) > 1 else "")
+    return f"staging {verb}" + (f" --app {layer.name}" if len(spec.of_kind("app")) > 1 else "")
 
 
-def _choose_domain(spec: Spec, site: Layer, name: str) -> str:
+def _choose_domain(spec: Spec, layer: Layer, name: str) -> str:
     """Return the copy's domain: ``name``, else its current one, else a subdomain of the application's domain."""
-    existing, domains = spec.stagings.get(site.name), SiteOptions.of(site).domains
-    default = f"staging.{domains[0].removeprefix('*.').removeprefix('www.')}" if domains else ""
-    domain = name.lower() or (existing.domain if existing else default)
+    old_staging, domains = spec.stagings.get(layer.name), SiteOptions.of(layer).domains
+    default_domain = f"staging.{domains[0].removeprefix('*.').removeprefix('www.')}" if domains else ""
+    domain = name.lower() or (old_staging.domain if old_staging else default_domain)
     if not re.fullmatch(DOMAIN, domain) or not re.search("[a-z]", domain):
-        reason = f"{name!r} is not a DNS name" if name else f"{site.name} has no domains"
+        reason = f"{name!r} is not a DNS name" if name else f"{layer.name} has no domains"
         raise UsageError(f"{reason}: name the copy, as in --name staging.example.org")
-    other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != site.name})
-    # The edge rewrites production links into links to the copy, matching them by prefix.
+    other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != layer.name})
+    # The edge rewrites every link that begins with a production domain into a link to the copy. So the copy's own
+    # domain must not begin with a production domain.
     if domain in (*other_spec.domains, spec.entry.visitor_host_header) or domain.startswith(
-        production_domains(spec, site)
+        production_domains(spec, layer)
     ):
         raise UsageError(f"{domain} is, or begins with, a name of production: give another --name")
     return domain
 
 
-def _choose_host_and_dump(cluster: Cluster, site: Layer) -> tuple[str, tuple[str, ...]]:
+def _choose_host_and_dump(cluster: Cluster, layer: Layer) -> tuple[str, tuple[str, ...]]:
     """Return the host for the copy, and the command that dumps the database there. Raises RunError."""
-    design, existing = cluster.design, cluster.design.spec.stagings.get(site.name)
+    design, old_staging = cluster.design, cluster.design.spec.stagings.get(layer.name)
     readings = asyncio.run(cluster.observe(design.members))
-    dump_by_host: dict[str, tuple[str, ...]] = dict.fromkeys(site.hosts, ())
-    for binding in design.contexts[design.of(design.member_name_for(site.name))[0]].bound(SqlTerms)[:1]:
-        engine, layer = binding.server.component, design.contexts[binding.server].layer.name
-        # The leader archives its newest WAL or binlog first.
+    dump_by_host: dict[str, tuple[str, ...]] = dict.fromkeys(layer.hosts, ())
+    for binding in design.contexts[design.of(design.member_name_for(layer.name))[0]].bound(SqlTerms)[:1]:
+        engine, database_layer = binding.server.component, design.contexts[binding.server].layer.name
+        # A thorough listing makes the leader archive its newest WAL or binlog first.
         refuse_target_outside_backups(
-            LATEST, [repo for repo in asyncio.run(cluster.backups(True)) if repo.database == layer]
+            LATEST, [repo for repo in asyncio.run(cluster.backups(thorough=True)) if repo.database == database_layer]
         )
         target = asyncio.run(cluster.find_recovery_targets(engine, LATEST, readings))[-1]
         refuse_unfinished_restore(target)
@@ -163,22 +164,27 @@ def _choose_host_and_dump(cluster: Cluster, site: Layer) -> tuple[str, tuple[str
             if host in dump_by_host
         }
         if not dump_by_host:
-            raise RunError(f"staging needs a host that has both {site.name} and {layer}, and there is none")
-    if existing and existing.host in site.hosts and existing.host not in dump_by_host:
-        raise RunError(f"{existing.host} has the copy, but no database any more: run holdfast staging remove first")
+            raise RunError(f"staging needs a host that has both {layer.name} and {database_layer}, and there is none")
+    if old_staging and old_staging.host in layer.hosts and old_staging.host not in dump_by_host:
+        raise RunError(
+            f"{old_staging.host} has the copy, but no database any more: run holdfast staging remove first"
+        )
     host = (
-        existing.host
-        if existing and existing.host in dump_by_host
+        old_staging.host
+        if old_staging and old_staging.host in dump_by_host
         else pick_least_busy_host(design, dump_by_host, readings)
     )
     return host, dump_by_host[host]
 
 
-def _cluster_with_staging(file: Path, spec: Spec, site: Layer, staging: Staging | None) -> Cluster:
-    """Return the cluster with the given staging copy (None: without). The vault is saved when a change begins."""
-    stagings = {name: copy for name, copy in {**spec.stagings, site.name: staging}.items() if copy}
+def _cluster_with_staging(file: Path, spec: Spec, layer: Layer, staging: Staging | None) -> Cluster:
+    """Return the cluster with the given staging copy, or without a copy if ``staging`` is None.
+
+    The copy is recorded in the vault, but the vault is saved only when a change to the servers begins.
+    """
+    stagings = {name: copy for name, copy in {**spec.stagings, layer.name: staging}.items() if copy}
     cluster = cluster_of(file, make_design(replace(spec, stagings=stagings)))
-    cluster.vault.set_operator_secret(STAGING_PREFIX + site.name, staging.vault_text if staging else "")
+    cluster.vault.set_operator_secret(STAGING_PREFIX + layer.name, staging.vault_text if staging else "")
     return cluster
 
 
@@ -188,11 +194,14 @@ def _plan_and_show(cluster: Cluster) -> Plan:
         raise RunError("this folder has no cluster state: run holdfast apply, or holdfast join")
     plan, engines = asyncio.run(cluster.plan()), cluster.design.components
     require_all_hosts(plan, "nothing was changed")
-    interrupted = {change.member for change in plan.changes if change.is_intrusive and change.action != "-"}
+    interrupted_members = {change.member for change in plan.changes if change.is_intrusive and change.action != "-"}
     vital_members = sorted(
-        member.name for member in interrupted if member.component in engines and engines[member.component].vital
+        member.name
+        for member in interrupted_members
+        if member.component in engines and engines[member.component].vital
     )
-    # A mail relay may be added or removed with the copy. Any other move comes from an edit of the cluster file.
+    # A mail relay may join or leave together with the copy. If any other member joins or leaves, the cluster file has
+    # been edited.
     if vital_members or (plan.moves and _has_moves(cluster)):
         raise RunError(
             f"there are other changes to make first ({', '.join(vital_members) or 'hosts'}): holdfast apply"
@@ -212,58 +221,59 @@ def open_staging(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
     """Return the cluster, the selected application, and its staging copy. Raises UsageError if it has no copy."""
     cluster = open_cluster(file)
     spec = cluster.design.spec
-    site = spec.layers[resolve_application(file, spec, app)]
-    if site.name not in spec.stagings or not cluster.design.of(StagingNames(site).member):
+    layer = spec.layers[resolve_application(file, spec, app)]
+    if layer.name not in spec.stagings or not cluster.design.of(StagingNames(layer).member):
         raise UsageError(
-            f"{site.name} has no staging copy: holdfast {format_command(spec, site, 'create')} makes one"
+            f"{layer.name} has no staging copy: holdfast {format_command(spec, layer, 'create')} makes one"
         )
-    return cluster, site, spec.stagings[site.name]
+    return cluster, layer, spec.stagings[layer.name]
 
 
-async def _run_tool(wire: Wire, site: Layer, verb: str, stdin: bytes = b"") -> str:
-    result = await run_data_command(wire, StagingNames(site).tool(verb), stdin.decode())
+async def _run_tool(wire: Wire, layer: Layer, verb: str, stdin: bytes = b"") -> str:
+    result = await run_data_command(wire, StagingNames(layer).tool(verb), stdin.decode())
     if result.exit_code:
-        raise RunError(f"the copy of {site.name}: {result.stderr.strip() or 'no answer'}")
+        raise RunError(f"the copy of {layer.name}: {result.stderr.strip() or 'no answer'}")
     return result.stdout
 
 
-async def fetch_listing(cluster: Cluster, site: Layer, staging: Staging) -> Listing:
-    """Return the copy's files, as they were and as they are. Raises RunError if the copy is empty."""
+async def fetch_listing(cluster: Cluster, layer: Layer, staging: Staging) -> Listing:
+    """Return the copy's files, both at the last promotion and now. Raises RunError if the copy is empty."""
     wire = await cluster.connect(staging.host)
     try:
-        listing = promotion.read_listing(await _run_tool(wire, site, "list"))
+        listing = promotion.read_listing(await _run_tool(wire, layer, "list"))
     finally:
         await wire.close()
     if not listing.before:
-        raise RunError(f"the copy is empty: holdfast {format_command(cluster.design.spec, site, 'create')} fills it")
+        raise RunError(f"the copy is empty: holdfast {format_command(cluster.design.spec, layer, 'create')} fills it")
     return listing
 
 
 async def _promote_changes(
-    cluster: Cluster, site: Layer, staging: Staging, promotable: Sequence[Change], source: Path
+    cluster: Cluster, layer: Layer, staging: Staging, changes: Sequence[Change], source: Path
 ) -> None:
     """Fetch all changes, write them into the source directory, and then mark them as promoted on the copy."""
-    wire, to_fetch = await cluster.connect(staging.host), [change for change in promotable if change.now]
+    wire, changes_to_fetch = await cluster.connect(staging.host), [change for change in changes if change.now]
     lines = wire.lines(
-        StagingNames(site).tool("send"), single_chunk(json.dumps([change.name for change in to_fetch]).encode())
+        StagingNames(layer).tool("send"),
+        single_chunk(json.dumps([change.name for change in changes_to_fetch]).encode()),
     )
     try:
         with TemporaryDirectory(dir=cluster.vault.path.parent) as folder:
             async with aclosing(lines):
-                await promotion.receive(lines, to_fetch, Path(folder))
+                await promotion.receive(lines, changes_to_fetch, Path(folder))
             # In a thread, so that the connection stays alive.
-            await asyncio.to_thread(promotion.apply_changes, source, promotable, Path(folder))
-        await _run_tool(wire, site, "note", promotion.encode_promoted(promotable))
+            await asyncio.to_thread(promotion.apply_changes, source, changes, Path(folder))
+        await _run_tool(wire, layer, "note", promotion.encode_promoted(changes))
     finally:
         await wire.close()
 
 
-async def _drop_mail(cluster: Cluster, site: Layer) -> None:
+async def _drop_mail(cluster: Cluster, layer: Layer) -> None:
     async with cluster.reachable() as fleet:
         relays = Relays(relay_hosts(cluster.design), fleet)
         await relays.act(
             "drop",
-            [queued for queued in await relays.list_queued() if queued[1].application == StagingNames(site).layer],
+            [queued for queued in await relays.list_queued() if queued[1].application == StagingNames(layer).layer],
         )
 
 

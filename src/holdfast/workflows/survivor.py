@@ -76,18 +76,18 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
     new_text = rewrite_for_survivor(old_text, spec, survivor, max(layout.site_number, layout.last_folder) + 1)
     survivor_spec = parse(new_text, f"{file} (rewritten for {survivor} alone)", lambda *_: "0" * 64)
     phase = make_departure_phase(layout, make_design(replace(survivor_spec, sources=spec.sources, given=spec.given)))
-    lost = ", ".join(host.name for host in phase.released)
+    lost_hosts = ", ".join(host.name for host in phase.released)
     if not layout.survivor:
-        say(f"checking that {lost} do not answer, and comparing {survivor} with the backups")
-        others = [host.name for host in spec.hosts if host.name != survivor]
-        losses = asyncio.run(assess(cluster_of(file, cluster.design, without=others), phase))
+        say(f"checking that {lost_hosts} do not answer, and comparing {survivor} with the backups")
+        other_hosts = [host.name for host in spec.hosts if host.name != survivor]
+        losses = asyncio.run(assess(cluster_of(file, cluster.design, without=other_hosts), phase))
         diff = unified_diff(old_text.splitlines(), new_text.splitlines(), str(file), str(file), n=0, lineterm="")
         for line in (*diff, "", *losses, *_describe_consequences(cluster, phase)):
             say(line)
-        confirm(f"Give up {lost} for good, and continue from {survivor}?", yes)
+        confirm(f"Give up {lost_hosts} for good, and continue from {survivor}?", yes)
     give_up(cluster, phase)
     if new_text != old_text:
-        # Releases exclude copies of the cluster file that have a numeric suffix.
+        # The backup gets a numeric suffix, because such copies of the cluster file are never packed into a release.
         backup_path = Path(f"{file.resolve()}.{datetime.now(UTC):%Y%m%d%H%M%S}")
         for path, text in ((backup_path, old_text), (file.resolve(), new_text)):
             files.replace(path, text, file.stat().st_mode & 0o777)
@@ -96,8 +96,8 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
 
 def _describe_consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
     """Yield the consequences that the engines' own reports do not cover."""
-    lost, design = {host.name for host in phase.released}, phase.after
-    lost_archives = (name for name, places in phase.start.archives.items() if lost.issuperset(places))
+    lost_hosts, design = {host.name for host in phase.released}, phase.after
+    lost_archives = (name for name, hosts in phase.start.archives.items() if lost_hosts.issuperset(hosts))
     for layer in sorted({layer_of(design, name) for name in lost_archives if name in design.components}):
         yield f"{layer}: its history was only on the lost hosts, and begins again"
     yield "Caches may lack their last changes. Queued mail and unshared files of the lost hosts are lost."
@@ -106,8 +106,8 @@ def _describe_consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
             f"Off-site backups go to the new folder {folder}. The earlier ones stay until you delete them: "
             f"add --from {phase.start.site_number} to holdfast restore and holdfast backup list."
         )
-    if unfenced := sorted(name for name in lost if not cluster.vault.can_lock_out(name)):
+    if unfenced_hosts := sorted(name for name in lost_hosts if not cluster.vault.can_lock_out(name)):
         yield (
-            f"NEVER start {', '.join(unfenced)} in this network again. An earlier version of Holdfast set them up, "
-            "so they would not stop by themselves, and could take the floating address."
+            f"NEVER start {', '.join(unfenced_hosts)} in this network again. An earlier version of Holdfast set "
+            "them up, so they would not stop by themselves, and could take the floating address."
         )

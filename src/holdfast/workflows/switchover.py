@@ -15,17 +15,17 @@ from holdfast.workflows.changes import perform
 from holdfast.workflows.clusters import site_in_charge
 
 
-def switch_over(cluster: Cluster, layer: str, to: str, yes: bool) -> None:
-    """Move a layer's leader to the host ``to``, or to any healthy host if ``to`` is "". Raises RunError."""
+def switch_over(cluster: Cluster, layer: str, target_host: str, yes: bool) -> None:
+    """Move a layer's leader to ``target_host``, or to any healthy host if that is "". Raises RunError."""
     design = cluster.design
     component = _find_switchover_engine(design, layer)
     site = site_in_charge(cluster)
     members = design.at(site).of(component)
     hosts = [member.host for member in members]
-    if to and to not in hosts:
+    if target_host and target_host not in hosts:
         site_prefix = site and f"at {site}, which is in charge, "
-        raise RunError(f"{site_prefix}{component} does not run on {to}; it runs on {', '.join(hosts)}")
-    operation = asyncio.run(plan_switchover(cluster, members, to))
+        raise RunError(f"{site_prefix}{component} does not run on {target_host}; it runs on {', '.join(hosts)}")
+    operation = asyncio.run(plan_switchover(cluster, members, target_host))
     for step in operation.steps:
         show(step_lines(step))
     if operation.steps:
@@ -34,7 +34,7 @@ def switch_over(cluster: Cluster, layer: str, to: str, yes: bool) -> None:
     say(f"{', '.join(member.name for member in leaders) or 'nobody'} leads now. Next: holdfast status")
 
 
-async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], to: str) -> Operation:
+async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], target_host: str) -> Operation:
     """Return the operation that remains to be done. If an interrupted switchover is still running, wait for it.
 
     Raises RunError, LockedError, UnreachableError.
@@ -42,22 +42,24 @@ async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], to: str
     design, component = cluster.design, members[0].component
     readings = await cluster.observe(members)
     if not members_in_roles(readings, design.components[component].leading.roles):
-        resumed = Operation(switchover_command(design.contexts[members[0]].layer.name, to), ())
-        async with cluster.connected() as fleet, locked(fleet, resumed.command) as running_tasks:
+        resumed_operation = Operation(switchover_command(design.contexts[members[0]].layer.name, target_host), ())
+        async with cluster.connected() as fleet, locked(fleet, resumed_operation.command) as running_tasks:
             is_running = bool(running_tasks)
         if is_running:
-            await cluster.carry_out(resumed)
-            return resumed
+            await cluster.carry_out(resumed_operation)
+            return resumed_operation
         # The interrupted switchover may have finished just now.
         readings = await cluster.observe(members)
-    return make_switchover_operation(design, component, to, readings)
+    return make_switchover_operation(design, component, target_host, readings)
 
 
 def _find_switchover_engine(design: Design, layer: str) -> str:
     engine = design.member_name_for(layer)
     if not engine or design.components[engine].leading.switchover is None:
-        switchable = [
+        switchable_layers = [
             name for name in design.spec.layers if design.components[design.member_name_for(name)].leading.switchover
         ]
-        raise RunError(f"layer {layer} has no leader that can be switched over; these do: {', '.join(switchable)}")
+        raise RunError(
+            f"layer {layer} has no leader that can be switched over; these do: {', '.join(switchable_layers)}"
+        )
     return engine

@@ -14,17 +14,21 @@ from holdfast.workflows.remote_command import connect_to_application
 
 
 async def open_tunnel(cluster: Cluster, component: str, variable: str, command: list[str]) -> int:
-    """Open the tunnel through one of the application's hosts; return the command's exit code. Raises RunError."""
+    """Forward a local port to the URL in the application's environment variable ``variable``. Raises RunError.
+
+    ``command`` runs on this computer with that variable pointing at the tunnel, and its exit code is returned.
+    Without a command, the local URL is printed and the tunnel stays open until Ctrl-C.
+    """
     async with connect_to_application(cluster, component) as (wire, wrap_argv):
         result = await wire.run(wrap_argv(("printenv", variable)))
         if result.exit_code:
             raise RunError(f"the application has no {variable}: {result.stderr.strip() or 'there is no such layer'}")
-        remote = urlsplit(url := result.stdout.strip())
-        port = await wire.forward(remote.port or 0, remote.hostname or "127.0.0.1")
+        remote_url = urlsplit(url := result.stdout.strip())
+        port = await wire.forward(remote_url.port or 0, remote_url.hostname or "127.0.0.1")
         return await _use_tunnel(wire, local_url(url, port, authority_file(cluster.file)), variable, command)
 
 
-def local_url(url: str, port: int, authority: Path) -> str:
+def local_url(url: str, port: int, ca_file: Path) -> str:
     """Rewrite a server's URL for this computer: the tunnel's port, and the local path of the cluster's CA.
 
     The application may have forged the URL, so anything that could direct a client outside the tunnel is dropped.
@@ -33,7 +37,7 @@ def local_url(url: str, port: int, authority: Path) -> str:
     credentials = quote(parts.netloc.rpartition("@")[0], safe=":%")
     parameters = parse_qsl(parts.query)
     query = {name: value for name, value in parameters if (name, value) == ("sslmode", "verify-full")}
-    query |= {name: str(authority) for name, value in parameters if value.endswith("/ca.crt")}
+    query |= {name: str(ca_file) for name, value in parameters if value.endswith("/ca.crt")}
     return urlunsplit(
         (parts.scheme, f"{credentials}@127.0.0.1:{port}", quote(parts.path), urlencode(query, safe="/"), "")
     )
