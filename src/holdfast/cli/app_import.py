@@ -30,8 +30,8 @@ def app_import(
 ) -> None:
     """Import an existing site's database and uploads into an application.
 
-    It reads the whole dump first, shows what is in it, and asks. It counts the rows and files that arrive, and then
-    opens an application that is closed_until_import.
+    It first reads the whole dump, shows its contents, and asks for confirmation. It counts the rows and files that
+    arrive. An application with the option closed_until_import is then opened to visitors.
     """
     if not (dump or files or plan):
         raise UsageError(

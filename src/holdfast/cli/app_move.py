@@ -30,9 +30,11 @@ def app_move(
     mail_sender: Annotated[str, typer.Option("--mail-sender", help="The sender, if that is not the login.")] = "",
     mail_ca: Annotated[str, typer.Option("--mail-ca", help="The CA certificate of a mail server of your own.")] = "",
     rehearse: Annotated[
-        bool, typer.Option("--rehearse", help="The old site still runs: disable cron until a --replace without this.")
+        bool, typer.Option("--rehearse", help="Keep WordPress's cron off until a final import with --replace.")
     ] = False,
-    again: Annotated[bool, typer.Option("--replace", help="Import again; the cluster's data is lost.")] = False,
+    replace_data: Annotated[
+        bool, typer.Option("--replace", help="Import again; the cluster's data is lost.")
+    ] = False,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
@@ -45,11 +47,11 @@ def app_move(
     login = {"user": mail_user, "password": mail_user and PASSWORD_FILE, "ca": mail_ca}
     service = _mail_service(mail, mail_sender or mail_user, login)
     options = MoveOptions(parse_servers(servers or (), vip, ()), url and host_of_url(url), acme, service, rehearse)
-    move_site(file, folder, dump, options, again, yes)
+    move_site(file, folder, dump, options, replace_data, yes)
 
 
 def _mail_service(server: str, sender: str, login: Mapping[str, str]) -> dict[str, str]:
-    """Return the options of `mail`; none without a server. Raises UsageError."""
+    """Return the options for the key `mail` of the cluster file; none without a server. Raises UsageError."""
     if not server:
         if sender or any(login.values()):
             raise UsageError("the mail service is missing: add --mail smtp.example.org")

@@ -35,24 +35,24 @@ def backup_list(
 def backup_check(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
-    """Check that new WAL or binlog reaches every repository. Exit code 3 if not, or without a sound backup.
+    """Check that every repository has a sound backup and receives new WAL or binlog. Exit code 3 if not.
 
-    It also tries to delete a canary in each off-site storage with a server's keys, and warns if a thief could.
+    It also tries to delete a test file in each off-site storage with a server's keys, and warns if that succeeds.
     """
     cluster = without_standby(open_cluster(file, without=without))
     backups = asyncio.run(cluster.backups(thorough=True))
     canaries = asyncio.run(try_canaries(cluster))
-    missing = find_unlisted_backups(cluster.design, cluster.without, backups)
-    checked = {"unlisted": missing, "canaries": [asdict(canary) for canary in canaries]}
-    emit(output, _as_json(cluster, backups) | checked, backups_lines(backups, canaries))
+    unlisted_names = find_unlisted_backups(cluster.design, cluster.without, backups)
+    check_results = {"unlisted": unlisted_names, "canaries": [asdict(canary) for canary in canaries]}
+    emit(output, _as_json(cluster, backups) | check_results, backups_lines(backups, canaries))
     faults = [
         f"{entry.database} on {entry.place}: {entry.unrestorable_reason}"
         for entry in backups
         if entry.unrestorable_reason
     ]
     faults += [f"{entry.database} on {entry.place}: {entry.fault}" for entry in backups if entry.fault]
-    if missing:
-        faults.append(f"no repository lists a backup of: {', '.join(missing)}. Next: holdfast backup run")
+    if unlisted_names:
+        faults.append(f"no repository lists a backup of: {', '.join(unlisted_names)}. Next: holdfast backup run")
     if faults or not backups:
         print_error("; ".join(faults) or "no backups")
         raise typer.Exit(Exit.DEGRADED)

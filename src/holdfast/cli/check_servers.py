@@ -17,7 +17,8 @@ def check_servers(
 ) -> None:
     """Check that new servers and their network are fit for the cluster. It changes nothing.
 
-    plan and apply do the same for hosts that are not set up yet. Exit code 7 for a refusal; warnings do not count.
+    holdfast plan and holdfast apply run the same checks on hosts that are not set up yet. The exit code is 7 if a
+    server is refused; warnings do not affect it.
     """
     result = asyncio.run(examine_servers(open_cluster(file, without=without)))
     emit(output, result.as_json(), preflight_lines(result))

@@ -25,7 +25,7 @@ TakeOverOption = Annotated[
 ]
 SkipPreflightOption = Annotated[
     bool,
-    typer.Option("--skip-preflight", help="Do not examine new servers: if a refusal is wrong, or time is short."),
+    typer.Option("--skip-preflight", help="Do not examine new servers. Use this if one is wrongly refused."),
 ]
 SeedOption = Annotated[
     int | None, typer.Option("--seed", min=0, max=2_147_483_647, help="Repeat the random choices of an earlier run.")

@@ -17,8 +17,8 @@ from holdfast.views.diagnosis import current_problem_lines, diagnosis_lines
 from holdfast.views.page import BLANK
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
 
-# The window searched for an outage: RECENT before now, or BEFORE and AFTER the time given with --at.
-RECENT, BEFORE, AFTER = timedelta(minutes=30), timedelta(minutes=5), timedelta(minutes=10)
+# The logs are searched for an outage in the last DEFAULT_WINDOW, or else around the time given with --at.
+DEFAULT_WINDOW, WINDOW_BEFORE, WINDOW_AFTER = timedelta(minutes=30), timedelta(minutes=5), timedelta(minutes=10)
 MAX_LOG_LINES = 200_000
 
 
@@ -36,7 +36,7 @@ def diagnose(
     """
     design, now = open_design(file), datetime.now().astimezone()
     moment = parse_time("--at", at, now) if at else None
-    since, until = (moment - BEFORE, moment + AFTER) if moment else (now - RECENT, None)
+    since, until = (moment - WINDOW_BEFORE, moment + WINDOW_AFTER) if moment else (now - DEFAULT_WINDOW, None)
     cluster = cluster_of(file, design, without=without)
     status = None if moment else asyncio.run(cluster.status(thorough=True))
     data = {"schema_version": 1} | ({"now": status.as_json()} if status else {})
@@ -50,6 +50,6 @@ def diagnose(
         return
     symptoms = [symptom for engine in design.components.values() for symptom in engine.diagnostics.symptoms]
     diagnosis = diagnose_outage(lines, symptoms, moment or now)
-    healed = status is None or status.health == HEALTHY
-    pages.append(diagnosis_lines(diagnosis, since, until or now, healed))
+    is_healthy = status is None or status.health == HEALTHY
+    pages.append(diagnosis_lines(diagnosis, since, until or now, is_healthy))
     emit(output, data | diagnosis.as_json(), Group(*(block for page in pages for block in (page, BLANK.text))))

@@ -1,7 +1,7 @@
-"""Find and run the verbs of the command line.
+"""Find and run the commands of the command line, which the code calls *verbs*.
 
-`holdfast app run` is the function `app_run`, in `app_run.py` if that module exists and otherwise in `app.py`.
-A verb's module is imported on demand, which keeps startup fast. `tests/cli/test_command_line.py` loads them all.
+`holdfast app run` is the function `app_run`, in `app_run.py` if that module exists and otherwise in `app.py`. A
+verb's module is imported on demand, which keeps startup fast. `tests/cli/test_command_line.py` loads them all.
 """
 
 import signal
@@ -35,7 +35,7 @@ class _Verb(TyperCommand):
 
 
 class VerbGroup(TyperGroup):
-    """The verbs with the prefix ``words``, listed from `VERBS` and loaded on demand."""
+    """The verbs that begin with ``prefix``, such as ``app``. They are listed from `VERBS` and loaded on demand."""
 
     def __init__(self, prefix: str = "", **settings: Any) -> None:
         super().__init__(**settings)
@@ -53,7 +53,7 @@ class VerbGroup(TyperGroup):
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
             return super().invoke(ctx)
         except KeyboardInterrupt:
-            # No verb is invoked while its module is still being loaded.
+            # `invoked_subcommand` is still None if Ctrl-C arrives while the verb's module is being imported.
             verb = VERBS.get(ctx.invoked_subcommand)
             section = verb.section if verb else LOOK
             raise report_error(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
@@ -77,6 +77,7 @@ def _find_verb(verb_path: str, args: list[str]) -> tuple[str, Any, list[str]]:
     argument, other_args = _split_first_argument(command, args)
     if f"{verb_path} {argument}" in VERBS:
         return _find_verb(f"{verb_path} {argument}", other_args)
+    # Translate the older spellings in `ALIASES`: a positional argument that became an option, and a reassigned `-f`.
     if argument is not None and (spelling := ALIASES.get(f"{verb_path} NAME")):
         args = [spelling.split()[-2], argument, *other_args]
     if spelling := ALIASES.get(f"{verb_path} -f"):
@@ -126,18 +127,18 @@ def _stub_commands(verb_path: str) -> Iterator[TyperCommand]:
 def load_command(verb_path: str) -> Any:
     """Load a verb: its options from the signature of its function, its help from the function's docstring."""
     verb, name = VERBS[verb_path], verb_path.rpartition(" ")[2]
-    own_command = _function_command(verb_path) if verb.examples else None
+    command = _function_command(verb_path) if verb.examples else None
     if not any(other_verb.startswith(f"{verb_path} ") for other_verb in VERBS):
-        return own_command
+        return command
     return VerbGroup(
         verb_path,
         name=name,
-        help=own_command.help if own_command else verb.summary,
-        epilog=own_command.epilog if own_command else None,
-        params=own_command.params if own_command else [],
-        callback=own_command.callback if own_command else None,
-        invoke_without_command=own_command is not None,
-        no_args_is_help=own_command is None,
+        help=command.help if command else verb.summary,
+        epilog=command.epilog if command else None,
+        params=command.params if command else [],
+        callback=command.callback if command else None,
+        invoke_without_command=command is not None,
+        no_args_is_help=command is None,
     )
 
 

@@ -19,14 +19,16 @@ from holdfast.workflows.drill_suite import choose_seed, confirm_by_name, exit_co
 def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
     """List the drills this cluster allows, the known incidents they reproduce, and what cannot be injected here."""
     design = open_design(file)
-    known, missing = scenarios(design), unsupported_faults(design)
-    lines = [f"{scenario.name:<30} {' '.join(scenario.codes):<8} {scenario.title}" for scenario in known]
-    unsupported_lines = [f"{drill.name:<30} {'':<8} {drill.title}: not possible, {drill.reason}" for drill in missing]
+    drill_scenarios, unsupported_drills = scenarios(design), unsupported_faults(design)
+    lines = [f"{scenario.name:<30} {' '.join(scenario.codes):<8} {scenario.title}" for scenario in drill_scenarios]
+    unsupported_lines = [
+        f"{drill.name:<30} {'':<8} {drill.title}: not possible, {drill.reason}" for drill in unsupported_drills
+    ]
     data = {
         "schema_version": 1,
-        "drills": [to_json_data(scenario) for scenario in known],
+        "drills": [to_json_data(scenario) for scenario in drill_scenarios],
         "faults": [fault.name for fault in faults_of(design)],
-        "unsupported": [to_json_data(drill) for drill in missing],
+        "unsupported": [to_json_data(drill) for drill in unsupported_drills],
     }
     emit(output, data, "\n".join([*lines, *unsupported_lines]))
 

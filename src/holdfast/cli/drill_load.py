@@ -28,21 +28,21 @@ def drill_load(
         float | None,
         typer.Option("--rate", min=0.1, help="Hold this many requests a second instead, and count failures."),
     ] = None,
-    for_s: Annotated[
+    duration_s: Annotated[
         float | None,
         typer.Option("--for", min=1, help=f"Seconds for which --rate is held; {DEFAULT_DURATION_S:g} unless given."),
     ] = None,
     output: OutputOption = Format.TEXT,
     yes: YesOption = False,
 ) -> None:
-    """Raise the number of visitors until they wait too long; say how many are served, and name the bottleneck.
+    """Raise the number of visitors until they wait too long; report how many are served, and the bottleneck.
 
-    It stops as soon as responses are too slow. With --rate it continues, even while a server dies or an apply runs.
-    Visitors of the sample shop also order.
+    The test stops as soon as responses are too slow. With --rate it continues, even while a server dies or an apply
+    runs. If the application is the sample shop, the visitors also place orders.
     """
     if rate_per_s and failures:
         raise UsageError("--rate and --failures cannot be combined: with --rate, cause the failure yourself")
-    if for_s and not rate_per_s:
+    if duration_s and not rate_per_s:
         raise UsageError("--for sets how long a rate is held, so it needs --rate")
-    options = LoadOptions(app, tuple(page or ()), within_s, failures, rate_per_s, for_s or DEFAULT_DURATION_S)
+    options = LoadOptions(app, tuple(page or ()), within_s, failures, rate_per_s, duration_s or DEFAULT_DURATION_S)
     emit(output, *run_load_test(file, options, yes))

@@ -21,14 +21,16 @@ def host_patch(
     packages: Annotated[
         list[str] | None, typer.Argument(help="Update only these packages.", show_default=False)
     ] = None,
-    everything: Annotated[
+    all_updates: Annotated[
         bool, typer.Option("--all", help="Install all updates, not only those for security.")
     ] = False,
     rollback: Annotated[
         bool, typer.Option("--rollback", help="Go back to the versions before the last run.")
     ] = False,
-    check: Annotated[bool, typer.Option("--check", help="Show what would be done, and install nothing.")] = False,
-    despite: Annotated[list[str] | None, typer.Option("--despite", metavar="APP", help=_DESPITE_HELP)] = None,
+    check_only: Annotated[
+        bool, typer.Option("--check", help="Show what would be done, and install nothing.")
+    ] = False,
+    ignored_apps: Annotated[list[str] | None, typer.Option("--despite", metavar="APP", help=_DESPITE_HELP)] = None,
     lists: ListsOption = None,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
@@ -36,13 +38,13 @@ def host_patch(
 ) -> None:
     """Install security updates, one host after the other.
 
-    Each host switches over, installs, and restarts its services or reboots. The next one begins when the
-    cluster is healthy again. A host that does not come back healthy stops the run.
+    Each host hands over its leading roles, installs the updates, and restarts its services or reboots. The next host
+    begins when the cluster is healthy again. If a host does not become healthy, the run stops.
     """
     names = tuple(packages or ())
-    if sum((bool(names), everything, rollback)) > 1:
+    if sum((bool(names), all_updates, rollback)) > 1:
         raise UsageError("choose one: names of packages, --all or --rollback")
-    if invalid := [name for name in names if not _PACKAGE.fullmatch(name)]:
-        raise UsageError(f"{invalid[0]!r} is not the name of a Debian package, such as openssl")
-    options = PatchOptions(names, everything, rollback, tuple(despite or ()), lists, timeout_s)
-    patch_hosts(open_cluster(file), options, check, yes)
+    if invalid_names := [name for name in names if not _PACKAGE.fullmatch(name)]:
+        raise UsageError(f"{invalid_names[0]!r} is not the name of a Debian package, such as openssl")
+    options = PatchOptions(names, all_updates, rollback, tuple(ignored_apps or ()), lists, timeout_s)
+    patch_hosts(open_cluster(file), options, check_only, yes)

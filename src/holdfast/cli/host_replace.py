@@ -29,15 +29,15 @@ def host_replace(
 ) -> None:
     """Replace dead servers with new, empty ones. Run it again if it was interrupted.
 
-    It refuses if that would cost a quorum, or the only copy of some data. When all HOSTS are
-    named, none of the old ones is left: the databases come from their backups.
+    It refuses if the cluster would lose a quorum, or the only copy of some data. If you name all hosts of the
+    cluster, the databases are restored from their backups.
 
     With --layer, one host copies a database or the shared files again from the other hosts.
     """
     design = open_design(file)
     host_names = [host.name for host in design.spec.hosts]
-    if unknown := [host for host in hosts if host not in host_names]:
-        raise UsageError(f"no host {unknown[0]} in {file}; known: {', '.join(host_names)}")
+    if unknown_hosts := [host for host in hosts if host not in host_names]:
+        raise UsageError(f"no host {unknown_hosts[0]} in {file}; known: {', '.join(host_names)}")
     if layer:
         if len(hosts) > 1 or host_key:
             raise UsageError("--layer rebuilds one member on its present server: name one host, and no --host-key")

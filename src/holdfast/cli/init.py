@@ -56,16 +56,16 @@ def init(
 
 def _read_answers(file: Path, answers_file: Path | None, options: Sequence[str]) -> Answers | None:
     """Return the answers from a file, overridden by the --answer options; None if there are neither."""
-    saved = load_answers(file, answers_file)
-    given = dict(saved.given) if saved else {}
+    saved_answers = load_answers(file, answers_file)
+    answer_texts = dict(saved_answers.given) if saved_answers else {}
     for option in options:
-        key, equals, text = option.partition("=")
-        if not equals:
+        key, separator, text = option.partition("=")
+        if not separator:
             raise UsageError(f"--answer {quote_input(option)}: write it as KEY=ANSWER, such as data=5GB")
         with _as_usage_error(f"--answer {key}:"):
-            given[key.strip()] = validate_answer(key.strip(), text)
+            answer_texts[key.strip()] = validate_answer(key.strip(), text)
     with _as_usage_error("--answer database:"):
-        return interpret_answers(given) if options else saved
+        return interpret_answers(answer_texts) if options else saved_answers
 
 
 @contextmanager

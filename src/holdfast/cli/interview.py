@@ -18,24 +18,24 @@ _INSTRUCTIONS = (
 )
 
 
-def interview(given: dict[str, str], prices: Prices) -> Answers:
-    """Ask each question and print how its answer was understood. A deal-breaker ends the dialogue at once.
+def interview(earlier_answers: dict[str, str], prices: Prices) -> Answers:
+    """Ask each question, and print how its answer was understood. Stop early if an answer rules Holdfast out.
 
-    ``given`` holds earlier answers, which Enter keeps. Raises StoppedError on Ctrl-C and Ctrl-D.
+    ``earlier_answers`` are the defaults, which Enter keeps. Raises StoppedError on Ctrl-C and Ctrl-D.
     """
-    index, answers = 0, interpret_answers(given)
+    index, answers = 0, interpret_answers(earlier_answers)
     say(_INSTRUCTIONS)
     while index < len(keys := [key for key in QUESTIONS if key not in NOT_ASKED and is_relevant(answers, key)]):
         key, question = keys[index], QUESTIONS[keys[index]]
         examples = [f"For example: {question.examples}"] if question.examples else []
         say("\n  ".join((f"\n{index + 1}/{len(keys)} {question.text}", *format_menu(question.menu), *examples)))
-        if not (answered := _ask_question(answers, key)):
+        if not (new_answers := _ask_question(answers, key)):
             index = max(0, index - 1)
             continue
-        index, answers = index + 1, answered
+        index, answers = index + 1, new_answers
         meaning = answers if key == "database" and answers.databases else format_answer(answers, key)
-        unused = "".join(f"\n  Not used: {phrase}" for unused_key, phrase in answers.unused if unused_key == key)
-        say(f"  {'Understood' if key in answers.given else 'Assumed'}: {meaning}{unused}")
+        unused_note = "".join(f"\n  Not used: {phrase}" for unused_key, phrase in answers.unused if unused_key == key)
+        say(f"  {'Understood' if key in answers.given else 'Assumed'}: {meaning}{unused_note}")
         if any(deal_breaker.key == key for deal_breaker in deal_breakers(answers, prices)):
             break
     say("")
@@ -54,14 +54,14 @@ def _ask_question(answers: Answers, key: str) -> Answers | None:
 
 def _with_answer(answers: Answers, key: str, text: str) -> Answers:
     """Replace one answer. Changing the software drops the database answer, which depends on it."""
-    given = {**answers.given, key: text}
+    answer_texts = {**answers.given, key: text}
     if (
         key == "software"
-        and "database" in given
+        and "database" in answer_texts
         and format_answer(interpret_answers({key: text}), key) != format_answer(answers, key)
     ):
-        say(f"  Not used any more: {given.pop('database')}")
-    return interpret_answers(given)
+        say(f"  Not used any more: {answer_texts.pop('database')}")
+    return interpret_answers(answer_texts)
 
 
 def _read_line(prompt: str) -> str:

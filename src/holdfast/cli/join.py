@@ -11,7 +11,7 @@ from holdfast.workflows.join import join_cluster
 
 
 def join(
-    copy: Annotated[
+    backup_folder: Annotated[
         Path | None, typer.Option("--from", help="A backup's state folder, for when no server is left.")
     ] = None,
     file: FileOption = CLUSTER_FILE,
@@ -22,7 +22,7 @@ def join(
     recovery key, which it takes from HOLDFAST_RECOVERY_KEY or from this folder, or else asks for. If all servers are
     new, they fetch the state from the storage of the backups.
 
-    A new folder accepts any SSH host key, unless the cluster file pins it or HOLDFAST_HOST_KEYS has the content of an
-    operator's .holdfast/known_hosts.json.
+    In a new folder, any SSH host key is accepted, unless the cluster file names the key, or HOLDFAST_HOST_KEYS has
+    the content of an operator's .holdfast/known_hosts.json.
     """
-    join_cluster(file, copy)
+    join_cluster(file, backup_folder)

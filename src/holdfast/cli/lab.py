@@ -40,7 +40,7 @@ def lab_up(
     with on_interrupt("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
         design = open_design(file)
         topology = network or (Topology.PUBLIC if design.spec.wireguard else lab_of(file, design).plan.topology)
-        # Check before the lab's key is created: afterwards the folder cannot reach real servers.
+        # Check this first: once the lab's SSH key exists, commands in this folder can no longer reach real servers.
         check_topology(file, design.spec, topology)
         lab = new_lab(file, design, bare, topology)
         lab.up(disk_gb)
@@ -59,13 +59,13 @@ def lab_copy(
     The copy has other addresses, keeps its backups on its own machines, alerts nobody, and asks for no public
     certificate. It has no data and no secrets of production.
     """
-    copy, target = rewrite_for_lab(cluster_text(file), file.resolve(), network), folder / CLUSTER_FILE
+    rewritten_file, target = rewrite_for_lab(cluster_text(file), file.resolve(), network), folder / CLUSTER_FILE
     if any(folder.glob("*")) and not is_lab_copy(target):
         raise UsageError(f"{folder} is not empty, and holds no earlier copy: name a new folder")
     folder.mkdir(parents=True, exist_ok=True)
-    target.write_text(copy.text)
-    without = f", without {', '.join(copy.left_out)}" if copy.left_out else ""
-    say(f"wrote {target}{without}. Next, in {folder}: sudo holdfast lab up")
+    target.write_text(rewritten_file.text)
+    omissions_note = f", without {', '.join(rewritten_file.left_out)}" if rewritten_file.left_out else ""
+    say(f"wrote {target}{omissions_note}. Next, in {folder}: sudo holdfast lab up")
 
 
 def lab_down(file: FileOption = CLUSTER_FILE) -> None:

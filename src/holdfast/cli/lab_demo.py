@@ -46,15 +46,15 @@ def _closing_lines(file: Path, design: Design) -> tuple[str, ...]:
     # sudo searches only the system's folders for programs.
     is_installed = sys.argv[0] in ("/usr/bin/holdfast", "/usr/local/bin/holdfast")
     program = "holdfast" if is_installed else shlex.quote(sys.argv[0])
-    as_root = f"sudo {program}" if "SUDO_UID" in os.environ else program
+    root_program = f"sudo {program}" if "SUDO_UID" in os.environ else program
     suggestions = {
         f"{program} status{file_option} --watch": "the whole cluster on one page",
         f"{program} drill list{file_option}": "the disasters it can be put through",
-        f"{as_root} drill prove{file_option}": "a dozen of them, with a report to show",
+        f"{root_program} drill prove{file_option}": "a dozen of them, with a report to show",
         f"{program} switchover{file_option}": "move the database leader in a planned way",
-        f"{as_root} lab power off NAME{file_option}": "your own power cut; then: power on",
+        f"{root_program} lab power off NAME{file_option}": "your own power cut; then: power on",
         f"{program} show topology{file_option} --svg FILE": "a picture of it",
-        f"{as_root} lab down{file_option}": "remove the machines",
+        f"{root_program} lab down{file_option}": "remove the machines",
     }
     width = max(map(len, suggestions))
     return (

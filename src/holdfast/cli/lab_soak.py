@@ -1,4 +1,4 @@
-"""The ``lab soak`` command, ``soak`` in version 1.0, which now only says where the soak test has gone."""
+"""The ``lab soak`` command. Version 1.0 had a soak test built in; this command only says how to run it now."""
 
 from typing import Annotated
 

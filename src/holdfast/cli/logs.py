@@ -44,13 +44,13 @@ def logs(
 ) -> None:
     """Show the newest log lines of all hosts that meet every condition, the oldest first.
 
-    Only whole words match, and lower case also matches upper case. Several words in quotes are a phrase.
+    Only whole words match. A word in lower case also matches upper case. Several words in quotes match as a phrase.
     """
     design, now = open_design(file), datetime.now().astimezone()
     if level not in LEVELS:
         raise UsageError(f"--level {level}: no such level; known: {', '.join(LEVELS)}")
-    if unknown := set(host or ()) - {server.name for server in design.spec.hosts}:
-        raise UsageError(f"--host {min(unknown)}: no such host in {file}")
+    if unknown_hosts := set(host or ()) - {server.name for server in design.spec.hosts}:
+        raise UsageError(f"--host {min(unknown_hosts)}: no such host in {file}")
     query = LogQuery(
         words=tuple(words or ()),
         hosts=tuple(host or ()),
@@ -86,8 +86,8 @@ def units_of(design: Design, name: str) -> tuple[str, ...]:
     parts = (part for member, parts in design.parts.items() if member.component == component for part in parts)
     units = tuple(sorted({part.name for part in parts if isinstance(part, Unit) and part.running}))
     if not units:
-        known = sorted({*design.spec.layers, *(member.component for member in design.members)})
-        raise UsageError(f"--app {name}: no layer or component has that name; known: {', '.join(known)}")
+        known_names = sorted({*design.spec.layers, *(member.component for member in design.members)})
+        raise UsageError(f"--app {name}: no layer or component has that name; known: {', '.join(known_names)}")
     return units
 
 
@@ -95,6 +95,6 @@ def _parse_time_or_age(option: str, text: str, now: datetime) -> datetime | None
     """Parse a time, or an age such as ``15m``; None for empty text."""
     if not text:
         return None
-    if ago := re.fullmatch(r"(\d+)([smhdw])", text):
-        return now - timedelta(**{UNITS_OF_TIME[ago[2]]: int(ago[1])})
+    if age_match := re.fullmatch(r"(\d+)([smhdw])", text):
+        return now - timedelta(**{UNITS_OF_TIME[age_match[2]]: int(age_match[1])})
     return parse_time(option, text, now)

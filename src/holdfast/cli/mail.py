@@ -42,13 +42,13 @@ def mail_test(
 
 def _report_test(address: str, results: Mapping[str, str]) -> None:
     """Print the hosts whose test mail was accepted. Raises RunError with the reasons for the other hosts."""
-    if accepted := [host for host, reason in results.items() if not reason]:
+    if accepted_hosts := [host for host, reason in results.items() if not reason]:
         say(
-            f"the mail service accepted a mail from {join_names(accepted)}; "
+            f"the mail service accepted a mail from {join_names(accepted_hosts)}; "
             f"look for it at {address}, in the spam folder too"
         )
-    if failed := [f"{host}: the mail was not sent: {reason}" for host, reason in results.items() if reason]:
-        raise RunError("\n".join(failed))
+    if failures := [f"{host}: the mail was not sent: {reason}" for host, reason in results.items() if reason]:
+        raise RunError("\n".join(failures))
 
 
 def mail_list(
@@ -59,8 +59,8 @@ def mail_list(
 ) -> None:
     """List the mail that has not left its host, the oldest first.
 
-    It is waiting for the mail service, was refused by it, is held because its application exceeded the limit, or was
-    caught.
+    A mail is waiting for the mail service, was refused by that service, is held because its application exceeded the
+    sending limit, or was caught because its application is set not to send mail.
     """
     mails = find_mails(open_cluster(file, without=without), file, (), app)
     data = {"schema_version": 1, "mails": [{"host": host, **records.dump(mail)} for host, mail in mails]}
@@ -73,7 +73,7 @@ def mail_show(
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
 ) -> None:
-    """Print the text of a mail that has not left its host. JSON has its whole source."""
+    """Print the text of a mail that has not left its host. The JSON output contains the mail's whole source."""
     cluster = open_cluster(file, without=without)
     mails = find_mails(cluster, file, (name,), "")
     source = act_on_mails(cluster, "show", mails)

@@ -1,4 +1,4 @@
-"""Files that a command creates as root in a user's folder belong to that user afterwards.
+"""Give the files that a command creates as root in a user's folder to that user.
 
 Python's audit events report every file that this process creates. So no command has to track its outputs, and files
 that root has put there for other reasons are left alone.
@@ -20,26 +20,26 @@ _STATE_FOLDER = ".holdfast"
 def files_owned_by_user() -> Iterator[None]:
     """When the block ends, give the files that it created to the user of sudo, or else to the current folder's owner.
 
-    State folders are given back whole, since a killed command or version 1.0.0 may have left root's files in them.
-    Does nothing unless this process is root and that user is not.
+    A state folder changes owner with all its contents, because a killed command or version 1.0.0 may have left files
+    of root in it. Does nothing unless this process runs as root and that user is not root.
     """
     uid, gid = _target_user() if os.geteuid() == 0 else (0, 0)
     if not uid:
         yield
         return
-    # A state folder in a shared place such as /tmp may be root's own.
-    created = {Path(_STATE_FOLDER).absolute()} if Path().stat().st_uid == uid else set()
+    # Include an existing state folder only in the user's own folder. In a shared one such as /tmp, it may be root's.
+    created_paths = {Path(_STATE_FOLDER).absolute()} if Path().stat().st_uid == uid else set()
 
     def record(event: str, arguments: tuple[Any, ...]) -> None:
         with suppress(OSError):
             if path := _created_path(event, arguments):
-                created.add(next((folder for folder in path.parents if folder.name == _STATE_FOLDER), path))
+                created_paths.add(next((folder for folder in path.parents if folder.name == _STATE_FOLDER), path))
 
     sys.addaudithook(record)
     try:
         yield
     finally:
-        for path in sorted(created):
+        for path in sorted(created_paths):
             # Temporary files are gone by now, and some file systems have no owners.
             with suppress(OSError):
                 _chown_tree(path, uid, gid)

@@ -112,7 +112,7 @@ def _parse_target(to: str, before_drop: bool, latest: bool, undo: bool, now: dat
 def _add_folder(
     target_spec: str, target_args: tuple[str, ...], source: str, folder: str
 ) -> tuple[str, tuple[str, ...]]:
-    """Extend both results of `_parse_target` with another site's backup folder, if one is given."""
+    """Return ``target_spec`` and ``target_args``, extended with another site's backup folder if one is given."""
     if folder and target_spec in (UNDO, BEFORE_DROP):
         raise UsageError("--from requires --to or --latest")
     return (f"{target_spec}@{folder}", (*target_args, "--from", source)) if folder else (target_spec, target_args)

@@ -13,7 +13,7 @@ from holdfast.workflows.rotate import rotate_secrets
 
 def secret_rotate(
     keep_recovery_key: Annotated[
-        bool, typer.Option("--keep-recovery-key", help="Leave the recovery key as it is. Never after a theft.")
+        bool, typer.Option("--keep-recovery-key", help="Keep the recovery key. Never use this after a theft.")
     ] = False,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,

@@ -13,30 +13,30 @@ from holdfast.views.terminal import say
 from holdfast.wire.base import WireError
 from holdfast.workflows.clusters import CLUSTER_FILE, address_of, cluster_of, connect, keep_open, open_design
 
-NO_PAGE = "this cluster has no console: add metrics: {} under layers, and apply"
+NO_CONSOLE_MESSAGE = "this cluster has no console: add metrics: {} under layers, and apply"
 
 
 def show_console(file: FileOption = CLUSTER_FILE) -> None:
     """Open the web console over SSH. It stays open until Ctrl-C."""
     design = open_design(file)
-    pages = design.hook_results_by_host(lambda engine: engine.monitoring.web_console)
-    if not pages:
-        raise RunError(NO_PAGE)
-    values = cluster_of(file, design).vault.values_for(design, now())
-    for user, secret in next(iter(pages.values())).passwords.items():
-        say(f"user {user}, password {values[secret]}")
-    asyncio.run(_serve(pages, lambda host: connect(address_of(file, design.spec, host))))
+    consoles = design.hook_results_by_host(lambda engine: engine.monitoring.web_console)
+    if not consoles:
+        raise RunError(NO_CONSOLE_MESSAGE)
+    secret_values = cluster_of(file, design).vault.values_for(design, now())
+    for user, secret in next(iter(consoles.values())).passwords.items():
+        say(f"user {user}, password {secret_values[secret]}")
+    asyncio.run(_serve(consoles, lambda host: connect(address_of(file, design.spec, host))))
 
 
-async def _serve(pages: Mapping[str, WebConsole], connect_to: Connect) -> None:
+async def _serve(consoles: Mapping[str, WebConsole], connect_to: Connect) -> None:
     """Forward a local port to the console of the first host that answers, and open it in the browser."""
-    for host, page in pages.items():
+    for host, console in consoles.items():
         try:
             wire = await connect_to(host)
         except WireError as error:
             say(str(error))
             continue
-        url = f"http://127.0.0.1:{await wire.forward(page.port)}/"
+        url = f"http://127.0.0.1:{await wire.forward(console.port)}/"
         say(f"{url} is the console on {host}; press Ctrl-C to close it")
         webbrowser.open(url)
         await keep_open(wire)

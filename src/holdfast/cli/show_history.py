@@ -32,11 +32,11 @@ def show_history(
         say("this folder does not know the cluster: if it runs already, holdfast join gets its history")
     else:
         asyncio.run(_pull_runs(cluster))
-    past = past_runs(file)
+    runs = past_runs(file)
     if not run:
-        emit(output, {"schema_version": 1, "runs": [to_json_data(summary) for summary in past]}, history_lines(past))
-    elif selected := next((summary for summary in past if summary.id == run), None):
-        _show_run(selected, output)
+        emit(output, {"schema_version": 1, "runs": [to_json_data(summary) for summary in runs]}, history_lines(runs))
+    elif selected_run := next((summary for summary in runs if summary.id == run), None):
+        _show_run(selected_run, output)
     else:
         raise UsageError(f"there is no run {run}: holdfast show history lists them")
 

@@ -20,13 +20,13 @@ def site_switch(
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.SITE_SWITCH_TIMEOUT_S,
 ) -> None:
-    """Put a site in charge. Without --lost, the databases lose nothing. The way back is the same command."""
+    """Put a site in charge. Without --lost, the databases lose nothing. To switch back, use the same command."""
     design = open_design(file)
     site_names = [site.name for site in design.spec.sites]
     if to not in site_names:
         raise UsageError(f"{file} has no site {to}; it has {' and '.join(site_names) or 'no sites'}")
-    (other,) = set(site_names) - {to}
-    if lost not in ("", other):
-        raise UsageError(f"--lost names the site that {to} takes over from: --lost {other}")
+    (other_site,) = set(site_names) - {to}
+    if lost not in ("", other_site):
+        raise UsageError(f"--lost names the site that {to} takes over from: --lost {other_site}")
     switch_site(cluster_of(file, design, timeout_s), to, bool(lost), yes)
-    say(f"{to} is in charge; {other} follows by itself as soon as it can. Next: holdfast status")
+    say(f"{to} is in charge; {other_site} follows by itself as soon as it can. Next: holdfast status")

@@ -30,41 +30,42 @@ from holdfast.workflows.staging import (
 
 
 def staging_create(
-    name: Annotated[str, typer.Option("--name", help="Its DNS name; by default staging. before the domain.")] = "",
+    name: Annotated[str, typer.Option("--name", help="The copy's DNS name; by default staging.DOMAIN.")] = "",
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
     """Make a copy of an application on one server: the live release, the files, and the database from the backups.
 
-    It is behind a password, its mail is caught, its jobs are off, and its code is writable. It replaces any old copy.
+    The copy is protected by a password, sends no mail, runs no scheduled jobs, and may change its own code. It
+    replaces any earlier copy.
     """
     create_staging(file, app, name, yes)
 
 
 def staging_login(app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
     """Print the address of the copy, and the user and password that its visitors need."""
-    cluster, site, staging = open_staging(file, app)
-    password = cluster.vault.values_for(cluster.design, datetime.now(UTC))[StagingNames(site).password]
+    cluster, layer, staging = open_staging(file, app)
+    password = cluster.vault.values_for(cluster.design, datetime.now(UTC))[StagingNames(layer).password]
     show(f"https://{staging.domain}/  user {VISITOR_USER}, password {password}")
 
 
 def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
     """Show how old the copy's data are, and which files of its code have changed."""
-    cluster, site, staging = open_staging(file, app)
-    member = Member(StagingNames(site).member, staging.host)
-    listing = asyncio.run(fetch_listing(cluster, site, staging))
+    cluster, layer, staging = open_staging(file, app)
+    member = Member(StagingNames(layer).member, staging.host)
+    listing = asyncio.run(fetch_listing(cluster, layer, staging))
     created_s = float(asyncio.run(cluster.observe((member,)))[member].facts.get("made", 0))
-    created, changes = datetime.fromtimestamp(created_s, UTC), promotion.list_changes(listing)
-    data = {"schema_version": 1, "domain": staging.domain, "host": staging.host, "made": created.isoformat()}
+    created_at, changes = datetime.fromtimestamp(created_s, UTC), promotion.list_changes(listing)
+    data = {"schema_version": 1, "domain": staging.domain, "host": staging.host, "made": created_at.isoformat()}
     change_data = [{"name": change.name, "kind": change.kind, "left_out": change.left_out} for change in changes]
     heading = (
-        f"https://{staging.domain}/ on {staging.host}, with the data of {created.astimezone():%Y-%m-%d %H:%M %Z}"
+        f"https://{staging.domain}/ on {staging.host}, with the data of {created_at.astimezone():%Y-%m-%d %H:%M %Z}"
     )
-    stopped = [f"it is stopped: {listing.why}"] if listing.why else []
+    stop_notice = [f"it is stopped: {listing.why}"] if listing.why else []
     lines = (
         heading,
-        *stopped,
+        *stop_notice,
         *(change_lines(changes) or ["its code has not changed since it was made or promoted"]),
     )
     emit(output, data | {"stopped": listing.why, "changes": change_data}, "\n".join(lines))
@@ -76,12 +77,12 @@ def staging_update(
     file: FileOption = CLUSTER_FILE,
 ) -> None:
     """Update WordPress, its plugins and its themes on the copy."""
-    cluster, site, _ = open_staging(file, app)
-    if not (argv := tasks.update_command(site, tuple(plugins or ()))):
-        raise UsageError(f"{site.name} is not a PHP site: run its own updater with holdfast staging run")
-    if exit_code := asyncio.run(run_as_application(cluster, StagingNames(site).member, argv)):
+    cluster, layer, _ = open_staging(file, app)
+    if not (argv := tasks.update_command(layer, tuple(plugins or ()))):
+        raise UsageError(f"{layer.name} is not a PHP site: run its own updater with holdfast staging run")
+    if exit_code := asyncio.run(run_as_application(cluster, StagingNames(layer).member, argv)):
         raise typer.Exit(exit_code)
-    say(f"Try the copy. Next: holdfast {format_command(cluster.design.spec, site, 'promote')}")
+    say(f"Try the copy. Next: holdfast {format_command(cluster.design.spec, layer, 'promote')}")
 
 
 def staging_run(
@@ -90,8 +91,8 @@ def staging_run(
     file: FileOption = CLUSTER_FILE,
 ) -> None:
     """Run a command with the copy's files, environment and user. Its output and exit code are the command's."""
-    cluster, site, _ = open_staging(file, app)
-    raise typer.Exit(asyncio.run(run_as_application(cluster, StagingNames(site).member, tuple(command))))
+    cluster, layer, _ = open_staging(file, app)
+    raise typer.Exit(asyncio.run(run_as_application(cluster, StagingNames(layer).member, tuple(command))))
 
 
 def staging_promote(

@@ -2,8 +2,10 @@
 
 from dataclasses import dataclass
 
+# The sections of the command list in the help.
 FIRST, LOOK, CHANGE, PROVE = "First steps", "Look", "Change", "Try it out"
-# Default messages after Ctrl-C, valid at any moment. A command can give a more specific one with `on_interrupt`.
+# The message after Ctrl-C for the commands of each section. It must be true whenever the command is interrupted.
+# A command can give a more specific message with `on_interrupt`.
 AFTER_CTRL_C = {
     FIRST: "nothing was changed on any server",
     LOOK: "nothing was changed",
@@ -14,7 +16,7 @@ AFTER_CTRL_C = {
 
 @dataclass(frozen=True, slots=True)
 class Verb:
-    """A command's help entry: its section in the command list, a summary, and examples (none for a mere group)."""
+    """A command's entry in the help. An entry without examples only groups other commands."""
 
     section: str
     summary: str
