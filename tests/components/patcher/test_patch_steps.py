@@ -57,7 +57,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
         (state, "STATE", tmp_path),
         (apt, "KEPT", tmp_path / "former"),
         (state, "LOG", tmp_path / "log"),
-        (files, "SYSTEM", ()),
+        (files, "SYSTEM_FOLDERS", ()),
         (commands, "run", made.run),
         (queries, "collect_readings", lambda _, **_how: {"postgres": Reading(State.OK, made.role)}),
         (apt, "_watch", lambda argv, _: made.run(("INSTALL", *argv), 0).stdout_or_raise()),
