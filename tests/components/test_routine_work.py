@@ -41,7 +41,7 @@ def test_a_brick_is_current_only_if_another_in_service_says_so(witnesses: list[W
 
 @pytest.fixture
 def bricks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mounts:
-    for name in ("DUE", "REPORT", "TORN_SINCE", "DIFFERING"):
+    for name in ("DUE_FILE", "REPORT_FILE", "TORN_SINCE_FILE", "DIFFERING_FILE"):
         monkeypatch.setattr(scrubbing, name, tmp_path / name)
     monkeypatch.setattr(comparison, "PAUSE_S", 0)
     monkeypatch.setattr(comparison, "HEAL_TIMEOUT_S", 0)

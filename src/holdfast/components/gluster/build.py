@@ -45,28 +45,30 @@ MODULES = (
 )
 PROGRAM, IS_DUE_SCRIPT = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
 BRICK_PROGRAM = f"{LIBRARY}/gluster-brick"
-# On the server's own disk.
+# The folder of the bricks, on the server's own disk.
 BRICKS = "/var/lib/files"
 VOLUMES, RUN_FOLDER = "/var/lib/glusterd/vols", "/run/gluster"
-# The engine runs them on every server: one before the volume gets a new brick, one some seconds after.
+# The engine runs these hooks on every server: "pre" before the volume gets a new brick, "post" a few seconds after.
 HOOKS = "/var/lib/glusterd/hooks/1/add-brick"
 PURPOSE = SharedFolderTerms.kind
 STEP_TIMEOUT_S = 240.0
 
 OPTIONS = {
-    # Any certificate is accepted, because this purpose has its own authority.
+    # Any valid certificate is accepted, because the shared files have a CA of their own.
     "auth.ssl-allow": "*",
     "client.ssl": "on",
     "server.ssl": "on",
     # A change fails unless two of three bricks have it.
     "cluster.quorum-type": "auto",
-    # A power cut of all servers can interrupt a rename. Otherwise that name would give errors until manual repair.
+    # A power cut of all servers can interrupt a rename. Without this, the name gives errors until it is repaired by
+    # hand.
     "cluster.favorite-child-policy": "majority",
     # The interval between rounds of self-heal; the default is ten minutes.
     "cluster.heal-timeout": "10",
     # Healing a small file is mostly waiting for round trips and disks; by default files are healed one at a time.
     "cluster.shd-max-threads": "4",
-    # Self-heal has the least priority, which by default gets one thread. The others then spin while a request waits.
+    # Self-heal requests have the lowest priority, which by default gets one thread. While such a request waits for
+    # that thread, the other threads spin.
     "performance.least-prio-threads": "16",
     # All clients wait this long for a silent server; the default is 42 s.
     "network.ping-timeout": "3",
@@ -78,7 +80,8 @@ OPTIONS = {
     "performance.cache-invalidation": "on",
     "performance.md-cache-timeout": "60",
     "storage.reserve": str(100 - UPLOADS_REFUSED_PERCENT),
-    # A brick logs every name that is too long, 7 kB each, to the database's disk. Clients log to the journal.
+    # Otherwise a brick logs 7 kB for every file name that is too long, on the disk that the database uses too.
+    # Clients still log their errors to the journal.
     "diagnostics.brick-log-level": "CRITICAL",
     # The locks of a dead host are released after 6 s; the default is 40 s.
     "server.keepalive-time": "3",
@@ -90,7 +93,7 @@ WRITE_BEHIND = {
     "performance.write-behind": "on",
     # close() waits for the servers, and reports their errors.
     "performance.flush-behind": "off",
-    # Writes leave in full blocks only: each waits for three disks, whatever its size.
+    # Send only full blocks, because every write waits for three disks, whatever its size.
     "performance.write-behind-trickling-writes": "off",
     "performance.aggregate-size": "1MB",
     "performance.write-behind-window-size": "4MB",
@@ -110,8 +113,8 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     ports = (PORT, BRICK_PORT, WITNESS_PORT) if has_brick else ()
     terms = SharedFolderTerms(MOUNT, bulk_load=(BRICK_PROGRAM, "load"))
     if has_brick:
-        brick, is_current = f"{BRICKS}/{layer.name}", (BRICK_PROGRAM, "current")
-        terms = replace(terms, local_copy=brick, mounted=mount_point(layer.name), is_current=is_current)
+        brick, is_current_argv = f"{BRICKS}/{layer.name}", (BRICK_PROGRAM, "current")
+        terms = replace(terms, local_copy=brick, mounted=mount_point(layer.name), is_current=is_current_argv)
     return Declaration(
         offers=(Offer(terms, PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),
@@ -122,7 +125,7 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     has_brick = context.host.name in context.layer.hosts
-    facts = File(SETTINGS_FILE, _render_settings(context))
+    settings_file = File(SETTINGS_FILE, _render_settings(context))
     check_argv = (PROGRAM, "has", mount_point(context.layer.name))
     return (
         Package("glusterfs-client", MOUNT),
@@ -132,7 +135,7 @@ def build(context: Context) -> tuple[Part, ...]:
         # This file enables TLS for the management connections, too.
         File("/var/lib/glusterd/secure-access", ""),
         Directory(ROOT),
-        replace(facts, unit=SERVER, effect=Effect.RELOAD) if has_brick else facts,
+        replace(settings_file, unit=SERVER, effect=Effect.RELOAD) if has_brick else settings_file,
         *package(__package__, PACKAGE, MODULES),
         launcher("gluster-tool", f"{PACKAGE} "),
         launcher("gluster-brick", f"{PACKAGE}.brick "),
@@ -159,7 +162,7 @@ def _render_settings(context: Context) -> str:
     options = OPTIONS | dict.fromkeys(CACHES, "off" if folder_options.locking else "on")
     if folder_options.write_behind:
         options |= WRITE_BEHIND
-    facts = {
+    settings = {
         "volume": layer.name,
         "own": context.host.name,
         "servers": {host: str(uuid5(NAMESPACE_DNS, f"{host}.{layer.name}.{name}")) for host in layer.hosts},
@@ -167,7 +170,7 @@ def _render_settings(context: Context) -> str:
         "mounted": mount_point(layer.name),
         "options": options,
     }
-    return json.dumps(facts, indent=2, sort_keys=True) + "\n"
+    return json.dumps(settings, indent=2, sort_keys=True) + "\n"
 
 
 def _server_parts() -> Iterator[Part]:
@@ -191,7 +194,7 @@ def _server_parts() -> Iterator[Part]:
         yield File(f"{HOOKS}/{phase}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {arguments}\n", mode=0o755)
     scrub = render(__package__, "scrub.service.j2", program=PROGRAM, server=SERVER, mount=MOUNT)
     yield File(f"{UNITS}/{SCRUB}", scrub)
-    # The brick is compared with the others first.
+    # The timeout is long, because the brick is compared with the others before it starts.
     yield Unit(SERVER, timeout_s=3600.0, loads_data=True)
     timer = f"{UPKEEP}.timer"
     yield File(IS_DUE_SCRIPT, render(__package__, "is_due.sh.j2", upkeep=UPKEEP, run=RUN_FOLDER), mode=0o755)
@@ -235,7 +238,7 @@ def _volume_steps(context: Context) -> Iterator[Part]:
 
 
 def _folder_steps(context: Context) -> Iterator[Part]:
-    """Yield the steps that create each application's folders. A shared folder stores only the owner's UID."""
+    """Yield the steps that create each application's folders. They take a UID, as the volume stores no user names."""
     for app in applications_using(context.spec, context.layer):
         if context.host.name not in app.hosts:
             continue

@@ -9,7 +9,7 @@ from holdfast.model.folders import mount_point
 from holdfast.model.quoting import shell_argv
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
-_UPLOAD = """
+_ENDLESS_UPLOAD_SCRIPT = """
 mkdir "$1" || exit
 while true; do
     dd if=/dev/zero of="$(mktemp --dry-run --tmpdir="$1")" bs=1M count=8 conv=fsync status=none || sleep 1
@@ -24,11 +24,14 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     def injections(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         return tuple(keep_down(host, SERVER) for host in brick_hosts[:MAJORITY])
 
-    def flood(host: str) -> Injection:
+    def flood_disk(host: str) -> Injection:
         folder = f"{mount_point(contexts[0].layer.name)}/.drill-{host}"
-        upload, remove = shell_argv(_UPLOAD, folder), ("rm", "--force", "--recursive", folder)
+        upload_argv, remove_argv = (
+            shell_argv(_ENDLESS_UPLOAD_SCRIPT, folder),
+            ("rm", "--force", "--recursive", folder),
+        )
         percent = UPLOADS_REFUSED_PERCENT - HEADROOM_PERCENT
-        return fill_disk(host, percent, upload, "No space left", "uploads are refused", remove)
+        return fill_disk(host, percent, upload_argv, "No space left", "uploads are refused", remove_argv)
 
     return (
         Fault(
@@ -46,7 +49,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "uploads are refused, and the database keeps running",
             "uploads have filled the disks up to their limit",
-            on_each_host(brick_hosts, flood),
+            on_each_host(brick_hosts, flood_disk),
             hold_s=25.0,
             needs=("full_disk",),
             is_drill=True,

@@ -14,16 +14,20 @@ def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reports the reachable bricks and the pending heals."""
     brick_host = context.host.name if context.host.name in context.layer.hosts else ""
     units = (SERVER, MOUNT) if brick_host else (MOUNT,)
-    # All requests block for 3 s after a server dies.
+    # The timeout allows for the 3 s during which all access to the folder blocks after a server dies.
     return (Probe("folder", (PROGRAM, "status"), partial(read_folder, own=brick_host), units=units, timeout_s=6.0),)
 
 
-def irreplaceable(others: Mapping[Member, Reading]) -> str:
-    """Return the reason why a member cannot be replaced, or "". Its brick may be the only complete one.
+def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
+    """Return the reason why a member cannot be replaced, or "" if it can.
 
-    Healing is no reason. It is reported only while every brick is reachable: a replacement has begun, and must go on.
+    While another member is unhealthy, this member's brick may be the only one that has all files. A member that is
+    only healing does not count as unhealthy. Healing is reported only while every brick is reachable, so the
+    replacement has already begun and must be allowed to finish.
     """
     unhealthy_hosts = [
-        member.host for member, reading in others.items() if reading.state is not State.OK and not reading.lasting
+        member.host
+        for member, reading in other_readings.items()
+        if reading.state is not State.OK and not reading.lasting
     ]
     return f"{' and '.join(unhealthy_hosts)} may not have all shared files yet" if unhealthy_hosts else ""

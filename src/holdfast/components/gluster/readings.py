@@ -11,7 +11,7 @@ from holdfast.model.warnings import Code, Warnings
 # With fewer reachable bricks nothing can be read or written. (A single server has only one.)
 MAJORITY = 2
 HEAL_PAUSED_MESSAGE = "healing is paused until the change of hosts is finished: run holdfast apply"
-# How long a scrub after an unclean stop keeps the folder unhealthy. A longer scrub must not block repairs.
+# A scrub after an unclean stop keeps the folder unhealthy for at most this long, so that it cannot block repairs.
 SCRUB_WAIT_S = 180
 SCRUB_OVERDUE_S = 2 * 24 * 3600
 SCRUB_RUNNING_MESSAGE = "the copies are being compared after an unclean stop"
@@ -19,7 +19,10 @@ SCRUB_UNIT = "holdfast-files-scrub"
 
 
 def read_folder(output: Output, own: str) -> Reading:
-    """Judge the reachable bricks and the pending heals. ``own``: this host's name if it has a brick, else ""."""
+    """Judge the folder by its reachable bricks and its pending heals.
+
+    ``brick_host`` is this host's name if it has a brick, and "" otherwise.
+    """
     if output.exit_code:
         return Reading(State.DOWN, reason=f"no answer: {output.stderr.strip() or 'no output'}")
     answer = json.loads(output.stdout)
@@ -28,34 +31,39 @@ def read_folder(output: Output, own: str) -> Reading:
         return Reading(State.DOWN, reason=f"the brick is held back, as it may be out of date: {cause}", remedy=remedy)
     if not answer["mounted"]:
         return Reading(State.DOWN, reason="the shared folder is not mounted")
-    copies, waiting = answer["copies"], answer["waiting"]
-    reachable = [name for name, reached in copies.items() if reached is True]
-    unreachable = [name for name, reached in copies.items() if reached is False]
-    facts = {"copies": str(len(reachable)), "waiting": str(waiting)}
-    due, last = (answer.get("scrub", {}).get(key, {}) for key in ("due", "last"))
-    if last:
-        facts |= {"scrubbed": f"{last['age_s'] / 3600:.0f} h ago", "healed": str(last["healed"])}
-    if len(reachable) < min(MAJORITY, len(copies)):
+    reachability, pending_heals = answer["copies"], answer["waiting"]
+    reachable = [name for name, is_reachable in reachability.items() if is_reachable is True]
+    unreachable = [name for name, is_reachable in reachability.items() if is_reachable is False]
+    facts = {"copies": str(len(reachable)), "waiting": str(pending_heals)}
+    due_scrub, last_scrub = (answer.get("scrub", {}).get(key, {}) for key in ("due", "last"))
+    if last_scrub:
+        facts |= {"scrubbed": f"{last_scrub['age_s'] / 3600:.0f} h ago", "healed": str(last_scrub["healed"])}
+    if len(reachable) < min(MAJORITY, len(reachability)):
         reason = "fewer than two copies are reachable: no file can be read or written until one more is back"
         return Reading(State.DOWN, reason=reason, facts=facts)
     if own and own not in reachable:
         return Reading(State.DEGRADED, reason="this host's copy of the files is unreachable", facts=facts)
     space_warning = _space_warning(answer.get("used_percent", 0))
-    paused = HEAL_PAUSED_MESSAGE if answer.get("paused") else ""
-    if waiting and not unreachable:
-        reason = paused or f"{waiting} files are being copied to a server that was offline"
-        progress = Progress(left=waiting, unit="files")
+    paused_message = HEAL_PAUSED_MESSAGE if answer.get("paused") else ""
+    if pending_heals and not unreachable:
+        reason = paused_message or f"{pending_heals} files are being copied to a server that was offline"
+        progress = Progress(left=pending_heals, unit="files")
         return Reading(State.STARTING, reason=reason, facts=facts, lasting=True, progress=progress)
     if unreachable:
-        missing = f"the brick on {unreachable[0]} is unreachable: if one more fails, no file can be read or written"
-        return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: missing, **space_warning})
-    if last.get("differing"):
-        reason = f"the copies of {last['differing']} files differ and none is known to be right: {last['example']}"
+        warning = f"the brick on {unreachable[0]} is unreachable: if one more fails, no file can be read or written"
+        return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: warning, **space_warning})
+    if last_scrub.get("differing"):
+        count, example = last_scrub["differing"], last_scrub["example"]
+        reason = f"the copies of {count} files differ and none is known to be right: {example}"
         remedy = f"delete or restore them, then: holdfast host exec {own} -- systemctl start {SCRUB_UNIT}"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
-    if due.get("cause") == "unclean stop" and due["for_s"] < SCRUB_WAIT_S and not paused:
+    if due_scrub.get("cause") == "unclean stop" and due_scrub["for_s"] < SCRUB_WAIT_S and not paused_message:
         return Reading(State.STARTING, reason=SCRUB_RUNNING_MESSAGE, facts=facts, lasting=True)
-    warnings = {Code.HEAL_PAUSED: paused} if paused else _durability_warning(answer) or _scrub_warning(due, last)
+    warnings = (
+        {Code.HEAL_PAUSED: paused_message}
+        if paused_message
+        else _durability_warning(answer) or _scrub_warning(due_scrub, last_scrub)
+    )
     return Reading(State.OK, facts=facts, warnings={**warnings, **space_warning})
 
 
@@ -72,12 +80,12 @@ def _durability_warning(answer: dict[str, Any]) -> Warnings:
     return {} if answer.get("synchronous", True) else {Code.BRICK_NOT_DURABLE: text}
 
 
-def _scrub_warning(due: dict[str, Any], last: dict[str, Any]) -> Warnings:
-    if due.get("cause") == "unclean stop":
+def _scrub_warning(due_scrub: dict[str, Any], last_scrub: dict[str, Any]) -> Warnings:
+    if due_scrub.get("cause") == "unclean stop":
         return {Code.SCRUB_RUNNING: SCRUB_RUNNING_MESSAGE}
-    if due.get("for_s", 0) > SCRUB_OVERDUE_S:
+    if due_scrub.get("for_s", 0) > SCRUB_OVERDUE_S:
         return {Code.SCRUB_OVERDUE: f"the weekly scrub is overdue: see journalctl -u {SCRUB_UNIT}"}
-    if last.get("healed") and last["cause"] == "routine":
-        text = f"the last scrub healed {last['healed']} files that differed without a crash: check the disks"
+    if last_scrub.get("healed") and last_scrub["cause"] == "routine":
+        text = f"the last scrub healed {last_scrub['healed']} files that differed without a crash: check the disks"
         return {Code.SCRUB_FOUND_DAMAGE: text}
     return {}

@@ -13,7 +13,7 @@ from holdfast.model.spec import Layer, Problem, Spec
 # A quorum is two of three, so only one side of a network partition accepts writes.
 BRICK_COUNT = 3
 MAJORITY = 2
-# Time from the death of a server until the others continue without it: measured 5.2 s.
+# The measured time from the death of a server until the others continue without it (5.2 s), rounded up.
 FAILOVER_S = 6.0
 
 
@@ -56,17 +56,17 @@ def _check_users(spec: Spec, layer: Layer) -> Iterator[Problem]:
         hint = "list a folder under an application's `files`, and not under `local`: files: [uploads]"
         yield Problem(("layers", layer.name), f"no application uses the folder {layer.name}", hint, on_key=True)
     for app in apps:
-        for other in spec.of_kind(app.kind):
-            if other != app and application_uid(other) == application_uid(app):
-                message = f"the system users of {other.name} and {app.name} would have the same UID"
+        for other_app in spec.of_kind(app.kind):
+            if other_app != app and application_uid(other_app) == application_uid(app):
+                message = f"the system users of {other_app.name} and {app.name} would have the same UID"
                 hint = "the UID is derived from the name: rename the new application"
                 yield Problem(("layers", app.name), message, hint, on_key=True)
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Report a zone that holds a majority of the bricks."""
-    if crowded := spec.majority_zone(layer.hosts):
-        zone, host_names = crowded[0], ", ".join(crowded[1])
+    if majority_zone := spec.majority_zone(layer.hosts):
+        zone, host_names = majority_zone[0], ", ".join(majority_zone[1])
         message = f"{host_names} share zone {zone}: without it no file of {layer.name} can be read or written"
         yield Finding(message, host_names, "keep the files in three zones")
 

@@ -9,7 +9,7 @@ gluster-tool expel HOST             take the brick of a host out of the volume
 gluster-tool survivor assess|detach report how current the last surviving brick is; detach it from the others
 gluster-tool reindex                after a brick was added: index all files that another brick lacks, for self-heal
 gluster-tool reindex --due          before a brick is added: record that a reindex is due
-gluster-tool upkeep UNIT            serve the brick again, finish a reindex, start a scrub or restore handles, if due
+gluster-tool upkeep UNIT            if due: restart a crashed brick, finish a reindex, scrub, or restore handles
 gluster-tool scrub                  compare all bricks byte for byte, and heal those that differ
 gluster-tool relay PORT             connect the client, at standard input and output, to a server that answers
 gluster-tool mount UNIT             mount the folder as soon as enough servers answer
@@ -51,7 +51,7 @@ def run_maintenance(unit: str) -> None:
         reindex()
     if has_brick() and (cause := scrubbing.next_cause()):
         scrubbing.request(cause)
-    # On a full disk every create fails, and the brick would be walked again and again.
+    # On a full disk no handle can be created, so the brick would be walked again and again in vain.
     if handles.DUE_MARKER.exists() and has_brick() and has_free_space():
         scrubbing.restore_handles()
         handles.DUE_MARKER.unlink()
@@ -65,8 +65,8 @@ def main(*arguments: str) -> None:
                 prepare()
             case ("reload", pid):
                 reload(int(pid))
-            case ("stop", *running):
-                if running:
+            case ("stop", *main_pid):
+                if main_pid:
                     stop_cleanly()
             case ("volume",):
                 make_volume()

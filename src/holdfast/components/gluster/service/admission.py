@@ -26,19 +26,26 @@ from .staleness import choose_sources
 from .volume import brick_hosts, has_volume_id, is_serving
 from .witness import Witness, WitnessRequest, ask_witness
 
-# Missing during an update from 1.0.0, until another server can answer; or removed by an operator.
+# While this file exists, the brick may not start without a comparison. After an update from 1.0.0 it is missing until
+# another server can answer. An operator can remove it to force a start.
 REQUIRED_MARKER = STATE / "comparison-required"
 CLOCK_TOLERANCE_S = 24 * 3600
-# After the timeout systemd restarts the unit. During the grace period, servers that boot together wait for the last.
+# After TIMEOUT_S the start fails, and systemd restarts the unit. For GRACE_S, servers that boot at the same time wait
+# for the slowest one, so that all bricks are compared.
 TIMEOUT_S, GRACE_S, RETRY_S = 30.0, 10.0, 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class StaleEntry:
-    """An outdated entry: this brick's version, the other bricks' versions, and the mark each source must set."""
+    """An entry that is out of date on this server's brick.
+
+    - ``local_entry``: this brick's version.
+    - ``peer_entries``: the version of each other brick.
+    - ``sources``: the bricks whose version replaces the local one, each with the mark that it must set.
+    """
 
     local: Entry
-    others: Mapping[Witness, Entry]
+    peer_entries: Mapping[Witness, Entry]
     sources: Mapping[Witness, PendingCounters]
 
     def is_superseded(self) -> bool:
@@ -47,11 +54,14 @@ class StaleEntry:
 
 
 def admit() -> None:
-    """Return when this server's brick may be served. Raises HostError if no other server can vouch for it."""
-    cluster = facts()
-    hosts = (cluster.servers.keys() & (brick_hosts() or cluster.servers.keys())) - {cluster.own}
+    """Compare this server's brick with the others before it is served.
+
+    Raises HostError if the comparison is required and fails, for example because no other server answers.
+    """
+    settings = facts()
+    hosts = (settings.servers.keys() & (brick_hosts() or settings.servers.keys())) - {settings.own}
     if hosts and has_volume_id() and not is_serving():
-        attempt = partial(_compare, Path(cluster.copy).resolve(), hosts, time.monotonic() + GRACE_S)
+        attempt = partial(_compare, Path(settings.copy).resolve(), hosts, time.monotonic() + GRACE_S)
         try:
             retry_call(
                 attempt, (HostError, *peers.PEER_ERRORS), TIMEOUT_S if REQUIRED_MARKER.exists() else 0, RETRY_S
@@ -84,31 +94,37 @@ def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None
     may_be_booting = time.monotonic() < grace_deadline and not any(peer.is_serving for peer in listings)
     if errors and (not listings or may_be_booting):
         raise HostError("; ".join(f"{host} does not answer ({reason})" for host, reason in sorted(errors.items())))
-    stale = []
+    stale_entries = []
     for gfid in {gfid for entries in listings.values() for gfid in entries}:
         local_entry = read_entry(brick, locate(brick, gfid))
-        others = {peer: entries[gfid] for peer, entries in listings.items() if gfid in entries}
-        if sources := choose_sources(local_entry, others):
-            stale.append(StaleEntry(local_entry, others, sources))
-    replaced = _replaced_paths(brick, stale)
-    if not preserve(brick, {facts().own: (brick, replaced)}):
-        stale = [entry for entry in stale if entry.is_superseded()]
-        replaced = _replaced_paths(brick, stale)
-    # This side first: after an interruption, the next comparison finds only what the others have not marked.
-    for folder in (brick / path for path in replaced if stat.S_ISDIR((brick / path).lstat().st_mode)):
+        peer_entries = {peer: entries[gfid] for peer, entries in listings.items() if gfid in entries}
+        if sources := choose_sources(local_entry, peer_entries):
+            stale_entries.append(StaleEntry(local_entry, peer_entries, sources))
+    replaced_paths = _replaced_paths(brick, stale_entries)
+    if not preserve(brick, {facts().own: (brick, replaced_paths)}):
+        stale_entries = [entry for entry in stale_entries if entry.is_superseded()]
+        replaced_paths = _replaced_paths(brick, stale_entries)
+    # Prepare the local brick before the peers set their marks. After an interruption, the next comparison would skip
+    # the entries that they have already marked.
+    for folder in (brick / path for path in replaced_paths if stat.S_ISDIR((brick / path).lstat().st_mode)):
         _unlist_deleted(brick, folder)
-    for entry in stale:
+    for entry in stale_entries:
         _request_heal(brick, entry)
     files.flush(brick)
     for host, (peer, _) in answers.items():
-        lacks = {entry.local.gfid: entry.sources[peer] for entry in stale if peer in entry.sources}
-        if lacks and not ask_witness(host, WitnessRequest(facts().own, lacks=lacks)).brick:
+        marks = {entry.local.gfid: entry.sources[peer] for entry in stale_entries if peer in entry.sources}
+        if marks and not ask_witness(host, WitnessRequest(facts().own, lacks=marks)).brick:
             raise HostError(f"{host} has lost its brick")
-    print(f"the brick was compared with {' and '.join(sorted(answers))}: {len(stale)} entries were out of date")
+    print(
+        f"the brick was compared with {' and '.join(sorted(answers))}: {len(stale_entries)} entries were out of date"
+    )
 
 
 def _fetch_changes(brick: Path, host: str) -> tuple[Witness, dict[str, Entry]]:
-    """Return a host's witness and changed entries by gfid, except identical files and entries missing here."""
+    """Return a host's reply, and its recently changed entries by gfid.
+
+    Files that are identical on this brick, and entries that this brick does not have, are left out.
+    """
     entries = {}
 
     def collect(entry: Entry) -> None:
@@ -120,17 +136,19 @@ def _fetch_changes(brick: Path, host: str) -> tuple[Witness, dict[str, Entry]]:
     return ask_witness(host, WitnessRequest(facts().own, last_served_at(brick) - CLOCK_TOLERANCE_S), collect), entries
 
 
-def _replaced_paths(brick: Path, stale: Collection[StaleEntry]) -> list[Path]:
+def _replaced_paths(brick: Path, stale_entries: Collection[StaleEntry]) -> list[Path]:
     """Return the files that self-heal will overwrite, and the files and directories that it will delete."""
-    present = {gfid for entry in stale for peer in entry.sources for gfid in _child_gfids(entry.others[peer])}
-    replaced = {gfid for entry in stale for gfid in _child_gfids(entry.local)} - present
-    replaced |= {entry.local.gfid for entry in stale if entry.local.size_bytes}
-    if not replaced:
+    surviving_gfids = {
+        gfid for entry in stale_entries for peer in entry.sources for gfid in _child_gfids(entry.others[peer])
+    }
+    replaced_gfids = {gfid for entry in stale_entries for gfid in _child_gfids(entry.local)} - surviving_gfids
+    replaced_gfids |= {entry.local.gfid for entry in stale_entries if entry.local.size_bytes}
+    if not replaced_gfids:
         return []
     paths = []
     for path, _ in walk(brick):
         with skip_if_gone():
-            if gfid_of(path) in replaced:
+            if gfid_of(path) in replaced_gfids:
                 paths.append(Path(path).relative_to(brick))
     return paths
 
@@ -149,19 +167,20 @@ def _unlist_deleted(brick: Path, folder: Path) -> None:
 def _request_heal(brick: Path, entry: StaleEntry) -> None:
     """Clear this brick's marks against the other bricks, and add the entry to this server's self-heal index.
 
-    A running brick process never drops an index entry that it has not created, so the sources get none.
+    The entry is not added to the indexes of the source bricks, because a running brick process never removes an index
+    entry that it did not create itself.
     """
     gfid = entry.local.gfid
     path = locate(brick, gfid)
     for name in os.listxattr(path, follow_symlinks=False):
         if name.startswith(MARK_PREFIX):
             os.setxattr(path, name, PendingCounters().pack(), follow_symlinks=False)
-    # Self-heal may copy a directory from a brick that has not marked it. It compares all names only if that brick or
-    # this one has a data counter (`afr_need_full_heal`).
-    for asker in {peer.asker for peer, lacking in entry.sources.items() if lacking.entries}:
-        os.setxattr(path, mark_of(asker), PendingCounters(data=1).pack(), follow_symlinks=False)
-    # Clients distrust the sizes and modes in a listing only while some index has hard links. One base file for each
-    # prefix keeps their number within the file system's limit.
+    # Self-heal may copy a directory from a brick that has not marked it. It compares all names in the directory only
+    # if the source or this brick has a nonzero data counter (`afr_need_full_heal`), so set one here.
+    for local_brick in {peer.asker for peer, counters in entry.sources.items() if counters.entries}:
+        os.setxattr(path, mark_of(local_brick), PendingCounters(data=1).pack(), follow_symlinks=False)
+    # Index entries must be hard links to a base file: only then do clients stop trusting the sizes and modes in a
+    # directory listing. There is one base file for each gfid prefix, to stay below the file system's limit of links.
     base = brick / INDEX / f"xattrop-{gfid[:2]}"
     base.touch(mode=0)
     with suppress(FileExistsError):

@@ -7,7 +7,7 @@ gluster-brick current        succeed if this server's brick lacks nothing, and s
 gluster-brick rebuild UNIT   replace this server's brick with a new copy from the others
 """
 
-# Not part of gluster-tool: probes start that all day, and would load TLS each time.
+# These commands are separate from gluster-tool, which probes start often: it would have to load TLS every time.
 
 import sys
 from pathlib import Path

@@ -28,12 +28,12 @@ from .preserving import preserve
 # Reading this attribute makes the engine heal a file at once, even in split-brain.
 HEAL_SPLIT_BRAIN = "glusterfs.heal-sbrain"
 LACKS_CONTENTS = PendingCounters(data=1).pack()
-# Longer than the kernel caches the attributes of a file.
+# The pause between two comparisons of a file. It is longer than the kernel caches the file's attributes.
 PAUSE_S = 1.5
 # Small files cost round trips, not work, so several threads read them, in batches.
 READERS, BATCH_SIZE = 8, 256
-# A full scrub has fewer readers, and each rests for this multiple of the time that a file took. So it slows down
-# when customers keep the servers busy.
+# A full scrub has fewer readers. After each file, a reader sleeps for REST_FACTOR times the time that the file took,
+# so the scrub slows down when customers keep the servers busy.
 THROTTLED_READERS, REST_FACTOR = 2, 1.0
 # At most this many differences are held in memory. They are healed before the comparison continues.
 MAX_DIFFERENCES = 10_000
@@ -41,8 +41,8 @@ MAX_DIFFERENCES = 10_000
 MAX_ATTEMPTS, MAX_CHANGES = 3, 5
 # Heals are retried at least this long: they do nothing while a brick restarts, or self-heal has locked the file.
 HEAL_TIMEOUT_S = 120.0
-# Holes cost an application no disk space, and terabytes of them would take the scrub days. A file of at least this
-# size that has data in less than this share of it, on every brick, is compared by its size only.
+# Sparse files cost an application no disk space, but reading terabytes of holes would take days. So a file is
+# compared only by its size if it has at least SPARSE_BYTES, and less than SPARSE_SHARE of it is allocated.
 SPARSE_BYTES, SPARSE_SHARE = 2**20, 0.1
 
 
@@ -66,10 +66,12 @@ Versions = Mapping[str, Version]
 
 @dataclass(frozen=True, slots=True)
 class Mounts:
-    """The mounts of a scrub: each brick alone, by the engine's name for it, and the volume through a healing client.
+    """The mounts that a scrub reads. None of them may follow links, because applications can create links.
 
-    ``local_brick``: the name of this server's brick, which is mounted without the engine; ``folder``: its path on the
-    disk. None of these mounts may follow links, because applications create them.
+    - ``bricks``: a separate mount of each brick, by the engine's name for the brick.
+    - ``volume``: a mount of the whole volume, through a client that can heal files.
+    - ``local_brick``: the name of this server's brick, which is mounted without the engine.
+    - ``local_brick_path``: the path of that brick on the disk.
     """
 
     bricks: Mapping[str, Path]
@@ -79,20 +81,23 @@ class Mounts:
 
 
 def scrub(mounts: Mounts, paths: Iterable[Path] | None = None) -> tuple[list[str], list[str]]:
-    """Compare and heal these paths, or everything at a throttled pace. Returns and raises as `heal_differences`."""
+    """Compare and heal ``paths``; if it is None, compare all files at a throttled pace.
+
+    Returns the paths that were healed, and those that still differ. Raises OSError if a brick becomes unreachable.
+    """
     is_full = paths is None
-    differing = _compare(
+    differences = _compare(
         mounts, list_children(mounts, Path()) if paths is None else paths, descend=is_full, throttle=is_full
     )
-    healed, failed = set[str](), set[str]()
-    while batch := dict(islice(differing, MAX_DIFFERENCES)):
+    healed_paths, failed_paths = set[str](), set[str]()
+    while batch := dict(islice(differences, MAX_DIFFERENCES)):
         batch_healed, batch_failed = heal_differences(mounts, batch)
-        healed |= batch_healed
-        failed |= batch_failed
-    return sorted(healed), sorted(failed)
+        healed_paths |= batch_healed
+        failed_paths |= batch_failed
+    return sorted(healed_paths), sorted(failed_paths)
 
 
-def heal_differences(mounts: Mounts, differing: dict[Path, Versions]) -> tuple[set[str], set[str]]:
+def heal_differences(mounts: Mounts, differences: dict[Path, Versions]) -> tuple[set[str], set[str]]:
     """Heal differences; return the paths that were healed, and those that still differ.
 
     Differences that the engine had already marked, such as files that a server has missed, do not count as healed. A
@@ -100,38 +105,38 @@ def heal_differences(mounts: Mounts, differing: dict[Path, Versions]) -> tuple[s
     OSError when a brick becomes unreachable.
     """
     attempts, changes = Counter[Path](), Counter[Path]()
-    unmarked, failed = set[Path](), set[Path]()
+    unmarked_paths, failed_paths = set[Path](), set[Path]()
     preserved = dict[Path, Versions]()
     # No timeout of its own: each file is given up after `MAX_ATTEMPTS` or `MAX_CHANGES`.
     pauses = islice(polls(FOREVER, PAUSE_S), 1, None)
-    while differing:
+    while differences:
         is_overdue = next(pauses) > HEAL_TIMEOUT_S
-        previous, differing = differing, find_differences(mounts, differing)
-        due = dict[Path, Versions]()
-        for path, versions in list(differing.items()):
-            if versions != previous.get(path):
+        previous_differences, differences = differences, find_differences(mounts, differences)
+        to_repair = dict[Path, Versions]()
+        for path, versions in list(differences.items()):
+            if versions != previous_differences.get(path):
                 changes[path] += 1
             elif attempts[path] >= MAX_ATTEMPTS and is_overdue:
-                failed.add(path)
+                failed_paths.add(path)
             else:
                 if not attempts[path] and not is_marked_by_engine(mounts, path, versions):
-                    unmarked.add(path)
-                due[path] = versions
+                    unmarked_paths.add(path)
+                to_repair[path] = versions
                 attempts[path] += 1
-            if path in failed or changes[path] > MAX_CHANGES:
-                del differing[path]
-        repair(mounts, due, preserved)
-    return set(map(str, unmarked - failed)), set(map(str, failed))
+            if path in failed_paths or changes[path] > MAX_CHANGES:
+                del differences[path]
+        repair(mounts, to_repair, preserved)
+    return set(map(str, unmarked_paths - failed_paths)), set(map(str, failed_paths))
 
 
-def repair(mounts: Mounts, due: Mapping[Path, Versions], preserved: dict[Path, Versions]) -> None:
+def repair(mounts: Mounts, to_repair: Mapping[Path, Versions], preserved: dict[Path, Versions]) -> None:
     """Quarantine the outvoted versions, then replace them with the majority's version. Raises OSError.
 
     ``preserved``: the differences whose losing versions are already in the quarantine; updated in place.
     """
     losers = dict[Path, list[str]]()
     own_brick = mounts.bricks[mounts.local_brick]
-    for path, versions in due.items():
+    for path, versions in to_repair.items():
         holders = [brick for brick, version in versions.items() if version != MISSING]
         if holders == [mounts.local_brick] and handles.is_unfinished(own_brick / path):
             handles.remove(own_brick, own_brick / path)
@@ -142,17 +147,17 @@ def repair(mounts: Mounts, due: Mapping[Path, Versions], preserved: dict[Path, V
     copies = dict[str, tuple[Path, list[Path]]]()
     for path, losing_bricks in losers.items():
         for brick in losing_bricks:
-            if _has_contents(due[path][brick]) and preserved.get(path) != due[path]:
+            if _has_contents(to_repair[path][brick]) and preserved.get(path) != to_repair[path]:
                 copies.setdefault(brick, (mounts.bricks[brick], []))[1].append(path)
     if preserve(mounts.folder, copies):
-        preserved.update({path: due[path] for path in losers})
-    # The copies took time, in which an application may have written. Removals come first: a directory whose rename
-    # was cut off cannot have both names.
-    current = find_differences(mounts, losers, descend=False)
-    for path in sorted(losers, key=lambda path: due[path][losers[path][0]] == MISSING):
-        versions = due[path]
+        preserved.update({path: to_repair[path] for path in losers})
+    # Compare again, because an application may have written while the files were copied to the quarantine. Removals
+    # are done first: a directory whose rename was interrupted cannot have its old and its new name at once.
+    current_differences = find_differences(mounts, losers, descend=False)
+    for path in sorted(losers, key=lambda path: to_repair[path][losers[path][0]] == MISSING):
+        versions = to_repair[path]
         is_safe = preserved.get(path) == versions or not any(_has_contents(versions[brick]) for brick in losers[path])
-        if is_safe and current.get(path) == versions and not is_marked_by_engine(mounts, path, versions):
+        if is_safe and current_differences.get(path) == versions and not is_marked_by_engine(mounts, path, versions):
             overrule(mounts, path, versions, losers[path])
 
 
@@ -164,9 +169,9 @@ def is_marked_by_engine(mounts: Mounts, path: Path, versions: Versions) -> bool:
     """Return whether the engine has marked a difference. Its marks take precedence over a vote. Raises OSError."""
     marked_path = path.parent if MISSING in versions.values() else path
     marks = set(map(mark_of, mounts.bricks))
-    readable = [root for brick, root in mounts.bricks.items() if versions[brick].kind != "unreadable"]
+    readable_roots = [root for brick, root in mounts.bricks.items() if versions[brick].kind != "unreadable"]
     try:
-        return not readable or any(is_marked(root / marked_path, marks) for root in readable)
+        return not readable_roots or any(is_marked(root / marked_path, marks) for root in readable_roots)
     except OSError as error:
         if _is_gone(error):
             return True
@@ -178,13 +183,13 @@ def find_outvoted(versions: Versions) -> list[str]:
 
     Empty files never outvote contents: disks that lose their caches in the same power cut agree on an empty file.
     """
-    ((common, votes),) = Counter(versions.values()).most_common(1)
-    if common.kind == "unreadable" or 2 * votes <= len(versions):
+    ((majority_version, votes),) = Counter(versions.values()).most_common(1)
+    if majority_version.kind == "unreadable" or 2 * votes <= len(versions):
         return []
-    nonempty = [version for version in versions.values() if version.kind == "file" and version.size_bytes]
-    if common.kind == "file" and not common.size_bytes and nonempty:
-        common = nonempty[0]
-    return [brick for brick, version in versions.items() if version != common]
+    nonempty_versions = [version for version in versions.values() if version.kind == "file" and version.size_bytes]
+    if majority_version.kind == "file" and not majority_version.size_bytes and nonempty_versions:
+        majority_version = nonempty_versions[0]
+    return [brick for brick, version in versions.items() if version != majority_version]
 
 
 def overrule(mounts: Mounts, path: Path, versions: Versions, losing_bricks: Collection[str]) -> None:
@@ -209,7 +214,10 @@ def overrule(mounts: Mounts, path: Path, versions: Versions, losing_bricks: Coll
 
 
 def heal(mounts: Mounts, path: Path) -> None:
-    """Make the engine heal an entry by its marks. Without marks it creates missing copies, and the longest wins."""
+    """Make the engine heal an entry according to its marks.
+
+    If there are no marks, the engine creates the missing copies, and replaces shorter copies with the longest one.
+    """
     # The call fails even after a successful heal; the next comparison shows the result.
     with suppress(OSError):
         os.getxattr(mounts.volume / path, HEAL_SPLIT_BRAIN, follow_symlinks=False)
@@ -238,22 +246,22 @@ def _compare(mounts: Mounts, paths: Iterable[Path], descend: bool, throttle: boo
             if not batch:
                 stack.pop()
             for path, versions in zip(batch, pool.map(read_versions, batch), strict=True):
-                distinct = set(versions.values())
-                if descend and all(version.kind == "directory" for version in distinct):
+                distinct_versions = set(versions.values())
+                if descend and all(version.kind == "directory" for version in distinct_versions):
                     stack.append(list_children(mounts, path))
-                if len(distinct) > 1 or distinct.pop().kind == "unreadable":
+                if len(distinct_versions) > 1 or distinct_versions.pop().kind == "unreadable":
                     yield path, versions
 
 
 def list_children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> Iterator[Path]:
     """Yield the paths that any brick has in a directory, except the engine's internal ones.
 
-    With ``only_uneven``, yield only the paths that some brick lacks.
+    With ``only_missing``, yield only the paths that at least one brick lacks.
     """
-    holders = Counter(name for root in mounts.bricks.values() for name in _list_names(root / folder))
-    for name in sorted(holders):
+    brick_counts = Counter(name for root in mounts.bricks.values() for name in _list_names(root / folder))
+    for name in sorted(brick_counts):
         is_internal = not folder.parts and name.startswith(INTERNAL_PREFIX)
-        is_everywhere = holders[name] == len(mounts.bricks)
+        is_everywhere = brick_counts[name] == len(mounts.bricks)
         if not is_internal and not (only_uneven and is_everywhere):
             yield folder / name
 
@@ -271,12 +279,13 @@ def _read_versions(mounts: Mounts, list_names: Callable[[Path], frozenset[str]],
     is_present = {brick: path.name in list_names(root / path.parent) for brick, root in mounts.bricks.items()}
     if not all(is_present.values()):
         return {brick: PRESENT if exists else MISSING for brick, exists in is_present.items()}
-    # Through the volume first: a file whose creation was interrupted has no gfid yet, and needs the same everywhere.
+    # Look the path up through the volume first. A file whose creation was interrupted has no gfid yet, and only this
+    # lookup gives it the same gfid on all bricks.
     volume_version = _read_version(mounts.volume / path, with_contents=False)
     if volume_version.kind in ("missing", "unreadable"):
         return dict.fromkeys(mounts.bricks, volume_version)
-    read = not all(_is_sparse(root / path) for root in mounts.bricks.values())
-    return {brick: _read_version(root / path, read) for brick, root in mounts.bricks.items()}
+    with_contents = not all(_is_sparse(root / path) for root in mounts.bricks.values())
+    return {brick: _read_version(root / path, with_contents) for brick, root in mounts.bricks.items()}
 
 
 def _is_sparse(path: Path) -> bool:

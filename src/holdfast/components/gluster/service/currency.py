@@ -1,4 +1,4 @@
-"""Check whether this server's brick may be read instead of the mounted folder, which is far slower to walk."""
+"""Check whether this server's brick is current, so that it can be read instead of the much slower mounted folder."""
 
 from collections.abc import Collection
 from pathlib import Path
@@ -14,21 +14,22 @@ from .witness import Witness, WitnessRequest, ask_witness
 
 
 def require_current() -> None:
-    """Return if this server's brick has every change that was acknowledged so far. Raises HostError, OSError."""
+    """Raise HostError unless this server's brick has every change that was acknowledged so far. May raise OSError."""
     own_host, hosts = facts().own, brick_hosts()
     if own_host not in hosts or not is_serving():
         raise HostError("this server's brick is not in service")
     if pending_heals(Path(facts().copy)) or scrubbing.due_cause() == scrubbing.UNCLEAN:
         raise HostError("this server's brick waits for a heal or a scrub")
-    answers, _ = peers.query_peers(hosts - {own_host}, lambda host: ask_witness(host, WitnessRequest(own_host)))
-    if hosts != {own_host} and not is_confirmed(answers.values()):
+    replies, _ = peers.query_peers(hosts - {own_host}, lambda host: ask_witness(host, WitnessRequest(own_host)))
+    if hosts != {own_host} and not is_confirmed(replies.values()):
         raise HostError("the other servers do not confirm that this server's brick is current")
 
 
-def is_confirmed(witnesses: Collection[Witness]) -> bool:
-    """Return whether the witnesses confirm that this server's brick is complete.
+def is_confirmed(replies: Collection[Witness]) -> bool:
+    """Return whether the replies of the other servers confirm that this server's brick is complete.
 
-    A missed change is marked on both other bricks, so one witness in service is enough.
+    A change that this brick missed is marked as a pending heal on both other bricks. So it is enough that one of them
+    is in service, and that no reply reports a pending heal.
     """
-    has_witness = any(witness.brick and witness.is_serving for witness in witnesses)
-    return has_witness and not any(witness.pending_heals for witness in witnesses)
+    has_witness = any(reply.brick and reply.is_serving for reply in replies)
+    return has_witness and not any(reply.pending_heals for reply in replies)

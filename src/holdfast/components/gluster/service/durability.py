@@ -1,7 +1,8 @@
 """Synchronous writes: every change that a brick has acknowledged is on its disk.
 
-Upload code does not call fsync, and the engine has no option to do it instead. So the kernel does: every change to a
-file or directory with the attribute ``S`` of chattr(1) waits for the disk, and new entries inherit the attribute.
+Applications do not call fsync on uploads, and the engine has no option to call it for them. So the brick gets the
+attribute ``S`` of chattr(1). The kernel then writes every change to the disk at once, and new files and directories
+inherit the attribute.
 """
 
 import errno
@@ -31,7 +32,7 @@ def make_synchronous(root: Path) -> None:
     add_flags(str(root), SYNC)
     for _, folders, names, descriptor in os.fwalk(root):
         if INTERNAL_PREFIX in folders and os.path.samestat(os.fstat(descriptor), root.stat()):
-            # The journal writes it with the next file; waiting for it separately would only cost time.
+            # The file system's journal commits the index with the next file, so a separate wait only costs time.
             folders.remove(INTERNAL_PREFIX)
         for name in (*folders, *names):
             add_flags(name, SYNC, descriptor)
@@ -53,7 +54,7 @@ def needs_attribute(root: Path) -> bool:
 
 
 def file_system_type(path: Path) -> str:
-    """Return the type of the file system that a path is on, "" for one without a device of its own."""
+    """Return the type of the file system that a path is on, or "" if that file system has no device of its own."""
     device_id = path.stat().st_dev
     mounts = (line.split() for line in Path("/proc/self/mountinfo").read_text().splitlines())
     device = f"{os.major(device_id)}:{os.minor(device_id)}"
@@ -65,7 +66,7 @@ def _read_flags(descriptor: int) -> int:
 
 
 def add_flags(name: str, flags: int, dir_fd: int | None = None) -> None:
-    """Add flags to a file. Links, pipes and sockets have none, and a file may have been deleted meanwhile."""
+    """Add inode flags to a file. Does nothing for a link, a pipe, a socket, or a file that has been deleted."""
     try:
         descriptor = os.open(name, _OPEN_FLAGS, dir_fd=dir_fd)
         try:

@@ -17,12 +17,13 @@ from .handles import gfid_of, handle_of
 from .healing import DIRTY, MARK_PREFIX, PendingCounters
 
 ROOT_GFID = str(uuid.UUID(int=1))
-# `posix_mdata_disk_t`. It begins with the time of the last change, which the client sends to all bricks.
+# The attribute in which the engine stores an entry's times (`posix_mdata_disk_t`). The first is the time of the last
+# change; the client sends the same value to all bricks.
 TIMES_XATTR, CHANGE_TIME = "trusted.glusterfs.mdata", struct.Struct(">9xQQ")
 PENDING_NAMES = f"{INTERNAL_PREFIX}/indices/entry-changes"
-# The brick process rewrites it twice a minute.
+# The brick process rewrites this file twice a minute.
 HEALTH_CHECK = f"{INTERNAL_PREFIX}/health_check"
-# No path within PATH_MAX is deeper.
+# No path that fits into PATH_MAX has more levels than this.
 MAX_DEPTH = 2048
 
 
@@ -30,10 +31,13 @@ MAX_DEPTH = 2048
 class Entry:
     """One brick's version of a file, link or directory.
 
-    ``changed_ns``: the engine's ctime, which never decreases and which no application can set; 0 if unknown.
-    ``metadata``: mode, owner and user attributes. ``size_bytes``: of a regular file, else None. ``children``: name →
-    gfid for a directory, else None. ``marks``: the changes that other bricks lack, by the engine's brick name.
-    ``pending_names``: the children that those marks refer to.
+    - ``gfid``: the engine's ID for the entry, which is the same on all bricks.
+    - ``changed_ns``: the engine's ctime, which never decreases and which no application can set; 0 if unknown.
+    - ``metadata``: the mode, the owner and a checksum of the user attributes.
+    - ``size_bytes``: the size of a regular file; None for other entries.
+    - ``children``: the gfid of each child of a directory, by name; None for other entries.
+    - ``marks``: the changes to this entry that other bricks have missed, by the engine's name for the brick.
+    - ``pending_names``: the names of the children that those missed changes concern.
     """
 
     gfid: str
@@ -101,11 +105,15 @@ def last_served_at(brick: Path) -> float:
 
 
 def locate(brick: Path, gfid: str) -> Path:
-    """Return the path of a directory, or the handle of anything else. Raises FileNotFoundError, OSError."""
+    """Return the path of the entry with a gfid. Raises OSError, such as FileNotFoundError.
+
+    For a directory this is its real path. For any other entry it is its handle (see `handles.py`).
+    """
     with skip_if_gone():
         if gfid_of(handle := handle_of(brick, gfid)) == gfid:
             return handle
-    # A directory's handle is a link to "HANDLE OF ITS PARENT/NAME". The kernel would follow only 40 of them.
+    # A directory's handle is a symbolic link to "HANDLE OF ITS PARENT/NAME". The chain is resolved here, because the
+    # kernel follows at most 40 links.
     ancestor, names = gfid, list[str]()
     while ancestor != ROOT_GFID and len(names) < MAX_DEPTH:
         ancestor, name = handle_of(brick, ancestor).readlink().parts[-2:]

@@ -13,8 +13,8 @@ STATE = Path("/var/lib/glusterd")
 HELD_BACK_FILE = Path("/run/gluster/held-back")
 # At the top of a brick, names with this prefix belong to the engine.
 INTERNAL_PREFIX = ".glusterfs"
-# A change needs all servers. It fails during another change, until a dead server is detected, and until the others
-# have connected to a new server.
+# A change to the volume needs all servers. It fails with one of these errors while another change is running, while a
+# dead server has not been detected yet, and while a new server is not connected yet.
 TRANSIENT_ERRORS = ("Another transaction", "Locking failed", "not connected")
 # How long other servers may take to answer or to send the volume, and the polling interval.
 PEERS_TIMEOUT_S, POLL_S = 90.0, 0.5
@@ -22,9 +22,14 @@ PEERS_TIMEOUT_S, POLL_S = 90.0, 0.5
 
 @dataclass(frozen=True)
 class VolumeSettings:
-    """The volume and this server (``own``). ``servers``: the UUID of each host that has a brick.
+    """The settings of the volume on this server.
 
-    ``copy``: the brick's path on a server's own disk. ``mounted``: the mount point that applications use.
+    - ``volume``: the volume's name.
+    - ``local_host``: this server's name.
+    - ``servers``: the UUID of each host that has a brick, by name.
+    - ``brick_path``: the brick's folder on a server's own disk.
+    - ``mount_point``: where applications access the volume.
+    - ``options``: the engine's options for the volume.
     """
 
     volume: str

@@ -1,4 +1,4 @@
-"""Starting, reloading and stopping glusterd. The brick process that it starts serves the files meanwhile."""
+"""Start, reload and stop glusterd. Files are served by a separate brick process, which a reload does not stop."""
 
 import os
 import signal
@@ -29,35 +29,35 @@ HOOK_OPERATIONS = ("add-brick", "create", "delete", "gsync-create", "remove-bric
 def prepare() -> None:
     """Prepare the daemon's start: restore this server's identity, and repair its state files. Raises HostError.
 
-    The daemon deletes a brick's state file before it unlists the brick, and cannot start after a crash in between.
+    When it removes a brick, the daemon deletes the brick's state file before it updates the volume's list of bricks.
+    After a crash between these two steps it cannot start.
     """
     if any(map(is_daemon, other_pids())):
-        # A stop during a start runs no ExecStop. The leftover daemon holds the port, so no new one can start.
+        # systemd skips ExecStop when it stops a unit that is still starting. The daemon that is left over holds the
+        # port, so a new one could not start.
         stop()
     # The daemon flushes only some of its state files.
     make_synchronous(STATE)
     for operation, phase in product(HOOK_OPERATIONS, ("pre", "post")):
         (STATE / "hooks/1" / operation / phase).mkdir(parents=True, exist_ok=True)
     write_identity()
-    cluster = facts()
+    settings = facts()
     if is_started() and not CLEAN_STOP_MARKER.exists():
         scrubbing.request(scrubbing.UNCLEAN)
     files.remove(CLEAN_STOP_MARKER)
-    if len(cluster.servers) > 1 and not all(state_file.exists() for state_file in brick_files()):
-        # The daemon could not find the port of a brick process that is older than the volume.
+    if len(settings.servers) > 1 and not all(state_file.exists() for state_file in brick_files()):
+        # Stop the brick process too: after receiving the volume again, the daemon would not find its port.
         stop()
         torn_folder = STATE / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
-        files.move(STATE / "vols" / cluster.volume, torn_folder)
-        print(
-            f"a crash damaged the volume's configuration: it is in {torn_folder}, and the other servers send theirs"
-        )
+        files.move(STATE / "vols" / settings.volume, torn_folder)
+        print(f"a crash damaged the volume's configuration: it is in {torn_folder}, and is fetched from the peers")
 
 
 def reload(pid: int) -> None:
     """Restart glusterd, which reads its peers only once. Raises HostError."""
     process = Path(f"/proc/{pid}")
     argv = (process / "cmdline").read_text().rstrip("\0").split("\0")
-    # It sometimes crashes when asked to terminate.
+    # Use SIGKILL, because glusterd sometimes crashes on SIGTERM.
     os.kill(pid, signal.SIGKILL)
     wait_until("glusterd to exit", lambda: not process.exists(), EXIT_TIMEOUT_S, POLL_S)
     write_identity()

@@ -1,7 +1,7 @@
-"""Handles: every entry of a brick has a second name, which is derived from its id (gfid).
+"""Handles: every entry of a brick has a second name, which is derived from its ID (gfid).
 
-The engine creates the entry, its gfid and its handle in turn. After a power cut in between, or without disk space for
-the handle, it lists an entry that it cannot open, and none of its self-heal daemons notices.
+The engine creates the entry, its gfid and its handle one after the other. If the power fails in between, or the disk
+has no space for the handle, the engine lists an entry that it cannot open. Self-heal does not notice that.
 """
 
 import os
@@ -17,29 +17,33 @@ from holdfast.host import files
 from .facts import INTERNAL_PREFIX
 
 GFID = "trusted.gfid"
-# `gluster-is-due` creates it when a handle may be missing. Not on the disk, which may be full.
+# `gluster-is-due` creates this file when a handle may be missing. It is in /run because the disk may be full.
 DUE_MARKER = Path("/run/holdfast-files-upkeep.handles-due")
 # An entry also lacks its handle while the engine creates, moves or deletes it, but never for this long.
 SETTLE_S = 1.5
+# The link count of a file that has only one name and its handle.
 NAME_AND_HANDLE = 2
 
 
 def restore(brick: Path) -> list[str]:
-    """Give every entry that has an id its handle; return the paths that lacked one. ``brick`` must follow no link."""
+    """Create the missing handles of a brick, and return the paths that lacked one.
+
+    ``brick`` must be a mount that follows no symbolic links.
+    """
     candidates = [entry for entry in _walk_entries(brick) if _missing_handle(brick, entry)]
     if candidates:
         time.sleep(SETTLE_S)
-    restored = []
+    restored_paths = []
     for entry in candidates:
         with suppress(FileNotFoundError, FileExistsError):
             if handle := _missing_handle(brick, entry):
                 create(entry, handle, gfid_of(entry.parent))
-                restored.append(str(entry.relative_to(brick)))
-    return restored
+                restored_paths.append(str(entry.relative_to(brick)))
+    return restored_paths
 
 
 def create(entry: Path, handle: Path, parent_gfid: str) -> None:
-    """Create a handle as `posix_handle_hard` and `posix_handle_soft` do: a directory can have no hard link."""
+    """Create an entry's handle as the engine does: a symbolic link for a directory, a hard link for anything else."""
     handle.parent.mkdir(0o700, parents=True, exist_ok=True)
     if stat.S_ISDIR(entry.lstat().st_mode):
         handle.symlink_to(f"../../{_relative_handle_path(parent_gfid)}/{entry.name}")
@@ -78,7 +82,7 @@ def gfid_of(entry: Path | str) -> str:
 
 
 def handle_of(brick: Path, gfid: str) -> Path:
-    """Return the path of a handle. Raises ValueError for anything but a gfid."""
+    """Return the path of the handle for a gfid. Raises ValueError if ``gfid`` is not a UUID."""
     return brick / INTERNAL_PREFIX / _relative_handle_path(str(uuid.UUID(gfid)))
 
 

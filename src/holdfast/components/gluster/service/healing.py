@@ -15,7 +15,7 @@ from .facts import STATE, brick_files, facts, gluster, is_replicated, read_engin
 
 SELF_HEAL_OPTION = "cluster.self-heal-daemon"
 INDEX = ".glusterfs/indices/xattrop"
-# Matches the second name that every file of a brick has, its gfid.
+# Matches the handles of a brick: every file has a second name, which is its gfid.
 HANDLE_GLOB = ".glusterfs/[0-9a-f][0-9a-f]/[0-9a-f][0-9a-f]/*"
 # Exists from just before a brick is added until `reindex` has ended. Meanwhile the index may be incomplete.
 REINDEX_DUE = STATE / "reindex-due"
@@ -23,7 +23,11 @@ MARK_PREFIX, DIRTY = "trusted.afr.", "trusted.afr.dirty"
 
 
 class PendingCounters(NamedTuple):
-    """The counters of a mark: how many changes of contents, of owner or mode, and of a directory a brick lacks."""
+    """The value of a mark: how many changes to an entry another brick has missed.
+
+    ``data`` counts changes of the contents, ``metadata`` of the owner or mode, and ``entries`` of a directory's
+    names.
+    """
 
     data: int = 0
     metadata: int = 0
@@ -44,9 +48,10 @@ class PendingCounters(NamedTuple):
 
 
 def pause() -> None:
-    """Stop self-heal until `resume`, as it drops the index entries for an unknown brick. Raises HostError.
+    """Stop self-heal until `resume` is called. Raises HostError.
 
-    A new brick would stay empty (glusterfs#1240).
+    While a brick is being added, self-heal would drop the index entries for it because it does not know the brick
+    yet. The new brick would then stay empty (glusterfs#1240).
     """
     if is_replicated():
         gluster("volume", "heal", facts().volume, "disable")
@@ -64,7 +69,8 @@ def is_paused() -> bool:
 
 def pending_heals(brick: Path) -> int:
     """Return how many entries of a brick wait to be healed; at least one while its index may be incomplete."""
-    # Checked first, as `reindex` may end meanwhile. Names that begin with "xattrop" are the engine's own.
+    # Check the marker before counting, because `reindex` may end in between. Names that begin with "xattrop" are the
+    # engine's base files, not pending heals.
     minimum = int(REINDEX_DUE.exists())
     return max(minimum, sum(not entry.name.startswith("xattrop") for entry in brick.glob(f"{INDEX}/*")))
 
@@ -77,18 +83,20 @@ def reindex() -> None:
 
 
 def index_marked_files(brick: Path, marks: Collection[str]) -> None:
-    """List every file in the index that has one of these marks.
+    """Add every file that has one of these marks to the self-heal index.
 
-    When a brick is removed, the files that it lacked leave the index but stay marked. The next brick may get the same
-    number. The engine then assumes that they are listed (`afr_new_entry_mark_status`), so they stay empty there.
+    When a brick is removed, the files that it lacked leave the index but keep their marks. A new brick may get the
+    same number. The engine then assumes that the marked files are already in the index (`afr_new_entry_mark_status`),
+    so they stay empty on the new brick.
 
-    No other file may be listed: the engine never drops the same index entry twice (`_index_action`).
+    Unmarked files must not be added: the engine never removes the same index entry twice (`_index_action`), so they
+    would stay in the index.
     """
     for file in brick.glob(HANDLE_GLOB):
         entry = brick / INDEX / file.name
         if not entry.exists() and is_marked(file, marks):
             entry.touch(mode=0)
-            # The self-heal daemon of another server may just have finished it.
+            # The self-heal daemon of another server may have healed the file just now.
             if not is_marked(file, marks):
                 entry.unlink(missing_ok=True)
 

@@ -1,4 +1,4 @@
-"""The identities of the servers. They are all configured from the start, so no peer has to be introduced.
+"""Write the UUIDs by which the servers identify each other. All are known in advance, so `peer probe` is not needed.
 
 A machine that replaces a dead one gets the same UUID, and receives the volume from the others automatically.
 """
@@ -14,18 +14,18 @@ OPERATING_VERSION = 110000
 
 def write_identity() -> None:
     """Write the engine's files for this server's UUID and its peers, unless they are current. Raises HostError."""
-    cluster = facts()
-    info_file, own_uuid = STATE / "glusterd.info", cluster.servers[cluster.own]
+    settings = facts()
+    info_file, own_uuid = STATE / "glusterd.info", settings.servers[settings.own]
     if not info_file.exists() or f"UUID={own_uuid}\n" not in info_file.read_text():
         # Installing the package starts the daemon once, and it picks a random UUID.
         if any((STATE / "vols").glob("*/info")):
             raise HostError(f"{STATE} belongs to another cluster: it has volumes, and its UUID is not {own_uuid}")
         files.replace(info_file, f"UUID={own_uuid}\noperating-version={OPERATING_VERSION}\n")
-    for host, peer_uuid in cluster.servers.items():
+    for host, peer_uuid in settings.servers.items():
         peer_file = STATE / "peers" / peer_uuid
-        if host != cluster.own and (not peer_file.exists() or not peer_file.stat().st_size):
+        if host != settings.own and (not peer_file.exists() or not peer_file.stat().st_size):
             # State 3: the peer is in the cluster.
             files.replace(peer_file, f"uuid={peer_uuid}\nstate=3\nhostname1={host}\n")
     for peer_file in (STATE / "peers").glob("*"):
-        if peer_file.name not in cluster.servers.values():
+        if peer_file.name not in settings.servers.values():
             files.remove(peer_file)

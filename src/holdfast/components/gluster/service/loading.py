@@ -21,7 +21,7 @@ from .facts import facts
 from .receiving import CHUNK_BYTES, END, LANDING, STALL_TIMEOUT_S, TREE, LoadAnnouncement, LoadReply, TreeItem
 from .witness import CONNECT_TIMEOUT_S, PORT, TLS, WitnessRequest
 
-# An inode, the unused part of the last block, and at most one directory for the handle.
+# The space that an entry needs besides its contents: an inode, the rest of its last block, and its handle's folder.
 OVERHEAD_BYTES = 8192
 NOGROUP = 65534
 REPORT_INTERVAL_S = 1.0
@@ -34,29 +34,29 @@ def load(source: Path, target: Path) -> None:
     Only root may be able to change ``source``. Prints the bytes sent so far about once a second. Raises HostError or
     OSError, for example if a brick is out of service; the target does not exist then.
     """
-    cluster = facts()
-    if target.parent.parent != Path(cluster.mounted):
+    settings = facts()
+    if target.parent.parent != Path(settings.mounted):
         raise HostError(f"{target} is not at the top of a shared folder")
-    uid, hosts = target.parent.stat().st_uid, tuple(cluster.servers)
+    uid, hosts = target.parent.stat().st_uid, tuple(settings.servers)
     announcement = LoadAnnouncement(hosts, measure_tree(source), uid, _primary_group(uid), time.time_ns())
-    landing = Path(cluster.mounted, LANDING)
-    with _connect(hosts) as links:
-        for link in links.values():
-            peers.send(link, WitnessRequest(cluster.own, load=announcement))
-        _await_replies(links)
+    landing_folder = Path(settings.mounted, LANDING)
+    with _connect(hosts) as connections:
+        for connection in connections.values():
+            peers.send(connection, WitnessRequest(settings.own, load=announcement))
+        _await_replies(connections)
         # The bricks' locks exclude other loads from here on.
-        files.discard(landing)
-        landing.mkdir(0o700)
+        files.discard(landing_folder)
+        landing_folder.mkdir(0o700)
         try:
             for chunk in pack(source):
-                _send(links, chunk)
-            _await_replies(links)
-            _send(links, END)
-            _await_replies(links)
-            files.move(landing / TREE, target)
+                _send(connections, chunk)
+            _await_replies(connections)
+            _send(connections, END)
+            _await_replies(connections)
+            files.move(landing_folder / TREE, target)
         finally:
             with suppress(OSError):
-                files.discard(landing)
+                files.discard(landing_folder)
 
 
 def measure_tree(source: Path) -> int:
@@ -80,7 +80,7 @@ def pack(source: Path) -> Iterator[bytes]:
         name = path.name if depth else TREE
         item = TreeItem(depth, name, str(uuid.uuid4()), status.st_mode, status.st_mtime_ns, size_bytes)
         buffer += records.to_json(item).encode() + b"\n"
-        for chunk in _read(path, status):
+        for chunk in _read_contents(path, status):
             buffer += chunk
             done_bytes += len(chunk)
             if len(buffer) >= CHUNK_BYTES:
@@ -103,14 +103,14 @@ def _walk(source: Path) -> Iterator[tuple[int, Path, os.stat_result]]:
             pending += ((depth + 1, child) for child in path.iterdir())
 
 
-def _read(path: Path, status: os.stat_result) -> Iterator[bytes]:
+def _read_contents(path: Path, status: os.stat_result) -> Iterator[bytes]:
     """Yield an entry's contents, in at least one chunk. Raises HostError if their length has changed."""
     if not stat.S_ISREG(status.st_mode):
         # Path.readlink() would normalise the target.
         yield os.readlink(os.fsencode(path)) if stat.S_ISLNK(status.st_mode) else b""  # noqa: PTH115
         return
     with path.open("rb") as file:
-        # Never more than was announced: the receiver would parse the excess as items.
+        # Read no more than the announced size: the receiver would parse the excess as further items.
         for offset in range(0, status.st_size or 1, CHUNK_BYTES):
             expected_bytes = min(CHUNK_BYTES, status.st_size - offset)
             if len(chunk := file.read(expected_bytes)) != expected_bytes:
@@ -129,24 +129,24 @@ def _primary_group(uid: int) -> int:
 @contextmanager
 def _connect(hosts: tuple[str, ...]) -> Iterator[Links]:
     with ExitStack() as stack:
-        links = {}
+        connections = {}
         for host in hosts:
             with _errors_for_host(host):
                 connection = peers.dial((host, PORT), host, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S)
-                links[host] = stack.enter_context(connection)
-        yield links
+                connections[host] = stack.enter_context(connection)
+        yield connections
 
 
-def _send(links: Links, chunk: bytes) -> None:
-    for host, link in links.items():
+def _send(connections: Links, chunk: bytes) -> None:
+    for host, connection in connections.items():
         with _errors_for_host(host):
-            link.sendall(chunk)
+            connection.sendall(chunk)
 
 
-def _await_replies(links: Links) -> None:
-    for host, link in links.items():
+def _await_replies(connections: Links) -> None:
+    for host, connection in connections.items():
         with _errors_for_host(host):
-            reply = next(peers.receive(LoadReply, link, STALL_TIMEOUT_S))
+            reply = next(peers.receive(LoadReply, connection, STALL_TIMEOUT_S))
         if reply.error:
             raise HostError(f"host {host}: {reply.error}")
 

@@ -11,13 +11,13 @@ from holdfast.host.errors import HostError
 COPY_ARGV = ("cp", "--recursive", "--no-dereference", "--preserve", "--parents", "--force")
 
 
-def preserve(brick: Path, losers: Mapping[str, tuple[Path, Collection[Path]]]) -> bool:
-    """Copy files into one new entry of a brick's quarantine. Returns False, and keeps none, unless all fit.
+def preserve(brick: Path, paths_by_brick: Mapping[str, tuple[Path, Collection[Path]]]) -> bool:
+    """Copy files into one new entry of a brick's quarantine. If they do not all fit, copy none and return False.
 
-    ``losers``: for each brick's name, its mount point and the relative paths to copy.
+    ``paths_by_brick`` maps the name of each brick to its mount point and the relative paths to copy from it.
     """
     folder = quarantine.default_path(brick)
-    originals = [root / path for root, paths in losers.values() for path in paths]
+    originals = [root / path for root, paths in paths_by_brick.values() for path in paths]
     if not originals:
         return True
     try:
@@ -25,7 +25,7 @@ def preserve(brick: Path, losers: Mapping[str, tuple[Path, Collection[Path]]]) -
         if size_bytes > quarantine.limit_bytes(brick) or disks.find_copy_obstacle(brick, size_bytes):
             raise quarantine.NoSpaceError(f"it has no space for {size_bytes:,} bytes")
         with files.scratch(folder) as draft:
-            for name, (root, paths) in losers.items():
+            for name, (root, paths) in paths_by_brick.items():
                 (draft / name).mkdir()
                 argv = (
                     "xargs",

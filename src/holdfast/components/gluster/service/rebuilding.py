@@ -34,7 +34,8 @@ def rebuild(unit: str) -> None:
     finally:
         commands.systemctl("start", "--no-block", unit)
     make_brick()
-    # The operator's task has the timeout. One count can miss an entry that moves from one index to the other.
+    # No timeout here, because the operator's task has one. A single count can miss an entry that is moving from one
+    # donor's index to the other's, so wait for two counts of zero in a row.
     counts = (sum(donor.pending_heals for donor in _ask_donors()) for _ in polls(FOREVER, HEAL_POLL_S))
     for previous_count, count in pairwise(counts):
         if previous_count == count == 0:
@@ -44,14 +45,16 @@ def rebuild(unit: str) -> None:
 
 
 def _ask_donors() -> list[Witness]:
+    """Return the replies of the other servers, which supply the files. Raises HostError unless all are serving."""
     hosts = facts().servers.keys() - {facts().own}
-    answers, _ = peers.query_peers(hosts, lambda host: ask_witness(host, WitnessRequest(host)))
-    if absent := [host for host in sorted(hosts) if host not in answers or not answers[host].is_serving]:
-        raise HostError(f"a rebuild needs all other bricks, but the one on {absent[0]} is not in service")
-    return list(answers.values())
+    replies, _ = peers.query_peers(hosts, lambda host: ask_witness(host, WitnessRequest(host)))
+    if absent_hosts := [host for host in sorted(hosts) if host not in replies or not replies[host].is_serving]:
+        raise HostError(f"a rebuild needs all other bricks, but the one on {absent_hosts[0]} is not in service")
+    return list(replies.values())
 
 
 def _is_only_source(brick: Path, donors: set[str]) -> bool:
+    """Return whether the brick has a change that all donor bricks have missed."""
     for link in (brick / INDEX).glob("[0-9a-f]*"):
         with skip_if_gone():
             if donors <= read_entry(brick, locate(brick, link.name)).marks.keys():

@@ -24,22 +24,28 @@ from .entries import TIMES_XATTR
 from .facts import INTERNAL_PREFIX, facts
 from .volume import brick_hosts, has_brick, is_serving
 
-# The sender creates LANDING at the top of the volume, for root only. The tree appears there under the name TREE.
+# The sender creates LANDING_FOLDER at the top of the volume, accessible to root only. The finished tree appears in it
+# under the name TREE_NAME.
 LANDING, TREE = ".load", "tree"
 WORKSPACE, LOCK = f"{INTERNAL_PREFIX}/holdfast-load", f"{INTERNAL_PREFIX}/holdfast-load.lock"
 LAYOUT_XATTR = "trusted.glusterfs.dht"
 # `posix_mdata_disk_t`: version, flags, then seconds and nanoseconds of ctime, mtime and atime.
 TIMES_FORMAT, TIMES_VERSION = struct.Struct(">BQqQqQqQ"), 1
 CHUNK_BYTES = 2**20
-# The longest silence is a flush, which depends on the size of the page cache and not on that of the tree.
+# The connection is silent longest during a flush, whose duration is bounded by the size of the page cache.
 STALL_TIMEOUT_S = 300.0
-# Ends the items, and later commits the load.
+# The sender sends this empty line twice: after the last item, and again to commit the load.
 END = b"\n"
 
 
 @dataclass(frozen=True, slots=True)
 class LoadAnnouncement:
-    """The announcement of a tree: all ``hosts`` that receive it, the space it needs, its owner and its ctime."""
+    """The first message of a bulk load.
+
+    - ``hosts``: all hosts that receive the tree.
+    - ``disk_bytes``: the space that the tree needs on each brick.
+    - ``uid``, ``gid``, ``changed_ns``: the owner and the ctime that every entry gets.
+    """
 
     hosts: tuple[str, ...]
     disk_bytes: int
@@ -65,43 +71,43 @@ class TreeItem:
 
 @dataclass(frozen=True, slots=True)
 class LoadReply:
-    """Ends each of the three phases: ready, stored and committed. ``error`` is empty on success."""
+    """The receiver's reply after each of three phases: ready, stored, committed. ``error`` is "" on success."""
 
     error: str
 
 
-def receive(link: socket.socket, load: LoadAnnouncement) -> None:
+def receive(connection: socket.socket, announcement: LoadAnnouncement) -> None:
     """Store the tree that a peer sends. A failure is sent to the peer. Raises OSError if the peer is gone."""
     brick = Path(facts().copy).resolve()
-    link.settimeout(STALL_TIMEOUT_S)
+    connection.settimeout(STALL_TIMEOUT_S)
     try:
-        if not (has_brick() and is_serving() and brick_hosts() == set(load.hosts)):
+        if not (has_brick() and is_serving() and brick_hosts() == set(announcement.hosts)):
             raise HostError("its brick is not in service, or the hosts are changing")
-        with locks.hold_lock(brick / LOCK, 0), link.makefile("rb") as stream:
-            for _ in store(brick, load, stream, int(facts().options["storage.reserve"])):
-                peers.send(link, LoadReply(""))
+        with locks.hold_lock(brick / LOCK, 0), connection.makefile("rb") as stream:
+            for _ in store(brick, announcement, stream, int(facts().options["storage.reserve"])):
+                peers.send(connection, LoadReply(""))
             # The lock lasts until the sender has moved the tree to its place.
             stream.read(1)
     except (HostError, OSError, ValueError) as error:
         print(f"a bulk load failed: {error}")
-        peers.send(link, LoadReply(str(error)))
+        peers.send(connection, LoadReply(str(error)))
 
 
-def store(brick: Path, load: LoadAnnouncement, stream: IO[bytes], reserve_percent: int) -> Iterator[None]:
-    """Run the phases of a load, and yield after each. Unless all succeed, nothing of the tree stays.
+def store(brick: Path, announcement: LoadAnnouncement, stream: IO[bytes], reserve_percent: int) -> Iterator[None]:
+    """Run the phases of a load, and yield after each. If any phase fails, the whole tree is discarded.
 
     Raises HostError, OSError, and ValueError for a malformed item.
     """
     workspace = brick / WORKSPACE
-    # Left by a process that was killed.
+    # A process that was killed may have left its workspace behind.
     _discard(brick, workspace)
     disk = shutil.disk_usage(brick)
-    if disk.used + load.disk_bytes > disk.total * (100 - reserve_percent) / 100:
-        raise HostError(f"its disk has no space for {load.disk_bytes / 1e6:,.0f} MB more")
+    if disk.used + announcement.disk_bytes > disk.total * (100 - reserve_percent) / 100:
+        raise HostError(f"its disk has no space for {announcement.disk_bytes / 1e6:,.0f} MB more")
     workspace.mkdir(0o700)
     try:
         yield
-        _unpack(brick, load, stream)
+        _unpack(brick, announcement, stream)
         files.flush(brick)
         yield
         if stream.readline(1) != END:
@@ -125,14 +131,14 @@ def _discard(brick: Path, workspace: Path) -> None:
         handles.remove(brick, workspace)
 
 
-def _unpack(brick: Path, load: LoadAnnouncement, stream: IO[bytes]) -> None:
+def _unpack(brick: Path, announcement: LoadAnnouncement, stream: IO[bytes]) -> None:
     """Create the items in the workspace. Only directories made here are entered, so no link is followed."""
     open_folders: list[tuple[Path, TreeItem]] = []
     while (line := stream.readline(peers.MAX_LINE_BYTES)) != END:
         item = records.parse(TreeItem, line)
         _require_valid(brick, item, len(open_folders))
         while len(open_folders) > item.depth:
-            _set_metadata(*open_folders.pop(), load)
+            _set_metadata(*open_folders.pop(), announcement)
         if open_folders:
             parent, parent_gfid = open_folders[-1][0], open_folders[-1][1].gfid
         else:
@@ -145,15 +151,15 @@ def _unpack(brick: Path, load: LoadAnnouncement, stream: IO[bytes]) -> None:
             _copy_layout(brick, path)
             open_folders.append((path, item))
         else:
-            _set_metadata(path, item, load)
+            _set_metadata(path, item, announcement)
     while open_folders:
-        _set_metadata(*open_folders.pop(), load)
+        _set_metadata(*open_folders.pop(), announcement)
 
 
 def _require_valid(brick: Path, item: TreeItem, open_folders: int) -> None:
     if not 0 <= item.depth <= open_folders or "/" in item.name or item.name in ("", ".", ".."):
         raise ValueError(f"{item.name!a} is outside the tree")
-    # Discarding the tree would remove the other entry's handle.
+    # If an existing entry has this gfid, discarding the tree would remove that entry's handle.
     if os.path.lexists(handles.handle_of(brick, item.gfid)):
         raise ValueError(f"the gfid of {item.name!a} is in use")
 
@@ -176,20 +182,20 @@ def _read_exactly(stream: IO[bytes], size_bytes: int) -> bytes:
 
 
 def _copy_layout(brick: Path, folder: Path) -> None:
-    """Give a directory its hash range. The volume is not distributed, so all directories have the same, if any."""
+    """Copy the root's hash range, if it has one. The volume is not distributed, so all directories share it."""
     with suppress(OSError):
         os.setxattr(folder, LAYOUT_XATTR, os.getxattr(brick, LAYOUT_XATTR))
 
 
-def _set_metadata(path: Path, item: TreeItem, load: LoadAnnouncement) -> None:
-    """Set owner, mode and times. Synchronous writes come last: every change after that would wait for the disk."""
-    os.lchown(path, load.uid, load.gid)
-    changed, modified = divmod(load.changed_ns, 10**9), divmod(item.modified_ns, 10**9)
+def _set_metadata(path: Path, item: TreeItem, announcement: LoadAnnouncement) -> None:
+    """Set the owner, mode and times. The SYNC flag is set last, as every later change would wait for the disk."""
+    os.lchown(path, announcement.uid, announcement.gid)
+    changed, modified = divmod(announcement.changed_ns, 10**9), divmod(item.modified_ns, 10**9)
     # The atime must not repeat the mtime. The two would cancel out in ext4's hash of the attribute, and each new file
     # would be compared with all earlier ones (`ext4_xattr_block_cache_find`).
     times = TIMES_FORMAT.pack(TIMES_VERSION, 0, *changed, *modified, *changed)
     os.setxattr(path, TIMES_XATTR, times, follow_symlinks=False)
-    os.utime(path, ns=(load.changed_ns, item.modified_ns), follow_symlinks=False)
+    os.utime(path, ns=(announcement.changed_ns, item.modified_ns), follow_symlinks=False)
     if not stat.S_ISLNK(item.mode):
         path.chmod(stat.S_IMODE(item.mode))
         durability.add_flags(str(path), durability.SYNC)

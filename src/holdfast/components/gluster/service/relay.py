@@ -1,7 +1,8 @@
 """A local socket that connects the client to any reachable server, from which it receives changes to the volume.
 
-Given a list of servers, the client moves to the next whenever a connection ends, and stays with the last one for ever
-(`mgmt_rpc_notify`). When that host was gone, the client kept writing to the old set of bricks.
+The client's own list of servers is not used. The client moves to the next server whenever a connection ends, and
+never returns from the last one (`mgmt_rpc_notify`). If that host is gone, the client learns of no new brick and keeps
+writing to the old set of bricks.
 """
 
 import os
@@ -19,12 +20,12 @@ KEEPALIVE = "keepalive,keepidle=3,keepintvl=1,keepcnt=3"
 
 def relay(port: int) -> None:
     """Connect stdin and stdout to the first server that answers, trying the local one first. Raises HostError."""
-    cluster = facts()
-    for host in sorted(cluster.servers, key=lambda name: name != cluster.own):
+    settings = facts()
+    for host in sorted(settings.servers, key=lambda name: name != settings.own):
         if accepts_connections(host, port):
             server = f"OPENSSL:{host}:{port},connect-timeout={CONNECT_TIMEOUT_S},{TLS},{KEEPALIVE}"
             os.execv("/usr/bin/socat", ["socat", "-d0", "STDIO", server])  # noqa: S606
-    raise HostError(f"no server of the shared files answers: {', '.join(cluster.servers)}")
+    raise HostError(f"no server of the shared files answers: {', '.join(settings.servers)}")
 
 
 def accepts_connections(host: str, port: int) -> bool:

@@ -25,10 +25,12 @@ from .healing import is_paused
 from .volume import brick_hosts, brick_reachability
 
 UNIT = "holdfast-files-scrub.service"
-# DUE exists from the request of a scrub until a scrub has ended, and contains the cause.
+# DUE_FILE exists from the request of a scrub until a scrub has ended, and contains the cause.
 DUE, REPORT = STATE / "scrub-due", STATE / "scrub.json"
-# The time from which files may be torn, while a scrub after an unclean stop is due; and the files that still differ.
+# After an unclean stop, TORN_SINCE_FILE has the time from which changes may not have reached the disk completely.
+# DIFFERING_FILE lists the paths that still differed after the last scrub.
 TORN_SINCE, DIFFERING = STATE / "scrub-since.json", STATE / "scrub-differing.json"
+# The causes of a scrub.
 UNCLEAN, ROUTINE, FIRST, RETRY = "unclean stop", "routine", "first", "retry"
 # Files changed this long before an unclean stop may be torn. The kernel writes everything within 35 s.
 TORN_WITHIN_S = 600.0
@@ -43,15 +45,20 @@ COMMAND_TIMEOUT_S = 120.0
 
 @dataclass(frozen=True, slots=True)
 class ScrubReport:
-    """The last scrub: when it ended (Unix time), why it ran, how many files were healed and how many still differ.
+    """The result of the last scrub.
 
-    ``full_at``: when the last full scrub ended. Earlier versions ran only full scrubs, and wrote None.
+    - ``ended_at``: when it ended (Unix time).
+    - ``cause``: why it ran.
+    - ``healed``, ``differing``: how many files were healed, and how many still differ.
+    - ``example``: the path of one file that still differs, or "".
+    - ``full_at``: when the last scrub of all files ended. It is None in the reports of earlier versions, whose scrubs
+      always compared all files.
     """
 
     ended_at: float
     cause: str
     healed: int
-    differing: int
+    differing_paths: int
     example: str
     full_at: float | None = None
 
@@ -84,12 +91,15 @@ def due_cause() -> str:
 
 
 def next_cause() -> str:
-    """Return the cause for a scrub now, or "". A scrub reads all bricks, so only one server runs the weekly one."""
-    cluster, report = facts(), last_report()
+    """Return why a scrub should start now, or "".
+
+    A scrub reads all bricks, so only the first server runs the weekly scrub.
+    """
+    settings, report = facts(), last_report()
     if DUE.exists():
         return due_cause()
     if (
-        cluster.own == min(cluster.servers)
+        settings.own == min(settings.servers)
         and time.time() - (report.last_full_at() if report else 0) > FULL_SCRUB_INTERVAL_S
     ):
         return ROUTINE
@@ -97,30 +107,31 @@ def next_cause() -> str:
 
 
 def suspect_paths(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | None:
-    """Return the paths that a scrub for this cause must compare; None for all. Raises OSError.
+    """Return the paths that a scrub for this cause must compare, or None for all paths. Raises OSError.
 
-    After an unclean stop these are the recent changes on this brick. Entries that it lost entirely were found before
-    it started (`admission`), and other servers that stopped uncleanly check their own changes.
+    After an unclean stop, these are the paths that changed recently on this brick. Entries that the brick lost
+    entirely were already found before it started (`admission.py`). Other servers that stopped uncleanly check their
+    own changes.
     """
     report = last_report()
     if cause not in (UNCLEAN, RETRY) or (report and report.differing and not DIFFERING.exists()):
         return None
-    differing = map(Path, records.read_or(list[str], DIFFERING, []))
+    differing_paths = map(Path, records.read_or(list[str], DIFFERING, []))
     if cause == RETRY:
-        return differing
-    return chain(differing, _changed_since(mounts, records.read_or(float, TORN_SINCE, 0.0)))
+        return differing_paths
+    return chain(differing_paths, _changed_since(mounts, records.read_or(float, TORN_SINCE, 0.0)))
 
 
-def _changed_since(mounts: comparison.Mounts, since: float) -> Iterator[Path]:
-    """Yield the entries with a later ctime on this brick, and the names in such directories that some brick lacks."""
-    own_brick = mounts.bricks[mounts.local_brick]
-    for name, changed_at in walk(own_brick):
-        if changed_at >= since:
-            path = Path(name).relative_to(own_brick)
+def _changed_since(mounts: comparison.Mounts, since_s: float) -> Iterator[Path]:
+    """Yield this brick's entries that changed since a Unix time, and those of their children that a brick lacks."""
+    local_brick = mounts.bricks[mounts.local_brick]
+    for name, changed_at in walk(local_brick):
+        if changed_at >= since_s:
+            path = Path(name).relative_to(local_brick)
             if path.parts:
                 yield path
             with skip_if_gone():
-                if stat.S_ISDIR((own_brick / path).lstat().st_mode):
+                if stat.S_ISDIR((local_brick / path).lstat().st_mode):
                     yield from comparison.list_children(mounts, path, only_uneven=True)
 
 
@@ -136,8 +147,8 @@ def summarize_scrubs() -> dict[str, object]:
 
 def restore_handles() -> None:
     """Give every entry of this server's brick its handle. It reads no contents, and needs no other server."""
-    with _mount_own_brick() as own_brick:
-        for path in handles.restore(own_brick)[:MAX_LOGGED_PATHS]:
+    with _mount_local_brick() as local_brick:
+        for path in handles.restore(local_brick)[:MAX_LOGGED_PATHS]:
             print(f"handle restored: {path!a}")
 
 
@@ -145,19 +156,19 @@ def exit_on_stall() -> None:
     """Make this process exit once it has done no work for `DATA_STALL`. The scrub then stays due."""
     watch = StallWatch(os.getpid(), DATA_STALL)
 
-    def enforce() -> None:
+    def watch_for_stall() -> None:
         for _ in polls(FOREVER, watch.interval_s):
             if watch.has_stalled():
                 print(f"the scrub made no progress for {DATA_STALL.seconds:g} s", flush=True)
                 # An orderly exit would wait for the readers that hang. systemd ends the clients.
                 os._exit(1)
 
-    run_in_background(enforce)
+    run_in_background(watch_for_stall)
 
 
 def scrub() -> None:
     """Compare and heal the bricks, and write the report. The scrub stays due while a brick is unreachable."""
-    # First of all: the scrubs of the other servers cannot read an entry without its handle.
+    # This comes first, because the scrubs of the other servers cannot read an entry that has no handle.
     restore_handles()
     if len(facts().servers) == 1:
         return
@@ -168,49 +179,51 @@ def scrub() -> None:
     try:
         with _mount_all() as mounts:
             paths = suspect_paths(mounts, cause)
-            healed, differing = comparison.scrub(mounts, paths)
+            healed_paths, differing_paths = comparison.scrub(mounts, paths)
         # This server's brick is read without the engine, so the comparison does not notice when it is not served.
-        if differing and not _are_all_bricks_ready():
+        if differing_paths and not _are_all_bricks_ready():
             raise OSError(errno.ENOTCONN, "a brick is unreachable")
     except OSError as error:
         if error.errno != errno.ENOTCONN:
             raise
         print("the scrub is postponed: a brick became unreachable")
         return
-    for label, listed_paths in {"healed": healed, "still differs": differing}.items():
+    for label, listed_paths in {"healed": healed_paths, "still differs": differing_paths}.items():
         for path in listed_paths[:MAX_LOGGED_PATHS]:
             print(f"{label}: {path!a}")
     subject = "the bricks" if paths is None else "the suspect files"
-    print(f"{subject} were compared: {len(healed)} files were healed, {len(differing)} still differ")
-    record_result(cause, len(healed), differing, is_full=paths is None)
+    print(f"{subject} were compared: {len(healed_paths)} files were healed, {len(differing_paths)} still differ")
+    record_result(cause, len(healed_paths), differing_paths, is_full=paths is None)
 
 
-def record_result(cause: str, healed: int, differing: list[str], is_full: bool) -> None:
+def record_result(cause: str, healed_count: int, differing_paths: list[str], is_full: bool) -> None:
     """Write the report of a scrub. A scrub that was requested meanwhile for an unclean stop stays due."""
     now, previous = time.time(), last_report()
     previous_full_at = previous.last_full_at() if previous else 0.0
     full_at = now if is_full else previous_full_at
-    example = ascii(differing[0]) if differing else ""
-    records.write(DIFFERING, differing)
-    # The first scrub meets new bricks that are still being filled, so its heals do not indicate bad disks.
-    records.write(REPORT, ScrubReport(now, cause if previous else FIRST, healed, len(differing), example, full_at))
+    example = ascii(differing_paths[0]) if differing_paths else ""
+    records.write(DIFFERING, differing_paths)
+    # The first scrub runs while new bricks are still being filled, so its heals do not indicate bad disks.
+    records.write(
+        REPORT, ScrubReport(now, cause if previous else FIRST, healed_count, len(differing_paths), example, full_at)
+    )
     if cause == UNCLEAN or due_cause() != UNCLEAN:
         files.remove(DUE)
         files.remove(TORN_SINCE)
 
 
 def _are_all_bricks_ready() -> bool:
-    cluster = facts()
+    settings = facts()
     reachable = {host for host, connected in brick_reachability().items() if connected}
-    return reachable == brick_hosts() == cluster.servers.keys() and not is_paused()
+    return reachable == brick_hosts() == settings.servers.keys() and not is_paused()
 
 
 @contextmanager
 def _mount_all() -> Iterator[comparison.Mounts]:
     """Mount each brick and the volume, using translators from the engine's client configuration."""
-    cluster = facts()
+    settings = facts()
     translators = list(
-        TRANSLATOR.finditer((STATE / "vols" / cluster.volume / f"{cluster.volume}.tcp-fuse.vol").read_text())
+        TRANSLATOR.finditer((STATE / "vols" / settings.volume / f"{settings.volume}.tcp-fuse.vol").read_text())
     )
     clients = {translator[1]: translator[0] for translator in translators if translator[2] == "protocol/client"}
     replication = next(translator for translator in translators if translator[2] == "cluster/replicate")
@@ -222,14 +235,14 @@ def _mount_all() -> Iterator[comparison.Mounts]:
                 file.write(configuration)
                 return stack.enter_context(_mount(*CLIENT_ARGV, f"--volfile={file.name}", *options))
 
-        own_name = next(name for name, text in clients.items() if f"remote-host {cluster.own}\n" in text)
-        bricks = {name: mount_client(text) for name, text in clients.items() if name != own_name}
-        bricks[own_name] = stack.enter_context(_mount_own_brick())
+        local_name = next(name for name, text in clients.items() if f"remote-host {settings.own}\n" in text)
+        bricks = {name: mount_client(text) for name, text in clients.items() if name != local_name}
+        bricks[local_name] = stack.enter_context(_mount_local_brick())
         volume = mount_client("".join((*clients.values(), replication[0])), *healer_options)
-        yield comparison.Mounts(bricks, volume, own_name, Path(cluster.copy))
+        yield comparison.Mounts(bricks, volume, local_name, Path(settings.copy))
 
 
-def _mount_own_brick() -> AbstractContextManager[Path]:
+def _mount_local_brick() -> AbstractContextManager[Path]:
     return _mount("mount", "--bind", facts().copy)
 
 

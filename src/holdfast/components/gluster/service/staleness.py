@@ -1,4 +1,4 @@
-"""Decide whether a returning brick's version of an entry must be replaced by that of the other bricks. Pure."""
+"""Decide whether a returning brick's version of an entry must be replaced by that of the other bricks. No I/O."""
 
 from collections.abc import Mapping
 
@@ -9,45 +9,59 @@ from .healing import PendingCounters
 from .witness import Witness
 
 
-def unmarked_changes(own_entry: Entry, other: Entry, asker: str) -> PendingCounters:
-    """Return the differences that self-heal would not copy anyway. ``asker``: the brick that has ``own_entry``."""
-    marked = other.marks.get(asker, PendingCounters())
-    metadata = int(own_entry.metadata != other.metadata and not marked.metadata)
-    if own_entry.children is not None and other.children is not None:
-        names = {name for name, _ in own_entry.children.items() ^ other.children.items()}
-        is_covered = not names or (marked.entries and (marked.data or names <= other.pending_names))
+def unmarked_changes(local_entry: Entry, peer_entry: Entry, local_brick: str) -> PendingCounters:
+    """Return the differences between two versions of an entry that the peer has not yet marked for self-heal.
+
+    ``local_brick`` is the engine's name for the brick that has ``local_entry``.
+    """
+    marks = peer_entry.marks.get(local_brick, PendingCounters())
+    metadata = int(local_entry.metadata != peer_entry.metadata and not marks.metadata)
+    if local_entry.children is not None and peer_entry.children is not None:
+        names = {name for name, _ in local_entry.children.items() ^ peer_entry.children.items()}
+        is_covered = not names or (marks.entries and (marks.data or names <= peer_entry.pending_names))
         # On a directory, the data counter makes self-heal check all names instead of only the pending ones.
         return PendingCounters(metadata=metadata) if is_covered else PendingCounters(1, metadata, 1)
-    is_changed = (own_entry.size_bytes, own_entry.changed_ns) != (other.size_bytes, other.changed_ns)
-    return PendingCounters(int(own_entry.size_bytes is not None and is_changed and not marked.data), metadata)
+    is_changed = (local_entry.size_bytes, local_entry.changed_ns) != (peer_entry.size_bytes, peer_entry.changed_ns)
+    return PendingCounters(int(local_entry.size_bytes is not None and is_changed and not marks.data), metadata)
 
 
-def choose_sources(own_entry: Entry, others: Mapping[Witness, Entry]) -> dict[Witness, PendingCounters]:
-    """Return the bricks whose version must replace the local one, with the mark that each must set; none if it stays.
+def choose_sources(local_entry: Entry, peer_entries: Mapping[Witness, Entry]) -> dict[Witness, PendingCounters]:
+    """Return the peers whose version must replace the local one, each with the mark that it must set.
 
-    Raises HostError if self-heal would copy the local version over a newer one.
+    The result is empty if the local version stays. Raises HostError if self-heal would copy the local version over a
+    newer one.
     """
-    changes = {peer: unmarked_changes(own_entry, entry, peer.asker) for peer, entry in others.items()}
-    incomplete = {brick for entry in (own_entry, *others.values()) for brick in entry.marks}
-    complete = [peer for peer in others if peer.brick not in incomplete]
-    newer = [peer for peer, entry in others.items() if entry.changed_ns > own_entry.changed_ns and any(changes[peer])]
-    if not complete and any(peer.brick in own_entry.marks and peer.asker not in incomplete for peer in newer):
-        raise HostError(f"it would overwrite a newer version of the entry with the gfid {own_entry.gfid}")
-    # A brick in service confirms this version, so the third brick is the outlier. The scrub handles that.
-    if any(peer.is_serving and not any(changes[peer]) for peer in complete):
+    changes = {peer: unmarked_changes(local_entry, entry, peer.asker) for peer, entry in peer_entries.items()}
+    incomplete_bricks = {brick for entry in (local_entry, *peer_entries.values()) for brick in entry.marks}
+    complete_peers = [peer for peer in peer_entries if peer.brick not in incomplete_bricks]
+    newer_peers = [
+        peer
+        for peer, entry in peer_entries.items()
+        if entry.changed_ns > local_entry.changed_ns and any(changes[peer])
+    ]
+    if not complete_peers and any(
+        peer.brick in local_entry.marks and peer.asker not in incomplete_bricks for peer in newer_peers
+    ):
+        raise HostError(f"it would overwrite a newer version of the entry with the gfid {local_entry.gfid}")
+    # A brick that is in service has the same version as the local one. So only the third brick differs, and the scrub
+    # repairs that.
+    if any(peer.is_serving and not any(changes[peer]) for peer in complete_peers):
         return {}
-    is_outvoted = _is_outvoted(own_entry, {peer: others[peer] for peer in complete})
-    return {peer: changes[peer] for peer in complete if any(changes[peer]) and (peer in newer or is_outvoted)}
+    is_outvoted = _is_outvoted(local_entry, {peer: peer_entries[peer] for peer in complete_peers})
+    return {
+        peer: changes[peer] for peer in complete_peers if any(changes[peer]) and (peer in newer_peers or is_outvoted)
+    }
 
 
-def _is_outvoted(own_entry: Entry, others: Mapping[Witness, Entry]) -> bool:
-    if len(others) <= 1:
+def _is_outvoted(local_entry: Entry, peer_entries: Mapping[Witness, Entry]) -> bool:
+    if len(peer_entries) <= 1:
         return False
-    first, *rest = others.values()
-    if any(any(unmarked_changes(first, entry, "")) for entry in rest):
+    first_entry, *other_entries = peer_entries.values()
+    if any(any(unmarked_changes(first_entry, entry, "")) for entry in other_entries):
         return False
-    # Disks that lose their caches in one power cut agree on an empty file.
-    if own_entry.size_bytes and not first.size_bytes:
+    # Empty files never outvote contents: two disks that lose their caches in one power cut agree on an empty file.
+    if local_entry.size_bytes and not first_entry.size_bytes:
         return False
-    # Older bricks that are starting too will give way to this one.
-    return own_entry.changed_ns <= first.changed_ns or all(peer.is_serving for peer in others)
+    # Peers with an older version win only if they are in service. If they are starting too, their own comparison
+    # makes them adopt the local version.
+    return local_entry.changed_ns <= first_entry.changed_ns or all(peer.is_serving for peer in peer_entries)

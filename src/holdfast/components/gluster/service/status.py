@@ -13,18 +13,23 @@ from .volume import brick_reachability, has_brick
 def status() -> dict[str, object]:
     """Return whether the folder is mounted, which bricks its client reaches, and the state of this server's brick.
 
-    The engine is not queried: all its servers together answer only one query at a time. And to list split-brain files
-    it opens every file with a pending heal, which nearly stopped the healing.
+    The engine is not queried, because all its servers together answer only one query at a time. Also, its query for
+    split-brain files opens every file with a pending heal, which slows healing almost to a stop.
     """
-    cluster = facts()
+    settings = facts()
     with suppress(FileNotFoundError):
         return {"mounted": False, "held_back": HELD_BACK_FILE.read_text()}
     # Do not stat the folder: even that fails while too few bricks are reachable.
-    if cluster.mounted not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
+    if settings.mounted not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
         return {"mounted": False}
-    bricks, brick = brick_reachability(), Path(cluster.copy)
-    waiting = pending_heals(brick) if cluster.own in bricks else 0
-    report: dict[str, object] = {"mounted": True, "copies": bricks, "waiting": waiting, "paused": is_paused()}
+    reachability, brick = brick_reachability(), Path(settings.copy)
+    heal_count = pending_heals(brick) if settings.own in reachability else 0
+    report: dict[str, object] = {
+        "mounted": True,
+        "copies": reachability,
+        "waiting": heal_count,
+        "paused": is_paused(),
+    }
     if has_brick():
         report |= {
             "file_system": durability.file_system_type(brick),
@@ -36,8 +41,8 @@ def status() -> dict[str, object]:
 
 def has_free_space() -> bool:
     """Return whether this server's brick has enough free space to accept uploads."""
-    cluster = facts()
-    return used_percent(Path(cluster.copy)) < 100 - int(cluster.options["storage.reserve"])
+    settings = facts()
+    return used_percent(Path(settings.copy)) < 100 - int(settings.options["storage.reserve"])
 
 
 def used_percent(brick: Path) -> float:

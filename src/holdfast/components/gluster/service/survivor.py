@@ -15,14 +15,14 @@ from .volume import has_brick
 
 
 def find_last_write(brick: Path) -> float:
-    """Return the Unix time at which a file of a brick was last written; 0 without files.
+    """Return the Unix time at which any file of a brick was last written, or 0 if it has no files.
 
-    Folders do not count: the root of a brick that was added later can be dated centuries ahead. Nor do files that an
-    application has dated ahead.
+    Folders are ignored, because the root of a brick that was added later can be dated centuries ahead. Files whose
+    modification time an application has set into the future are ignored too.
     """
     statuses = (os.lstat(path) for path, _ in walk(brick))
-    regular = (status for status in statuses if stat.S_ISREG(status.st_mode))
-    return max((status.st_mtime for status in regular if status.st_mtime <= status.st_ctime + 1), default=0)
+    file_statuses = (status for status in statuses if stat.S_ISREG(status.st_mode))
+    return max((status.st_mtime for status in file_statuses if status.st_mtime <= status.st_ctime + 1), default=0)
 
 
 def assess() -> None:
@@ -31,8 +31,8 @@ def assess() -> None:
     if not has_brick():
         raise HostError(f"{brick} is not a copy of the shared files: is its disk mounted?")
     if written_at := find_last_write(brick):
-        until = f"{datetime.fromtimestamp(written_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
-        print(f"{facts().own} has the files up to {until}; any later changes may be lost")
+        last_write = f"{datetime.fromtimestamp(written_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
+        print(f"{facts().own} has the files up to {last_write}; any later changes may be lost")
     else:
         print(f"{facts().own} HAS NO FILES; any uploads may be lost")
     print("earlier changes may be lost too, if it was still healing after an outage: only the lost hosts knew that")
@@ -40,13 +40,17 @@ def assess() -> None:
 
 
 def detach() -> None:
-    """Remove the volume's state and the marks for its other bricks, while glusterd is stopped. The files stay."""
+    """Remove the volume's state, and this brick's marks of changes that the lost bricks lack. The files stay.
+
+    glusterd must be stopped.
+    """
     brick = Path(facts().copy).resolve()
-    # Bricks are renumbered, so an old mark could declare this very brick outdated, and let an empty one win.
+    # The new volume numbers its bricks afresh. An old mark could then refer to this brick, and self-heal would
+    # overwrite its files with those of an empty brick.
     for path, _ in walk(brick):
         for name in os.listxattr(path, follow_symlinks=False):
             if name.startswith(MARK_PREFIX):
                 os.removexattr(path, name, follow_symlinks=False)
     files.flush(brick)
-    for state in ((brick / INDEX).parent, REINDEX_DUE, STATE / "vols" / facts().volume):
-        files.remove(state)
+    for state_path in ((brick / INDEX).parent, REINDEX_DUE, STATE / "vols" / facts().volume):
+        files.remove(state_path)

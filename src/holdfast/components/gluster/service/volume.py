@@ -13,17 +13,17 @@ from holdfast.host.waiting import holds_within, polls, wait_until
 from . import durability, healing
 from .facts import PEERS_TIMEOUT_S, POLL_S, brick_files, facts, gluster, is_replicated, volume_info
 
-# The engine recognises a brick by this attribute, and starts none without it: an unmounted disk must not look as if
-# all files were deleted.
+# The engine refuses to serve a folder without this attribute. Otherwise the empty mount point of an unmounted disk
+# would look like a brick whose files were all deleted.
 VOLUME_ID = "trusted.glusterfs.volume-id"
 STATUS_STARTED = "1"
 BRICK_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
 CONNECTED = re.compile(r"^connected = 1$", re.MULTILINE)
 # How long a client may take to reach the servers, and the total time until the volume must be mounted.
 CLIENT_TIMEOUT_S, MOUNT_TIMEOUT_S = 15.0, 150.0
-# Longer than a dead server blocks the folder.
+# This is longer than the time for which a dead server blocks access to the folder.
 MOUNTPOINT_TIMEOUT_S = 10.0
-# Longer than the servers take to add a brick, and longer than a server takes to answer.
+# How long to wait for all servers to finish adding a brick, and for one server to answer a query.
 SETTLE_TIMEOUT_S, INFO_TIMEOUT_S = 30.0, 5.0
 
 
@@ -44,37 +44,37 @@ def is_volume_ready() -> bool:
 
 def missing_options() -> list[tuple[str, str]]:
     """Return the options that still have to be set. Replication options need more than one brick."""
-    missing = facts().options.items() - volume_info().items()
-    return sorted((name, text) for name, text in missing if is_replicated() or not name.startswith("cluster."))
+    options = facts().options.items() - volume_info().items()
+    return sorted((name, text) for name, text in options if is_replicated() or not name.startswith("cluster."))
 
 
 def set_options() -> None:
     """Set the missing options. Raises HostError."""
-    if missing := missing_options():
-        gluster("volume", "set", facts().volume, *(argument for option in missing for argument in option))
+    if options := missing_options():
+        gluster("volume", "set", facts().volume, *(argument for option in options for argument in option))
 
 
 def make_volume() -> None:
     """Create the volume if necessary, set its options, and start it. Raises HostError."""
-    cluster = facts()
+    settings = facts()
     # A server that joins gets the volume from the others.
     wait_for_peers(
-        f"{', '.join(cluster.servers)} to answer", lambda: bool(brick_hosts()) or is_connected_to(cluster.servers)
+        f"{', '.join(settings.servers)} to answer", lambda: bool(brick_hosts()) or is_connected_to(settings.servers)
     )
     if not volume_info():
         create_volume()
     set_options()
     if not is_started():
-        gluster("volume", "start", cluster.volume)
+        gluster("volume", "start", settings.volume)
 
 
 def create_volume() -> None:
     """Create the volume, or wait for an existing one, which peers send a while after connecting. Raises HostError."""
-    cluster = facts()
-    bricks = [f"{host}:{cluster.copy}" for host in cluster.servers]
+    settings = facts()
+    bricks = [f"{host}:{settings.copy}" for host in settings.servers]
     replicas = ("replica", str(len(bricks))) if len(bricks) > 1 else ()
     try:
-        gluster("volume", "create", cluster.volume, *replicas, *bricks, "force")
+        gluster("volume", "create", settings.volume, *replicas, *bricks, "force")
     except HostError as error:
         if "already exists" not in str(error):
             raise
@@ -138,19 +138,20 @@ def make_brick() -> None:
 
 
 def add_brick() -> None:
-    """Add a brick on this server, also in the place of a lost one. Self-heal fills it. Raises HostError.
+    """Add a brick on this server, which may replace a lost one. Self-heal then fills it. Raises HostError.
 
-    The other bricks mark all files as missing only for a new brick. `heal full` would walk the empty brick.
+    A lost brick is first removed from the volume, because only for a new brick do the others mark all files as
+    missing. `heal full` is no alternative: it would walk the empty brick, and find nothing to copy.
     """
-    cluster = facts()
-    brick = Path(cluster.copy)
-    if brick_hosts() == {cluster.own}:
+    settings = facts()
+    brick = Path(settings.copy)
+    if brick_hosts() == {settings.own}:
         raise HostError(f"{brick} was the only copy of the shared files, and it is gone: mount its disk again")
     wait_for_peers("all servers with a brick to answer", lambda: is_connected_to(brick_hosts()))
     wait_for_consistent_bricks()
-    expel(cluster.own)
+    expel(settings.own)
     if brick.exists() and any(brick.iterdir()):
-        # Left from an earlier membership: it would bring back files that were deleted since.
+        # This folder is left from an earlier brick. Reusing it would bring back files that were deleted since.
         former_brick = Path(f"{brick}.before-{time.strftime('%Y%m%d-%H%M%S')}")
         files.move(brick, former_brick)
         print(f"the former brick of the shared files is in {former_brick}; delete it when you need the space")
@@ -158,10 +159,10 @@ def add_brick() -> None:
     gluster(
         "volume",
         "add-brick",
-        cluster.volume,
+        settings.volume,
         "replica",
         str(len(brick_hosts()) + 1),
-        f"{cluster.own}:{brick}",
+        f"{settings.own}:{brick}",
         "force",
     )
 
@@ -174,16 +175,16 @@ def wait_for_consistent_bricks() -> None:
     """
     for _ in polls(SETTLE_TIMEOUT_S, POLL_S):
         hosts = sorted(connected_hosts() & {*brick_hosts(), facts().own})
-        if not (stale := [host for host in hosts if query_brick_hosts(host) != brick_hosts()]):
+        if not (stale_hosts := [host for host in hosts if query_brick_hosts(host) != brick_hosts()]):
             return
-    remedy = f"run `systemctl restart glusterd` on {', '.join(stale)}, ten seconds apart, then apply again"
+    remedy = f"run `systemctl restart glusterd` on {', '.join(stale_hosts)}, ten seconds apart, then apply again"
     raise HostError(f"an earlier change of the hosts with shared files was interrupted: {remedy}")
 
 
 def query_brick_hosts(host: str) -> set[str]:
-    """Return the hosts with a brick according to the memory of the daemon on ``host``; none without an answer.
+    """Ask the daemon on ``host`` which hosts have a brick. Returns an empty set if it does not answer.
 
-    On a busy host about one query in 150 is never sent after the TLS handshake, so the timeout is short.
+    On a busy host about one query in 150 hangs after the TLS handshake, so the timeout is short.
     """
     try:
         stdout = gluster(f"--remote-host={host}", "volume", "info", facts().volume, timeout_s=INFO_TIMEOUT_S)
@@ -194,31 +195,40 @@ def query_brick_hosts(host: str) -> set[str]:
 
 def expel(host: str) -> None:
     """Remove a host's brick from the volume, if it is still there. Raises HostError."""
-    cluster, staying = facts(), brick_hosts() - {host}
+    settings, remaining_hosts = facts(), brick_hosts() - {host}
     if host not in brick_hosts():
         return
     wait_for_consistent_bricks()
     healing.pause()
     try:
         gluster(
-            "volume", "remove-brick", cluster.volume, "replica", str(len(staying)), f"{host}:{cluster.copy}", "force"
+            "volume",
+            "remove-brick",
+            settings.volume,
+            "replica",
+            str(len(remaining_hosts)),
+            f"{host}:{settings.copy}",
+            "force",
         )
     except HostError as error:
-        # This server persists the change first. A peer whose daemon crashes on it receives it after its restart.
+        # This server stores the change before its peers do. A peer whose daemon crashes while applying the change
+        # receives it again after its restart.
         if host in brick_hosts():
             raise
-        wait_for_peers(f"a server to come back ({error})", lambda: is_connected_to(staying))
+        wait_for_peers(f"a server to come back ({error})", lambda: is_connected_to(remaining_hosts))
 
 
 def brick_reachability() -> dict[str, bool]:
     """Return for each host with a brick whether the client reaches it; empty if the client cannot be queried."""
-    cluster = facts()
+    settings = facts()
     try:
         return {
             (translator / "options/remote-host").read_text().strip(): bool(
                 CONNECTED.search((translator / "private").read_text())
             )
-            for translator in sorted(Path(cluster.mounted, ".meta/graphs/active").glob(f"{cluster.volume}-client-*"))
+            for translator in sorted(
+                Path(settings.mounted, ".meta/graphs/active").glob(f"{settings.volume}-client-*")
+            )
         }
     except OSError:
         return {}
@@ -249,7 +259,10 @@ def mount(unit: str) -> None:
 
 
 def has_folder(path: str) -> bool:
-    """Return whether a directory exists in the mounted folder. False if the client hangs, so `mount` restarts it."""
+    """Return whether a directory exists in the mounted folder.
+
+    If the client hangs, the result is False. The apply then runs `mount`, which restarts the client.
+    """
     return is_mounted() and Path(path).is_dir()
 
 

@@ -1,6 +1,7 @@
-"""Answer a server whose brick is about to start: list the changes here, and mark the entries that it lacks.
+"""The witness service, which lets a server whose brick is about to start compare that brick with this one.
 
-This works directly on the disk, not through the engine: after a power cut of all servers, no brick is served yet.
+It lists the recent changes on this brick, and marks the entries that the other brick lacks. It works directly on the
+disk, not through the engine: after a power cut of all servers, no brick is served yet.
 """
 
 import os
@@ -19,16 +20,19 @@ from .volume import has_brick, is_serving
 
 PORT, TLS = 24011, "/etc/glusterfs/tls"
 CONNECT_TIMEOUT_S, SILENCE_TIMEOUT_S = 10.0, 120.0
-# A directory travels as one line, with all its names.
+# The limit is high because a directory is sent as one line, with the names of all its children.
 MAX_LINE_BYTES = 2**29
 ENTRIES_PER_HEARTBEAT = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class WitnessRequest:
-    """A request to a witness. ``since``: list the entries changed from this Unix time on.
+    """A request to the witness service of another server.
 
-    ``lacks``: the marks to set for ``host``, by gfid. ``load``: begin a bulk load instead.
+    - ``host``: the host that sends the request.
+    - ``changed_since``: if set, list the entries that changed at or after this Unix time.
+    - ``missed_changes``: by gfid, the changes to mark as missing on the brick of ``host``.
+    - ``bulk_load``: if set, the connection carries a bulk load instead (see `receiving.py`).
     """
 
     host: str
@@ -39,27 +43,34 @@ class WitnessRequest:
 
 @dataclass(frozen=True, slots=True)
 class Witness:
-    """The last line of an answer. ``brick``, ``asker``: the engine's names for both bricks; "" if one is missing."""
+    """The state of the answering server's brick, sent as the last line of an answer.
+
+    ``brick`` and ``requester_brick`` are the engine's names for the bricks of the answering and the requesting
+    server. Both are "" if either server has no brick.
+    """
 
     brick: str
-    asker: str
+    brick_name: str
     is_serving: bool = False
     pending_heals: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class AnswerLine:
-    """One line of an answer. An empty line is a heartbeat while the witness is working."""
+    """One line of an answer: a changed entry, or the final reply. A line with neither is a heartbeat."""
 
     entry: Entry | None = None
-    witness: Witness | None = None
+    reply: Witness | None = None
 
 
 def ask_witness(host: str, request: WitnessRequest, on_entry: Callable[[Entry], None] = lambda _: None) -> Witness:
-    """Send a request to another server, and pass on each entry of its answer. Raises one of `peers.TROUBLE`."""
-    with peers.dial((host, PORT), host, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S) as link:
-        peers.send(link, request)
-        lines = peers.receive(AnswerLine, link, SILENCE_TIMEOUT_S, MAX_LINE_BYTES)
+    """Send a request to another server, call ``on_entry`` for each entry that it lists, and return its reply.
+
+    Raises one of `peers.PEER_ERRORS`.
+    """
+    with peers.dial((host, PORT), host, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S) as connection:
+        peers.send(connection, request)
+        lines = peers.receive(AnswerLine, connection, SILENCE_TIMEOUT_S, MAX_LINE_BYTES)
         while not (line := next(lines)).witness:
             if line.entry:
                 on_entry(line.entry)
@@ -71,38 +82,38 @@ def serve() -> None:
     peers.TlsServer(TLS, _answer, SILENCE_TIMEOUT_S).serve_connection(socket.socket(fileno=0))
 
 
-def _answer(link: socket.socket) -> None:
-    request = next(peers.receive(WitnessRequest, link, SILENCE_TIMEOUT_S, MAX_LINE_BYTES))
+def _answer(connection: socket.socket) -> None:
+    request = next(peers.receive(WitnessRequest, connection, SILENCE_TIMEOUT_S, MAX_LINE_BYTES))
     if request.load:
-        receive(link, request.load)
+        receive(connection, request.load)
         return
     brick, names = Path(facts().copy).resolve(), brick_names()
     if not has_brick() or not {request.host, facts().own} <= names.keys():
-        peers.send(link, AnswerLine(witness=Witness("", "")))
+        peers.send(connection, AnswerLine(witness=Witness("", "")))
         return
-    witness = Witness(names[facts().own], names[request.host], is_serving(), pending_heals(brick))
+    reply = Witness(names[facts().own], names[request.host], is_serving(), pending_heals(brick))
     if request.since is not None:
         for count, (path, changed_at) in enumerate(walk(brick)):
             if changed_at >= request.since:
                 with skip_if_gone():
-                    peers.send(link, AnswerLine(read_entry(brick, Path(path))))
+                    peers.send(connection, AnswerLine(read_entry(brick, Path(path))))
             elif count % ENTRIES_PER_HEARTBEAT == 0:
-                peers.send(link, AnswerLine())
-    # Twice: the brick process may just have read a mark, and write its old counters back.
+                peers.send(connection, AnswerLine())
+    # Set the marks twice: the brick process may have read a mark just before, and then write its old counters back.
     for _ in range(2 if request.lacks else 0):
-        for gfid, lacking in request.lacks.items():
+        for gfid, missed_changes in request.lacks.items():
             with skip_if_gone():
-                _add_mark(locate(brick, gfid), witness.asker, lacking)
-            peers.send(link, AnswerLine())
+                _add_mark(locate(brick, gfid), reply.asker, missed_changes)
+            peers.send(connection, AnswerLine())
         files.flush(brick)
-    peers.send(link, AnswerLine(witness=witness))
+    peers.send(connection, AnswerLine(witness=reply))
 
 
-def _add_mark(path: Path, asker: str, lacking: PendingCounters) -> None:
+def _add_mark(path: Path, brick_name: str, missed_changes: PendingCounters) -> None:
     # An application may replace a directory with a link at any time.
     with files.opened(path.parent) as folder:
         target, counters = f"/proc/self/fd/{folder}/{path.name}", PendingCounters()
         with skip_if_gone():
-            counters = PendingCounters.unpack(os.getxattr(target, mark_of(asker), follow_symlinks=False))
-        if (merged := counters.merge(lacking)) != counters:
-            os.setxattr(target, mark_of(asker), merged.pack(), follow_symlinks=False)
+            counters = PendingCounters.unpack(os.getxattr(target, mark_of(brick_name), follow_symlinks=False))
+        if (merged := counters.merge(missed_changes)) != counters:
+            os.setxattr(target, mark_of(brick_name), merged.pack(), follow_symlinks=False)
