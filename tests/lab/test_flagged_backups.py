@@ -31,7 +31,8 @@ sys.path.insert(0, "{LIBRARY}")
 from pgbackrest_tool import backups
 backups.retention_start = lambda *_: math.inf
 backups.expire("postgres", 1)
-print(*(backup["error"] for backup in backups.current_backups(backups.info(backups.OWN, "postgres", 1))))
+infos = backups.query_info(backups.REPOSITORY_CONFIG, "postgres", 1)
+print(*(backup["error"] for backup in backups.current_backups(infos)))
 """
 
 

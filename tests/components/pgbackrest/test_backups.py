@@ -264,7 +264,7 @@ def test_a_restore_test_stays_with_its_repository_when_numbers_change(
 ) -> None:
     config = tmp_path / "pgbackrest.conf"
     for module in (listing, restore_test):
-        monkeypatch.setattr(module, "DATABASES", config)
+        monkeypatch.setattr(module, "DATABASE_CONFIG", config)
     monkeypatch.setattr(restore_test, "restore_and_read", lambda *_: "all read")
     config.write_text("[global]\nrepo1-host=10.0.0.3\n")
     tests = restore_test.test_next_repository("shop", [listing.Listing("shop", 1, 0, backups=[{}])], {})
@@ -311,8 +311,8 @@ def test_repositories_are_checked_one_after_the_other(monkeypatch: pytest.Monkey
         events.append("ended")
 
     backup = {"archive": {"start": "0"}, "timestamp": {"stop": 1}}
-    answers = {"stanzas": ("shop",), "repositories": (1, 2), "info": [], "current_backups": [backup], "leads": True}
-    for name, answer in (answers | {"segments": {}, "archived_until": 1}).items():
+    answers = {"read_stanzas": ("shop",), "read_repo_numbers": (1, 2), "query_info": [], "current_backups": [backup]}
+    for name, answer in (answers | {"is_leader": True, "list_segments": {}, "find_archived_until": 1}).items():
         monkeypatch.setattr(listing, name, lambda *_, answer=answer: answer)
     monkeypatch.setattr(listing, "pgbackrest", check)
     monkeypatch.setattr(listing, "read_test_results", lambda *_: {})

@@ -40,8 +40,8 @@ def test_the_probe_reads_the_note_that_the_program_writes() -> None:
 def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """This computer as the host of a repository."""
     monkeypatch.setattr(state, "PGBACKREST", shutil.which("pgbackrest") or pytest.skip("no pgbackrest here"))
-    for name in ("STATE", "SENT", "OWN"):
-        monkeypatch.setattr(state, name, tmp_path / name)
+    for name, file in {"STATE": "STATE", "UPLOAD_RESULTS_FILE": "SENT", "REPOSITORY_CONFIG": "OWN"}.items():
+        monkeypatch.setattr(state, name, tmp_path / file)
     return tmp_path / "repository"
 
 

@@ -25,7 +25,8 @@ REFILL, REFILL_PATH = "pgbackrest-refill.service", "pgbackrest-refill.path"
 REPOSITORY = "/var/lib/pgbackrest"
 CONFIG_FOLDER = "/etc/pgbackrest"
 TLS = f"{CONFIG_FOLDER}/tls"
-# Two configurations: this host's databases with all repositories, and its repositories with all databases.
+# DATABASE_CONFIG lists this host's databases and all repositories. REPOSITORY_CONFIG lists the repositories that this
+# host serves, and all databases.
 DATABASE_CONFIG, REPOSITORY_CONFIG = f"{CONFIG_FOLDER}/pgbackrest.conf", f"{CONFIG_FOLDER}/repository.conf"
 PUSH, FETCH, PROGRAM = f"{LIBRARY}/pgbackrest-push", f"{LIBRARY}/pgbackrest-fetch", f"{LIBRARY}/pgbackrest-tool"
 PACKAGE = "pgbackrest_tool"
@@ -35,7 +36,7 @@ RESTORE_TEST_UNIT, RESTORE_TEST_TIMER = "pgbackrest-proof.service", "pgbackrest-
 KEY_SECRET = "backup/key"  # noqa: S105 (its name)
 # Records for each repository which WAL it has received and which it has missed.
 SPOOL = "/var/spool/pgbackrest"
-# Holds the settings for another site's folder, which contain keys.
+# The generated settings for reading another site's backups contain keys, so they are kept in /run.
 RUNTIME = "/run/pgbackrest"
 # One file for each repository that has missed WAL of a database, with the time of the first miss.
 MISSED_FOLDER = f"{SPOOL}/missed"
@@ -54,7 +55,7 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     offer = Offer(ArchiveTerms(push=f"{PUSH} %p", fetch=f"{FETCH} %f %p", restore=PROGRAM), PORT)
     return Declaration(
         offers=(offer,) if host.name in wal_database_hosts(spec) else (),
-        # Only the databases' terms are needed, no connection: the members reach each other through their peer port.
+        # A member needs to know the databases' settings, but never connects to them: it uses the other members' port.
         needs=(Need("wal", first=False, optional=True, flow=False),),
         peers=(Peer(PORT, "backups and log"),),
         identities=("archive",) if wal_database_hosts(spec) else (),
@@ -86,7 +87,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _build_certificates(host: str, user: str) -> Iterable[Part]:
-    # The server rereads them on reload; clients read them at each start.
+    # pgBackRest's server rereads these files on a reload, and its commands read them at each start.
     for name, content in (
         ("ca.crt", "pki/ca/archive.crt"),
         ("host.crt", f"pki/archive/{host}.crt"),
@@ -105,9 +106,9 @@ def _build_certificates(host: str, user: str) -> Iterable[Part]:
 
 
 def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
-    if local := local_databases(context):
+    if host_databases := local_databases(context):
         all_repositories = repositories(context.spec, context.layer)
-        yield _build_config_file(DATABASE_CONFIG, context, user, all_repositories, local)
+        yield _build_config_file(DATABASE_CONFIG, context, user, all_repositories, host_databases)
         yield Directory(MISSED_FOLDER, owner=user, group=user, mode=0o750)
         for repository in all_repositories:
             yield Directory(f"{SPOOL}/{repository.number}", owner=user, group=user, mode=0o750)
@@ -116,14 +117,14 @@ def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], .
                 context,
                 user,
                 (repository,),
-                local,
+                host_databases,
                 f"{SPOOL}/{repository.number}",
             )
         for path, template in ((PUSH, "push.sh.j2"), (FETCH, "fetch.sh.j2")):
             text = render(
                 __package__,
                 template,
-                databases=local,
+                databases=host_databases,
                 config=DATABASE_CONFIG,
                 numbers=[repository.number for repository in all_repositories],
                 program=PROGRAM,
@@ -164,7 +165,10 @@ def local_databases(context: Context) -> tuple[Binding[WalTerms], ...]:
 
 
 def authorized_clients(context: Context) -> dict[str, str]:
-    """Return by client host the stanzas that it may access: all for a repository host, else its own databases."""
+    """Return the stanzas that each other host may access on this host, comma-separated.
+
+    A host that serves a repository may access all of them. Any other host may access only its own databases.
+    """
     databases = context.bound(WalTerms)
 
     def databases_of(host: str) -> set[str]:
@@ -173,9 +177,9 @@ def authorized_clients(context: Context) -> dict[str, str]:
             database.server.component for database in databases if serves_repository or database.host.name == host
         }
 
-    local = databases_of(context.host.name)
-    shared = {peer.name: sorted(local & databases_of(peer.name)) for peer in context.peers}
-    return {host: ",".join(names) for host, names in shared.items() if names}
+    local_stanzas = databases_of(context.host.name)
+    shared_stanzas = {peer.name: sorted(local_stanzas & databases_of(peer.name)) for peer in context.peers}
+    return {host: ",".join(names) for host, names in shared_stanzas.items() if names}
 
 
 def _build_config_file(
@@ -220,9 +224,9 @@ def _build_config_file(
 
 
 def _build_restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
-    """Yield the parts of the weekly restore test of this host's databases; hosts take different nights."""
-    local = local_databases(context)
-    if not local:
+    """Yield the parts of the weekly restore test of this host's databases. Each host tests on another night."""
+    host_databases = local_databases(context)
+    if not host_databases:
         return
     options = BackupOptions.of(context.layer)
     database_hosts = sorted({database.host.name for database in databases})
@@ -234,7 +238,7 @@ def _build_restore_tests(context: Context, databases: tuple[Binding[WalTerms], .
             "questions": {literal(name): literal(query) for name, query in options.check.items()},
             **({"other_folder": other_folder} if other_folder else {}),
         }
-        for database in local
+        for database in host_databases
     }
     yield File(COPY_SETTINGS, json.dumps(copy_settings, indent=1, sort_keys=True) + "\n")
     service = render(__package__, "proof.service.j2", user=user, program=PROGRAM, gate=_site_gate_file(context))
@@ -285,25 +289,28 @@ def data_folders(context: Context) -> tuple[str, ...]:
 
 
 def history(context: Context) -> History | None:
-    """Return the files to copy from an old repository to a new one. Of backups made during the move, only the WAL."""
+    """Return the files to copy from an old repository to a new one.
+
+    The WAL that arrives during the move is copied too, but backups that are made during the move are not.
+    """
     if not (databases := context.bound(WalTerms)):
         return None
     # Matched by suffix, because files that are still being written have a different one.
-    wal = ("archive/*/*/*.history", "archive/*/*/*/*.zst", "archive/*/*/*/*.backup")
+    wal_patterns = ("archive/*/*/*.history", "archive/*/*/*/*.zst", "archive/*/*/*/*.backup")
     return History(
         REPOSITORY,
         databases[0].offer.terms.system_user,
         files=(
             "archive",
             "archive/*/archive.info*",
-            *wal,
+            *wal_patterns,
             "backup",
             "backup/**/*",
             "state*",
             "state/*",
             "restore-tests/*/*",
         ),
-        immutable=wal,
+        immutable=wal_patterns,
         keys=("archive/*/archive.info",),
         lock=f"{SPOOL}/upkeep.lock",
     )

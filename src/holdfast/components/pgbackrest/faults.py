@@ -21,7 +21,7 @@ _RESTORE_DIRECTORY = """
 rm -f "$1" && mv "$1.before-drill" "$1"
 """
 # Changes 64 bytes in the middle of the largest file of the full backups.
-_DAMAGE = """
+_DAMAGE_BACKUP = """
 set -eu
 file=$(find "$1"/backup/*/*F/ -type f ! -name 'backup.manifest*' -printf '%s %p\\n' | sort -n | tail -n 1)
 file=${file#* }
@@ -93,9 +93,11 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 
 def _fill_repository_disk(context: Context) -> Injection:
-    # Healing runs a backup, because the cluster is unhealthy while its last backup has failed.
-    backup, percent = (PROGRAM, "run"), BACKUPS_REFUSED_PERCENT + 1
-    return fill_disk(context.host.name, percent, backup, "kept for databases", "the backup was refused", backup)
+    # Undoing the fault runs another backup, because the cluster stays unhealthy until a backup has succeeded.
+    backup_argv, percent = (PROGRAM, "run"), BACKUPS_REFUSED_PERCENT + 1
+    return fill_disk(
+        context.host.name, percent, backup_argv, "kept for databases", "the backup was refused", backup_argv
+    )
 
 
 def _hide_repository(context: Context) -> Injection:
@@ -111,13 +113,13 @@ def _hide_repository(context: Context) -> Injection:
 
 
 def _set_wrong_password(context: Context) -> Injection:
-    change = ("sed", "-i", "s/^\\(repo[0-9]*-cipher-pass=\\).*/\\1wrong/", REPOSITORY_CONFIG)
+    change_argv = ("sed", "-i", "s/^\\(repo[0-9]*-cipher-pass=\\).*/\\1wrong/", REPOSITORY_CONFIG)
     evidence = Evidence(
         _pgbackrest_argv(context, "info"),
         expect_output("unable to load", "the backups cannot be decrypted with this password"),
         15.0,
     )
-    return swap_file(context.host.name, REPOSITORY_CONFIG, (change,), (), evidence)
+    return swap_file(context.host.name, REPOSITORY_CONFIG, (change_argv,), (), evidence)
 
 
 def _damage_backup(context: Context) -> Injection:
@@ -127,7 +129,10 @@ def _damage_backup(context: Context) -> Injection:
         60.0,
     )
     return Injection(
-        context.host.name, (shell_argv(_DAMAGE, REPOSITORY),), (shell_argv(_UNDO_DAMAGE, REPOSITORY),), (evidence,)
+        context.host.name,
+        (shell_argv(_DAMAGE_BACKUP, REPOSITORY),),
+        (shell_argv(_UNDO_DAMAGE, REPOSITORY),),
+        (evidence,),
     )
 
 

@@ -17,14 +17,17 @@ KINDS = {"full": "full", "diff": "differential", "incr": "incremental"}
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
     """Return the command and parser that list all repositories which a member can reach."""
-    places = {repository.number: repository.place for repository in repositories(context.spec, context.layer)}
+    locations = {repository.number: repository.place for repository in repositories(context.spec, context.layer)}
     argv = (PROGRAM, "list", *listing_options(thorough, folder))
     stanzas = frozenset(database.server.component for database in context.bound(WalTerms))
-    return Inventory(argv, lambda output: read_inventory(output, places), stanzas)
+    return Inventory(argv, lambda output: read_inventory(output, locations), stanzas)
 
 
 def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[Backups, ...]:
-    """Parse the listing into one entry per database and repository. ``locations``: their locations, by number."""
+    """Parse the listing into one entry for each database and repository.
+
+    ``locations`` has the host or storage of each repository, by its number.
+    """
     if output.exit_code:
         return ()
     # Until an edit of the cluster file is applied, servers may report repositories that it no longer has.
@@ -37,25 +40,39 @@ def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[Backup
 
 def _parse_backups(answer: dict[str, Any], location: str) -> Backups:
     backups = tuple(_parse_backup(backup) for backup in answer["backups"])
-    proven = from_unix_time(answer["proven"]) if answer.get("proven") else None
+    tested_at = from_unix_time(answer["proven"]) if answer.get("proven") else None
     if not backups:
-        return Backups(answer["stanza"], location, proven=proven, problem=answer["error"])
-    # Recovery cannot pass a gap that no backup has closed yet; the backup before the gap is always restorable.
-    newest = min([answer["newest"], *(begin for begin, end in answer["gaps"] if not end)])
+        return Backups(answer["stanza"], location, proven=tested_at, problem=answer["error"])
+    # A gap in the WAL has no end until a later backup is made. Recovery cannot go beyond the start of such a gap, but
+    # it can always reach the end of the first backup.
+    archived_until = min([answer["newest"], *(begin for begin, end in answer["gaps"] if not end)])
     gaps = tuple((from_unix_time(begin), from_unix_time(end)) for begin, end in answer["gaps"] if end)
-    until, is_cut = max(from_unix_time(newest), backups[0].ended), len(gaps) < len(answer["gaps"])
+    restorable_until, ends_at_gap = (
+        max(from_unix_time(archived_until), backups[0].ended),
+        len(gaps) < len(answer["gaps"]),
+    )
     fault = answer.get("fault", "")
-    return Backups(answer["stanza"], location, backups, until, gaps, proven, answer["error"], is_cut, fault=fault)
+    return Backups(
+        answer["stanza"],
+        location,
+        backups,
+        restorable_until,
+        gaps,
+        tested_at,
+        answer["error"],
+        ends_at_gap,
+        fault=fault,
+    )
 
 
 def _parse_backup(answer: dict[str, Any]) -> Backup:
-    started, ended = answer["timestamp"]["start"], answer["timestamp"]["stop"]
+    started_at, ended_at = answer["timestamp"]["start"], answer["timestamp"]["stop"]
     stored_bytes = answer["info"]["repository"]["delta"]
     return Backup(
         answer["label"],
         KINDS[answer["type"]],
-        from_unix_time(started),
-        from_unix_time(ended),
+        from_unix_time(started_at),
+        from_unix_time(ended_at),
         answer["info"]["size"],
         stored_bytes,
     )

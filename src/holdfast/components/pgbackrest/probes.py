@@ -43,9 +43,9 @@ def probes(context: Context) -> tuple[Probe, ...]:
         spool=SPOOL,
         repositories=repositories(context.spec, context.layer),
     )
-    read = partial(
+    reader = partial(
         read_backup, places={str(repository.number): repository.place for repository in served_repositories}
     )
     return (
-        Probe("backup", ("sh", "-c", script), read, units=(SERVER, UPKEEP) if served_repositories else (SERVER,)),
+        Probe("backup", ("sh", "-c", script), reader, units=(SERVER, UPKEEP) if served_repositories else (SERVER,)),
     )

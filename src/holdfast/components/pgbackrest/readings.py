@@ -13,46 +13,48 @@ from holdfast.model.warnings import Code, CodedWarning, by_code
 def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     """Return the reading for the probe's ``SUBJECT KEY=VALUE`` lines, the last of which is the host's time.
 
-    ``places``: the locations of the repositories that the host serves, by number.
+    ``locations``: the locations of the repositories that the host serves, by number.
     """
     pairs = [line.partition("=") for line in output.stdout.splitlines()]
     fields = {name: field_value for name, _, field_value in pairs}
     if output.exit_code or "clock now" not in fields:
         return Reading(State.UNKNOWN, reason=f"no answer: {output.stderr.strip() or 'no output'}")
-    now, switched = int(fields["clock now"]), int(fields.get("site switched", 0))
-    upkeep: Mapping[str, Any] = json.loads(fields.get("upkeep note", "{}"))
+    now, switched_at = int(fields["clock now"]), int(fields.get("site switched", 0))
+    last_run: Mapping[str, Any] = json.loads(fields.get("upkeep note", "{}"))
     test_results: Mapping[str, Any] = json.loads(fields.get("proofs notes", "{}"))
     tests = [(f"of {name}", result) for name, results in test_results.items() for result in results.values()]
     upload_results: Mapping[str, Any] = json.loads(fields.get("upkeep sent", "{}"))
     faults = (
         *_archiving_faults(fields, now),
-        *(_backup_faults(upkeep, fields["upkeep state"], now, switched) if "upkeep state" in fields else ()),
+        *(_backup_faults(last_run, fields["upkeep state"], now, switched_at) if "upkeep state" in fields else ()),
         *status.restore_test_warnings(tests),
     )
-    uploads = (status.state_fault(place, upload_results.get(number, {})) for number, place in places.items())
+    uploads = (status.state_fault(location, upload_results.get(number, {})) for number, location in places.items())
     problems = (*filter(None, uploads), *(text for _, text in faults))
-    newest = [progress["newest"] for progress in upkeep.get("kept", {}).values()]
-    facts = {"newest_backup": str(int(min(newest)))} if newest else {}
-    timestamps = ((name.partition(" "), since) for name, since in fields.items())
-    facts |= {f"{key} of {database}": since for (database, _, key), since in timestamps if key in ("copy", "given")}
+    newest_ends = [backup_state["newest"] for backup_state in last_run.get("kept", {}).values()]
+    facts = {"newest_backup": str(int(min(newest_ends)))} if newest_ends else {}
+    timestamps = ((name.partition(" "), timestamp) for name, timestamp in fields.items())
+    facts |= {
+        f"{key} of {database}": timestamp for (database, _, key), timestamp in timestamps if key in ("copy", "given")
+    }
     facts |= status.restore_test_fact(tests)
-    awaits_first_backup = not problems and "upkeep state" in fields and not (newest and all(newest))
+    awaits_first_backup = not problems and "upkeep state" in fields and not (newest_ends and all(newest_ends))
     # Only a warning, so that no gate waits for the first backup: it may take hours.
     warnings = by_code(
-        ((Code.NO_BACKUP_YET, "there is no backup yet" if awaits_first_backup else ""), *_damage_warnings(upkeep))
+        ((Code.NO_BACKUP_YET, "there is no backup yet" if awaits_first_backup else ""), *_damage_warnings(last_run))
     )
     return Reading(
         State.DEGRADED if problems else State.OK, reason="; ".join(problems), facts=facts, warnings=warnings
     )
 
 
-def _damage_warnings(upkeep: Mapping[str, Any]) -> Iterator[CodedWarning]:
-    # Damage lasts until a member is rebuilt or the WAL expires, so it must not block a gate.
-    for name, progress in upkeep.get("kept", {}).items():
+def _damage_warnings(last_run: Mapping[str, Any]) -> Iterator[CodedWarning]:
+    # Damage lasts until a member is rebuilt or the WAL expires. It is only a warning, so that no health gate waits.
+    for name, backup_state in last_run.get("kept", {}).items():
         yield from status.failed_backup_warnings(
-            f"of {name.partition(' ')[0]}", progress.get("flagged", ""), progress["newest"]
+            f"of {name.partition(' ')[0]}", backup_state.get("flagged", ""), backup_state["newest"]
         )
-        if count := progress.get("damaged_wal"):
+        if count := backup_state.get("damaged_wal"):
             message = f"this host's repository has damaged WAL of {name.partition(' ')[0]} (segments: {count})"
             yield (
                 Code.RESTORE_TEST_FAILED,
@@ -61,28 +63,30 @@ def _damage_warnings(upkeep: Mapping[str, Any]) -> Iterator[CodedWarning]:
 
 
 def _archiving_faults(fields: Mapping[str, str], now: int) -> Iterator[CodedWarning]:
-    for name, since in fields.items():
+    for name, timestamp in fields.items():
         database, _, key = name.partition(" ")
         if key == "waits" or key.startswith("misses-"):
-            where = "any repository" if key == "waits" else f"the repository on {key.removeprefix('misses-')}"
-            yield from status.archiving_warnings(f"WAL of {database}", where, float(since), now)
+            destination = "any repository" if key == "waits" else f"the repository on {key.removeprefix('misses-')}"
+            yield from status.archiving_warnings(f"WAL of {database}", destination, float(timestamp), now)
 
 
-def _backup_faults(upkeep: Mapping[str, Any], unit_state: str, now: int, switched: int) -> Iterator[CodedWarning]:
+def _backup_faults(
+    last_run: Mapping[str, Any], unit_state: str, now: int, switched_at: int
+) -> Iterator[CodedWarning]:
     # The record is written at the end of a run, and a backup may take hours.
-    busy = unit_state in ("activating", "active")
-    if not busy:
-        # The timer does nothing at a standby site.
-        last_run = upkeep.get("at", 0)
-        yield from status.stalled_timer_warnings(last_run and max(last_run, switched), now)
-    for name, progress in upkeep.get("kept", {}).items():
+    is_running = unit_state in ("activating", "active")
+    if not is_running:
+        # The timer does nothing at a standby site, so the time before a site switch does not count as a stall.
+        last_run_at = last_run.get("at", 0)
+        yield from status.stalled_timer_warnings(last_run_at and max(last_run_at, switched_at), now)
+    for name, backup_state in last_run.get("kept", {}).items():
         subject = f"of {name.partition(' ')[0]}"
-        if progress["why"]:
-            yield from status.failed_backup_warnings(subject, progress["why"], progress["newest"])
-        elif progress.get("damaged"):
-            message = f"backup {progress['damaged']} {subject} is damaged"
+        if backup_state["why"]:
+            yield from status.failed_backup_warnings(subject, backup_state["why"], backup_state["newest"])
+        elif backup_state.get("damaged"):
+            message = f"backup {backup_state['damaged']} {subject} is damaged"
             yield Code.RESTORE_TEST_FAILED, f"{message}, and a new full one was made; remove it with expire --set"
-        elif now - switched > status.STALLED_AFTER_S and not progress.get("flagged"):
+        elif now - switched_at > status.STALLED_AFTER_S and not backup_state.get("flagged"):
             # A running backup gets one more day, but no longer: it may be hung.
-            grace_s = DAY_S if busy else 0
-            yield from status.overdue_backup_warnings(subject, progress["newest"], now - grace_s)
+            grace_s = DAY_S if is_running else 0
+            yield from status.overdue_backup_warnings(subject, backup_state["newest"], now - grace_s)

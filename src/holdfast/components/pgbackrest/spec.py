@@ -12,7 +12,7 @@ from holdfast.model.storage import BackupOptions, Repository, exposed_hosts, rep
 
 # The most repositories that pgBackRest can number.
 MAX_REPOSITORIES = 8
-# A mistake on Friday is noticed on Monday.
+# The shortest sensible retention: a mistake made on Friday is often noticed only on Monday.
 WEEKEND_DAYS = 3
 _KEY_FILE_FORMATS = {
     "secret_key": key_files.TOKEN,
@@ -23,10 +23,10 @@ _KEY_FILE_FORMATS = {
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the hosts that have a database with WAL, or a repository; none without a layer of this kind.
+    """Return the hosts that have a repository or a database with WAL; none if the cluster has no backup layer.
 
-    The layer always has a member, even one that runs nothing: only then does the layout record its
-    `repository_locations`.
+    If there are no such hosts, the layer's first host still gets a member that runs nothing. Without a member, the
+    layout would not record the layer's `repository_locations`.
     """
     if not layer.hosts:
         return ()
@@ -55,7 +55,7 @@ def wal_database_hosts(spec: Spec) -> set[str]:
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse unknown or duplicate hosts, and more repositories than pgBackRest supports."""
     known_hosts = {host.name for host in (*spec.hosts, *(spec.other.hosts if spec.other else ()))}
-    seen: set[str] = set()
+    seen_hosts: set[str] = set()
     for index, target in enumerate(BackupOptions.of(layer).to):
         path = ("layers", layer.name, "to", index)
         if sum(map(bool, (target.hosts, target.s3, target.sftp))) != 1:
@@ -67,9 +67,9 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
                 yield Problem(
                     (*path, "hosts", host_index), f"no host {host}", f"write one of {', '.join(sorted(known_hosts))}"
                 )
-            elif host in seen:
+            elif host in seen_hosts:
                 yield Problem((*path, "hosts", host_index), f"host {host} is named twice", "remove one")
-            seen.add(host)
+            seen_hosts.add(host)
     if len(repositories(spec, layer)) > MAX_REPOSITORIES:
         yield Problem(
             ("layers", layer.name, "to"), f"there can be {MAX_REPOSITORIES} repositories at most", "remove some"
@@ -137,15 +137,17 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
             yield Finding(
                 problem, f"layers.{layer.name}.check.{name}", "write one such as SELECT count(*) FROM orders"
             )
-    if exposed := ", ".join(
+    if exposed_names := ", ".join(
         sorted(exposed_hosts(spec).intersection(repository.host for repository in all_repositories))
     ):
-        problem = f"root on {exposed} can take over the databases, which trust the hosts that keep their backups"
+        problem = (
+            f"root on {exposed_names} can take over the databases, which trust the hosts that keep their backups"
+        )
         yield Finding(
             problem, option_path, "name only hosts with a database, hosts for backups alone, or off-site storage"
         )
-    if places := " and ".join(repository.place for repository in all_repositories if repository.elsewhere):
-        problem = f"an attacker who takes over a database server can delete the backups in {places}, too"
+    if offsite_locations := " and ".join(repository.place for repository in all_repositories if repository.elsewhere):
+        problem = f"an attacker who takes over a database server can delete the backups in {offsite_locations}, too"
         remedy = "enable versioning or snapshots there (docs/how-to/backups.md); holdfast backup check tests that"
         yield Finding(problem, option_path, remedy, severity=Severity.LOW)
     elif hosts := [repository.host for repository in all_repositories]:

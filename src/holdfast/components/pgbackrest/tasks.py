@@ -1,4 +1,4 @@
-"""An operator's tasks: a backup, a restore test, a partial restore, and a copy for inspection."""
+"""The tasks that an operator can request: a backup, a restore test, a partial restore, and a copy for inspection."""
 
 from datetime import datetime
 from pathlib import PurePosixPath
@@ -16,9 +16,8 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     """Return the tasks that make a full backup into every repository."""
     tasks, reason = [], "it is copied from a replica when there is one"
     for context in contexts:
-        if (repositories := repositories_served(context.spec, context.layer, context.host.name)) and context.bound(
-            WalTerms
-        ):
+        repositories = repositories_served(context.spec, context.layer, context.host.name)
+        if repositories and context.bound(WalTerms):
             description = (
                 f"full backup of every database to {' and '.join(repository.place for repository in repositories)}"
             )
@@ -27,7 +26,7 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
 
 
 def start_due(context: Context) -> tuple[str, ...] | None:
-    """Return the command that starts the timer's unit now; None if this host does not have the unit."""
+    """Return the command that makes any due backups now; None if this host makes no backups."""
     has_unit = repositories_served(context.spec, context.layer, context.host.name) and context.bound(WalTerms)
     return ("systemctl", "start", "--no-block", UPKEEP) if has_unit else None
 

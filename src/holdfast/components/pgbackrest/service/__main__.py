@@ -6,14 +6,14 @@ pgbackrest-tool has-backup DATA_DIRECTORY    prints yes or no; fails if that can
 pgbackrest-tool archive-end DATA_DIRECTORY   the newest archived WAL segment, and how to fetch WAL, as JSON
 pgbackrest-tool timelines DATA_DIRECTORY --from FOLDER   the timelines for which another site has archived WAL
 pgbackrest-tool prove             a restore test of each database that this host does not lead
-pgbackrest-tool prove-now         the same, within the limits of the weekly unit; prints the results
+pgbackrest-tool prove-now         run those tests now in the weekly test's systemd unit, and print the results
 pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline N]   start a copy for inspection
 pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a partial restore into the
                                   running database; the WORDs are passed to the database's own program
 pgbackrest-tool dump DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part NAME   prints one database as SQL
 pgbackrest-tool run               a full backup into the repository of this host, now
 pgbackrest-tool upkeep HH:MM      make a backup if one is due; HH:MM (UTC) is the time of the daily backup
-pgbackrest-tool refill            archive again the WAL that repositories have missed, until they have it
+pgbackrest-tool refill            resend the WAL that repositories have missed, until all have caught up
 pgbackrest-tool list [--try]      the contents of all repositories that this host reaches, as JSON; --try: a leader
                                   archives a WAL segment at once, and checks that it arrives in each
 
@@ -53,7 +53,7 @@ def parse_arguments() -> argparse.Namespace:
     upkeep_parser.add_argument("term", nargs="?", default="")
     restore_parser = subparsers.add_parser("restore")
     restore_parser.add_argument("data")
-    restore_parser.add_argument("what", choices=("latest", "immediate", "time", "xid", "lsn"))
+    restore_parser.add_argument("target_type", choices=("latest", "immediate", "time", "xid", "lsn"))
     restore_parser.add_argument("target", nargs="?", default="")
     restore_parser.add_argument("--repo", type=int)
     restore_parser.add_argument("--timeline", type=int)
@@ -63,7 +63,7 @@ def parse_arguments() -> argparse.Namespace:
     open_parser, partial_parser = subparsers.add_parser("open"), subparsers.add_parser("give", aliases=["dump"])
     for subparser in (open_parser, partial_parser):
         subparser.add_argument("database")
-        subparser.add_argument("wanted", nargs="+")
+        subparser.add_argument("target", nargs="+")
         subparser.add_argument("--timeline")
     partial_parser.add_argument("--part", nargs="+", required=True)
     for subparser in (
@@ -91,15 +91,15 @@ def main() -> None:
         os.chdir("/")
     try:
         if arguments.verb == "restore":
-            target = (
-                arguments.what,
+            restore_arguments = (
+                arguments.target_type,
                 arguments.target,
                 arguments.repo,
                 arguments.database,
                 arguments.timeline,
                 arguments.folder,
             )
-            restore(arguments.data, *target, require_all=arguments.require_all, lineage=arguments.lineage)
+            restore(arguments.data, *restore_arguments, require_all=arguments.require_all, lineage=arguments.lineage)
         elif arguments.verb == "has-backup":
             other_folder = databases()[stanza_of(arguments.data)].other_folder
             print("yes" if is_backed_up(arguments.data, other_folder, require_all=arguments.require_all) else "no")
@@ -113,7 +113,7 @@ def main() -> None:
             sys.exit(not restore_tests.run_now(UNIT, last_test_results))
         elif arguments.verb in ("open", "give", "dump"):
             recovery_arguments = (
-                *arguments.wanted,
+                *arguments.target,
                 f"--from={arguments.folder}",
                 f"--lineage={arguments.lineage}",
                 *(("--timeline", arguments.timeline) if arguments.timeline else ()),

@@ -48,17 +48,17 @@ from .wal import find_gaps, segments, set_archive_writable
 LOCK, LAST_RUN_FILE = SPOOL / "upkeep.lock", SPOOL / "note.json"
 # WAL that is still missing after this time is lost: a returning repository catches up within a minute.
 WAL_LOST_AFTER_S = 600.0
-# After this long without a backup, one may fill the disk up to the higher limit that applies to WAL.
+# After this long without a backup, the next backup may fill the disk up to the higher limit that applies to WAL.
 URGENT_AFTER_S = 2 * DAY_S
-# A flagged backup is followed by a full one, but only this often in a row: nothing expires meanwhile.
+# A backup flagged as bad is followed by a full backup, at most this many times in a row: nothing expires meanwhile.
 MAX_FLAGGED_FULLS = 3
 INVALID_BACKUP = re.compile(r"backup: (\S+), status: invalid")
 WAL_CHECKED = re.compile(r"total WAL checked: (\d+), total valid WAL: (\d+)")
 # A new leader's control file names the old timeline until its first checkpoint, which the failed backup has forced.
 OLD_TIMELINE = "does not match pg_control timeline"
 NO_PRIMARY = "unable to find primary cluster"
-# A database that is down or still being created is no backup failure, and its own probes report it. Incoming WAL
-# briefly locks the repository.
+# These errors do not count as failed backups. Either the database is down or still being created, which its own
+# probes report, or incoming WAL has briefly locked the repository.
 IGNORED_ERRORS = (
     NO_PRIMARY,
     "archive_mode must be enabled",
@@ -71,10 +71,13 @@ IGNORED_ERRORS = (
 class BackupState:
     """The backup state of one database in one repository. Times are Unix times.
 
-    ``newest``: the end of the newest clean backup. ``why``: the error of the last attempt; ``again``: the earliest
-    retry. ``looked``: the last search for WAL gaps. ``verified``: the last verification of all files; ``damaged``:
-    the label of a backup that failed it; ``damaged_wal``: the number of segments that did. ``flagged``: the fault of
-    the latest backup.
+    - ``error``: why the last attempt failed, or "".
+    - ``newest_end``: when the newest backup without a fault ended.
+    - ``retry_at``: the earliest time for the next attempt after a failure.
+    - ``gaps_checked_at``, ``verified_at``: the last search for gaps in the WAL, and the last check of all files.
+    - ``damaged_label``: the label of a backup in which that check found damaged files.
+    - ``damaged_segments``: the number of damaged WAL segments that it found.
+    - ``fault``: why the latest backup cannot be relied on, or "".
     """
 
     why: str = ""
@@ -89,7 +92,7 @@ class BackupState:
 
 @dataclass(frozen=True, slots=True)
 class LastRun:
-    """The time and the results of the last run. ``kept`` is keyed by "STANZA NUMBER"."""
+    """The time and the results of the last run. The keys of ``states`` have the form "STANZA NUMBER"."""
 
     at: float = 0
     kept: dict[str, BackupState] = field(default_factory=dict)
@@ -98,42 +101,40 @@ class LastRun:
 def back_up_now() -> None:
     """Wait for a running backup, then make a full backup of every database in every repository. Raises HostError."""
     with locks.hold_lock(LOCK, DATA_TIMEOUT_S):
-        previous = records.read_or(LastRun, LAST_RUN_FILE, LastRun()).kept
+        previous_states = records.read_or(LastRun, LAST_RUN_FILE, LastRun()).kept
         # A new backup does not repair older ones, so their damage stays on record.
-        initial = {
-            name: BackupState(damaged=progress.damaged, damaged_wal=progress.damaged_wal)
-            for name, progress in previous.items()
+        initial_states = {
+            name: BackupState(damaged=state.damaged, damaged_wal=state.damaged_wal)
+            for name, state in previous_states.items()
         }
         results = {
-            name: try_backup(*target, "full", initial.get(name, BackupState()))
+            name: try_backup(*target, "full", initial_states.get(name, BackupState()))
             for name, target in backup_targets().items()
         }
         records.write(LAST_RUN_FILE, LastRun(time.time(), results))
-    if failures := [
-        f"{name}: {reason}" for name, progress in results.items() if (reason := progress.why or progress.flagged)
-    ]:
+    if failures := [f"{name}: {reason}" for name, state in results.items() if (reason := state.why or state.flagged)]:
         raise HostError("; ".join(failures))
 
 
 def run_due_backups(schedule: str, term_file: str = "") -> None:
     """Make the backups that are due, unless one is running. ``term_file``: a file that changes at a site switch."""
-    switched = Path(term_file).stat().st_mtime if Path(term_file).is_file() else 0.0
+    switched_at = Path(term_file).stat().st_mtime if Path(term_file).is_file() else 0.0
     limit_archives()
     with suppress(locks.LockBusyError), locks.hold_lock(LOCK, 0):
         upload_state()
-        previous = progress_in_term(records.read_or(LastRun, LAST_RUN_FILE, LastRun()), switched)
+        previous_states = progress_in_term(records.read_or(LastRun, LAST_RUN_FILE, LastRun()), switched_at)
         results = {
-            name: back_up_if_due(*target, schedule, previous.get(name, BackupState()), switched)
+            name: back_up_if_due(*target, schedule, previous_states.get(name, BackupState()), switched_at)
             for name, target in backup_targets().items()
         }
         records.write(LAST_RUN_FILE, LastRun(time.time(), results))
 
 
 def progress_in_term(last_run: LastRun, switched_at: float) -> dict[str, BackupState]:
-    """Return the progress without failures from before the site switch, which may have interrupted a backup."""
+    """Return the last run's states without errors from before a site switch, which may have interrupted a backup."""
     return {
-        name: replace(progress, why="", again=0) if last_run.at < switched_at else progress
-        for name, progress in last_run.kept.items()
+        name: replace(state, why="", again=0) if last_run.at < switched_at else state
+        for name, state in last_run.kept.items()
     }
 
 
@@ -153,49 +154,52 @@ def local_folders() -> dict[int, Path]:
 
 
 def limit_archives() -> None:
-    """Make local repositories refuse WAL while the disk is nearly full; the same WAL would fill all their hosts."""
+    """Make local repositories refuse WAL while their disk is nearly full.
+
+    All repositories receive the same WAL, so it would otherwise fill all their hosts at once.
+    """
     for folder in local_folders().values():
         set_archive_writable(folder, is_writable=disks.used_percent(folder) < DISK_NEARLY_FULL_PERCENT)
 
 
 def back_up_if_due(
-    stanza: str, number: int, schedule: str, progress: BackupState, switched_at: float = 0.0
+    stanza: str, number: int, schedule: str, state: BackupState, switched_at: float = 0.0
 ) -> BackupState:
-    """Make a backup of a database if one is due, and return the updated progress."""
+    """Make a backup of a database if one is due, and return the updated state."""
     now = time.time()
-    if now < progress.again:
-        return progress
+    if now < state.again:
+        return state
     try:
-        answer = info(OWN, stanza, number)
-        backups = current_backups(answer)
-        # The WAL that the other site wrote is not in this archive.
+        stanza_infos = info(OWN, stanza, number)
+        backups = current_backups(stanza_infos)
+        # After a site switch a full backup is needed, because the other site's WAL is not in this archive.
         kind = "full" if newest_backup_end(backups) < switched_at else due_kind(backups, now, schedule)
         if kind == "incr" and needs_new_base(backups, read_test_results(OWN, stanza, number)):
             kind = "full"
-        if progress.damaged not in [backup["label"] for backup in backups]:
-            progress = replace(progress, damaged="")
-        if not kind and now - progress.looked > WAL_LOST_AFTER_S:
-            progress = replace(progress, looked=now)
+        if state.damaged not in [backup["label"] for backup in backups]:
+            state = replace(state, damaged="")
+        if not kind and now - state.looked > WAL_LOST_AFTER_S:
+            state = replace(state, looked=now)
             # After a restore to a point before the newest backup, no WAL leads from that backup to the present.
-            is_abandoned = history_of(stanza, number, answer[0], None, OWN).has_abandoned(backups[-1])
+            is_abandoned = history_of(stanza, number, stanza_infos[0], None, OWN).has_abandoned(backups[-1])
             if is_abandoned or has_lost_wal(stanza, number, backups[-1]["archive"]["start"], now):
                 kind = "full"
     except HostError as error:
-        return replace(progress, why=str(error))
+        return replace(state, why=str(error))
     if not kind:
-        return with_newest_backup(progress, backups)
-    result = try_backup(stanza, number, kind, progress)
+        return with_newest_backup(state, backups)
+    result = try_backup(stanza, number, kind, state)
     if any(message in result.why for message in IGNORED_ERRORS):
         # No retry delay: the timer may have fired just before the promotion that `site switch` waits for.
         return replace(result, why="", again=0)
     return result if result.why else verify_if_due(stanza, number, result)
 
 
-def with_newest_backup(progress: BackupState, backups: list[Info]) -> BackupState:
-    """Return ``progress`` updated from a repository's ``backups``, after a run without errors."""
+def with_newest_backup(state: BackupState, backups: list[Info]) -> BackupState:
+    """Return ``state`` updated from a repository's ``backups``, after a run without errors."""
     faults = faults_of(backups, {})
-    clean = [backup for backup in backups if backup["label"] not in faults]
-    return replace(progress, why="", newest=newest_backup_end(clean), flagged=newest_fault(backups, {}))
+    clean_backups = [backup for backup in backups if backup["label"] not in faults]
+    return replace(state, why="", newest=newest_backup_end(clean_backups), flagged=newest_fault(backups, {}))
 
 
 def needs_new_base(backups: list[Info], tests: dict[str, bool]) -> bool:
@@ -217,19 +221,19 @@ def due_kind(backups: list[Info], now: float, schedule: str) -> str:
     return "full" if is_due(now, last_full, WEEK_S) else "incr"
 
 
-def has_lost_wal(stanza: str, number: int, since: str, now: float) -> bool:
-    """Return whether WAL after the segment ``since`` has been missing so long that it will not arrive."""
-    archived = segments(OWN, stanza, number, since)
+def has_lost_wal(stanza: str, number: int, first_segment: str, now: float) -> bool:
+    """Return whether a segment after ``first_segment`` has been missing for so long that it will not arrive."""
+    archived = segments(OWN, stanza, number, first_segment)
     return any(now - archived[after] > WAL_LOST_AFTER_S for _, after in find_gaps(archived))
 
 
-def verify_if_due(stanza: str, number: int, progress: BackupState) -> BackupState:
+def verify_if_due(stanza: str, number: int, state: BackupState) -> BackupState:
     """Verify every file of a local repository once a week. Reading a remote repository may cost money."""
     now = time.time()
-    # Only verification shows that damaged WAL has expired, so repeat it after each backup.
-    is_watched = progress.damaged_wal and not progress.damaged
-    if number not in local_folders() or not (is_watched or is_due(now, progress.verified, WEEK_S)):
-        return progress
+    # Only a verification shows that the damaged WAL has expired, so it is repeated after each backup.
+    has_damaged_wal = state.damaged_wal and not state.damaged
+    if number not in local_folders() or not (has_damaged_wal or is_due(now, state.verified, WEEK_S)):
+        return state
     try:
         # verify exits with 0 even if it finds damage.
         stdout = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_STALL)
@@ -239,15 +243,15 @@ def verify_if_due(stanza: str, number: int, progress: BackupState) -> BackupStat
                 flag_backup(stanza, number, label, "has damaged files in the repository")
     except HostError as error:
         print(f"{stanza}: the backups cannot be verified: {error}", flush=True)
-        return progress
-    progress = replace(
-        progress,
+        return state
+    state = replace(
+        state,
         verified=now,
         damaged=next(iter(INVALID_BACKUP.findall(stdout)), ""),
         damaged_wal=count_invalid_wal(stdout),
     )
     # An incremental backup on top of a damaged one is useless.
-    return try_backup(stanza, number, "full", progress) if progress.damaged else progress
+    return try_backup(stanza, number, "full", state) if state.damaged else state
 
 
 def count_invalid_wal(stdout: str) -> int:
@@ -255,21 +259,21 @@ def count_invalid_wal(stdout: str) -> int:
     return sum(int(total) - int(valid) for total, valid in WAL_CHECKED.findall(stdout))
 
 
-def try_backup(stanza: str, number: int, kind: str, progress: BackupState) -> BackupState:
-    """Make a backup and expire old ones. A failure is recorded in the returned progress, not raised."""
-    started = time.time()
+def try_backup(stanza: str, number: int, kind: str, state: BackupState) -> BackupState:
+    """Make a backup and expire old ones. A failure is recorded in the returned state, not raised."""
+    started_at = time.time()
     try:
         back_up(stanza, number, kind)
         expire(stanza, number)
-        return with_newest_backup(progress, current_backups(info(OWN, stanza, number)))
+        return with_newest_backup(state, current_backups(info(OWN, stanza, number)))
     except HostError as error:
         print(f"{stanza}: {error}", flush=True)
-        return replace(progress, why=str(error), again=retry_at(started, time.time(), was_retry=bool(progress.why)))
+        return replace(state, why=str(error), again=retry_at(started_at, time.time(), was_retry=bool(state.why)))
 
 
 def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
-    """Remove the backups and WAL before the clean full backup that the retention needs. Raises HostError."""
-    backups = [backup for answer in info(OWN, stanza, number) for backup in answer["backup"]]
+    """Remove the backups and WAL that precede the oldest full backup needed for the retention. Raises HostError."""
+    backups = [backup for stanza_info in info(OWN, stanza, number) for backup in stanza_info["backup"]]
     tests = read_test_results(OWN, stanza, number)
     if newest_fault(backups, tests):
         return
@@ -277,7 +281,8 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     clean_ends = {backup["label"]: backup["timestamp"]["stop"] for backup in backups if backup["label"] not in faults}
     option = f"repo{number}-retention-full"
     keep_s = read_config(OWN).getint("global", option) * DAY_S
-    # On a full disk the time without backups must count towards retention: only expiry lets them resume.
+    # Normally the retention does not count time without backups. On a full disk it must, because backups can resume
+    # only after old ones have expired.
     start = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
     fulls = [backup["label"] for backup in backups if backup["type"] == "full"]
     base = max((index for index, label in enumerate(fulls) if clean_ends.get(label, start) < start), default=None)
@@ -288,23 +293,26 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
 
 
 def run_within_disk_limit(config_path: Path, stanza: str, number: int, *arguments: str) -> str:
-    """Run a backup, and return its warnings. One that would fill this host's disk is removed. Raises HostError."""
+    """Run a backup and return its warnings. Abort and remove it if it would fill the disk. Raises HostError."""
     folder = local_folders().get(number)
-    argv, limit = (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments), BACKUPS_REFUSED_PERCENT
+    argv, limit_percent = (
+        (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments),
+        BACKUPS_REFUSED_PERCENT,
+    )
     if folder and disks.find_backup_obstacle(folder):
         set_archive_writable(folder, is_writable=True)
         try:
             expire(stanza, number, is_disk_full=True)
         finally:
             limit_archives()
-        # WAL keeps arriving, and can expire only after a newer backup.
+        # WAL keeps arriving and can expire only after a newer backup, so an overdue backup may use more of the disk.
         if time.time() - newest_backup_end(current_backups(info(OWN, stanza, number))) > URGENT_AFTER_S:
-            limit = DISK_NEARLY_FULL_PERCENT
+            limit_percent = DISK_NEARLY_FULL_PERCENT
 
     def check_disk() -> str:
-        # The timer, which normally does this, does not fire during a backup.
+        # The timer normally limits the archives, but it does not fire during a backup.
         limit_archives()
-        return disks.find_backup_obstacle(folder, limit) if folder else ""
+        return disks.find_backup_obstacle(folder, limit_percent) if folder else ""
 
     try:
         return checked_stdout(disks.run_backup(argv, DATA_STALL, check_disk))
@@ -319,33 +327,33 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
 
 def back_up(stanza: str, number: int, kind: str) -> None:
     """Make one backup, and first the stanza if the repository has none. Raises HostError."""
-    if not any(answer["archive"] for answer in info(OWN, stanza, number)):
+    if not any(stanza_info["archive"] for stanza_info in info(OWN, stanza, number)):
         pgbackrest(OWN, stanza, "stanza-create", timeout_s=STANZA_TIMEOUT_S)
-    started = time.monotonic()
+    started_at = time.monotonic()
     sources = reachable_sources(stanza)
     if not sources:
         raise HostError(NO_PRIMARY)
-    sound = [source for source in sources if is_known_uncorrupted(stanza, source)]
-    suspect = [source for source in sources if source not in sound]
+    healthy_sources = [source for source in sources if is_known_uncorrupted(stanza, source)]
+    suspect_sources = [source for source in sources if source not in healthy_sources]
     # Pages resumed from an aborted backup are not checked again, and may come from a corrupt member.
-    argv = (f"--repo={number}", f"--type={kind}", *(("--no-resume",) if suspect else ()), "backup")
+    argv = (f"--repo={number}", f"--type={kind}", *(("--no-resume",) if suspect_sources else ()), "backup")
     with NamedTemporaryFile("w", dir=SPOOL) as file:
         config_path = Path(file.name)
-        write_settings(config_path, stanza, sound or suspect)
+        write_settings(config_path, stanza, healthy_sources or suspect_sources)
         try:
             output = run_backup(config_path, stanza, number, argv)
         except HostError as error:
-            if NO_PRIMARY not in str(error) or not (sound and suspect):
+            if NO_PRIMARY not in str(error) or not (healthy_sources and suspect_sources):
                 raise
-            # The leader must take part even if it is corrupt. The tables are still read from a sound replica.
-            write_settings(config_path, stanza, [*sound, *suspect])
+            # The leader must take part even if it is corrupt. The tables are still read from a healthy replica.
+            write_settings(config_path, stanza, [*healthy_sources, *suspect_sources])
             output = run_backup(config_path, stanza, number, argv)
     if damage := mark_corrupt_sources(stanza, sources, output):
         label = current_backups(info(OWN, stanza, number))[-1]["label"]
         flag_backup(stanza, number, label, f"has {damage}")
         print(f"{stanza}: backup {label} has {damage}", flush=True)
     else:
-        print(f"{stanza}: {kind} backup made in {time.monotonic() - started:.0f} s", flush=True)
+        print(f"{stanza}: {kind} backup made in {time.monotonic() - started_at:.0f} s", flush=True)
 
 
 def run_backup(config_path: Path, stanza: str, number: int, argv: tuple[str, ...]) -> str:

@@ -1,7 +1,8 @@
 """Copy the cluster's sealed state into the backup repositories, so that it survives the loss of all servers.
 
-The state in a repository may hold the only copy of its backup key, so only a cluster with that key may replace it.
-The backup key identifies a vault because it is never rotated. The recovery key cannot, and no server has it.
+The state in a repository may contain the only remaining copy of the key that encrypts its backups. So only a cluster
+that has the same backup key may replace that state. The backup key is suitable for recognising the owner because it
+is never rotated. The recovery key is not: it can change, and no server has it.
 """
 
 import os
@@ -18,9 +19,10 @@ from .engine import OWN, PGBACKREST, QUERY_TIMEOUT_S, SPOOL, checked_stdout, ext
 STATE = Path("/var/lib/holdfast/state")
 # An `UploadResult` for each repository, by number.
 SENT = SPOOL / "state.json"
-# In a repository: the state's folder, beside `archive` and `backup`, and a file that only the owner's key decrypts.
+# Paths inside a repository: the folder of the state, and a file that only the owner's backup key can decrypt.
 REMOTE_FOLDER, OWNER_FILE = "state", "state.owner"
-# The owner file starts like pgBackRest's info files. One wrong key in 256 decrypts without an error, into noise.
+# The owner file starts with the same header as pgBackRest's info files. The header must be checked, because one wrong
+# key in 256 decrypts a file to noise without reporting an error.
 HEADER = "[backrest]\n"
 # pgBackRest's exit code for a file that it cannot decrypt.
 CRYPTO_ERROR = 95
@@ -28,7 +30,12 @@ CRYPTO_ERROR = 95
 
 @dataclass(frozen=True, slots=True)
 class UploadResult:
-    """The outcome of an upload: the stored ``version``, the error (``why``), or ``foreign`` for another vault's."""
+    """The outcome of uploading the state to one repository.
+
+    - ``version``: the modification time (ns) of the state that was uploaded; 0 if the upload did not happen.
+    - ``error``: why the upload failed, or "".
+    - ``is_foreign``: whether the repository belongs to a cluster with another backup key.
+    """
 
     version: int = 0
     why: str = ""
@@ -43,60 +50,64 @@ def upload_state() -> None:
     """Update the state in every repository that this host serves, and record the outcomes."""
     if not (STATE / "current").exists():
         return
-    uploaded, before = (
+    success, previous_results = (
         UploadResult((STATE / "current").stat().st_mtime_ns),
         records.read_or(dict[int, UploadResult], SENT, {}),
     )
     # A file vanishes if an operator is changing the state right now. The next upkeep copies the new state.
     with suppress(FileNotFoundError):
-        after = {
-            number: uploaded if before.get(number) == uploaded else upload(number, uploaded)
-            for number in repositories(OWN)
+        results = {
+            repo_number: success if previous_results.get(repo_number) == success else upload(repo_number, success)
+            for repo_number in repositories(OWN)
         }
-        if after != before:
-            records.write(SENT, after)
+        if results != previous_results:
+            records.write(SENT, results)
 
 
-def upload(number: int, uploaded: UploadResult) -> UploadResult:
-    """Copy the state unless the repository belongs to another vault; return ``uploaded`` on success."""
+def upload(repo_number: int, success: UploadResult) -> UploadResult:
+    """Copy the state unless the repository belongs to another cluster. Returns ``success`` if it was copied."""
     try:
-        if not claim_repository(number):
+        if not claim_repository(repo_number):
             return UploadResult(foreign=True)
-        sync_state_files(number)
+        sync_state_files(repo_number)
     except HostError as error:
         return UploadResult(why=str(error))
-    return uploaded
+    return success
 
 
-def claim_repository(number: int) -> bool:
-    """Return whether this vault owns a repository, claiming it if it has no foreign backups. Raises HostError."""
-    if OWNER_FILE in list_entries(number):
-        return can_decrypt(number, OWNER_FILE)
-    for folder in (f"backup/{stanza}" for stanza in list_entries(number, "backup")):
-        infos = list_entries(number, folder) & {"backup.info", "backup.info.copy"}
-        if infos and not any(can_decrypt(number, f"{folder}/{name}") for name in infos):
+def claim_repository(repo_number: int) -> bool:
+    """Return whether this cluster owns a repository. Raises HostError.
+
+    A repository without an owner is claimed, unless it has backups that were made with another key.
+    """
+    if OWNER_FILE in list_entries(repo_number):
+        return can_decrypt(repo_number, OWNER_FILE)
+    for folder in (f"backup/{stanza}" for stanza in list_entries(repo_number, "backup")):
+        info_files = list_entries(repo_number, folder) & {"backup.info", "backup.info.copy"}
+        if info_files and not any(can_decrypt(repo_number, f"{folder}/{name}") for name in info_files):
             return False
-    run_repo_command(number, "repo-put", OWNER_FILE, content=HEADER.encode())
+    run_repo_command(repo_number, "repo-put", OWNER_FILE, content=HEADER.encode())
     return True
 
 
-def can_decrypt(number: int, path: str) -> bool:
+def can_decrypt(repo_number: int, path: str) -> bool:
     """Return whether the backup key decrypts a file. Raises HostError if that cannot be determined."""
     try:
-        return run_repo_command(number, "repo-get", path).startswith(HEADER)
+        return run_repo_command(repo_number, "repo-get", path).startswith(HEADER)
     except WrongKeyError:
         return False
 
 
-def sync_state_files(number: int) -> None:
+def sync_state_files(repo_number: int) -> None:
     """Upload the state files that a repository lacks, and remove the obsolete ones. Raises HostError."""
     # Files that are still being written are hidden.
-    local_names, remote_names = {path.name for path in STATE.glob("[!.]*")}, list_entries(number, REMOTE_FOLDER)
+    local_names, remote_names = {path.name for path in STATE.glob("[!.]*")}, list_entries(repo_number, REMOTE_FOLDER)
     # `current` refers to the other files, so it goes last: an interrupted upload leaves the previous state valid.
     for name in (*(local_names - remote_names - {"current"}), "current"):
-        # Sealed files are not encrypted again. A release may be large, so pgBackRest's I/O timeout ends a stall.
+        # --raw: the files are already encrypted. A release may be large, so the timeout is long; pgBackRest's own I/O
+        # timeout ends an upload that stalls.
         run_repo_command(
-            number,
+            repo_number,
             "--raw",
             "repo-put",
             f"{REMOTE_FOLDER}/{name}",
@@ -104,19 +115,21 @@ def sync_state_files(number: int) -> None:
             timeout_s=DAY_S,
         )
     for name in remote_names - local_names:
-        run_repo_command(number, "repo-rm", f"{REMOTE_FOLDER}/{name}")
+        run_repo_command(repo_number, "repo-rm", f"{REMOTE_FOLDER}/{name}")
 
 
-def list_entries(number: int, *folder: str) -> set[str]:
+def list_entries(repo_number: int, *folder: str) -> set[str]:
     """Return the names in a repository or in one of its folders. A missing folder is empty. Raises HostError."""
-    return set(run_repo_command(number, "repo-ls", *folder).splitlines())
+    return set(run_repo_command(repo_number, "repo-ls", *folder).splitlines())
 
 
-def run_repo_command(number: int, *arguments: str, content: bytes = b"", timeout_s: float = QUERY_TIMEOUT_S) -> str:
+def run_repo_command(
+    repo_number: int, *arguments: str, content: bytes = b"", timeout_s: float = QUERY_TIMEOUT_S
+) -> str:
     """Run one of pgBackRest's `repo-*` commands and return its stdout. Raises HostError."""
-    argv = (PGBACKREST, f"--config={OWN}", f"--repo={number}", "--log-level-stderr=error", *arguments)
+    argv = (PGBACKREST, f"--config={OWN}", f"--repo={repo_number}", "--log-level-stderr=error", *arguments)
     # pgBackRest looks up the key automatically only for its own files.
-    env = os.environ | {"PGBACKREST_CIPHER_PASS": read_config(OWN)["global"][f"repo{number}-cipher-pass"]}
+    env = os.environ | {"PGBACKREST_CIPHER_PASS": read_config(OWN)["global"][f"repo{repo_number}-cipher-pass"]}
     result = commands.run(argv, timeout_s, feed=content, env=env)
     if result.exit_code == CRYPTO_ERROR:
         raise WrongKeyError(extract_error(result.stderr) or result.failure)

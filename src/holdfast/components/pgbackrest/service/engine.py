@@ -13,48 +13,48 @@ from holdfast.host.restore_tests import RestoreTest
 
 PGBACKREST = "/usr/bin/pgbackrest"
 CONFIG_FOLDER = Path("/etc/pgbackrest")
-# This host's configuration as a database host, and as a repository host.
+# The configuration for this host's databases, and the one for the repositories that this host serves.
 DATABASES, OWN = CONFIG_FOLDER / "pgbackrest.conf", CONFIG_FOLDER / "repository.conf"
 SPOOL = Path("/var/spool/pgbackrest")
 RESTORE_TESTS = SPOOL / "proofs.json"
-# For keys that must not stay on the disk of a cleared host.
+# Generated settings contain keys, so they are kept in /run: they must not stay on the disk of a removed host.
 RUNTIME = Path("/run/pgbackrest")
-# For commands that contact only a repository, and for a TCP connection.
+# The timeouts for commands that contact only a repository, and for opening a TCP connection.
 QUERY_TIMEOUT_S, CONNECT_TIMEOUT_S = 15, 3
-# For commands that also contact the database hosts, any of which may be down.
+# The timeout for commands that also contact the database hosts, any of which may be down.
 STANZA_TIMEOUT_S = 1800
 RETRY_DETAILS = re.compile(r"raised from \S+ protocol: | \[\w+\] on \d+ retries .*")
 # A part of the JSON of `pgbackrest info`.
 Info = dict[str, Any]
 
 
-def read_config(path: Path) -> configparser.ConfigParser:
+def read_config(config_path: Path) -> configparser.ConfigParser:
     """Parse a configuration file. A missing file gives an empty configuration."""
     config = configparser.ConfigParser(strict=False, interpolation=None, delimiters=("=",))
-    config.read(path)
+    config.read(config_path)
     return config
 
 
-def stanzas(path: Path) -> tuple[str, ...]:
+def stanzas(config_path: Path) -> tuple[str, ...]:
     """Return the names of the databases."""
-    return tuple(name for name in read_config(path).sections() if not name.startswith("global"))
+    return tuple(name for name in read_config(config_path).sections() if not name.startswith("global"))
 
 
-def repositories(path: Path) -> tuple[int, ...]:
+def repositories(config_path: Path) -> tuple[int, ...]:
     """Return the numbers of the repositories."""
-    options = read_config(path)["global"] if path.exists() else {}
+    options = read_config(config_path)["global"] if config_path.exists() else {}
     return tuple(sorted({int(name[4 : name.index("-")]) for name in options if name.startswith("repo")}))
 
 
-def config_for_site_folder(folder: str, path: Path = DATABASES) -> Path:
+def config_for_site_folder(folder: str, config_path: Path = DATABASES) -> Path:
     """Return a configuration file that points each off-site repository at another site's ``folder``.
 
-    Returns ``path`` if ``folder`` is empty. The file stays until the next boot, because a recovery reads it for each
-    segment. It is never passed to a command that writes.
+    Returns ``config_path`` if ``folder`` is empty. The file stays until the next boot, because a recovery reads it
+    for each segment. It is never passed to a command that writes.
     """
     if not folder:
-        return path
-    config, text, derived = read_config(path), StringIO(), RUNTIME / f"from-{folder}.conf"
+        return config_path
+    config, text, derived_path = read_config(config_path), StringIO(), RUNTIME / f"from-{folder}.conf"
     options = config["global"]
     for name in [key for key in options if key.startswith("repo")]:
         repository, _, option = name.partition("-")
@@ -63,14 +63,16 @@ def config_for_site_folder(folder: str, path: Path = DATABASES) -> Path:
         elif option == "path":
             options[name] = str(Path(options[name]).with_name(folder))
     config.write(text, space_around_delimiters=False)
-    files.replace(derived, text.getvalue(), 0o600)
-    return derived
+    files.replace(derived_path, text.getvalue(), 0o600)
+    return derived_path
 
 
-def repository_identity(path: Path, number: int) -> str:
+def repository_identity(config_path: Path, repo_number: int) -> str:
     """Return a stable name for a repository. Its number can be reassigned when the cluster file changes."""
-    config, options = read_config(path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
-    return " ".join(filter(None, (config.get("global", f"repo{number}-{option}", fallback="") for option in options)))
+    config, options = read_config(config_path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
+    return " ".join(
+        filter(None, (config.get("global", f"repo{repo_number}-{option}", fallback="") for option in options))
+    )
 
 
 def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
@@ -81,13 +83,15 @@ def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
 def leads(stanza: str) -> bool:
     """Return whether a database's server runs on this host and is not a standby."""
     config = read_config(DATABASES)
-    data = Path(config[stanza]["pg1-path"]) if stanza in config else Path("/nonexistent")
-    return (data / "postmaster.pid").exists() and not (data / "standby.signal").exists()
+    data_dir = Path(config[stanza]["pg1-path"]) if stanza in config else Path("/nonexistent")
+    return (data_dir / "postmaster.pid").exists() and not (data_dir / "standby.signal").exists()
 
 
-def pgbackrest(path: Path, stanza: str, *arguments: str, timeout_s: commands.Limit = QUERY_TIMEOUT_S) -> str:
-    """Run pgBackRest with the configuration file ``path`` and return its stdout. Raises HostError."""
-    return checked_stdout(commands.run((PGBACKREST, f"--config={path}", f"--stanza={stanza}", *arguments), timeout_s))
+def pgbackrest(config_path: Path, stanza: str, *arguments: str, timeout_s: commands.Limit = QUERY_TIMEOUT_S) -> str:
+    """Run pgBackRest for one database and return its stdout. Raises HostError."""
+    return checked_stdout(
+        commands.run((PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments), timeout_s)
+    )
 
 
 def checked_stdout(result: commands.Result) -> str:
@@ -106,9 +110,11 @@ def extract_error(text: str) -> str:
     return " ".join([lines[0].partition("]: ")[2] or lines[0], *hints[:2]]) if lines else ""
 
 
-def info(path: Path, stanza: str, number: int) -> list[Info]:
+def info(config_path: Path, stanza: str, repo_number: int) -> list[Info]:
     """Return a repository's `pgbackrest info` for a database. Raises HostError if the repository does not answer."""
-    stanza_infos: list[Info] = json.loads(pgbackrest(path, stanza, f"--repo={number}", "--output=json", "info"))
+    stanza_infos: list[Info] = json.loads(
+        pgbackrest(config_path, stanza, f"--repo={repo_number}", "--output=json", "info")
+    )
     return stanza_infos
 
 

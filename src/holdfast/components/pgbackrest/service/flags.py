@@ -1,7 +1,8 @@
 """Flag backups that are known to be bad. Flags are stored in the repository, so every host sees them, even a new one.
 
-Damaged pages and files are an annotation of the backup. Restore tests run on other hosts, perhaps while a backup has
-locked the annotations, so each result is an empty file: ``restore-tests/STANZA/FULL_BACKUP.failed`` or ``.passed``.
+Damaged pages and files are recorded as an annotation of the backup. The results of restore tests cannot be
+annotations: the tests run on other hosts, perhaps while a backup holds the lock that annotating needs. So each result
+is an empty file, ``restore-tests/STANZA/FULL_BACKUP.failed`` or ``.passed``.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,14 +16,14 @@ from .wal import list_folders
 TEST_RESULTS_FOLDER = "restore-tests"
 
 
-def flag_backup(stanza: str, number: int, label: str, fault: str) -> None:
+def flag_backup(stanza: str, repo_number: int, label: str, fault: str) -> None:
     """Annotate a backup with its fault. ``fault`` completes the sentence "backup LABEL …". Raises HostError."""
-    options = (f"--repo={number}", f"--set={label}", f"--annotation=fault={fault}")
+    options = (f"--repo={repo_number}", f"--set={label}", f"--annotation=fault={fault}")
     pgbackrest(OWN, stanza, *options, "annotate", timeout_s=STANZA_TIMEOUT_S)
 
 
-def faults_of(backups: Sequence[Info], tests: Mapping[str, bool]) -> dict[str, str]:
-    """Return the fault of each flagged backup, by label. ``tests`` is the result of `read_test_results`."""
+def faults_of(backups: Sequence[Info], test_results: Mapping[str, bool]) -> dict[str, str]:
+    """Return the fault of each flagged backup, by label. ``test_results`` comes from `read_test_results`."""
     faults = dict[str, str]()
     for backup in backups:
         label = backup["label"]
@@ -30,35 +31,35 @@ def faults_of(backups: Sequence[Info], tests: Mapping[str, bool]) -> dict[str, s
             faults[label] = fault
         elif backup.get("error"):
             faults[label] = f"has damaged pages (pgbackrest info --set={label} names the files)"
-        elif not tests.get(_full_label(label), True):
+        elif not test_results.get(_full_label(label), True):
             faults[label] = FAILED_TEST
     return faults
 
 
-def newest_fault(backups: Sequence[Info], tests: Mapping[str, bool]) -> str:
+def newest_fault(backups: Sequence[Info], test_results: Mapping[str, bool]) -> str:
     """Return why the newest of a repository's backups cannot be relied on, or ""."""
     label = backups[-1]["label"] if backups else ""
-    return repository_fault(label, faults_of(backups, tests).get(label, ""), list(tests.values()))
+    return repository_fault(label, faults_of(backups, test_results).get(label, ""), list(test_results.values()))
 
 
-def read_test_results(path: Path, stanza: str, number: int) -> dict[str, bool]:
+def read_test_results(config_path: Path, stanza: str, repo_number: int) -> dict[str, bool]:
     """Return whether the last test of each full backup has passed, by label, oldest backup first.
 
     Raises HostError.
     """
-    times = list_folders(path, stanza, number, [f"{TEST_RESULTS_FOLDER}/{stanza}"])
-    results = (name.partition(".") for name in sorted(times, key=lambda name: (times[name], name)))
-    passed = {label: result == "passed" for label, _, result in results if result in ("passed", "failed")}
-    return dict(sorted(passed.items()))
+    modified_times = list_folders(config_path, stanza, repo_number, [f"{TEST_RESULTS_FOLDER}/{stanza}"])
+    results = (name.partition(".") for name in sorted(modified_times, key=lambda name: (modified_times[name], name)))
+    passed_by_label = {label: result == "passed" for label, _, result in results if result in ("passed", "failed")}
+    return dict(sorted(passed_by_label.items()))
 
 
-def record_test_result(stanza: str, number: int, label: str, passed: bool) -> None:
+def record_test_result(stanza: str, repo_number: int, label: str, passed: bool) -> None:
     """Record a restore test's result, which applies to a full backup and all backups based on it.
 
     Raises HostError.
     """
     name = f"{TEST_RESULTS_FOLDER}/{stanza}/{_full_label(label)}.{'passed' if passed else 'failed'}"
-    pgbackrest(DATABASES, stanza, f"--repo={number}", "--raw", "repo-put", name)
+    pgbackrest(DATABASES, stanza, f"--repo={repo_number}", "--raw", "repo-put", name)
 
 
 def _full_label(label: str) -> str:

@@ -33,24 +33,28 @@ from .wal import find_gaps, segments
 
 # The errors of a repository that is reachable but has no backup.
 NO_BACKUP_ERRORS = ("no backup yet", "missing stanza path", "missing stanza data", "no valid backups")
-# Of two concurrent checks, one may have no WAL to switch, and then waits for a segment that an idle database never
-# completes.
+# One lock for each database. Of two concurrent `check` commands, one may find no WAL to switch, and would then wait
+# for a segment that an idle database never completes.
 CHECK_LOCKS = defaultdict[str, Lock](Lock)
 
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """One database's backups in one repository. ``proven``: when a restore test of them last passed on this host.
+    """One database's backups in one repository. Times are Unix times.
 
-    For ``newest`` see `archived_until`, for ``find_gaps`` see `unrestorable_periods`,
-    for ``fault`` see `repository_fault`.
+    - ``repository``: the repository's number.
+    - ``tested_at``: when a restore test of these backups last passed on this host.
+    - ``archived_until``: the time up to which the repository has every commit.
+    - ``gaps``: the periods for which WAL is missing; see `unrestorable_periods`.
+    - ``error``: why the repository could not be listed, or has no backup.
+    - ``fault``: why its newest backup cannot be relied on, or "".
     """
 
     stanza: str
     repository: int
     proven: float
     backups: list[Info] = field(default_factory=list)
-    newest: float = 0
+    archive_end: float = 0
     gaps: list[tuple[float, float]] = field(default_factory=list)
     error: str = ""
     fault: str = ""
@@ -58,32 +62,38 @@ class Listing:
 
 def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]:
     """List every repository, in parallel because an unreachable one is slow to fail."""
-    path = config_for_site_folder(folder, DATABASES if DATABASES.exists() else OWN)
-    pairs = [(stanza, number) for stanza in stanzas(path) for number in repositories(path)]
+    config_path = config_for_site_folder(folder, DATABASES if DATABASES.exists() else OWN)
+    pairs = [(stanza, repo_number) for stanza in stanzas(config_path) for repo_number in repositories(config_path)]
     with ThreadPoolExecutor(max(len(pairs), 1)) as pool:
-        return list(pool.map(lambda pair: list_repository(path, pair[0], pair[1], thorough), pairs))
+        return list(pool.map(lambda pair: list_repository(config_path, pair[0], pair[1], thorough), pairs))
 
 
-def list_repository(path: Path, stanza: str, number: int, thorough: bool = False) -> Listing:
+def list_repository(config_path: Path, stanza: str, repo_number: int, thorough: bool = False) -> Listing:
     """List one database's backups in one repository. With ``thorough``, a leader also checks that new WAL arrives."""
-    tests = read_restore_tests().get(stanza, {}) if path in (DATABASES, OWN) else {}
-    listing = Listing(stanza, number, tests.get(repository_identity(path, number), RestoreTest()).proven)
+    tests = read_restore_tests().get(stanza, {}) if config_path in (DATABASES, OWN) else {}
+    listing = Listing(
+        stanza, repo_number, tests.get(repository_identity(config_path, repo_number), RestoreTest()).proven
+    )
     try:
-        stanza_infos = info(path, stanza, number)
+        stanza_infos = info(config_path, stanza, repo_number)
         backups = current_backups(stanza_infos)
         if not backups:
             return replace(listing, error=no_backup_reason(stanza_infos))
-        arrival_times = segments(path, stanza, number)
-        newest = archived_until(path, stanza, backups, arrival_times)
-        fault = newest_fault(backups, read_test_results(path, stanza, number))
+        arrival_times = segments(config_path, stanza, repo_number)
+        archive_end = archived_until(config_path, stanza, backups, arrival_times)
+        fault = newest_fault(backups, read_test_results(config_path, stanza, repo_number))
         listing = replace(
-            listing, backups=backups, newest=newest, gaps=unrestorable_periods(backups, arrival_times), fault=fault
+            listing,
+            backups=backups,
+            newest=archive_end,
+            gaps=unrestorable_periods(backups, arrival_times),
+            fault=fault,
         )
         if thorough and leads(stanza):
             check_arguments = (f"--archive-timeout={QUERY_TIMEOUT_S}", "check")
             with CHECK_LOCKS[stanza]:
                 pgbackrest(
-                    CONFIG_FOLDER / f"push-{number}.conf", stanza, *check_arguments, timeout_s=STANZA_TIMEOUT_S
+                    CONFIG_FOLDER / f"push-{repo_number}.conf", stanza, *check_arguments, timeout_s=STANZA_TIMEOUT_S
                 )
     except HostError as error:
         return replace(listing, error=str(error))
@@ -91,7 +101,7 @@ def list_repository(path: Path, stanza: str, number: int, thorough: bool = False
 
 
 def no_backup_reason(stanza_infos: list[Info]) -> str:
-    """Return why a repository has no backup. Its own status is preferred, being more specific than the stanza's."""
+    """Return why a repository has no backup. Its own status is preferred to the stanza's, which is less specific."""
     if not stanza_infos:
         return NO_BACKUP_ERRORS[0]
     repository_errors = [
@@ -102,20 +112,21 @@ def no_backup_reason(stanza_infos: list[Info]) -> str:
     return str(next(iter(repository_errors), stanza_infos[0]["status"]["message"])).partition("\n")[0]
 
 
-def archived_until(path: Path, stanza: str, backups: list[Info], arrival_times: dict[str, float]) -> float:
+def archived_until(config_path: Path, stanza: str, backups: list[Info], arrival_times: dict[str, float]) -> float:
     """Return the time up to which a repository has every commit. Raises HostError if it has no WAL at all.
 
-    That is when its last segment was closed, which is the mtime of the database's own copy. On a host without the
-    database, or at the other site, the segment's arrival time is used, which is a second later.
+    That is the time at which its last segment was closed, which is the mtime of that segment in the database's
+    pg_wal. Where that file is not available, as on a host without the database or at the other site, the segment's
+    arrival time in the repository is used. It is about a second later.
     """
     if not arrival_times:
         raise HostError("its WAL is missing, so its backups cannot be restored")
     last_segment = max(arrival_times)
-    local_segment = Path(read_config(path)[stanza]["pg1-path"], "pg_wal", last_segment)
+    local_segment = Path(read_config(config_path)[stanza]["pg1-path"], "pg_wal", last_segment)
     return max(
         newest_backup_end(backups),
         local_segment.stat().st_mtime
-        if path in (DATABASES, OWN) and local_segment.exists()
+        if config_path in (DATABASES, OWN) and local_segment.exists()
         else arrival_times[last_segment],
     )
 
@@ -123,9 +134,15 @@ def archived_until(path: Path, stanza: str, backups: list[Info], arrival_times: 
 def unrestorable_periods(backups: list[Info], arrival_times: dict[str, float]) -> list[tuple[float, float]]:
     """Return the periods for which WAL is missing. An end of 0 means that no backup was made since the gap."""
     periods = []
-    for before, after in find_gaps(name for name in arrival_times if name >= backups[0]["archive"]["start"]):
-        later_ends = [backup["timestamp"]["stop"] for backup in backups if backup["archive"]["start"] >= after]
+    for segment_before, segment_after in find_gaps(
+        name for name in arrival_times if name >= backups[0]["archive"]["start"]
+    ):
+        later_ends = [
+            backup["timestamp"]["stop"] for backup in backups if backup["archive"]["start"] >= segment_after
+        ]
         # A backup can be restored up to its end, which comes a moment after the last WAL that it needs.
-        earlier_ends = [backup["timestamp"]["stop"] for backup in backups if backup["archive"]["stop"] <= before]
-        periods.append((max([arrival_times[before], *earlier_ends]), min(later_ends, default=0.0)))
+        earlier_ends = [
+            backup["timestamp"]["stop"] for backup in backups if backup["archive"]["stop"] <= segment_before
+        ]
+        periods.append((max([arrival_times[segment_before], *earlier_ends]), min(later_ends, default=0.0)))
     return periods

@@ -67,27 +67,27 @@ def testable_repositories(listings: list[Listing]) -> list[int]:
 
 def restore_and_read(stanza: str, number: int) -> str:
     """Restore a repository's newest state, read all tables, and return a summary. Raises HostError."""
-    committed = last_commit_time(stanza)
-    backups = wait_for_wal(stanza, number, committed).backups
+    committed_at = last_commit_time(stanza)
+    backups = wait_for_wal(stanza, number, committed_at).backups
     database = databases()[stanza]
     check_arguments = [argument for pair in database.questions.items() for argument in pair]
-    publish = partial(record_test_result, stanza, number, backups[-1]["label"])
+    publish_result = partial(record_test_result, stanza, number, backups[-1]["label"])
     copy = copy_of(stanza, "proof")
-    with copy.temporary(backups[-1]["info"]["size"]) as folder, restore_tests.publishing_result(publish):
+    with copy.temporary(backups[-1]["info"]["size"]) as folder, restore_tests.publishing_result(publish_result):
         restore_into(folder, stanza, "latest", "--repo", str(number))
         report = json.loads(run(database.program, "check", str(folder), *check_arguments))
-    until = restored_until(report["until"], backups)
-    if until < committed:
+    data_end = restored_until(report["until"], backups)
+    if data_end < committed_at:
         raise HostError(
-            f"the restored data end at {format_utc_second(until)}, "
-            f"but there was a commit at {format_utc_second(committed)}"
+            f"the restored data end at {format_utc_second(data_end)}, "
+            f"but there was a commit at {format_utc_second(committed_at)}"
         )
-    return f"{report['tables']} tables read, up to {format_utc_second(until)}"
+    return f"{report['tables']} tables read, up to {format_utc_second(data_end)}"
 
 
-def restored_until(last_replayed: float, backups: list[Info]) -> float:
+def restored_until(last_replayed_at: float, backups: list[Info]) -> float:
     """Return the time up to which a copy is complete: the later of its last commit and the end of its backup."""
-    return max(last_replayed, newest_backup_end(backups))
+    return max(last_replayed_at, newest_backup_end(backups))
 
 
 def last_commit_time(stanza: str) -> float:

@@ -16,9 +16,12 @@ TOOL = "/usr/local/lib/holdfast/pgbackrest-tool"
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database on this host. ``program`` runs and reads its copies; ``hosts`` is the number of its hosts.
+    """The settings for restoring copies of a database on this host.
 
-    ``questions`` are the user's check queries. ``other_folder`` holds the other site's off-site backups.
+    - ``program``: the database's own program, which starts, checks and dumps a copy.
+    - ``host_count``: the number of hosts that the database runs on.
+    - ``check_queries``: the user's queries for restore tests, by name.
+    - ``other_site_folder``: the folder of the other site's backups in the off-site storages.
     """
 
     program: str

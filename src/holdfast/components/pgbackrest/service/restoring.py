@@ -42,10 +42,10 @@ HISTORY, FORK = re.compile(r"[0-9A-F]{8}\.history"), re.compile(r"^(\d+)\t([0-9A
 
 @dataclass(frozen=True, slots=True)
 class TimelineHistory:
-    """The ancestry of a ``timeline``, as the ``text`` of its history file.
+    """The ancestry of a ``timeline``. ``text`` is the content of its history file.
 
-    It applies only to backups started by the time ``until``. A backup made on another timeline after the newest one
-    forked shows that the newest was abandoned. pgBackRest must refuse that case, not follow it from an older backup.
+    The history applies only to backups that started before ``valid_until``. A later backup on another timeline shows
+    that this timeline was abandoned, and a restore must then fail instead of reaching it from an older backup.
     """
 
     timeline: int = 0
@@ -63,7 +63,7 @@ class TimelineHistory:
 
 def restore(
     data_dir: str,
-    what: str,
+    target_type: str,
     target: str,
     repository: int | None,
     database: str = "",
@@ -75,56 +75,57 @@ def restore(
 ) -> None:
     """Restore a data directory. A server that starts there replays the WAL up to the target, and is then promoted.
 
-    ``what`` is the type of the target. ``timeline`` is the target's, if that did not lead to the present. ``folder``
-    selects another site's backups. With ``repository``, only that one is used, and its newest backup even if flagged,
-    as a restore test requires. ``require_all`` fails unless every repository answers. ``lineage`` is passed on to the
-    database's own program.
+    - ``timeline``: the timeline of the target, if that is not an ancestor of the current timeline.
+    - ``folder``: another site's folder in the off-site storages, to restore that site's backups.
+    - ``repository``: use only this one, and its newest backup even if that is flagged as bad (for restore tests).
+    - ``require_all``: fail unless every repository answers.
+    - ``lineage``: passed on to the database's own program, which checks it after the recovery.
     """
-    if bool(target) != (what in ("time", "xid", "lsn")):
-        raise HostError(f"restore to {what} takes {'no' if target else 'a'} target")
+    if bool(target) != (target_type in ("time", "xid", "lsn")):
+        raise HostError(f"restore to {target_type} takes {'no' if target else 'a'} target")
     stanza, path = database or stanza_of(data_dir), config_for_site_folder(folder)
-    infos, reasons = query_repositories(stanza, [repository] if repository else repositories(path), path)
-    if require_all and (unknown := reasons + unreadable_errors(infos)):
-        raise HostError("; ".join(unknown))
-    reasons += [
+    infos, errors = query_repositories(stanza, [repository] if repository else repositories(path), path)
+    if require_all and (all_errors := errors + unreadable_errors(infos)):
+        raise HostError("; ".join(all_errors))
+    errors += [
         f"{location_of(number)}: {no_backup_reason([stanza_info])}"
         for number, stanza_info in infos.items()
         if not stanza_info["db"]
     ]
-    histories = {
-        number: history_of(stanza, number, stanza_info, timeline, path) for number, stanza_info in infos.items()
-    }
-    choose = partial(candidate_backups, what=what, target=target, timeline=timeline, histories=histories)
-    if not (backups := choose(infos)):
-        raise HostError("; ".join(("no repository has a backup from before the recovery target", *reasons)))
-    for reason in reasons:
-        print(f"restoring without a repository that may have newer data: {reason}")
-    # A repository that was unreachable while the database was recreated holds the WAL of the former database.
-    system = system_id_of(infos[next(iter(backups))])
-    usable = {number: stanza_info for number, stanza_info in infos.items() if system_id_of(stanza_info) == system}
-    segment = max(
-        newest_segment(stanza, number, stanza_info, timeline, path) for number, stanza_info in usable.items()
+    histories = {number: history_of(stanza, number, entry, timeline, path) for number, entry in infos.items()}
+    choose = partial(
+        candidate_backups, target_type=target_type, target=target, timeline=timeline, histories=histories
     )
-    if folder and what == "time":
-        # The end of another site's WAL does not mean that nothing was written later.
+    if not (backups := choose(infos)):
+        raise HostError("; ".join(("no repository has a backup from before the recovery target", *errors)))
+    for error_text in errors:
+        print(f"restoring without a repository that may have newer data: {error_text}")
+    # A repository that was unreachable while the database was recreated holds the WAL of the former database.
+    system_id = system_id_of(infos[next(iter(backups))])
+    usable_infos = {number: entry for number, entry in infos.items() if system_id_of(entry) == system_id}
+    segment = max(newest_segment(stanza, number, entry, timeline, path) for number, entry in usable_infos.items())
+    if folder and target_type == "time":
+        # The other site may have written WAL that it never archived, so the end of its archive proves nothing.
         segment = LAST_SEGMENT
     # Recovery to the end of the WAL is pgBackRest's default, and needs no target action.
-    recovery = [] if what == "latest" else [f"--type={what}", "--target-action=promote"]
-    recovery += [f"--target={target}"] if target else []
-    recovery.append(f"--recovery-option=restore_command={restore_command(data_dir, stanza, usable, path)}")
-    choices = list(backups.items()) if repository else order_clean_first(stanza, usable, choose, path)
-    backup = restore_first(data_dir, stanza, choices, recovery, timeline, path)
-    end = {"segment": segment, "backup_s": restorable_from(backup), "lineage": lineage}
-    records.write(Path(data_dir, ARCHIVE_END), end)
+    recovery_options = [] if target_type == "latest" else [f"--type={target_type}", "--target-action=promote"]
+    recovery_options += [f"--target={target}"] if target else []
+    recovery_options.append(
+        f"--recovery-option=restore_command={restore_command(data_dir, stanza, usable_infos, path)}"
+    )
+    choices = list(backups.items()) if repository else order_clean_first(stanza, usable_infos, choose, path)
+    backup = restore_first(data_dir, stanza, choices, recovery_options, timeline, path)
+    archive_end_record = {"segment": segment, "backup_s": restorable_from(backup), "lineage": lineage}
+    records.write(Path(data_dir, ARCHIVE_END), archive_end_record)
 
 
 def order_clean_first(
     stanza: str, infos: Mapping[int, Info], choose: Callable[[Mapping[int, Info]], dict[int, Info]], path: Path
 ) -> list[tuple[int, Info]]:
-    """Return (repository, backup) in the order to try. ``choose`` is `candidate_backups` for the target.
+    """Return (repository, backup) pairs in the order to try. ``choose`` is `candidate_backups` for the target.
 
-    An older clean backup comes before a flagged one, unless WAL is missing between them: that would lose commits.
-    Raises HostError.
+    An older backup without a fault is preferred to one that is flagged as bad, unless WAL is missing between the two:
+    restoring the older one would then lose commits. Raises HostError.
     """
     faults, unflagged = {}, {}
     for number, stanza_info in infos.items():
@@ -132,12 +133,12 @@ def order_clean_first(
         clean_backups = [backup for backup in stanza_info["backup"] if backup["label"] not in faults[number]]
         unflagged[number] = stanza_info | {"backup": clean_backups}
     newest, clean = list(choose(infos).items()), list(choose(unflagged).items())
-    number, first = newest[0]
-    if fault := faults[number].get(first["label"]):
-        print(f"backup {first['label']} on {location_of(number)} {fault}: it is used only if no clean one will do")
+    number, newest_backup = newest[0]
+    if fault := faults[number].get(label := newest_backup["label"]):
+        print(f"backup {label} on {location_of(number)} {fault}: it is used only if no clean one will do")
         archived = {name for number in infos for name in segments(path, stanza, number)}
-        missing = find_gaps(name for name in archived if name <= first["archive"]["start"])
-        unbroken_from = max((after for _, after in missing), default="")
+        gaps = find_gaps(name for name in archived if name <= newest_backup["archive"]["start"])
+        unbroken_from = max((after for _, after in gaps), default="")
         clean = [(number, backup) for number, backup in clean if backup["archive"]["start"] >= unbroken_from]
     return [*clean, *(choice for choice in newest if choice not in clean)]
 
@@ -146,19 +147,19 @@ def restore_first(
     data_dir: str,
     stanza: str,
     backups: Iterable[tuple[int, Info]],
-    recovery: Sequence[str],
+    recovery_options: Sequence[str],
     timeline: int | None,
     path: Path,
 ) -> Info:
     """Try the backups in order and return the first one that restores. Raises HostError with the errors of all."""
-    reasons = []
+    errors = []
     for number, backup in backups:
         arguments: tuple[str, ...] = (
             f"--pg1-path={data_dir}",
             "--delta",
             f"--repo={number}",
             f"--set={backup['label']}",
-            *recovery,
+            *recovery_options,
         )
         if timeline:
             # A numeric timeline needs its history file, which is missing in a repository added during that timeline.
@@ -168,15 +169,19 @@ def restore_first(
         try:
             pgbackrest(path, stanza, *arguments, "restore", timeout_s=DATA_STALL)
         except HostError as error:
-            reasons.append(f"{error} ({description})")
+            errors.append(f"{error} ({description})")
         else:
-            print("\n".join((*reasons, f"restored {description}")))
+            print("\n".join((*errors, f"restored {description}")))
             return backup
-    raise HostError("; ".join(reasons))
+    raise HostError("; ".join(errors))
 
 
 def candidate_backups(
-    infos: Mapping[int, Info], what: str, target: str, timeline: int | None, histories: Mapping[int, TimelineHistory]
+    infos: Mapping[int, Info],
+    target_type: str,
+    target: str,
+    timeline: int | None,
+    histories: Mapping[int, TimelineHistory],
 ) -> dict[int, Info]:
     """Return each repository's last backup before a target, newest first, because the newest needs the least WAL.
 
@@ -184,20 +189,22 @@ def candidate_backups(
     """
 
     def can_reach_target(backup: Info, stanza_info: Info) -> bool:
-        # A repository may have missed a timeline that another one of the same database has.
+        # One repository may lack a history file that another has, so use the newest history among them all.
         known_histories = (
             histories.get(number, TimelineHistory())
             for number, other in infos.items()
             if system_id_of(other) == system_id_of(stanza_info)
         )
         history = max(known_histories, key=lambda entry: (entry.timeline, -entry.until), default=TimelineHistory())
-        return precedes_target(backup, what, target, timeline) and not history.has_abandoned(backup)
+        return precedes_target(backup, target_type, target, timeline) and not history.has_abandoned(backup)
 
     last_backups = []
     for number, stanza_info in infos.items():
-        usable = [backup for backup in current_backups([stanza_info]) if can_reach_target(backup, stanza_info)]
-        if usable:
-            last_backups.append((number, usable[-1]))
+        usable_backups = [
+            backup for backup in current_backups([stanza_info]) if can_reach_target(backup, stanza_info)
+        ]
+        if usable_backups:
+            last_backups.append((number, usable_backups[-1]))
     return dict(sorted(last_backups, key=lambda pair: -restorable_from(pair[1])))
 
 
@@ -300,30 +307,27 @@ def query_repositories(
 def is_backed_up(data_dir: str, other_folder: str = "", *, require_all: bool = False) -> bool:
     """Return whether any repository has a backup of the database whose data directory is ``data_dir``.
 
-    Raises HostError if some repositories did not answer, and either no other has a backup or ``require_all`` is set:
-    they may have the newest. Raises OutdatedError if the other site may have a newer backup in ``other_folder``.
+    Raises HostError if a repository does not answer, unless another one has a backup and ``require_all`` is False.
+    Raises OutdatedError if the other site may have a newer backup in ``other_folder``.
     """
-    infos, reasons = repositories_with_backups(stanza_of(data_dir), DATABASES)
-    is_unknown = reasons and (require_all or not infos)
+    stanza = stanza_of(data_dir)
+    infos, errors = repositories_with_backups(stanza, DATABASES)
+    is_unknown = errors and (require_all or not infos)
     if other_folder:
-        other_infos, other_reasons = repositories_with_backups(
-            stanza_of(data_dir), config_for_site_folder(other_folder)
-        )
+        other_infos, other_errors = repositories_with_backups(stanza, config_for_site_folder(other_folder))
         refuse_outdated(
-            last_backup_s(infos), last_backup_s(other_infos), other_folder, () if is_unknown else other_reasons
+            last_backup_s(infos), last_backup_s(other_infos), other_folder, () if is_unknown else other_errors
         )
     if is_unknown:
-        raise HostError("; ".join(reasons))
+        raise HostError("; ".join(errors))
     return bool(infos)
 
 
 def repositories_with_backups(stanza: str, path: Path) -> tuple[dict[int, Info], list[str]]:
     """Return the `info` of the repositories that have a backup, and the errors of those whose state is unknown."""
-    infos, reasons = query_repositories(stanza, repositories(path), path)
-    reasons += unreadable_errors(infos)
-    return {
-        number: stanza_info for number, stanza_info in infos.items() if stanza_info["status"]["code"] == 0
-    }, reasons
+    infos, errors = query_repositories(stanza, repositories(path), path)
+    healthy_infos = {number: entry for number, entry in infos.items() if entry["status"]["code"] == 0}
+    return healthy_infos, errors + unreadable_errors(infos)
 
 
 def unreadable_errors(infos: Mapping[int, Info]) -> list[str]:
@@ -338,19 +342,19 @@ def unreadable_errors(infos: Mapping[int, Info]) -> list[str]:
 def archive_end(data_dir: str) -> dict[str, object]:
     """Return the newest segment in the reachable repositories, their restore_command, and the others' errors."""
     stanza = stanza_of(data_dir)
-    infos, reasons = repositories_with_backups(stanza, DATABASES)
+    infos, errors = repositories_with_backups(stanza, DATABASES)
     segment = max(
         (newest_segment(stanza, number, stanza_info, None) for number, stanza_info in infos.items()), default=""
     )
-    return {"segment": segment, "restore_command": restore_command(data_dir, stanza, infos), "silent": reasons}
+    return {"segment": segment, "restore_command": restore_command(data_dir, stanza, infos), "silent": errors}
 
 
 def timelines_in(data_dir: str, folder: str) -> list[int]:
     """Return the timelines that have WAL in another site's folder. Raises HostError if no storage can be read."""
     stanza, path = stanza_of(data_dir), config_for_site_folder(folder)
-    infos, reasons = repositories_with_backups(stanza, path)
-    if reasons and not infos:
-        raise HostError("; ".join(reasons))
+    infos, errors = repositories_with_backups(stanza, path)
+    if errors and not infos:
+        raise HostError("; ".join(errors))
     archive_folders = {
         number: f"archive/{stanza}/{archive['id']}"
         for number, stanza_info in infos.items()

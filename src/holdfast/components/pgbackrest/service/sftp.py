@@ -1,7 +1,8 @@
 """List the directories of an SFTP repository through ssh.
 
-Whatever its options, pgBackRest's `repo-ls` queries each file: one round trip per WAL segment. The `sftp` command
-does not, but rounds times to minutes. So this module implements the small part of SFTP version 3 that is needed.
+pgBackRest's `repo-ls` queries each file separately, which costs one round trip for every WAL segment. The `sftp`
+command lists a folder at once, but rounds times to minutes. So this module implements the small part of SFTP version
+3 that a listing needs.
 """
 
 import struct
@@ -18,7 +19,7 @@ OK, END_OF_FILE, NO_SUCH_FILE = 0, 1, 2
 VERSION = 3
 # Attribute flags: the fields that precede the times (with their sizes in bytes), the times, and the extensions.
 SKIPPED_ATTRIBUTES, TIMES, EXTENDED = {0x1: 8, 0x2: 8, 0x4: 4}, 0x8, 0x80000000
-# A shell's output at login would be misread as the length of a huge packet.
+# Text that a login shell prints would be misread as the length of a huge packet, so the length is limited.
 MAX_PACKET_BYTES = 1 << 24
 SSH_OPTIONS = (
     "BatchMode=yes",
@@ -59,12 +60,12 @@ class SftpSession:
     def __init__(self, requests: IO[bytes], answers: IO[bytes]) -> None:
         self._requests, self._answers = requests, answers
 
-    def request(self, kind: int, argument: bytes | None = None, number: int = 0) -> BytesIO | None:
-        """Send a request; return the reply's body, or None for OK, EOF or no such file.
+    def request(self, packet_type: int, argument: bytes | None = None, number: int = 0) -> BytesIO | None:
+        """Send a request; return the reply's body, or None for the statuses OK, END_OF_FILE and NO_SUCH_FILE.
 
-        Raises HostError if refused.
+        ``number`` is the request's ID, or for INIT the protocol version. Raises HostError for any other status.
         """
-        packet = struct.pack(">BI", kind, number) + (b"" if argument is None else _frame(argument))
+        packet = struct.pack(">BI", packet_type, number) + (b"" if argument is None else _frame(argument))
         self._requests.write(_frame(packet))
         self._requests.flush()
         answer = BytesIO(_read_string(self._answers))
@@ -78,8 +79,8 @@ class SftpSession:
 
     def list_entries(self, folder: str) -> Iterator[tuple[str, float]]:
         """Yield the name and modification time of each entry in a folder."""
-        if opened := self.request(OPENDIR, folder.encode()):
-            handle = _read_string(opened)
+        if open_reply := self.request(OPENDIR, folder.encode()):
+            handle = _read_string(open_reply)
             while answer := self.request(READDIR, handle):
                 yield from (_read_entry(answer) for _ in range(_read_uint32(answer)))
             self.request(CLOSE, handle)

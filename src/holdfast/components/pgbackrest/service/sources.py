@@ -1,7 +1,7 @@
 """Choose the member that a backup reads from. A member that is marked as corrupt is the last choice.
 
-The marker is the file DATA.corrupt beside a member's data directory. A repository host reaches it over pgBackRest's
-own connection, by treating the folder around the data directory as a repository.
+The marker is the file DATA.corrupt beside a member's data directory. A repository host reads and writes it over
+pgBackRest's own connection: it uses the `repo-*` commands, with the parent of the data directory as the repository.
 """
 
 import re
@@ -15,7 +15,7 @@ from holdfast.host.errors import HostError
 
 from .engine import CONNECT_TIMEOUT_S, OWN, PGBACKREST, QUERY_TIMEOUT_S, checked_stdout, read_config
 
-# A member's options without their prefix ``pgN-``. The member on this host has no "host".
+# A member's pgBackRest options, without their prefix ``pgN-``. The member on this host has no option "host".
 Source = Mapping[str, str]
 PAGE_ERROR = re.compile(
     r"WARN: (?:invalid page checksums? found|page misalignment) in file (?:([\w.-]+):)?(/[^\s:]+)"
@@ -69,7 +69,9 @@ def mark_corrupt_sources(stanza: str, sources: Sequence[Source], backup_output: 
         if paths := [path for host, path in page_errors if host == source.get("host", "")]:
             finding = f"damaged pages on host {source.get('host', socket.gethostname())} in {', '.join(paths[:3])}"
             try:
-                _run_beside_data(stanza, source, "repo-put", _marker_name(source), feed=f"a backup found {finding}\n")
+                _run_beside_data(
+                    stanza, source, "repo-put", _marker_name(source), stdin_text=f"a backup found {finding}\n"
+                )
             except HostError as error:
                 finding += f" (that member could not be marked as corrupt: {error})"
             findings.append(finding)
@@ -80,11 +82,11 @@ def _marker_name(source: Source) -> str:
     return f"{Path(source['path']).name}.corrupt"
 
 
-def _run_beside_data(stanza: str, source: Source, *command: str, feed: str = "") -> str:
+def _run_beside_data(stanza: str, source: Source, *command: str, stdin_text: str = "") -> str:
     options = [f"--repo1-{option}={value}" for option, value in source.items() if option.startswith("host")]
     if options:
         # Otherwise the other host would apply the encryption of its own first repository.
         options.append("--repo1-host-config=/dev/null")
     options.append(f"--repo1-path={Path(source['path']).parent}")
     argv = (PGBACKREST, "--no-config", f"--stanza={stanza}", *options, *command)
-    return checked_stdout(commands.run(argv, QUERY_TIMEOUT_S, feed=feed.encode()))
+    return checked_stdout(commands.run(argv, QUERY_TIMEOUT_S, feed=stdin_text.encode()))

@@ -18,8 +18,8 @@ from . import sftp
 from .engine import CONFIG_FOLDER, DATABASES, QUERY_TIMEOUT_S, SPOOL, leads, pgbackrest, read_config
 
 SEGMENT, LAST_SEGMENT = re.compile("[0-9A-F]{24}"), "F" * 24
-# An archive is laid out as ARCHIVE_ID/WAL_FOLDER/STORED. Beside the segments lie labels of backups, partial segments,
-# and files that are still being written.
+# The path of a segment in an archive is ARCHIVE_ID/WAL_FOLDER/STORED_SEGMENT. The same folders also contain backup
+# labels, partial segments, and files that are still being written.
 ARCHIVE_ID, WAL_FOLDER = re.compile(r"[\d.]+-\d+"), re.compile("[0-9A-F]{16}")
 STORED_SEGMENT = re.compile(r"([0-9A-F]{24})-[0-9a-f]{40}(\.\w+)?")
 PARALLEL_LISTINGS = 4
@@ -31,7 +31,8 @@ REFILL_INTERVAL_S = 10
 def set_archive_writable(repository: Path, *, is_writable: bool) -> None:
     """Make the WAL archives of a local repository writable or read-only. pgBackRest has no option for that."""
     mode = 0o750 if is_writable else 0o550
-    # Backups may expire meanwhile. The outer folder is changed last, so its mode shows that all are done.
+    # Folders may vanish as backups expire. The outer folder is changed last, so its mode shows that all its
+    # subfolders have been changed.
     with suppress(FileNotFoundError):
         for archive in repository.glob("archive/*/[0-9]*-*"):
             if stat.S_IMODE(archive.stat().st_mode) != mode:
@@ -52,7 +53,7 @@ def refill_repositories() -> None:
             return
 
 
-def archive_again(marker: Path, stanza: str, number: int) -> None:
+def archive_again(marker: Path, stanza: str, repo_number: int) -> None:
     """Queue the WAL that a repository lacks for archiving again.
 
     Raises HostError while the repository rejects WAL.
@@ -63,25 +64,27 @@ def archive_again(marker: Path, stanza: str, number: int) -> None:
         return
     wal_folder = Path(read_config(DATABASES)[stanza]["pg1-path"], "pg_wal").resolve()
     # Try one segment first: a repository that answers may still have a full disk.
-    if pending := find_missing_wal(wal_folder, stanza, number) or sorted(wal_folder.glob("archive_status/*.ready")):
-        path = CONFIG_FOLDER / f"push-{number}.conf"
-        pgbackrest(path, stanza, "--no-archive-async", "archive-push", str(wal_folder / pending[0].stem))
+    if pending_files := find_missing_wal(wal_folder, stanza, repo_number) or sorted(
+        wal_folder.glob("archive_status/*.ready")
+    ):
+        config_path = CONFIG_FOLDER / f"push-{repo_number}.conf"
+        pgbackrest(config_path, stanza, "--no-archive-async", "archive-push", str(wal_folder / pending_files[0].stem))
     # Remove the marker before listing again, so that WAL archived from now on also goes to this repository.
     marker.unlink()
-    for status_file in find_missing_wal(wal_folder, stanza, number):
+    for status_file in find_missing_wal(wal_folder, stanza, repo_number):
         # The probe reads the file's mtime as the start of the segment's wait.
         status_file.touch()
         files.move(status_file, status_file.with_suffix(".ready"))
 
 
-def find_missing_wal(wal_folder: Path, stanza: str, number: int) -> list[Path]:
+def find_missing_wal(wal_folder: Path, stanza: str, repo_number: int) -> list[Path]:
     """Return the status files of segments and history files that count as archived, but are not in a repository."""
     done_files = sorted(
         status_file for status_file in wal_folder.glob("archive_status/*.done") if SEGMENT.fullmatch(status_file.stem)
     )
-    # Query even without any such files, to verify that the repository answers.
-    stored_names = segments(DATABASES, stanza, number, since=done_files[0].stem if done_files else LAST_SEGMENT)
-    stored_names |= list_folders(DATABASES, stanza, number, current_archive(DATABASES, stanza, number))
+    # Query the repository even if there are no ".done" files, to verify that it answers.
+    stored_names = segments(DATABASES, stanza, repo_number, since=done_files[0].stem if done_files else LAST_SEGMENT)
+    stored_names |= list_folders(DATABASES, stanza, repo_number, current_archive(DATABASES, stanza, repo_number))
     return [
         status_file
         for status_file in (*history_status_files(wal_folder), *done_files)
@@ -91,57 +94,65 @@ def find_missing_wal(wal_folder: Path, stanza: str, number: int) -> list[Path]:
 
 def history_status_files(wal_folder: Path) -> list[Path]:
     """Return the status files of the archived history files for the timelines of the segments in ``pg_wal``."""
-    oldest = min((path.name[:8] for path in wal_folder.iterdir() if SEGMENT.fullmatch(path.name)), default="")
+    oldest_timeline = min(
+        (path.name[:8] for path in wal_folder.iterdir() if SEGMENT.fullmatch(path.name)), default=""
+    )
     # An empty history file only reserves its timeline number.
-    names = sorted(path.name for path in wal_folder.glob("*.history") if path.name >= oldest and path.stat().st_size)
+    names = sorted(
+        path.name for path in wal_folder.glob("*.history") if path.name >= oldest_timeline and path.stat().st_size
+    )
     return [status for name in names if (status := wal_folder / f"archive_status/{name}.done").exists()]
 
 
-def current_archive(path: Path, stanza: str, number: int) -> list[str]:
+def current_archive(config_path: Path, stanza: str, repo_number: int) -> list[str]:
     """Return the folder of a database's current WAL archive, as a list of at most one. Raises HostError."""
-    names = filter(ARCHIVE_ID.fullmatch, list_folders(path, stanza, number, [f"archive/{stanza}"]))
+    names = filter(ARCHIVE_ID.fullmatch, list_folders(config_path, stanza, repo_number, [f"archive/{stanza}"]))
     # A recreated database starts a new folder: 17-2 after 17-1.
     return [f"archive/{stanza}/{name}" for name in sorted(names, key=archive_sort_key)[-1:]]
 
 
-def segments(path: Path, stanza: str, number: int, since: str = "") -> dict[str, float]:
+def segments(config_path: Path, stanza: str, repo_number: int, since: str = "") -> dict[str, float]:
     """Return the arrival time of each of a database's segments in a repository, by name and in WAL order.
 
-    ``since`` is the first segment of interest; folders of older segments are not read. Raises HostError.
+    Segments before ``first_segment`` are left out, and their folders are not read. Raises HostError.
     """
-    read = partial(list_folders, path, stanza, number)
+    list_in_repository = partial(list_folders, config_path, stanza, repo_number)
     folders = [
         f"{archive}/{name}"
-        for archive in current_archive(path, stanza, number)
-        for name in read([archive])
+        for archive in current_archive(config_path, stanza, repo_number)
+        for name in list_in_repository([archive])
         if WAL_FOLDER.fullmatch(name) and name >= since[:16]
     ]
     arrival_times = {
-        stored[1]: written_at
-        for name, written_at in read(folders).items()
-        if (stored := STORED_SEGMENT.fullmatch(name))
+        match[1]: written_at
+        for name, written_at in list_in_repository(folders).items()
+        if (match := STORED_SEGMENT.fullmatch(name))
     }
     return {name: arrival_times[name] for name in sorted(arrival_times) if name >= since}
 
 
-def list_folders(path: Path, stanza: str, number: int, folders: Sequence[str]) -> dict[str, float]:
+def list_folders(config_path: Path, stanza: str, repo_number: int, folders: Sequence[str]) -> dict[str, float]:
     """Return the modification time of every entry in folders of a repository, by name. Raises HostError.
 
     The timeout applies per folder: an archive grows with the retention, but a folder holds at most 4 GB of WAL.
     """
 
-    def read(folder: str) -> dict[str, float]:
-        answer = json.loads(pgbackrest(path, stanza, f"--repo={number}", "--output=json", "repo-ls", folder))
+    def list_folder(folder: str) -> dict[str, float]:
+        answer = json.loads(
+            pgbackrest(config_path, stanza, f"--repo={repo_number}", "--output=json", "repo-ls", folder)
+        )
         return {name: float(entry.get("time", 0)) for name, entry in answer.items()}
 
-    options, prefix = read_config(path)["global"], f"repo{number}-"
+    options, prefix = read_config(config_path)["global"], f"repo{repo_number}-"
     if folders and options.get(f"{prefix}type") == "sftp":
         repository_options = {
             name.removeprefix(prefix): value for name, value in options.items() if name.startswith(prefix)
         }
         return sftp.list_folders(repository_options, folders, QUERY_TIMEOUT_S * len(folders))
     with ThreadPoolExecutor(PARALLEL_LISTINGS) as pool:
-        return {name: written_at for listing in pool.map(read, folders) for name, written_at in listing.items()}
+        return {
+            name: written_at for listing in pool.map(list_folder, folders) for name, written_at in listing.items()
+        }
 
 
 def archive_sort_key(folder: str) -> tuple[int, ...]:
