@@ -26,8 +26,8 @@ DAMAGE = (
 )
 ASK_PEERS = """
 from patch_tool import __main__, queries
-health = queries.health(__main__._facts())
-print(*health.silent, *sorted(member.host for member in health.members if member.component == "postgres"))
+health = queries.query_health(__main__._read_settings())
+print(*health.host_errors, *sorted(member.host for member in health.members if member.component == "postgres"))
 """
 
 

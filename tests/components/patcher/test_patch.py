@@ -142,7 +142,9 @@ def test_only_the_operator_excuses_what_an_update_broke(before: str) -> None:
     assert (
         "--despite wiki" in gate.objections_to_finish(view, replace(turn, excused=gate.find_excused(view, turn)))[0]
     )
-    assert not gate.objections_to_finish(view, replace(turn, excused=gate.find_excused(view, turn, despite=["wiki"])))
+    assert not gate.objections_to_finish(
+        view, replace(turn, excused=gate.find_excused(view, turn, ignored_apps=["wiki"]))
+    )
 
 
 def test_harm_that_shows_late_keeps_that_update_from_the_next_host() -> None:

@@ -53,17 +53,17 @@ class Host:
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     made = Host(tmp_path)
     for module, name, value in (
-        *((module, "CLAIM", tmp_path / "claim") for module in (patch_steps, queries)),
-        (state, "STATE", tmp_path),
-        (apt, "KEPT", tmp_path / "former"),
-        (state, "LOG", tmp_path / "log"),
+        *((module, "CLAIM_FILE", tmp_path / "claim") for module in (patch_steps, queries)),
+        (state, "STATE_FOLDER", tmp_path),
+        (apt, "ROLLBACK_FOLDER", tmp_path / "former"),
+        (state, "LOG_FILE", tmp_path / "log"),
         (files, "SYSTEM", ()),
         (commands, "run", made.run),
         (queries, "readings", lambda _, **_how: {"postgres": Reading(State.OK, made.role)}),
-        (apt, "_watch", lambda argv, _: made.run(("INSTALL", *argv), 0).stdout_or_raise()),
+        (apt, "_run_until_silent", lambda argv, _: made.run(("INSTALL", *argv), 0).stdout_or_raise()),
         (restarts, "reboot_reason", str),
         (restarts, "restart_outdated", str),
-        (patch_steps, "_sshd", lambda _: []),
+        (patch_steps, "_sshd_objections", lambda _: []),
         (patch_steps, "STEADY_S", 0.0),
     ):
         monkeypatch.setattr(module, name, value)

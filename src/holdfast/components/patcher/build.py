@@ -21,7 +21,10 @@ SERVICE, RELEASE_CHECK = "holdfast-patch.service", "holdfast-release-check.servi
 
 
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Declare the port for health queries between hosts. Only hosts of the dcs access it, on behalf of the others."""
+    """Declare the port for queries between hosts, and the need for a dcs if patching is scheduled.
+
+    No connection to the dcs is opened: only hosts that run it access it, on behalf of the others.
+    """
     needs = (Need("dcs", first=False, flow=False),) if spec.patch_every else ()
     return Declaration(needs=needs, peers=(Peer(PORT, "whether a host may be patched"),), identities=(PURPOSE,))
 
@@ -69,7 +72,7 @@ def _build_units(context: Context) -> Iterator[Part]:
     }
     for name in ("patch.service", "patch@.service", "patch-answers@.service", "patch-peers@.service"):
         yield File(f"{UNITS}/holdfast-{name}", render(__package__, f"{name}.j2", user=USER, **template_values))
-    # Enabled by a link, not as a `Unit`: it runs only while there is an order.
+    # Enabled by a link, not as a `Unit`: it runs only while there is a patch request.
     yield Link(f"{UNITS}/multi-user.target.wants/{SERVICE}", f"{UNITS}/{SERVICE}")
     for name in (
         "patch-answers.socket",
@@ -84,7 +87,7 @@ def _build_units(context: Context) -> Iterator[Part]:
 def build_host_settings(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
     """Return the program's settings and probes for this host; `service/state.py` documents the fields."""
     dcs = context.bound(DcsTerms)
-    facts = {
+    settings = {
         "host": context.host.name,
         "addresses": {host.name: host.address for host in context.peers},
         "port": PORT,
@@ -98,14 +101,14 @@ def build_host_settings(context: Context, neighbours: tuple[Neighbour, ...]) -> 
     return (
         *probing_parts(neighbours),
         *_build_release_check(context, neighbours),
-        File(f"{SETTINGS}/facts.json", literal(json.dumps(facts, indent=1) + "\n")),
+        File(f"{SETTINGS}/facts.json", literal(json.dumps(settings, indent=1) + "\n")),
     )
 
 
 def _build_release_check(context: Context, neighbours: tuple[Neighbour, ...]) -> Iterator[Part]:
     """Yield the unit that compares releases with the other hosts at boot, if there is anything to compare."""
-    released = (neighbour for neighbour in neighbours if neighbour.application in context.spec.sources)
-    services = [service for neighbour in released for service in neighbour.services]
+    released_apps = (neighbour for neighbour in neighbours if neighbour.application in context.spec.sources)
+    services = [service for neighbour in released_apps for service in neighbour.services]
     if services and len(context.peers) > 1:
         text = render(__package__, "release-check.service.j2", program=PROGRAM, services=services)
         yield File(f"{UNITS}/{RELEASE_CHECK}", text)

@@ -1,4 +1,4 @@
-"""Probe the pending updates and the result of the last turn. A timer queries apt; the probe only reads files."""
+"""Probe the pending updates and the result of the last patching. A timer queries apt; the probe only reads files."""
 
 from holdfast.components.patcher.build import SERVICE, STATE
 from holdfast.components.patcher.readings import read_patching

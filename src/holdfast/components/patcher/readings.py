@@ -39,9 +39,9 @@ def read_patching(output: Output) -> Reading:
         return Reading(
             State.OK, facts=facts, warnings={Code.PATCH_IN_PROGRESS: f"this host is being patched ({phase})"}
         )
-    missed = f"the scheduled patch did not happen: {failure}" if failure and result["scheduled"] else ""
+    missed_message = f"the scheduled patch did not happen: {failure}" if failure and result["scheduled"] else ""
     warnings = by_code(
-        [(Code.PATCH_MISSED, missed), *(_update_warnings(open_updates, now_s) if open_updates else ())]
+        [(Code.PATCH_MISSED, missed_message), *(_update_warnings(open_updates, now_s) if open_updates else ())]
     )
     return Reading(State.OK, "", "" if open_updates else "it has not checked for updates yet", facts, warnings)
 
@@ -64,20 +64,22 @@ def _days_unpatched(open_updates: Mapping[str, Any], now_s: int) -> int:
 def _update_warnings(open_updates: Mapping[str, Any], now_s: int) -> Iterator[CodedWarning]:
     if (days := int(now_s - open_updates["fetched_s"]) // DAY_S) >= STALE_DAYS:
         yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: holdfast host patch --check says why"
-    elif unknown := open_updates.get("unknown"):
-        yield Code.PACKAGE_LISTS_STALE, f"{unknown}: apt-get update on that host says why"
+    elif fetch_problem := open_updates.get("unknown"):
+        yield Code.PACKAGE_LISTS_STALE, f"{fetch_problem}: apt-get update on that host says why"
     if open_updates["since_s"]:
         days = _days_unpatched(open_updates, now_s)
         age = {0: "less than a day", 1: "1 day"}.get(days, f"{days} days")
         summary = f"security updates pending for {age}: {_abbreviate_names(sorted(open_updates['since_s']))}"
         yield Code.SECURITY_UPDATES_PENDING, f"{summary} (holdfast host patch installs them)"
     for kind, (code, description) in _VULNERABILITY_KINDS.items():
-        if affected := {source: details for source, details in open_updates["holes"].items() if details[kind]}:
-            names = [f"{name} in {source}" for source, details in affected.items() for name in details[kind]]
-            as_of = min(details["as_of"] for details in affected.values())
+        if affected_sources := {
+            source: details for source, details in open_updates["holes"].items() if details[kind]
+        }:
+            names = [f"{name} in {source}" for source, details in affected_sources.items() for name in details[kind]]
+            as_of = min(details["as_of"] for details in affected_sources.values())
             yield code, f"vulnerabilities {description}, as of {as_of}: {_abbreviate_names(names)}"
 
 
 def _abbreviate_names(names: list[str]) -> str:
-    listed, omitted_count = ", ".join(names[:_MAX_LISTED_NAMES]), len(names) - _MAX_LISTED_NAMES
-    return f"{listed} and {omitted_count} more" if omitted_count > 0 else listed
+    listed_names, omitted_count = ", ".join(names[:_MAX_LISTED_NAMES]), len(names) - _MAX_LISTED_NAMES
+    return f"{listed_names} and {omitted_count} more" if omitted_count > 0 else listed_names

@@ -1,6 +1,7 @@
 """patch VERB: list and install this host's updates. Requests and answers are JSON.
 
-Operators call order, installed, holes, pending, begin and follow. Timers call look and schedule; units, the rest.
+The operator's side calls the verbs `order`, `installed`, `holes`, `pending`, `begin` and `follow`. Timers call `look`
+and `schedule`. Other systemd units call `work`, `check-releases`, `answer` and `look-up`.
 """
 
 import json
@@ -37,21 +38,26 @@ UNIT = "holdfast-patch.service"
 
 
 class Selection(NamedTuple):
-    """The updates to list: for the packages ``names``, ``all``, or a rollback (``back``); by default, security."""
+    """The updates to list. By default, these are the security updates.
+
+    - ``names``: list the updates of these packages instead.
+    - ``all_updates``: list all updates.
+    - ``is_rollback``: list none, and return only the last turn, which a rollback would undo.
+    """
 
     names: Sequence[str] = ()
     all: bool = False
     back: bool = False
 
 
-def begin(order: Order) -> None:
-    """Save an order and start the unit that carries it out. Raises HostError."""
+def begin(request: Order) -> None:
+    """Save a patch request and start the unit that carries it out. Raises HostError."""
     _refuse_if_patching()
-    # The previous order's unit may still be exiting, and then "start" would do nothing.
+    # The previous request's unit may still be exiting, and then "start" would do nothing.
     commands.output(("systemctl", "stop", UNIT), COMMAND_TIMEOUT_S)
     LOG.write_text("")
     remove_state("result")
-    save_state("order", SavedOrder(order, time.time()))
+    save_state("order", SavedOrder(request, time.time()))
     commands.output(("systemctl", "start", UNIT), COMMAND_TIMEOUT_S)
 
 
@@ -62,9 +68,9 @@ def _refuse_if_patching() -> None:
 
 def follow(offset: int) -> None:
     """Print the log's lines after the first ``offset`` as they appear, then the result."""
-    # In case the unit was stopped. Without an order this does nothing.
+    # Start the unit again if it was stopped. Without a saved request it does nothing.
     commands.systemctl("start", "--no-block", UNIT)
-    # The order has timeouts of its own.
+    # No timeout here, because every step of the patching has its own.
     for _ in polls(FOREVER, interval_s=1.0):
         is_finished = not load_state(SavedOrder, "order")
         for line in LOG.read_text(errors="replace").split("\n")[offset:-1]:
@@ -94,12 +100,12 @@ def _begin_scheduled() -> None:
     begin(Order(time.strftime("%Y-%m-%d", time.gmtime()), scheduled=True))
 
 
-def _run_saved_order() -> None:
-    if given_order := load_state(SavedOrder, "order"):
-        run_order(_facts(), given_order)
+def _run_saved_request() -> None:
+    if saved_request := load_state(SavedOrder, "order"):
+        run_order(_read_settings(), saved_request)
 
 
-def _facts() -> PatcherSettings:
+def _read_settings() -> PatcherSettings:
     return records.read(PatcherSettings, SETTINGS / "facts.json")
 
 
@@ -119,10 +125,10 @@ def main(verb: str = "", offset: str = "0") -> None:
         "follow": lambda: follow(int(offset)),
         "look": lambda: _find_pending(Selection()),
         "schedule": _begin_scheduled,
-        "work": _run_saved_order,
-        "check-releases": lambda: check_releases(_facts()),
-        "answer": lambda: queries.serve(_facts()),
-        "look-up": lambda: queries.answer_forwarded(_facts(), socket.socket(fileno=0)),
+        "work": _run_saved_request,
+        "check-releases": lambda: check_releases(_read_settings()),
+        "answer": lambda: queries.serve(_read_settings()),
+        "look-up": lambda: queries.answer_forwarded(_read_settings(), socket.socket(fileno=0)),
     }
     if verb not in verbs:
         raise HostError(__doc__)

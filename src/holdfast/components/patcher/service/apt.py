@@ -60,28 +60,30 @@ def fetch_lists() -> tuple[str, ...]:
         if was_interrupted:
             for path in LISTS.glob("*_*"):
                 files.discard(path)
-        # apt can wait for the lock of dpkg, but not for that of its lists.
+        # apt can wait for dpkg's lock, but not for the lock on its lists, so retry here.
         for _ in polls(LOCK_TIMEOUT_S, interval_s=2.0):
             result = commands.run(("apt-get", "update", "--quiet", "--error-on=any"), LOCK_TIMEOUT_S)
             if result.ok or "Could not get lock" not in result.failure:
                 break
         list_debian_argv = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian")
-        debian = () if result.ok else commands.output(list_debian_argv, COMMAND_TIMEOUT_S).split()
-        if not (skipped := failed_third_party_sources(result.stdout, debian)):
+        debian_sources = () if result.ok else commands.output(list_debian_argv, COMMAND_TIMEOUT_S).split()
+        if not (skipped_sources := failed_third_party_sources(result.stdout, debian_sources)):
             result.stdout_or_raise()
-        return skipped
+        return skipped_sources
 
 
-def failed_third_party_sources(stdout: str, debian: Sequence[str]) -> tuple[str, ...]:
+def failed_third_party_sources(stdout: str, debian_sources: Sequence[str]) -> tuple[str, ...]:
     """Return the failed sources in the output of ``apt-get update``; none if any of them is, or may be, Debian's.
 
-    ``debian``: the URIs from which Debian's lists were fetched before.
+    ``debian_sources``: the URIs from which Debian's lists were fetched before.
     """
-    failed = _FAILED_SOURCE.findall(stdout)
-    debian_uris = {uri.rstrip("/") for uri in debian}
-    if not debian_uris or any(uri.rstrip("/") in debian_uris or "-security" in suite for uri, suite in failed):
+    failed_sources = _FAILED_SOURCE.findall(stdout)
+    debian_uris = {uri.rstrip("/") for uri in debian_sources}
+    if not debian_uris or any(
+        uri.rstrip("/") in debian_uris or "-security" in suite for uri, suite in failed_sources
+    ):
         return ()
-    return tuple(sorted({uri for uri, _ in failed}))
+    return tuple(sorted({uri for uri, _ in failed_sources}))
 
 
 def find_upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
@@ -90,14 +92,14 @@ def find_upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
     Raises HostError.
     """
     text = commands.output(("apt-get", "--simulate", "dist-upgrade", "--fix-broken", *options), COMMAND_TIMEOUT_S)
-    held = re.search(r"kept back:\n((?: .*\n)+)", text)
-    newer = tuple(update for update in read_updates(text.splitlines()) if update.old and update.new)
-    return newer, tuple(held[1].split()) if held else ()
+    held_match = re.search(r"kept back:\n((?: .*\n)+)", text)
+    upgrades = tuple(update for update in read_updates(text.splitlines()) if update.old and update.new)
+    return upgrades, tuple(held_match[1].split()) if held_match else ()
 
 
-def resolve(pinned: Sequence[str]) -> tuple[Update, ...]:
-    """Return all package changes that installing the ``pinned`` versions would cause. Raises HostError."""
-    text = commands.output((*INSTALL, "--simulate", "--", *pinned), COMMAND_TIMEOUT_S) if pinned else ""
+def resolve(versions: Sequence[str]) -> tuple[Update, ...]:
+    """Return all package changes that installing ``versions`` (``name=version``) would cause. Raises HostError."""
+    text = commands.output((*INSTALL, "--simulate", "--", *versions), COMMAND_TIMEOUT_S) if versions else ""
     return read_updates(text.splitlines())
 
 
@@ -106,26 +108,28 @@ def filter_feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
     with suppress(HostError):
         _require_feasible(updates)
         return updates
-    pinned = []
+    versions = []
     for update in (update for update in updates if update.old and update.new):
         try:
             _require_feasible(resolve([update.pinned]))
-            pinned.append(update.pinned)
+            versions.append(update.pinned)
         except HostError as error:
             log_progress(f"leaving out {update.name}: {error}")
-    return resolve(pinned)
+    return resolve(versions)
 
 
 def _require_feasible(updates: Sequence[Update]) -> None:
-    if removed := [update.name for update in updates if not update.new]:
-        raise HostError(f"the updates would remove {', '.join(removed)}; apt-mark hold PACKAGE leaves an update out")
+    if removed_names := [update.name for update in updates if not update.new]:
+        raise HostError(
+            f"the updates would remove {', '.join(removed_names)}; apt-mark hold PACKAGE leaves an update out"
+        )
     if any(_KERNEL.fullmatch(update.name) and not update.old for update in updates):
         recover_dpkg()
         free_space_for_kernel()
 
 
 def prepare(updates: Sequence[Update]) -> None:
-    """Download the new versions and save the installed ones, while the host still serves. Raises HostError."""
+    """Download the new versions and save the installed ones, while the host is still in service. Raises HostError."""
     _require_feasible(updates)
     recover_dpkg()
     if updates:
@@ -140,11 +144,11 @@ def prepare(updates: Sequence[Update]) -> None:
 
 def free_space_for_kernel() -> None:
     """Remove old kernels, as unattended-upgrades would. Raises HostError if a new kernel still does not fit."""
-    automatic = commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
+    automatic_names = commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
     names = [package.name for package in list_installed()]
-    if removable := [name for name in old_kernels(names, os.uname().release) if name in automatic]:
-        log_progress(f"removing old kernels: {', '.join(removable)}")
-        purge = (
+    if removable_kernels := [name for name in old_kernels(names, os.uname().release) if name in automatic_names]:
+        log_progress(f"removing old kernels: {', '.join(removable_kernels)}")
+        purge_argv = (
             "apt-get",
             "purge",
             "--quiet",
@@ -152,13 +156,13 @@ def free_space_for_kernel() -> None:
             "-o",
             f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S:.0f}",
             "--",
-            *removable,
+            *removable_kernels,
         )
         # Purge only if no dependent package, such as the kernel metapackage, would be removed too.
-        simulation = commands.output((*purge[:2], "--simulate", *purge[2:]), COMMAND_TIMEOUT_S)
-        if simulation.count("\nPurg ") == len(removable):
-            commands.output(purge, DOWNLOAD_TIMEOUT_S)
-    # The new initrd briefly exists twice.
+        simulation = commands.output((*purge_argv[:2], "--simulate", *purge_argv[2:]), COMMAND_TIMEOUT_S)
+        if simulation.count("\nPurg ") == len(removable_kernels):
+            commands.output(purge_argv, DOWNLOAD_TIMEOUT_S)
+    # Allow twice the size of the running kernel's files, because the new initrd briefly exists twice.
     needed_bytes = 2 * sum(path.stat().st_size for path in BOOT.glob(f"*-{os.uname().release}"))
     if (free_bytes := shutil.disk_usage(BOOT).free) < needed_bytes:
         raise HostError(
@@ -167,10 +171,12 @@ def free_space_for_kernel() -> None:
         )
 
 
-def old_kernels(packages: Sequence[str], running: str) -> list[str]:
+def old_kernels(packages: Sequence[str], running_release: str) -> list[str]:
     """Return the kernel packages, except the running kernel and the newest other one."""
-    others = [package for package in packages if (match := _KERNEL.fullmatch(package)) and match[1] != running]
-    return sorted(others, key=lambda name: list(map(int, re.findall(r"\d+", name))))[:-1]
+    other_kernels = [
+        package for package in packages if (match := _KERNEL.fullmatch(package)) and match[1] != running_release
+    ]
+    return sorted(other_kernels, key=lambda name: list(map(int, re.findall(r"\d+", name))))[:-1]
 
 
 def _rollback_package_path(update: Update) -> Path:
@@ -209,44 +215,47 @@ def install(updates: Sequence[Update], is_rollback: bool, silence_timeout_s: flo
     """Install the new versions, or with ``is_rollback`` the former ones; safe to repeat. Raises HostError."""
     recover_dpkg()
     # apt marks every package named on its command line as manually installed, so save the "automatic" marks.
-    saved = load_state(dict[str, list[str]], "automatic") or {}
-    automatic = saved.get("names") or commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
-    save_state("automatic", {"names": automatic})
+    saved_marks = load_state(dict[str, list[str]], "automatic") or {}
+    automatic_names = saved_marks.get("names") or commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
+    save_state("automatic", {"names": automatic_names})
     if is_rollback:
         installed_names = {package.name for package in list_installed()}
-        former = [str(_rollback_package_path(update)) for update in updates if update.old]
-        added = [f"{update.name}-" for update in updates if not update.old and update.name in installed_names]
-        arguments = ("--allow-downgrades", "--allow-change-held-packages", "--", *former, *added)
+        former_packages = [str(_rollback_package_path(update)) for update in updates if update.old]
+        removals = [f"{update.name}-" for update in updates if not update.old and update.name in installed_names]
+        arguments = ("--allow-downgrades", "--allow-change-held-packages", "--", *former_packages, *removals)
     else:
         arguments = ("--no-remove", "--", *(update.pinned for update in updates))
     _run_install(arguments, silence_timeout_s)
-    if names := [update.name for update in updates if (update.name in automatic if update.old else not is_rollback)]:
+    if names := [
+        update.name for update in updates if (update.name in automatic_names if update.old else not is_rollback)
+    ]:
         commands.output(("apt-mark", "auto", *names), COMMAND_TIMEOUT_S)
     remove_state("automatic")
 
 
-def _run_install(arguments: Sequence[str], silence_s: float) -> None:
+def _run_install(arguments: Sequence[str], silence_timeout_s: float) -> None:
     """Run ``apt-get install``. Reinstall after a power cut, which can leave empty files. Raises HostError."""
     with flush_afterwards("installing") as was_interrupted:
         if was_interrupted:
             log_progress("the installation was interrupted: repeating it")
-            # --reinstall skips packages that are only unpacked. This first pass fails for half-installed ones.
+            # --reinstall skips packages that are only unpacked, so a plain installation finishes those first. It
+            # fails if a package is half installed, which the reinstallation below repairs.
             with suppress(HostError):
-                _watch((*INSTALL, *arguments), silence_s)
-        _watch((*INSTALL, *(("--reinstall",) if was_interrupted else ()), *arguments), silence_s)
+                _run_until_silent((*INSTALL, *arguments), silence_timeout_s)
+        _run_until_silent((*INSTALL, *(("--reinstall",) if was_interrupted else ()), *arguments), silence_timeout_s)
 
 
-def _watch(argv: Sequence[str], silence_s: float) -> None:
-    """Run apt, and kill it if it prints nothing for ``silence_s``. Raises HostError."""
+def _run_until_silent(argv: Sequence[str], silence_timeout_s: float) -> None:
+    """Run apt, and kill it if it prints nothing for ``silence_timeout_s``. Raises HostError."""
     output, reason = b"", "the installation failed"
     with commands.spawn(("nice", *argv), FOREVER, stderr=commands.STDOUT, process_group=0) as process:
         assert process.stdout
-        while select.select([process.stdout], [], [], silence_s)[0]:
+        while select.select([process.stdout], [], [], silence_timeout_s)[0]:
             if not (chunk := os.read(process.stdout.fileno(), 65536)):
                 break
             output += chunk
         else:
-            reason = f"the installation printed nothing for {silence_s:g} s and was killed"
+            reason = f"the installation printed nothing for {silence_timeout_s:g} s and was killed"
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
         process.wait()

@@ -1,4 +1,7 @@
-"""Decide whether a host may leave service, and whether it is back. No I/O; an empty list of objections means yes."""
+"""Decide whether a host may leave service for patching, and whether it is healthy again afterwards.
+
+The functions do no I/O. They return a list of objections, and an empty list means that patching may continue.
+"""
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -11,10 +14,15 @@ from holdfast.model.updates import Turn
 
 @dataclass(frozen=True, slots=True)
 class MemberHealth:
-    """The health of a member; see `Reading`. ``standby``: its leader can rely on it.
+    """The health of a member. Fields that are not listed here come from its `Reading`.
 
-    ``application``: the application's name, if the member is one. ``suspects``: the package versions after whose
-    installation that application became unhealthy.
+    - ``vital``: whether customers depend on the member.
+    - ``is_leader``: whether it leads its component.
+    - ``is_standby``: whether it is a replica that its leader can rely on.
+    - ``running_jobs``: the jobs that a restart would interrupt, each with the time to wait for it (seconds).
+    - ``application``: the application's name, if the member is one.
+    - ``suspect_versions``: the package versions after whose installation that application became unhealthy.
+    - ``minor_units``: the failed units, if these are its only problem and customers do not need them.
     """
 
     component: str
@@ -49,7 +57,7 @@ class MemberHealth:
 
     @property
     def faults(self) -> list[str]:
-        """The names that a turn must excuse if the member is unhealthy: its ``minor`` units, or else the member."""
+        """The names under which a turn excuses this member's problem: one for each minor unit, or else its own."""
         return [f"{self.name} {unit}" for unit in self.minor] or [self.name]
 
     def is_excused(self, turn: Turn) -> bool:
@@ -60,10 +68,12 @@ class MemberHealth:
 
 @dataclass(frozen=True, slots=True)
 class ClusterHealth:
-    """The cluster's health as seen from ``host``. ``silent``: an error message for each host that did not answer.
+    """The cluster's health as seen from ``host``.
 
-    ``patching``, ``failed``: other hosts whose turn is in progress, or has failed. ``locked``: hosts locked by an
-    operator. ``rejected``: package versions that some host has rolled back.
+    - ``host_errors``: an error message for each host that did not answer.
+    - ``patching_hosts``, ``failed_hosts``: the other hosts whose turn is in progress, or has failed.
+    - ``locked_hosts``: the hosts that an operator has locked.
+    - ``rejected_versions``: the package versions that some host has rolled back.
     """
 
     host: str
@@ -91,83 +101,100 @@ class ClusterHealth:
 
 
 def objections_to_begin(
-    view: ClusterHealth, scheduled: bool, despite: Collection[str] = (), versions: Collection[str] = ()
+    health: ClusterHealth, scheduled: bool, ignored_apps: Collection[str] = (), versions: Collection[str] = ()
 ) -> list[str]:
-    """Return objections to beginning a turn: vital members must be healthy, and no other change in progress.
+    """Return objections to beginning a turn: vital members must be healthy, and no other change may be in progress.
 
-    An unhealthy application objects only if the restart of this host, or the new ``versions``, would endanger it.
+    An application that is unhealthy elsewhere is an objection only if this host is the last one that serves it, or if
+    it became unhealthy after one of the package ``versions`` that this host is about to install.
     """
     return [
-        *_absent_hosts(view),
-        *(f"patching has stopped at {host}" for host in view.failed),
-        *(["an operator is changing the cluster"] if scheduled and view.locked else []),
-        *(member.problem for member in view.unhealthy_members if member.vital and not member.application),
-        *_last_server_objections(view, despite),
+        *_absent_hosts(health),
+        *(f"patching has stopped at {host}" for host in health.failed),
+        *(["an operator is changing the cluster"] if scheduled and health.locked else []),
+        *(member.problem for member in health.unhealthy_members if member.vital and not member.application),
+        *_last_server_objections(health, ignored_apps),
         *(
             f"since the same update, {member.problem}"
-            for member in _remote_app_members(view, despite)
+            for member in _remote_app_members(health, ignored_apps)
             if any(version in versions for version in member.suspects)
         ),
     ]
 
 
-def objections_to_leave(view: ClusterHealth, despite: Collection[str] = ()) -> list[str]:
-    """Return objections to draining this host. It may be broken itself, but must not cover for a failed member."""
+def objections_to_leave(health: ClusterHealth, ignored_apps: Collection[str] = ()) -> list[str]:
+    """Return objections to taking this host out of service.
+
+    This host may be unhealthy itself. But it must stay if it runs a vital component that has failed on another host.
+    """
     # A local member in an unknown state may be the last one that works.
-    local_members = [member for member in view.members if member.host == view.host and member.vital]
+    local_members = [member for member in health.members if member.host == health.host and member.vital]
     local_components = {
         member.component for member in local_members if member.is_serving or member.state == State.UNKNOWN
     }
-    not_serving = (
+    stopped_members = (
         member
-        for member in view.unhealthy_members
-        if member.host != view.host and not member.is_serving and not member.application
+        for member in health.unhealthy_members
+        if member.host != health.host and not member.is_serving and not member.application
     )
     return [
-        *_absent_hosts(view),
-        *(member.problem for member in not_serving if member.component in local_components),
-        *_last_server_objections(view, despite),
+        *_absent_hosts(health),
+        *(member.problem for member in stopped_members if member.component in local_components),
+        *_last_server_objections(health, ignored_apps),
     ]
 
 
-def _remote_app_members(view: ClusterHealth, despite: Collection[str]) -> list[MemberHealth]:
+def _remote_app_members(health: ClusterHealth, ignored_apps: Collection[str]) -> list[MemberHealth]:
     """Return the other hosts' members of the applications that work on this host."""
     local_applications = {
-        member.application for member in view.members if member.host == view.host and member.is_serving
-    } - {"", *despite}
+        member.application for member in health.members if member.host == health.host and member.is_serving
+    } - {"", *ignored_apps}
     return [
-        member for member in view.members if member.host != view.host and member.application in local_applications
+        member for member in health.members if member.host != health.host and member.application in local_applications
     ]
 
 
-def _last_server_objections(view: ClusterHealth, despite: Collection[str]) -> list[str]:
-    others = _remote_app_members(view, despite)
-    served = {member.application for member in others if member.is_serving}
-    unserved = (member for member in others if member.application not in served)
-    return [f"only {view.host} still serves {member.application}; {member.problem}" for member in unserved]
+def _last_server_objections(health: ClusterHealth, ignored_apps: Collection[str]) -> list[str]:
+    remote_members = _remote_app_members(health, ignored_apps)
+    served_apps = {member.application for member in remote_members if member.is_serving}
+    unserved_members = (member for member in remote_members if member.application not in served_apps)
+    return [f"only {health.host} still serves {member.application}; {member.problem}" for member in unserved_members]
 
 
-def objections_to_finish(view: ClusterHealth, turn: Turn) -> list[str]:
-    """Return objections to ending a turn: local and vital members, and the standbys, must be as healthy as before."""
-    sick = (
+def objections_to_finish(health: ClusterHealth, turn: Turn) -> list[str]:
+    """Return objections to ending a turn.
+
+    This host's members and all vital members must be as healthy as before, and leaders must have as many standbys.
+    """
+    unhealthy_members = (
         member
-        for member in view.unhealthy_members
-        if (member.vital or member.host == view.host) and not member.is_excused(turn)
+        for member in health.unhealthy_members
+        if (member.vital or member.host == health.host) and not member.is_excused(turn)
     )
-    return [*view.silent, *(member.problem for member in sick), *missing_standbys(view, turn.standbys)]
-
-
-def missing_standbys(view: ClusterHealth, required: Mapping[str, int]) -> list[str]:
-    """Report missing standbys. A replica is healthy before it is synchronous; losing another then stops writes."""
-    current = view.standbys
     return [
-        f"{name} has {current[name]} of {count} standbys" for name, count in required.items() if current[name] < count
+        *health.silent,
+        *(member.problem for member in unhealthy_members),
+        *missing_standbys(health, turn.standbys),
     ]
 
 
-def running_jobs(view: ClusterHealth, waited_s: float) -> list[str]:
+def missing_standbys(health: ClusterHealth, required_counts: Mapping[str, int]) -> list[str]:
+    """Report the components that have fewer standbys than required.
+
+    Health alone is not enough: a replica is healthy before it is synchronous, and losing another replica during that
+    time would stop writes.
+    """
+    current_counts = health.standbys
+    return [
+        f"{name} has {current_counts[name]} of {count} standbys"
+        for name, count in required_counts.items()
+        if current_counts[name] < count
+    ]
+
+
+def running_jobs(health: ClusterHealth, waited_s: float) -> list[str]:
     """Report the local jobs that a restart would interrupt, each until ``waited_s`` reaches its timeout."""
-    local_members = (member for member in view.members if member.host == view.host)
+    local_members = (member for member in health.members if member.host == health.host)
     return [
         f"{job} is running"
         for member in local_members
@@ -177,12 +204,12 @@ def running_jobs(view: ClusterHealth, waited_s: float) -> list[str]:
 
 
 def find_excused(
-    view: ClusterHealth, last_turn: Turn, is_rollback: bool = False, despite: Collection[str] = ()
+    health: ClusterHealth, last_turn: Turn, is_rollback: bool = False, ignored_apps: Collection[str] = ()
 ) -> tuple[str, ...]:
     """Return the members and units whose bad health is not caused by this host's updates, or is to be ignored."""
 
     def is_blameless(member: MemberHealth) -> bool:
-        is_local = member.host == view.host
+        is_local = member.host == health.host
         if last_turn.unfinished:
             return not is_local and member.state == State.DOWN
         # A rollback must bring back the local members that are down or hung.
@@ -192,21 +219,21 @@ def find_excused(
 
     return (
         *(last_turn.excused if last_turn.unfinished else ()),
-        *(fault for member in view.unhealthy_members if is_blameless(member) for fault in member.faults),
-        *(member.name for member in view.members if member.application in despite),
+        *(fault for member in health.unhealthy_members if is_blameless(member) for fault in member.faults),
+        *(member.name for member in health.members if member.application in ignored_apps),
     )
 
 
 def with_suspects(members: Sequence[MemberHealth], last_turn: Turn) -> list[MemberHealth]:
-    """Fill in the ``suspects`` of a host's members: an update may cause harm after its turn has ended."""
+    """Fill in the ``suspect_versions`` of a host's members: an update may do harm after its turn has ended."""
     versions = () if last_turn.back else tuple(update.pinned for update in last_turn.updates)
-    newly_sick = [
+    newly_unhealthy = [
         member
         for member in members
         if member.application and member.state != State.OK and not member.is_excused(last_turn)
     ]
-    return [replace(member, suspects=versions) if member in newly_sick else member for member in members]
+    return [replace(member, suspects=versions) if member in newly_unhealthy else member for member in members]
 
 
-def _absent_hosts(view: ClusterHealth) -> list[str]:
-    return [*view.silent, *(f"{host} is being patched" for host in view.patching)]
+def _absent_hosts(health: ClusterHealth) -> list[str]:
+    return [*health.silent, *(f"{host} is being patched" for host in health.patching)]

@@ -1,7 +1,8 @@
-"""The dcs lock that serialises scheduled patching: a key whose value is the holder's name.
+"""The dcs lock that lets only one host at a time do scheduled patching: a key whose value is the holder's name.
 
-It has no lease, or the next host would begin while the holder hangs in its firmware. Hosts of the dcs take and
-release it on behalf of the others, because write access to the dcs allows a takeover of the databases.
+The lock has no lease. A lease would expire while the holder hangs in a reboot, and the next host would begin. Only
+hosts that run the dcs access the lock, on behalf of the others, because write access to the dcs would allow a
+takeover of the databases.
 """
 
 from holdfast.host.dcs import DcsGateway, JsonObject, decode_base64, encode_base64
@@ -10,11 +11,11 @@ from holdfast.host.peers import client_tls_context
 from .state import SETTINGS, PatcherSettings
 
 
-def take(facts: PatcherSettings, host: str) -> str:
+def take(settings: PatcherSettings, host: str) -> str:
     """Take the lock for ``host`` if it is free; return the current holder. Raises DcsError."""
-    key = {"key": encode_base64(facts.key)}
+    key = {"key": encode_base64(settings.key)}
     answer = _run_transaction(
-        facts,
+        settings,
         compare=[key | {"target": "CREATE", "create_revision": "0"}],
         success=[{"request_put": key | {"value": encode_base64(host)}}],
         failure=[{"request_range": key}],
@@ -22,25 +23,25 @@ def take(facts: PatcherSettings, host: str) -> str:
     if answer.get("succeeded"):
         return host
     holder = decode_base64(answer["responses"][0]["response_range"]["kvs"][0]["value"])
-    if holder in facts.addresses:
+    if holder in settings.addresses:
         return holder
     # The holder has left the cluster.
-    release(facts, holder)
-    return take(facts, host)
+    release(settings, holder)
+    return take(settings, host)
 
 
-def release(facts: PatcherSettings, host: str) -> None:
+def release(settings: PatcherSettings, host: str) -> None:
     """Release the lock if ``host`` holds it. Raises DcsError."""
-    key = {"key": encode_base64(facts.key)}
+    key = {"key": encode_base64(settings.key)}
     _run_transaction(
-        facts,
+        settings,
         compare=[key | {"target": "VALUE", "value": encode_base64(host)}],
         success=[{"request_delete_range": key}],
     )
 
 
-def _run_transaction(facts: PatcherSettings, **body: list[JsonObject]) -> JsonObject:
+def _run_transaction(settings: PatcherSettings, **body: list[JsonObject]) -> JsonObject:
     gateway = DcsGateway(
-        [facts.dcs[facts.host]], facts.gateway, lambda: client_tls_context(f"{SETTINGS}/dcs"), timeout_s=5.0
+        [settings.dcs[settings.host]], settings.gateway, lambda: client_tls_context(f"{SETTINGS}/dcs"), timeout_s=5.0
     )
     return gateway.post("/kv/txn", body)

@@ -36,13 +36,14 @@ from .state import (
 )
 
 PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
-# A service that starts and then crashes is healthy for a moment.
+# Health is checked again after this time, because a service that starts and then crashes is healthy for a moment.
 STEADY_S = 5.0
-# An application that is briefly unhealthy, as while its workers move, must not be excused for a whole turn.
+# How long to wait for an unhealthy application to recover before a turn. One that is only briefly unhealthy, for
+# example while its workers move, must not be excused for the whole turn.
 RECOVERY_S = 20.0
 # The interval of progress reports while a member catches up.
 REPORT_INTERVAL_S = 30.0
-# A scheduled turn must begin within this time of its order, or the maintenance window is over.
+# A scheduled turn must begin within this time of its request. After that, the maintenance window is over.
 WINDOW_S = 4 * 3600.0
 # systemd enforces each service's own stop timeout, which for workers may be hours.
 STOP_TIMEOUT_S = 86400.0
@@ -52,69 +53,69 @@ REMEDY_AFTER_CHANGES = (
 REMEDY_WITHOUT_CHANGES = "No update was installed on this host"
 
 
-def run_order(facts: PatcherSettings, given_order: SavedOrder) -> None:
-    """Carry out an order, and record its outcome."""
-    order, failure = given_order.order, ""
+def run_order(settings: PatcherSettings, saved_request: SavedOrder) -> None:
+    """Carry out a patch request, and record its outcome."""
+    request, failure = saved_request.order, ""
     try:
-        _carry_out(facts, given_order)
+        _carry_out(settings, saved_request)
     except Exception as error:
         # After any error the host must return to service.
         traceback.print_exc()
         failure = str(error) if isinstance(error, HostError) else repr(error)
     turn = last_turn()
     if turn.unfinished:
-        # The lock stays, so no other host gets the update. Members that still work rejoin their quorums.
+        # The dcs lock stays held, so no other host installs the update. Members that still work rejoin their quorums.
         _enter_phase(turn, Phase.FAILED)
-        _start_members(facts)
+        _start_members(settings)
     CLAIM.unlink(missing_ok=True)
-    if facts.dcs and not turn.unfinished:
-        _release_lock(facts, order)
+    if settings.dcs and not turn.unfinished:
+        _release_lock(settings, request)
     with suppress(HostError):
         record_open_updates()
     remedy = REMEDY_AFTER_CHANGES if turn.unfinished else REMEDY_WITHOUT_CHANGES
-    save_state("result", Outcome(failure, remedy, order.scheduled))
+    save_state("result", Outcome(failure, remedy, request.scheduled))
     remove_state("order")
 
 
-def _carry_out(facts: PatcherSettings, given_order: SavedOrder) -> None:
-    order, turn = given_order.order, last_turn()
+def _carry_out(settings: PatcherSettings, saved_request: SavedOrder) -> None:
+    request, turn = saved_request.order, last_turn()
     if turn.phase in (Phase.DONE, Phase.FAILED):
-        turn = _begin_turn(facts, given_order, turn)
+        turn = _begin_turn(settings, saved_request, turn)
     if not turn.unfinished:
         log_progress("nothing to do")
         return
     CLAIM.touch()
     if has_left := turn.phase is Phase.INSTALLING:
-        _leave_service(facts, order)
+        _leave_service(settings, request)
         if turn.updates:
             log_progress(
                 f"{'rolling back' if turn.back else 'installing'} {', '.join(update.name for update in turn.updates)}"
             )
-            apt.install(turn.updates, turn.back, order.timeout_s)
+            apt.install(turn.updates, turn.back, request.timeout_s)
         turn = _enter_phase(turn, Phase.RESTARTING)
     if turn.phase is Phase.RESTARTING:
         # Installing takes minutes: another host may have died meanwhile, and its roles may have come here.
-        _leave_service(facts, order, settled=has_left)
-        turn = _restart(facts, turn)
-    _return_to_service(facts, order, turn)
+        _leave_service(settings, request, is_drained=has_left)
+        turn = _restart(settings, turn)
+    _return_to_service(settings, request, turn)
     apt.prune_rollback_packages(turn.updates)
     _enter_phase(turn, Phase.DONE)
     log_progress("healthy again")
 
 
 def _enter_phase(turn: Turn, phase: Phase) -> Turn:
-    entered = replace(turn, phase=phase)
+    new_turn = replace(turn, phase=phase)
     # The next phase relies on downloads and on files written by package scripts, which nothing else flushes.
     files.flush(*files.SYSTEM)
-    save_state("turn", entered)
-    return entered
+    save_state("turn", new_turn)
+    return new_turn
 
 
-def _begin_turn(facts: PatcherSettings, given_order: SavedOrder, previous_turn: Turn) -> Turn:
+def _begin_turn(settings: PatcherSettings, saved_request: SavedOrder, previous_turn: Turn) -> Turn:
     """Do the steps that interrupt no service, and return the new turn; the previous one if there is nothing to do."""
-    order = given_order.order
-    earlier_updates = previous_turn.updates if order.back or previous_turn.unfinished else ()
-    new_updates = _select_updates(order)
+    request = saved_request.order
+    earlier_updates = previous_turn.updates if request.back or previous_turn.unfinished else ()
+    new_updates = _select_updates(request)
     if not (
         earlier_updates
         or new_updates
@@ -124,67 +125,69 @@ def _begin_turn(facts: PatcherSettings, given_order: SavedOrder, previous_turn: 
     ):
         return previous_turn
     updates = merge_updates(earlier_updates, new_updates)
-    if not order.back:
+    if not request.back:
         apt.prepare(updates)
-    if order.scheduled:
-        _acquire_lock(facts, given_order.given_s)
-    # Claim first, then check: of two hosts that begin at once, at least one sees the other.
+    if request.scheduled:
+        _acquire_lock(settings, saved_request.given_s)
+    # Create the claim before checking the other hosts: of two hosts that begin at once, at least one sees the other.
     CLAIM.touch()
     versions = {update.pinned for update in updates}
 
     def objections(health: ClusterHealth) -> list[str]:
-        if order.back or previous_turn.unfinished:
-            return gate.objections_to_leave(health, order.despite)
-        return gate.objections_to_begin(health, order.scheduled, order.despite, versions)
+        if request.back or previous_turn.unfinished:
+            return gate.objections_to_leave(health, request.despite)
+        return gate.objections_to_begin(health, request.scheduled, request.despite, versions)
 
-    view = _wait_for_gate(facts, order.timeout_s, objections)
-    if view.unhealthy_applications and not (order.back or previous_turn.unfinished):
+    cluster_health = _wait_for_gate(settings, request.timeout_s, objections)
+    if cluster_health.unhealthy_applications and not (request.back or previous_turn.unfinished):
         time.sleep(RECOVERY_S)
-        view = _wait_for_gate(facts, order.timeout_s, objections)
-    if order.scheduled and (rolled_back := view.rejected & versions):
+        cluster_health = _wait_for_gate(settings, request.timeout_s, objections)
+    if request.scheduled and (rolled_back := cluster_health.rejected & versions):
         raise HostError(
             f"{', '.join(sorted(rolled_back))} was rolled back, so only holdfast host patch installs it again"
         )
-    base = previous_turn if order.back or previous_turn.unfinished else Turn(order.run, time.time())
-    standbys = previous_turn.standbys if previous_turn.unfinished else dict(view.standbys)
-    ailing = previous_turn.ailing if previous_turn.unfinished else view.unhealthy_applications
-    excused = gate.find_excused(view, previous_turn, order.back, order.despite)
-    turn = replace(base, updates=updates, back=order.back, excused=excused, standbys=standbys, ailing=ailing)
-    for member in view.unhealthy_members:
+    base_turn = previous_turn if request.back or previous_turn.unfinished else Turn(request.run, time.time())
+    standbys = previous_turn.standbys if previous_turn.unfinished else dict(cluster_health.standbys)
+    ailing = previous_turn.ailing if previous_turn.unfinished else cluster_health.unhealthy_applications
+    excused = gate.find_excused(cluster_health, previous_turn, request.back, request.despite)
+    turn = replace(base_turn, updates=updates, back=request.back, excused=excused, standbys=standbys, ailing=ailing)
+    for member in cluster_health.unhealthy_members:
         if member.application and member.is_excused(turn):
             log_progress(f"continuing although {member.name} is unhealthy: {member.reason or member.state}")
     return _enter_phase(turn, Phase.INSTALLING)
 
 
-def _select_updates(order: Order) -> tuple[Update, ...]:
-    """Return the new updates that an order installs; none for a rollback. Raises HostError."""
-    if order.back:
+def _select_updates(request: Order) -> tuple[Update, ...]:
+    """Return the new updates that a request installs; none for a rollback. Raises HostError."""
+    if request.back:
         return ()
-    if order.scheduled:
+    if request.scheduled:
         return apt.filter_feasible(find_pending().updates)
-    return apt.resolve(order.pinned)
+    return apt.resolve(request.pinned)
 
 
 def merge_updates(earlier_updates: Iterable[Update], new_updates: Iterable[Update]) -> tuple[Update, ...]:
     """Merge the updates of a failed turn and of its retry, so that a rollback restores the versions before both."""
     by_name = {update.name: update for update in earlier_updates}
-    retried = {update.name: replace(update, old=by_name.get(update.name, update).old) for update in new_updates}
-    return tuple((by_name | retried).values())
+    retried_updates = {
+        update.name: replace(update, old=by_name.get(update.name, update).old) for update in new_updates
+    }
+    return tuple((by_name | retried_updates).values())
 
 
-def _acquire_lock(facts: PatcherSettings, ordered_at: float) -> None:
+def _acquire_lock(settings: PatcherSettings, requested_at: float) -> None:
     """Wait for the dcs lock. Raises HostError if the holder's turn has failed, or the maintenance window is over."""
     logged_reason = ""
-    # Wall-clock time, because the host may have been off since the order.
+    # Wall-clock time, because the host may have been off since the request.
     for _ in polls(FOREVER, LOCK_PAUSE_S):
-        if time.time() >= ordered_at + WINDOW_S:
+        if time.time() >= requested_at + WINDOW_S:
             break
         try:
-            holder = queries.query_dcs(facts, "lock")["holder"]
-            if holder == facts.host:
+            holder = queries.query_dcs(settings, "lock")["holder"]
+            if holder == settings.host:
                 return
             reason = f"{holder} has the lock"
-            holder_failed = queries.query_host(queries.PatchStatus, facts, holder, "progress").failed
+            holder_failed = queries.query_host(queries.PatchStatus, settings, holder, "progress").failed
         except HostError as error:
             reason, holder_failed = str(error), False
         if holder_failed:
@@ -195,52 +198,56 @@ def _acquire_lock(facts: PatcherSettings, ordered_at: float) -> None:
     raise HostError(f"its turn did not come within {WINDOW_S / 3600:g} hours: {logged_reason or 'the host was off'}")
 
 
-def _release_lock(facts: PatcherSettings, order: Order) -> None:
-    """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next order releases it."""
-    for _ in polls(order.timeout_s, LOCK_PAUSE_S):
+def _release_lock(settings: PatcherSettings, request: Order) -> None:
+    """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next request releases it."""
+    for _ in polls(request.timeout_s, LOCK_PAUSE_S):
         with suppress(HostError):
-            queries.query_dcs(facts, "unlock")
+            queries.query_dcs(settings, "unlock")
             return
 
 
-def _leave_service(facts: PatcherSettings, order: Order, settled: bool = False) -> None:
-    """Switch over this host's leaders and drain its traffic. ``settled``: skip the wait after each drain."""
+def _leave_service(settings: PatcherSettings, request: Order, is_drained: bool = False) -> None:
+    """Switch over this host's leaders and drain its traffic. With ``is_drained``, skip the wait after draining."""
     started_s = time.monotonic()
-    view = _wait_for_gate(facts, FOREVER, lambda health: gate.running_jobs(health, time.monotonic() - started_s))
-    against_leaving = partial(gate.objections_to_leave, despite=order.despite)
-    if against_leaving(view):
-        view = _wait_for_gate(facts, order.timeout_s, against_leaving)
-    leading = {member.component for member in view.members if member.host == facts.host and member.leads}
-    for member in facts.members:
-        if member.switchover and member.name in leading:
+    cluster_health = _wait_for_gate(
+        settings, FOREVER, lambda health: gate.running_jobs(health, time.monotonic() - started_s)
+    )
+    objections_to_leave = partial(gate.objections_to_leave, ignored_apps=request.despite)
+    if objections_to_leave(cluster_health):
+        cluster_health = _wait_for_gate(settings, request.timeout_s, objections_to_leave)
+    led_components = {
+        member.component for member in cluster_health.members if member.host == settings.host and member.leads
+    }
+    for member in settings.members:
+        if member.switchover and member.name in led_components:
             log_progress(member.switchover.what)
             commands.output(member.switchover.argv, member.switchover.timeout_s)
-            # Also keeps two interruptions from adding up to one long one.
+            # This wait also keeps the interruptions of two switchovers from adding up to one long outage.
             _wait_for_gate(
-                facts,
-                order.timeout_s,
-                lambda health: against_leaving(health) + gate.missing_standbys(health, view.standbys),
+                settings,
+                request.timeout_s,
+                lambda health: objections_to_leave(health) + gate.missing_standbys(health, cluster_health.standbys),
             )
-    for member in facts.members:
+    for member in settings.members:
         if member.drain:
-            _drain(member.drain, settled)
+            _drain(member.drain, is_drained)
 
 
-def _drain(drain: Drain, settled: bool) -> None:
+def _drain(drain: Drain, is_drained: bool) -> None:
     commands.output(drain.out, COMMAND_TIMEOUT_S)
-    if not settled:
+    if not is_drained:
         time.sleep(drain.settle_s)
 
 
-def _restart(facts: PatcherSettings, turn: Turn) -> Turn:
-    """Stop or restart everything that may run old code. Does not return if that takes a reboot.
+def _restart(settings: PatcherSettings, turn: Turn) -> Turn:
+    """Stop all members, and restart the other services that run old code. Does not return if it reboots the host.
 
-    All members stop, not only those with a replaced library: changed scripts and unit files cannot be detected that
-    way, and an update that keeps a service from starting must show up at the first host.
+    Stopping only the members that use a replaced library is not enough, because changed scripts and unit files cannot
+    be detected that way. Also, an update that keeps a service from starting must be noticed on the first host.
     """
     log_progress("stopping the cluster's services on this host")
     commands.output(("systemctl", "daemon-reload"), COMMAND_TIMEOUT_S)
-    for name in reversed(facts.services):
+    for name in reversed(settings.services):
         commands.systemctl("stop", "--", name, timeout_s=STOP_TIMEOUT_S)
     reason = "the update needed a reboot too" if turn.back and turn.rebooted else ""
     reason = reason or restarts.reboot_reason() or restarts.restart_outdated()
@@ -252,41 +259,41 @@ def _restart(facts: PatcherSettings, turn: Turn) -> Turn:
     return turn
 
 
-def _start_members(facts: PatcherSettings) -> None:
+def _start_members(settings: PatcherSettings) -> None:
     """Start all members as at boot, and undo the drains. Errors are left for the health gate to report."""
-    if facts.services:
-        commands.systemctl("reset-failed", "--", *facts.services)
-        commands.systemctl("start", "--no-block", "--", *facts.services)
-    for member in facts.members:
+    if settings.services:
+        commands.systemctl("reset-failed", "--", *settings.services)
+        commands.systemctl("start", "--no-block", "--", *settings.services)
+    for member in settings.members:
         if member.drain:
             commands.run(member.drain.back, COMMAND_TIMEOUT_S)
 
 
-def _return_to_service(facts: PatcherSettings, order: Order, turn: Turn) -> None:
+def _return_to_service(settings: PatcherSettings, request: Order, turn: Turn) -> None:
     """Return the host to service, and wait until it is healthy. Raises HostError with the last journal lines."""
 
-    def objections(view: ClusterHealth) -> list[str]:
+    def objections(cluster_health: ClusterHealth) -> list[str]:
         required_services = [
             name
-            for member in facts.members
-            if f"{member.name}@{facts.host}" not in turn.excused and member.application not in turn.ailing
+            for member in settings.members
+            if f"{member.name}@{settings.host}" not in turn.excused and member.application not in turn.ailing
             for name in member.services
-            if f"{member.name}@{facts.host} {name}" not in turn.excused
+            if f"{member.name}@{settings.host} {name}" not in turn.excused
         ]
         return [
             *(f"{name} is not running" for name in _inactive_services(required_services)),
-            *_sshd(facts),
-            *gate.objections_to_finish(view, turn),
+            *_sshd_objections(settings),
+            *gate.objections_to_finish(cluster_health, turn),
         ]
 
     log_progress("starting the cluster's services")
-    _start_members(facts)
+    _start_members(settings)
     try:
-        _wait_for_gate(facts, order.timeout_s, objections)
+        _wait_for_gate(settings, request.timeout_s, objections)
         time.sleep(STEADY_S)
-        _wait_for_gate(facts, order.timeout_s, objections)
+        _wait_for_gate(settings, request.timeout_s, objections)
     except HostError as error:
-        units = [f"--unit={name}" for name in _inactive_services(facts.services)]
+        units = [f"--unit={name}" for name in _inactive_services(settings.services)]
         journal = commands.run(("journalctl", "--no-pager", "--lines=12", *units), COMMAND_TIMEOUT_S).stdout
         raise HostError(f"{error}\n{journal if units else ''}".strip()) from error
 
@@ -296,33 +303,35 @@ def _inactive_services(services: Sequence[str]) -> list[str]:
     return [name for name, state in zip_longest(services, states) if state != "active"]
 
 
-def _sshd(facts: PatcherSettings) -> list[str]:
+def _sshd_objections(settings: PatcherSettings) -> list[str]:
     """Object if sshd is unreachable: an update that locks operators out must not reach a second host."""
-    with suppress(OSError), socket.create_connection((facts.addresses[facts.host], facts.ssh_port), 10):
+    with suppress(OSError), socket.create_connection((settings.addresses[settings.host], settings.ssh_port), 10):
         return []
     return ["sshd does not answer"]
 
 
 def _wait_for_gate(
-    facts: PatcherSettings, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]
+    settings: PatcherSettings, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]
 ) -> ClusterHealth:
     """Poll the cluster's health until no objection is left. Progress restarts the timeout. Raises HostError."""
-    gate_clock, logged, logged_s = GateClock(timeout_s, time.monotonic()), "", 0.0
+    gate_clock, logged_reason, logged_at = GateClock(timeout_s, time.monotonic()), "", 0.0
 
     def poll() -> ClusterHealth | None:
-        nonlocal logged, logged_s
-        if not (reasons := objections(view := queries.health(facts))):
-            return view
+        nonlocal logged_reason, logged_at
+        if not (reasons := objections(cluster_health := queries.health(settings))):
+            return cluster_health
         progress, now_s = (
-            {member.name: member.work for member in view.unhealthy_members if member.work},
+            {member.name: member.work for member in cluster_health.unhealthy_members if member.work},
             time.monotonic(),
         )
-        gate_clock.update(progress.items(), any(member.lasting for member in view.members), now_s)
+        gate_clock.update(progress.items(), any(member.lasting for member in cluster_health.members), now_s)
         if gate_clock.has_timed_out:
             raise HostError(f"{gate_clock.timeout_message}: {'; '.join(reasons)}")
-        if reasons[0] != logged or (progress and now_s - logged_s >= REPORT_INTERVAL_S):
-            logged, logged_s = reasons[0], now_s
-            log_progress(f"waiting: {logged}" + (f"  {gate_clock.describe(progress)}" if timeout_s < FOREVER else ""))
+        if reasons[0] != logged_reason or (progress and now_s - logged_at >= REPORT_INTERVAL_S):
+            logged_reason, logged_at = reasons[0], now_s
+            log_progress(
+                f"waiting: {logged_reason}" + (f"  {gate_clock.describe(progress)}" if timeout_s < FOREVER else "")
+            )
         return None
 
     return wait_until("the cluster's health", poll, FOREVER, PAUSE_S)

@@ -13,20 +13,23 @@ from holdfast.model.updates import Pending, Update
 from . import apt, restarts
 from .state import last_turn, load_state, save_state
 
-# By source package, as uploaded from an operator's computer (`audit/exposure.py`).
+# The known vulnerabilities by source package, as uploaded from an operator's computer (`audit/exposure.py`).
 Vulnerabilities = Mapping[str, Mapping[str, Any]]
 
 
 class OpenUpdates(NamedTuple):
-    """For `holdfast status`: when apt's lists were fetched, and since when each package lacks a security update.
+    """The record of pending updates that `holdfast status` reads. Times are Unix times.
 
-    ``unknown``: a message about updates that the last check could not determine.
+    - ``fetched_s``: when apt's lists were last fetched.
+    - ``pending_since_s``: for each package with a pending security update, when that update was first seen.
+    - ``vulnerabilities``: the known vulnerabilities of the installed versions.
+    - ``fetch_problem``: a message if the last check could not fetch all lists, and may have missed updates.
     """
 
     fetched_s: float
     since_s: Mapping[str, float]
     holes: Vulnerabilities
-    unknown: str = ""
+    fetch_problem: str = ""
 
 
 def _load_open_updates() -> OpenUpdates:
@@ -34,26 +37,33 @@ def _load_open_updates() -> OpenUpdates:
 
 
 def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
-    """Return what patching would do for ``names``, for ``everything``, or by default for security.
+    """Return what patching would do on this host. Raises HostError.
 
-    Raises HostError.
+    It selects the updates of the packages in ``names``, all updates with ``everything``, and otherwise the security
+    updates.
     """
     # If the lists were never fetched, their age counts from the first attempt.
     save_state("open", _load_open_updates())
     try:
-        skipped = apt.fetch_lists()
+        skipped_sources = apt.fetch_lists()
     except HostError:
         save_state("open", _load_open_updates()._replace(unknown="the package lists could not be fetched"))
         raise
-    unknown = f"updates from {', '.join(skipped)} are left out, as its lists could not be fetched" if skipped else ""
-    save_state("open", _load_open_updates()._replace(fetched_s=time.time(), unknown=unknown))
-    newer, held, security = record_open_updates()
-    selected = [update.pinned for update in newer if everything or update.name in (names or security)]
+    fetch_problem = (
+        f"updates from {', '.join(skipped_sources)} are left out, as its lists could not be fetched"
+        if skipped_sources
+        else ""
+    )
+    save_state("open", _load_open_updates()._replace(fetched_s=time.time(), unknown=fetch_problem))
+    upgrades, held_names, security_names = record_open_updates()
+    selected_versions = [
+        update.pinned for update in upgrades if everything or update.name in (names or security_names)
+    ]
     return Pending(
-        updates=apt.resolve(selected),
-        held=held,
+        updates=apt.resolve(selected_versions),
+        held=held_names,
         outdated=() if names else restarts.find_outdated_services(),
-        reboot="" if names and not selected else restarts.reboot_reason(),
+        reboot="" if names and not selected_versions else restarts.reboot_reason(),
         last=last_turn(),
         absent=tuple(sorted(set(names) - {package.name for package in apt.list_installed()})),
     )
@@ -62,19 +72,21 @@ def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending
 def record_open_updates() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]]:
     """Record the data for `holdfast status`; return all updates, and the names of held and of security updates."""
     packages = apt.list_installed()
-    vulnerable = filter_unfixed(load_state(dict[str, Any], "holes") or {}, packages, os.uname().release)
-    newer, held = apt.find_upgrades()
+    vulnerabilities = filter_unfixed(load_state(dict[str, Any], "holes") or {}, packages, os.uname().release)
+    upgrades, held_names = apt.find_upgrades()
     # A held package is still vulnerable.
-    possible = apt.find_upgrades("--ignore-hold")[0] if held else newer
-    # Some vulnerabilities are fixed by a point release only.
-    affected = {package.name for package in packages if package.source.partition("-signed")[0] in vulnerable}
-    security = {update.name for update in possible if update.security or update.name in affected}
-    if len(security) < len(possible):
-        security |= _find_superseded_security_updates()
-    recorded = _load_open_updates()
-    since_s = {name: recorded.since_s.get(name, time.time()) for name in sorted(security)}
-    save_state("open", recorded._replace(since_s=since_s, holes=vulnerable))
-    return newer, held, security
+    all_upgrades = apt.find_upgrades("--ignore-hold")[0] if held_names else upgrades
+    # Some vulnerabilities are fixed only in a point release, so any update of a vulnerable package counts.
+    vulnerable_names = {
+        package.name for package in packages if package.source.partition("-signed")[0] in vulnerabilities
+    }
+    security_names = {update.name for update in all_upgrades if update.security or update.name in vulnerable_names}
+    if len(security_names) < len(all_upgrades):
+        security_names |= _find_superseded_security_updates()
+    open_updates = _load_open_updates()
+    since_s = {name: open_updates.since_s.get(name, time.time()) for name in sorted(security_names)}
+    save_state("open", open_updates._replace(since_s=since_s, holes=vulnerabilities))
+    return upgrades, held_names, security_names
 
 
 def _find_superseded_security_updates() -> set[str]:
@@ -86,7 +98,13 @@ def _find_superseded_security_updates() -> set[str]:
     return set()
 
 
-def filter_unfixed(known: Vulnerabilities, packages: Sequence[apt.InstalledPackage], kernel: str) -> Vulnerabilities:
+def filter_unfixed(
+    vulnerabilities: Vulnerabilities, packages: Sequence[apt.InstalledPackage], kernel: str
+) -> Vulnerabilities:
     """Return the known vulnerabilities whose version is still installed or, for the kernel, still running."""
-    present = {("linux", kernel), *((package.source, package.source_version) for package in packages)}
-    return {source: details for source, details in known.items() if (source, details["version"]) in present}
+    current_versions = {("linux", kernel), *((package.source, package.source_version) for package in packages)}
+    return {
+        source: details
+        for source, details in vulnerabilities.items()
+        if (source, details["version"]) in current_versions
+    }

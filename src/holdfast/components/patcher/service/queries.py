@@ -1,4 +1,4 @@
-"""Queries between hosts: one word, answered by a line of JSON. No query changes the host that answers it."""
+"""Queries between hosts: one word, which is answered by a line of JSON. No query changes the answering host."""
 
 import json
 import socket
@@ -31,7 +31,13 @@ CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 
 
 class PatchStatus(NamedTuple):
-    """A host's patching state; see `ClusterHealth`. ``members`` is filled only for the query ``health``."""
+    """A host's answer to the queries ``progress`` and ``health``.
+
+    - ``is_patching``, ``has_failed``: whether its turn at patching is in progress, or has failed.
+    - ``is_locked``: whether an operator holds its lock.
+    - ``rejected_versions``: the package versions that it has rolled back.
+    - ``members``: the health of its members; filled only for the query ``health``.
+    """
 
     patching: bool
     failed: bool
@@ -40,39 +46,41 @@ class PatchStatus(NamedTuple):
     members: Sequence[MemberHealth] = ()
 
 
-def health(facts: PatcherSettings) -> ClusterHealth:
+def health(settings: PatcherSettings) -> ClusterHealth:
     """Query the health of all hosts."""
-    answers, silent = peers.query_peers(facts.addresses, lambda host: query_host(PatchStatus, facts, host, "health"))
-    others = {host: answer for host, answer in answers.items() if host != facts.host}
+    answers, errors = peers.query_peers(
+        settings.addresses, lambda host: query_host(PatchStatus, settings, host, "health")
+    )
+    other_statuses = {host: answer for host, answer in answers.items() if host != settings.host}
     return ClusterHealth(
-        host=facts.host,
+        host=settings.host,
         members=[replace(member, host=host) for host, answer in answers.items() for member in answer.members],
-        silent=list(silent.values()),
-        patching=[host for host, answer in others.items() if answer.patching],
-        failed=[host for host, answer in others.items() if answer.failed],
+        silent=list(errors.values()),
+        patching=[host for host, answer in other_statuses.items() if answer.patching],
+        failed=[host for host, answer in other_statuses.items() if answer.failed],
         locked=[host for host, answer in answers.items() if answer.locked],
         rejected=frozenset(version for answer in answers.values() for version in answer.rejected),
     )
 
 
-def query_dcs(facts: PatcherSettings, question: str) -> dict[str, str]:
+def query_dcs(settings: PatcherSettings, question: str) -> dict[str, str]:
     """Query the hosts of the dcs, this one first, and return the first answer. Raises HostError."""
     reasons = []
-    for host in sorted(facts.dcs, key=lambda name: name != facts.host):
+    for host in sorted(settings.dcs, key=lambda name: name != settings.host):
         try:
-            return query_host(dict[str, str], facts, host, question)
+            return query_host(dict[str, str], settings, host, question)
         except HostError as error:
             reasons.append(str(error))
     raise HostError("; ".join(reasons))
 
 
-def query_host(record_type: type[T], facts: PatcherSettings, host: str, question: str) -> T:
+def query_host(record_type: type[T], settings: PatcherSettings, host: str, question: str) -> T:
     """Query a host, and return its answer as ``record_type``. Raises HostError."""
     try:
         response = (
-            records.dump(_compute_answer(facts, host, question))
-            if host == facts.host
-            else _ask_remote(facts, host, question)
+            records.dump(_compute_answer(settings, host, question))
+            if host == settings.host
+            else _ask_remote(settings, host, question)
         )
     except peers.PEER_ERRORS as error:
         raise HostError(f"{host} does not answer: {error}") from error
@@ -81,23 +89,25 @@ def query_host(record_type: type[T], facts: PatcherSettings, host: str, question
     return records.load(record_type, response)
 
 
-def _ask_remote(facts: PatcherSettings, host: str, question: str) -> dict[str, Any]:
-    address = facts.addresses[host]
-    with peers.dial((address, facts.port), address, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S) as connection:
+def _ask_remote(settings: PatcherSettings, host: str, question: str) -> dict[str, Any]:
+    address = settings.addresses[host]
+    with peers.dial(
+        (address, settings.port), address, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S
+    ) as connection:
         connection.sendall(question.encode())
         return next(peers.receive(dict[str, Any], connection, ANSWER_TIMEOUT_S))
 
 
-def serve(facts: PatcherSettings) -> None:
+def serve(settings: PatcherSettings) -> None:
     """Serve the connection on standard input if it comes from a host of the cluster. Runs unprivileged."""
-    peers.TlsServer(TLS, partial(_forward_question, facts), CONNECT_TIMEOUT_S).serve_connection(
+    peers.TlsServer(TLS, partial(_forward_question, settings), CONNECT_TIMEOUT_S).serve_connection(
         socket.socket(fileno=0)
     )
 
 
-def _forward_question(facts: PatcherSettings, connection: ssl.SSLSocket) -> None:
+def _forward_question(settings: PatcherSettings, connection: ssl.SSLSocket) -> None:
     certificate: Any = connection.getpeercert()
-    for host, address in facts.addresses.items():
+    for host, address in settings.addresses.items():
         if ("IP Address", address) in certificate["subjectAltName"]:
             question = connection.recv(64)
             with socket.socket(socket.AF_UNIX) as local_socket:
@@ -106,29 +116,29 @@ def _forward_question(facts: PatcherSettings, connection: ssl.SSLSocket) -> None
                 peers.send(connection, next(peers.receive(dict[str, Any], local_socket, ANSWER_TIMEOUT_S)))
 
 
-def answer_forwarded(facts: PatcherSettings, local_socket: socket.socket) -> None:
+def answer_forwarded(settings: PatcherSettings, local_socket: socket.socket) -> None:
     """Answer the query that `serve` forwards as ``HOST WORD``, and close the connection. Runs as root."""
     with local_socket:
-        asker, _, question = local_socket.recv(256).decode(errors="replace").partition(" ")
-        if asker in facts.addresses:
-            peers.send(local_socket, _compute_answer(facts, asker, question))
+        requester, _, question = local_socket.recv(256).decode(errors="replace").partition(" ")
+        if requester in settings.addresses:
+            peers.send(local_socket, _compute_answer(settings, requester, question))
 
 
 def _compute_answer(
-    facts: PatcherSettings, asker: str, question: str
+    settings: PatcherSettings, requester: str, question: str
 ) -> PatchStatus | dict[str, str] | dict[str, LiveRelease]:
     try:
         match question:
             case "progress":
                 return _read_status()
             case "health":
-                return _read_status(_probe_members(facts))
+                return _read_status(_probe_members(settings))
             case "releases":
                 return read_live_releases()
-            case "lock" if facts.host in facts.dcs:
-                return {"holder": lock.take(facts, asker)}
-            case "unlock" if facts.host in facts.dcs:
-                lock.release(facts, asker)
+            case "lock" if settings.host in settings.dcs:
+                return {"holder": lock.take(settings, requester)}
+            case "unlock" if settings.host in settings.dcs:
+                lock.release(settings, requester)
                 return {}
     except DcsError as error:
         return {"error": str(error)}
@@ -146,13 +156,13 @@ def _read_status(members: Sequence[MemberHealth] = ()) -> PatchStatus:
     )
 
 
-def _probe_members(facts: PatcherSettings) -> list[MemberHealth]:
-    probes = json.loads(Path(facts.probes).read_text())
+def _probe_members(settings: PatcherSettings) -> list[MemberHealth]:
+    probes = json.loads(Path(settings.probes).read_text())
     by_member = readings(probes, stretch=True)
     members = [
         MemberHealth(
             component=member.name,
-            host=facts.host,
+            host=settings.host,
             vital=member.vital and not reading.minor,
             state=reading.state,
             reason=reading.reason,
@@ -164,7 +174,7 @@ def _probe_members(facts: PatcherSettings) -> list[MemberHealth]:
             minor=reading.minor,
             work=_with_disk_traffic(reading.work, [probe for probe in probes if probe["member"] == member.name]),
         )
-        for member in facts.members
+        for member in settings.members
         for reading in [by_member.get(member.name, Reading(State.OK))]
     ]
     return with_suspects(members, last_turn())

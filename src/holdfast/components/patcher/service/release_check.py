@@ -1,6 +1,7 @@
-"""At boot: keep an application off if this host has missed a release, or was reverted to an old snapshot.
+"""At boot, keep an application stopped if this host has missed a release, or was reverted to an old snapshot.
 
-If no host answers, the application starts, because a sole survivor must serve. The check then keeps retrying.
+If no other host answers, the application starts, because this host may be the only survivor. The check then keeps
+retrying in the background.
 """
 
 from contextlib import suppress
@@ -16,41 +17,45 @@ from .releases import LiveRelease, is_outvoted, read_live_releases
 from .state import LocalMember, PatcherSettings
 
 RETRY_S = 30.0
-# Lets workers finish their current jobs.
+# The timeout is long, so that workers can finish their current jobs.
 STOP_TIMEOUT_S = 3600.0
 
 
-def check_releases(facts: PatcherSettings) -> None:
+def check_releases(settings: PatcherSettings) -> None:
     """Compare releases until each one is confirmed or disabled. Raises HostError."""
     # The other hosts may be down indefinitely.
     for _ in polls(FOREVER, RETRY_S):
-        is_settled = _compare_releases(facts)
+        is_settled = _compare_releases(settings)
         notify("READY=1")
         if is_settled:
             return
 
 
-def _compare_releases(facts: PatcherSettings) -> bool:
+def _compare_releases(settings: PatcherSettings) -> bool:
     """Disable outdated releases. Returns False if a later answer could reveal another outdated one."""
-    answers, silent = peers.query_peers(
-        facts.addresses.keys() - {facts.host},
-        lambda host: queries.query_host(dict[str, LiveRelease], facts, host, "releases"),
+    answers, errors = peers.query_peers(
+        settings.addresses.keys() - {settings.host},
+        lambda host: queries.query_host(dict[str, LiveRelease], settings, host, "releases"),
     )
-    live, is_settled = read_live_releases(), True
-    for member in (member for member in facts.members if member.name in live):
-        local_release = live[member.name]
-        others = {host: releases[member.name] for host, releases in answers.items() if member.name in releases}
-        if is_outvoted(local_release, others, others):
+    live_releases, is_settled = read_live_releases(), True
+    for member in (member for member in settings.members if member.name in live_releases):
+        local_release = live_releases[member.name]
+        peer_releases = {host: releases[member.name] for host, releases in answers.items() if member.name in releases}
+        # First assume that all peers are serving, to avoid querying their health without need.
+        if is_outvoted(local_release, peer_releases, peer_releases):
             is_settled = False
-            if is_outvoted(local_release, others, _find_serving(facts, member, list(others))):
+            if is_outvoted(local_release, peer_releases, _find_serving_hosts(settings, member, list(peer_releases))):
                 _disable_release(member, local_release)
-        elif silent and not others:
+        elif errors and not peer_releases:
             is_settled = False
     return is_settled
 
 
-def _find_serving(facts: PatcherSettings, member: LocalMember, hosts: list[str]) -> set[str]:
-    answers, _ = peers.query_peers(hosts, lambda host: queries.query_host(queries.PatchStatus, facts, host, "health"))
+def _find_serving_hosts(settings: PatcherSettings, member: LocalMember, hosts: list[str]) -> set[str]:
+    """Return those of ``hosts`` on which the member's application is serving."""
+    answers, _ = peers.query_peers(
+        hosts, lambda host: queries.query_host(queries.PatchStatus, settings, host, "health")
+    )
     return {
         host
         for host, answer in answers.items()

@@ -24,11 +24,18 @@ def read_live_releases() -> dict[str, LiveRelease]:
     }
 
 
-def is_outvoted(local: LiveRelease, others: Mapping[str, LiveRelease], serving: Collection[str]) -> bool:
-    """Return whether, of the other hosts, more serve a later release than have the ``local`` one.
+def is_outvoted(
+    local_release: LiveRelease, peer_releases: Mapping[str, LiveRelease], serving_hosts: Collection[str]
+) -> bool:
+    """Return whether more of the other hosts serve a later release than have the same release as this host.
 
-    ``serving``: hosts where the application works. A broken release must not displace the last good one.
+    A later release counts only on ``serving_hosts``, where the application works: a broken release must not displace
+    the last good one.
     """
-    agreeing = [host for host, release in others.items() if release.folder == local.folder]
-    later = [host for host, release in others.items() if host not in agreeing and release.since_s > local.since_s]
-    return sum(host in serving for host in later) > len(agreeing)
+    agreeing_hosts = [host for host, release in peer_releases.items() if release.folder == local_release.folder]
+    newer_hosts = [
+        host
+        for host, release in peer_releases.items()
+        if host not in agreeing_hosts and release.since_s > local_release.since_s
+    ]
+    return sum(host in serving_hosts for host in newer_hosts) > len(agreeing_hosts)

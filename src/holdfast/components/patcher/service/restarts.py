@@ -1,7 +1,8 @@
 """Find the services that still run old code after an update, and decide whether the host must reboot.
 
-`needrestart -b` is not used: it needs Perl and hooks into apt, where one changed setting would restart a database
-outside any gate. It also compares kernels by version and has its own exclusions, so it would save little code.
+`needrestart -b` is not used. It needs Perl, and it hooks into apt, so one changed setting could make it restart a
+database without a health gate. It would also save little code, because we would have to work around its own list of
+exclusions and its comparison of kernels by version.
 """
 
 import re
@@ -33,13 +34,13 @@ def find_outdated_services() -> tuple[str, ...]:
 
 def reboot_reason() -> str:
     """Return the reason why the host must reboot; "" if it need not."""
-    booted = commands.systemctl(
+    boot_time = commands.systemctl(
         "show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp"
     ).stdout_or_raise()
-    # By time, not by version: microcode comes in the initrd, and a host that is set to boot an older kernel would
-    # otherwise reboot at every run.
+    # Compare the files' times with the boot time, not kernel versions. New microcode changes only the initrd, and a
+    # host that is set to boot an older kernel would otherwise reboot at every run.
     for path in (*Path("/boot").glob("vmlinu[xz]-*"), *Path("/boot").glob("initrd.img-*")):
-        if path.lstat().st_ctime > float(booted.strip().removeprefix("@")):
+        if path.lstat().st_ctime > float(boot_time.strip().removeprefix("@")):
             return f"{path} is new"
     if Path("/run/reboot-required").exists():
         return "a package requires it"
@@ -49,7 +50,7 @@ def reboot_reason() -> str:
 
 
 def restart_outdated() -> str:
-    """Restart the services that run old files; return a reason to reboot nevertheless, or "". Raises HostError."""
+    """Restart the services that run old files. Return why a reboot is still needed, or "". Raises HostError."""
     if _DELETED_MAPPING.search(Path("/proc/1/maps").read_text(errors="replace")):
         commands.output(("systemctl", "daemon-reexec"), COMMAND_TIMEOUT_S)
     if names := find_outdated_services():

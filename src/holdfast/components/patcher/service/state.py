@@ -13,15 +13,16 @@ from holdfast.model.updates import Order, Turn
 T = TypeVar("T")
 SETTINGS, STATE = Path("/etc/holdfast/patch"), Path("/var/lib/holdfast/patch")
 LOG = STATE / "log"
-# Exists from the last check before a turn until the turn ends; it blocks operators and other hosts.
+# This file exists from just before a host's turn at patching until the turn ends. While it exists, operators and
+# other hosts do not begin a change.
 CLAIM = Path("/run/holdfast-patch/turn")
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-# For a command that neither downloads nor installs anything.
+# The timeout for a command that neither downloads nor installs anything.
 COMMAND_TIMEOUT_S = 120.0
 
 
 class Switchover(NamedTuple):
-    """The command that moves a member's leadership to another host. ``what`` describes it for the log."""
+    """The command that moves a member's leadership to another host, with a description for the log."""
 
     argv: Sequence[str]
     what: str
@@ -29,7 +30,7 @@ class Switchover(NamedTuple):
 
 
 class Drain(NamedTuple):
-    """The commands that take a member out of service (``out``) and return it (``back``)."""
+    """The commands that take a member out of service and return it. ``settle_s`` is the wait after draining."""
 
     out: Sequence[str]
     back: Sequence[str]
@@ -51,9 +52,16 @@ class LocalMember(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PatcherSettings:
-    """The settings from the design. ``members``: in start order. ``probes``: the path of the file with their probes.
+    """The patcher's settings, which come from the design.
 
-    ``dcs``: its endpoints by host; empty without a schedule. ``key``: the lock's key in the dcs.
+    - ``host``: this host's name.
+    - ``addresses``: the address of every host, by name.
+    - ``port``: the port for queries between hosts.
+    - ``probes_file``: the file with the probes of this host's members.
+    - ``dcs_endpoints``: the endpoint of each dcs member, by host; empty if patching is not scheduled.
+    - ``gateway``: the path prefix of the dcs's HTTP API.
+    - ``lock_key``: the key of the patch lock in the dcs.
+    - ``members``: this host's members, in start order.
     """
 
     host: str
@@ -73,14 +81,14 @@ class PatcherSettings:
 
 
 class SavedOrder(NamedTuple):
-    """The order that is being carried out, and when it was given (Unix time)."""
+    """The patch request that is being carried out, and when it was made (Unix time)."""
 
     order: Order
     given_s: float
 
 
 class Outcome(NamedTuple):
-    """How the last order ended. ``failure``: "" for success."""
+    """How the last patch request ended. ``failure`` is the error message, or "" for success."""
 
     failure: str
     remedy: str
@@ -111,7 +119,10 @@ def last_turn() -> Turn:
 
 @contextmanager
 def flush_afterwards(name: str) -> Iterator[bool]:
-    """Flush to disk after a block whose programs do not. Yields whether a power cut interrupted the last attempt."""
+    """Run a block whose programs do not flush their writes, and flush the disks afterwards.
+
+    The state file ``name`` marks the block as running. Yields whether a power cut interrupted the previous attempt.
+    """
     boot_id = BOOT_ID.read_text()
     was_interrupted = (load_state(dict[str, str], name) or {}).get("boot", boot_id) != boot_id
     if not was_interrupted:
