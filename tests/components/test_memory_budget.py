@@ -151,7 +151,7 @@ def resize_cache(monkeypatch: pytest.MonkeyPatch, peers_mb: dict[str, int], prim
     monkeypatch.setattr(memory, "total_mb", lambda: 64000)
     monkeypatch.setattr(valkey, "polls", lambda *_: (0 if first else sys.exit() for first in (True, False)))
     with suppress(SystemExit):
-        valkey.resize(cast(Cache, SimpleNamespace(facts=read_cache_facts(), info=info, ask=ask)))
+        valkey.resize(cast(Cache, SimpleNamespace(settings=read_cache_facts(), info=info, ask=ask)))
     return rewritten
 
 

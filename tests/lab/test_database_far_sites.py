@@ -35,7 +35,7 @@ ASK_CACHE = """
 import sys
 from cache_tool.cache import read_cache
 cache = read_cache(sys.argv[1])
-print(cache.ask(cache.find_primary()[0].primary, cache.facts.port, "operator", *sys.argv[2:], timeout_s=10))
+print(cache.ask(cache.find_primary()[0].primary, cache.settings.port, "operator", *sys.argv[2:], timeout_s=10))
 """
 
 

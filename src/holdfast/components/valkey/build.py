@@ -29,7 +29,8 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offer the cache on data hosts, and declare the replication and sentinel connections between peers."""
-    # Clients use the first port too, and duplicating their packets would halve the cache's speed.
+    # Small packets between members are sent twice, to survive packet loss. Clients use the server's port too, and
+    # duplicating their packets would halve the cache's speed, so on that port only the engine's user is affected.
     names = names_of(layer)
     replication = Peer(names.port, "replication, and sentinels watching", twice=True, sender=USER)
     peers = (replication, Peer(names.sentinel_port, "sentinels voting", twice=True))
@@ -63,10 +64,11 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _program_parts(context: Context) -> tuple[Part, ...]:
-    """Return the programs. They are installed early, as a primary switches over before its turn to be updated."""
+    """Return the programs. They are installed early: a primary needs them to switch over before it is updated."""
     parts = (
         *package(__package__, PACKAGE, (*MODULES, *(("flush",) if context.spec.sites else ()))),
-        # Under its old name: `holdfast switchover` also calls it on servers that are not updated yet.
+        # The module is installed under its former name, because `holdfast switchover` must call it by the same name
+        # on servers that have not been updated yet.
         File(f"{LIBRARY}/{PACKAGE}/handover.py", program_source(__package__, "switchover")),
     )
     return tuple(replace(part, early=True) if isinstance(part, File) else part for part in parts)
@@ -80,7 +82,7 @@ def _flush_parts(names: CacheNames) -> tuple[Part, ...]:
 
 
 def switchover(context: Context, to_host: str) -> Task:
-    """Return the task that promotes a replica ("": any) without losing an acknowledged write."""
+    """Return the task that promotes the replica on ``to_host``, or any replica, without losing a write."""
     target = (context.spec.host(to_host).address,) if to_host else ()
     return Task(
         context.member,
@@ -96,7 +98,7 @@ def _render_settings(context: Context) -> str:
     """Return the JSON settings of the cache's programs. `service/cache.py` explains the keys."""
     names, options = names_of(context.layer), ValkeyOptions.of(context.layer)
     auto_sized_hosts = [context.spec.host(name) for name in context.layer.hosts if options.memory_percent(name)]
-    facts = {
+    settings = {
         "group": names.group,
         "own": context.host.address,
         "port": names.port,
@@ -114,7 +116,7 @@ def _render_settings(context: Context) -> str:
         "layer": context.layer.name,
         "claims": {host.address: memory_claims(context.spec, host.name) for host in auto_sized_hosts},
     }
-    return json.dumps(facts, indent=2, sort_keys=True) + "\n"
+    return json.dumps(settings, indent=2, sort_keys=True) + "\n"
 
 
 def _render_probe_script(context: Context) -> str:
@@ -137,7 +139,7 @@ def _render_warning_script(context: Context) -> str:
 
 
 def _tls_folder(context: Context) -> str:
-    """Return the folder of a copy of the host's certificate. Either will do: sentinels only contact members."""
+    """Return the folder with the host's certificate: the server's copy, or the sentinel's on a host without data."""
     folder = names_of(context.layer).folder
     return f"{folder}/tls" if context.host.name in context.layer.hosts else f"{folder}/sentinel-tls"
 
@@ -187,12 +189,12 @@ def _sentinel_parts(context: Context) -> tuple[Part, ...]:
 
 def _template_variables(context: Context) -> dict[str, object]:
     names, rotation = names_of(context.layer), context.spec.rotation
-    accepted = {
+    accepted_passwords = {
         user: " ".join(f">{password}" for password in rotation.accepted_passwords(names.secret(user)))
         for user in USERS
     }
     passwords = {user: value(names.secret(user)) for user in USERS}
-    return {"names": names, "password": passwords, "accepted": accepted, "check_key": CHECK_KEY}
+    return {"names": names, "password": passwords, "accepted": accepted_passwords, "check_key": CHECK_KEY}
 
 
 def _private_file(path: str, template: str, unit: str, effect: Effect, **values: object) -> File:

@@ -13,12 +13,17 @@ FIRST_PORT, PORT_PAIRS = 10000, 5000
 
 @dataclass(frozen=True, slots=True)
 class CacheNames:
-    """The names of one cache, the same on all of its hosts.
+    """The names of one cache, which are the same on all of its hosts.
 
-    ``group``: the cache's name in the sentinels. ``folder``: its configuration. ``state``: the engines' data.
-    ``settings_file``: the settings file of its programs. That holds the operator's password, so it is outside
-    ``folder``, which the engine's user may write to. ``library``: its scripts' folder. ``secret_prefix``: its secret
-    names' prefix.
+    - ``group``: the name by which the sentinels know the cache.
+    - ``server``, ``sentinel``: the systemd units.
+    - ``folder``: the folder of the configuration.
+    - ``state``: the folder of the server's and the sentinel's data.
+    - ``settings_file``: the settings of Holdfast's programs. It contains the operator's password, so it lies outside
+      ``folder``, which the engine's user may write to.
+    - ``probe_password``: the file with the password that probes use.
+    - ``library``: the folder of the cache's scripts.
+    - ``secret_prefix``: the prefix of the names of its secrets.
     """
 
     group: str
@@ -71,7 +76,7 @@ def names_of(layer: Layer) -> CacheNames:
         group=name,
         port=port,
         sentinel_port=port + 1,
-        # Debian's templates for one server of several.
+        # Instances of Debian's template units, which allow several servers on one host.
         server=f"valkey-server@{name}.service",
         sentinel=f"valkey-sentinel@{name}.service",
         folder=f"/etc/valkey/{name}",

@@ -45,7 +45,10 @@ def _cache_name(context: Context) -> str:
 
 
 def read_accepts_writes(answer: str) -> WatchSample | None:
-    """Parse a role and a count of good replicas. With 0 a primary refuses writes; ``-`` means it needs none."""
+    """Parse a server's role and its count of good replicas, and return whether it accepts writes.
+
+    A primary with 0 good replicas refuses writes. The count is ``-`` if the primary needs no replica.
+    """
     role, _, good_replicas = answer.partition(" ")
     if role not in ("master", "slave") or not good_replicas:
         return None
@@ -62,14 +65,14 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     return (f"the caches of {' and '.join(writable_hosts)} accept writes at once",) if len(writable_hosts) > 1 else ()
 
 
-def irreplaceable(others: Mapping[Member, Reading]) -> str:
-    """Return why a member cannot be replaced, or "" if another is primary and a sentinel majority remains."""
-    if not any(reading.role == PRIMARY for reading in others.values()):
+def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
+    """Return why a member cannot be replaced, or "" if it is not the primary and enough sentinels remain."""
+    if not any(reading.role == PRIMARY for reading in other_readings.values()):
         return "no other member is the primary, so the data may be on its disk alone"
     reachable_hosts = [
-        member.host for member, reading in others.items() if reading.state not in (State.DOWN, State.UNKNOWN)
+        member.host for member, reading in other_readings.items() if reading.state not in (State.DOWN, State.UNKNOWN)
     ]
-    needed = (len(others) + 1) // 2 + 1
-    if len(reachable_hosts) >= needed:
+    majority = (len(other_readings) + 1) // 2 + 1
+    if len(reachable_hosts) >= majority:
         return ""
-    return f"{needed} other sentinels must agree on the primary, but only {', '.join(reachable_hosts)} answers"
+    return f"{majority} other sentinels must agree on the primary, but only {', '.join(reachable_hosts)} answers"

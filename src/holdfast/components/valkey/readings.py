@@ -15,44 +15,44 @@ _NEARLY_FULL = 0.9
 
 def read_server(output: Output) -> Reading:
     """Read the server's role, memory use and evictions from ``INFO``."""
-    facts = dict(line.strip().split(":", 1) for line in output.stdout.splitlines() if ":" in line)
+    info = dict(line.strip().split(":", 1) for line in output.stdout.splitlines() if ":" in line)
     if "LOADING" in output.stdout:
         return Reading(State.STARTING, reason="it is loading its data from disk")
-    if output.exit_code or "role" not in facts:
+    if output.exit_code or "role" not in info:
         return Reading(State.DOWN, reason=f"the server does not answer: {_last_line(output)}")
-    reading = _read_primary(facts) if facts["role"] == "master" else _read_replica(facts)
-    if facts.get("loading") == "1":
-        progress = _read_progress(facts, "loading_loaded_bytes", "loading_total_bytes")
+    reading = _read_primary(info) if info["role"] == "master" else _read_replica(info)
+    if info.get("loading") == "1":
+        progress = _read_progress(info, "loading_loaded_bytes", "loading_total_bytes")
         return Reading(State.STARTING, reading.role, "it is loading its data", reading.facts, progress=progress)
     return reading
 
 
-def _read_progress(facts: dict[str, str], done_field: str, total_field: str) -> Progress:
+def _read_progress(info: dict[str, str], done_field: str, total_field: str) -> Progress:
     """Return the progress of a load or sync. A sync straight from the primary's memory has no total."""
-    done_bytes, total_bytes = int(facts.get(done_field, 0)), int(facts.get(total_field, 0))
+    done_bytes, total_bytes = int(info.get(done_field, 0)), int(info.get(total_field, 0))
     return Progress(done_bytes, total_bytes - done_bytes if total_bytes > done_bytes else None)
 
 
-def _read_primary(facts: dict[str, str]) -> Reading:
+def _read_primary(info: dict[str, str]) -> Reading:
     # min_slaves_good_slaves appears only when writes depend on replicas.
-    good_replicas = facts.get("min_slaves_good_slaves", "")
-    reported_facts = {"replicas": facts.get("connected_slaves", "0"), "offset": facts.get("master_repl_offset", "")}
+    good_replicas = info.get("min_slaves_good_slaves", "")
+    reported_facts = {"replicas": info.get("connected_slaves", "0"), "offset": info.get("master_repl_offset", "")}
     reported_facts["accepts_writes"] = "no" if good_replicas == "0" else "yes"
     if good_replicas == "0":
         return Reading(
             State.DEGRADED, PRIMARY, "no replica follows: it refuses writes until one does", reported_facts
         )
     warnings = by_code(
-        [(Code.CACHE_EVICTED_QUEUE, _eviction_warning(facts)), (Code.CACHE_NEARLY_FULL, _nearly_full_warning(facts))]
+        [(Code.CACHE_EVICTED_QUEUE, _eviction_warning(info)), (Code.CACHE_NEARLY_FULL, _nearly_full_warning(info))]
     )
     return Reading(State.OK, PRIMARY, facts=reported_facts, warnings=warnings)
 
 
-def _eviction_warning(facts: dict[str, str]) -> str:
+def _eviction_warning(info: dict[str, str]) -> str:
     """Return a warning if a cache that holds queues has evicted keys under an allkeys policy, else ""."""
-    evicted_keys = int(facts.get("evicted_keys", "0"))
-    has_queues = any(f"cmdstat_{command}" in facts for command in _QUEUE_COMMANDS)
-    if not evicted_keys or not has_queues or not facts.get("maxmemory_policy", "").startswith("allkeys"):
+    evicted_keys = int(info.get("evicted_keys", "0"))
+    has_queues = any(f"cmdstat_{command}" in info for command in _QUEUE_COMMANDS)
+    if not evicted_keys or not has_queues or not info.get("maxmemory_policy", "").startswith("allkeys"):
         return ""
     return (
         f"it ran out of memory and evicted {evicted_keys} keys, including keys without expiry. It holds a queue, so "
@@ -60,28 +60,28 @@ def _eviction_warning(facts: dict[str, str]) -> str:
     )
 
 
-def _nearly_full_warning(facts: dict[str, str]) -> str:
+def _nearly_full_warning(info: dict[str, str]) -> str:
     """Return a warning if a cache without eviction will soon refuse writes, else ""."""
-    limit_bytes, used_bytes = int(facts.get("maxmemory", "0")), int(facts.get("used_memory", "0"))
-    if facts.get("maxmemory_policy") != "noeviction" or used_bytes < limit_bytes * _NEARLY_FULL or not limit_bytes:
+    limit_bytes, used_bytes = int(info.get("maxmemory", "0")), int(info.get("used_memory", "0"))
+    if info.get("maxmemory_policy") != "noeviction" or used_bytes < limit_bytes * _NEARLY_FULL or not limit_bytes:
         return ""
     return f"{used_bytes / limit_bytes:.0%} of maxmemory is in use and eviction is off: once full, it refuses writes"
 
 
-def _read_replica(facts: dict[str, str]) -> Reading:
-    primary = facts.get("master_host", "")
-    reported_facts = {"primary": primary, "offset": facts.get("slave_repl_offset", "")}
-    if facts.get("master_sync_in_progress") == "1":
-        progress = _read_progress(facts, "master_sync_read_bytes", "master_sync_total_bytes")
+def _read_replica(info: dict[str, str]) -> Reading:
+    primary = info.get("master_host", "")
+    reported_facts = {"primary": primary, "offset": info.get("slave_repl_offset", "")}
+    if info.get("master_sync_in_progress") == "1":
+        progress = _read_progress(info, "master_sync_read_bytes", "master_sync_total_bytes")
         return Reading(
             State.STARTING, REPLICA, f"it is copying the data of {primary}", reported_facts, progress=progress
         )
-    if facts.get("master_link_status") != "up":
-        down_s = facts.get("master_link_down_since_seconds", "?")
+    if info.get("master_link_status") != "up":
+        down_s = info.get("master_link_down_since_seconds", "?")
         return Reading(
             State.DEGRADED, REPLICA, f"no connection to the primary {primary} for {down_s} s", reported_facts
         )
-    if facts.get("slave_priority") == "0":
+    if info.get("slave_priority") == "0":
         reason = "it cannot be promoted until it has saved its first copy"
         return Reading(State.STARTING, REPLICA, reason, reported_facts, progress=Progress())
     return Reading(State.OK, REPLICA, facts=reported_facts)

@@ -13,10 +13,10 @@ from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outag
 from holdfast.model.spec import Layer, Options, Problem, SiteOptions, Spec
 
 SENTINELS = 3
-# From the primary's failure until another server accepts writes. Measured: 2.0 to 2.2 s.
+# The measured time from the primary's failure until another server accepts writes (2.0 to 2.2 s), rounded up.
 FAILOVER_S = 3.0
 _UNITS = {"kb": 2**10, "mb": 2**20, "gb": 2**30}
-# An empty server takes 1 MB, its replicas and sentinels some more.
+# An empty server uses 1 MB, and the connections of its replicas and sentinels need some more.
 MEMORY_MIN = "4mb"
 # The eviction policy under which a full cache may evict any key.
 EVICT_ANY_KEY = "allkeys-lru"
@@ -64,7 +64,9 @@ class ValkeyOptions(Options):
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse caches whose names lead to the same ports."""
-    others = (cache for cache in spec.of_kind(layer.kind) if cache.name < layer.name and cache.engine == layer.engine)
+    other_caches = (
+        cache for cache in spec.of_kind(layer.kind) if cache.name < layer.name and cache.engine == layer.engine
+    )
     return tuple(
         Problem(
             ("layers", layer.owner or layer.name),
@@ -72,7 +74,7 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
             "give the new one another name",
             on_key=True,
         )
-        for other in others
+        for other in other_caches
         if names_of(other).port == names_of(layer).port
     )
 
@@ -111,12 +113,12 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 
 def _eviction_findings(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return a finding if an application has workers, but all its caches may evict keys without expiry."""
-    site = spec.layers.get(layer.owner)
-    if site is None or not isinstance(site.options, SiteOptions) or not site.options.queues_jobs:
+    app = spec.layers.get(layer.owner)
+    if app is None or not isinstance(app.options, SiteOptions) or not app.options.queues_jobs:
         return ()
-    if any(ValkeyOptions.of(cache).eviction != EVICT_ANY_KEY for cache in spec.caches_of(site)):
+    if any(ValkeyOptions.of(cache).eviction != EVICT_ANY_KEY for cache in spec.caches_of(app)):
         return ()
-    description = f"{layer.name_in_file} may evict any key when it is full, including jobs queued for {site.name}"
+    description = f"{layer.name_in_file} may evict any key when it is full, including jobs queued for {app.name}"
     remedy = "keep jobs in the database, or in a cache of their own: queue: {kind: cache, eviction: noeviction}"
     return (Finding(description, f"layers.{layer.name_in_file}.eviction", remedy),)
 
@@ -129,8 +131,8 @@ def _redundancy_findings(spec: Spec, layer: Layer) -> Iterator[Finding]:
     elif len(sentinels) < SENTINELS:
         description = "two sentinels cannot agree when one of them is gone: the cache does not fail over"
         yield Finding(description, ", ".join(sentinels), "add a third host to the cluster")
-    elif crowded := spec.majority_zone(sentinels):
-        zone, host_list = crowded[0], ", ".join(crowded[1])
+    elif majority_zone := spec.majority_zone(sentinels):
+        zone, host_list = majority_zone[0], ", ".join(majority_zone[1])
         description = "losing it leaves no majority of sentinels, and the cache does not fail over"
         yield Finding(f"{host_list} share zone {zone}: {description}", host_list, "spread the cache over three zones")
     if len(data_hosts) == 2:

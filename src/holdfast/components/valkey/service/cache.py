@@ -26,11 +26,14 @@ ResultT = TypeVar("ResultT")
 class CacheSettings:
     """The settings of one cache on one host.
 
-    ``group``: the cache's name in the sentinels. ``own``: this host's address. ``data``, ``sentinels``: the
-    addresses of all servers and sentinels. ``folder``: the configuration. ``state``: the engines' data.
-    ``server``: the server's unit. ``sentinel_settings``: the base of the sentinel's configuration. ``put_aside``:
-    the program that removes damaged data. ``claims``: the memory claims on each server's host, by address; empty if
-    the cluster file sets ``maxmemory``.
+    - ``group``: the name by which the sentinels know the cache.
+    - ``local_address``: this host's address.
+    - ``servers``, ``sentinels``: the addresses of all servers, and of all sentinels.
+    - ``config_folder``, ``data_folder``: where the server and the sentinel keep their configuration and their data.
+    - ``sentinel_settings``: the base file of the sentinel's configuration.
+    - ``quarantine_program``: the program that moves damaged data aside.
+    - ``memory_claims``: how the layers share the memory of each server's host, by address. It is empty if the cluster
+      file sets ``maxmemory``.
     """
 
     group: str
@@ -61,9 +64,9 @@ class Leadership(NamedTuple):
 class Cache:
     """A client for the cache's servers and sentinels."""
 
-    def __init__(self, facts: CacheSettings) -> None:
-        self.facts = facts
-        state = Path(facts.state)
+    def __init__(self, settings: CacheSettings) -> None:
+        self.facts = settings
+        state = Path(settings.state)
         # The configuration files that the engines start with.
         self.server_file, self.sentinel_file = state / "valkey.conf", state / "sentinel.conf"
         # Exists from the start of an empty replica until it has saved its first copy.
@@ -130,26 +133,31 @@ class Cache:
 
     def find_primary(self) -> tuple[Leadership, str]:
         """Return the primary with the highest known epoch, and a description of the evidence."""
-        facts = self.facts
-        others = [address for address in facts.sentinels if address != facts.own]
-        live = [leadership for leadership in query_all(self.sentinel_leadership, others) if leadership]
-        claims = [
-            leadership
-            for leadership in (*live, self.saved_leadership())
-            if leadership and leadership.primary in facts.data
+        settings = self.facts
+        other_sentinels = [address for address in settings.sentinels if address != settings.own]
+        live_answers = [
+            leadership for leadership in query_all(self.sentinel_leadership, other_sentinels) if leadership
         ]
-        if claims:
-            newest = max(claims)
-            return newest, f"epoch {newest.epoch}, from {len(live)} other sentinels and this host's saved state"
+        candidates = [
+            leadership
+            for leadership in (*live_answers, self.saved_leadership())
+            if leadership and leadership.primary in settings.data
+        ]
+        if candidates:
+            newest = max(candidates)
+            return (
+                newest,
+                f"epoch {newest.epoch}, from {len(live_answers)} other sentinels and this host's saved state",
+            )
         text = self.server_file.read_text(errors="replace") if self.server_file.exists() else ""
-        following = re.search(r"^replicaof (\S+) ", text, re.MULTILINE)
-        if following and following.group(1) in facts.data:
-            return Leadership(0, following.group(1)), "the last primary that this server followed"
-        # A single server has no sentinel, and need not be the first of the hosts that join it.
-        roles = zip(facts.data, query_all(self.info, facts.data), strict=True)
-        if primaries := [address for address, answer in roles if answer.get("role") == "master"]:
+        replicaof_match = re.search(r"^replicaof (\S+) ", text, re.MULTILINE)
+        if replicaof_match and replicaof_match.group(1) in settings.data:
+            return Leadership(0, replicaof_match.group(1)), "the last primary that this server followed"
+        # A cache that had a single server has no sentinel yet, and that server need not be the first in the list.
+        server_infos = zip(settings.data, query_all(self.info, settings.data), strict=True)
+        if primaries := [address for address, answer in server_infos if answer.get("role") == "master"]:
             return Leadership(0, primaries[0]), "it is already the primary"
-        return Leadership(0, facts.data[0]), "the first host, as no primary is known"
+        return Leadership(0, settings.data[0]), "the first host, as no primary is known"
 
     def write_file(self, path: Path, text: str) -> None:
         """Write a file atomically, accessible to the engine's user only."""

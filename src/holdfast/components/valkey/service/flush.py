@@ -1,4 +1,4 @@
-"""Empty the cache of a site that is no longer in charge: cache-tool flush FACTS"""
+"""Empty the cache of a site that is no longer in charge: cache-tool flush SETTINGS"""
 
 import sys
 

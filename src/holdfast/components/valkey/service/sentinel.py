@@ -1,6 +1,6 @@
-"""Configure this host's sentinel: cache-tool sentinel FACTS start|timing
+"""Configure this host's sentinel: cache-tool sentinel SETTINGS start|timing
 
-start   before it starts: write its start file from the base file and its saved state
+start   before it starts: write its configuration from the base file and its saved state
 timing  while it runs: set its polling intervals
 """
 
@@ -16,44 +16,44 @@ SAVED_STATE_LINE = re.compile(
 )
 
 # The sentinel's polling and reconnect intervals (ms). The engine cannot read them from a configuration file.
-# ping-period: liveness checks. It must not be shorter: a replica is promoted only if it replied within five
-# periods, and once the primary is gone sentinels poll replicas once a second.
-# info-period: role checks. Once the primary is gone, replicas are polled one second after the previous poll: the
-# more recent that was, the later a promotion is seen and the remaining replicas are reconfigured.
-# min-link-reconnect-period: a new connection to a paused machine is retried after a second, too late for this
-# timeout, whereas data on the old connection is retransmitted until it arrives. So only the kernel's limits end
-# a connection.
+# - ping-period: the interval of liveness checks. A replica is promoted only if it replied within five such periods.
+#   Once the primary is gone, sentinels poll replicas once a second, so five periods must be well over a second.
+# - info-period: the interval of role checks. Once the primary is gone, the next check comes one second after the
+#   previous one. With a shorter interval the previous check would be more recent, so a promotion would be seen later.
+# - min-link-reconnect-period: so long that the sentinel never replaces a silent connection. The kernel retries a new
+#   connection to a paused machine only after a second, which is too late for DOWN_AFTER_MS. On the old connection it
+#   retransmits the data until it arrives.
 TIMING = ("ping-period", "260", "info-period", "500", "min-link-reconnect-period", "2000000000")
 # This short timeout (ms) is safe only with those intervals, so the configuration file has a longer one.
 DOWN_AFTER_MS = "1150"
 
 
 def start(cache: Cache) -> None:
-    """Write the sentinel's start file."""
-    facts, saved = cache.facts, cache.saved_leadership()
-    if saved and saved.primary in facts.data:
-        # Keep the whole saved state even if it is outdated: the others correct it within two seconds. Mixing
-        # old state with a new primary would make that primary its own replica.
-        primary, reason = saved.primary, "from the saved state"
+    """Write the configuration file that the sentinel starts with."""
+    settings, saved_leadership = cache.facts, cache.saved_leadership()
+    if saved_leadership and saved_leadership.primary in settings.data:
+        # Keep the whole saved state even if it is outdated: the other sentinels correct it within two seconds. The
+        # old list of replicas may include the new primary, which would then be made a replica of itself.
+        primary, reason = saved_leadership.primary, "from the saved state"
         lines = cache.sentinel_file.read_text(errors="replace").splitlines()
-        learned = [line for line in lines if SAVED_STATE_LINE.match(line) and is_still_member(facts, line)]
+        state_lines = [line for line in lines if SAVED_STATE_LINE.match(line) and is_still_member(settings, line)]
     else:
         leadership, reason = cache.find_primary()
         primary = leadership.primary
-        learned = [
-            f"sentinel {option} {leadership.epoch}" for option in (f"config-epoch {facts.group}", "current-epoch")
+        state_lines = [
+            f"sentinel {option} {leadership.epoch}" for option in (f"config-epoch {settings.group}", "current-epoch")
         ]
-    monitor = f"sentinel monitor {facts.group} {primary} {facts.port} {facts.quorum}"
-    base = Path(facts.sentinel_settings).read_text()
+    monitor_line = f"sentinel monitor {settings.group} {primary} {settings.port} {settings.quorum}"
+    base_config = Path(settings.sentinel_settings).read_text()
     # The monitor line defines the group, so it must precede all other settings of the group.
-    cache.write_file(cache.sentinel_file, "\n".join([monitor, base, *learned]) + "\n")
+    cache.write_file(cache.sentinel_file, "\n".join([monitor_line, base_config, *state_lines]) + "\n")
     print(f"watching {primary} ({reason})")
 
 
-def is_still_member(facts: CacheSettings, line: str) -> bool:
+def is_still_member(settings: CacheSettings, line: str) -> bool:
     """Return False if a saved line names a server or sentinel that has left the cluster."""
     fields = line.split()
-    addresses = {"known-replica": facts.data, "known-sentinel": facts.sentinels}.get(fields[1])
+    addresses = {"known-replica": settings.data, "known-sentinel": settings.sentinels}.get(fields[1])
     return addresses is None or fields[3] in addresses
 
 

@@ -1,11 +1,11 @@
-"""Manage this host's cache server: cache-tool server FACTS start|await-copy|reload
+"""Manage this host's cache server: cache-tool server SETTINGS start|await-copy|reload
 
-start       before it starts: write its start file, which names the primary to follow
+start       before it starts: write its configuration file, which names the primary to follow
 await-copy  let the sentinels promote a replica that started empty, once it has the data
 reload      make it reread its certificates and passwords
 
-Replicas copy their primary's data even if it is empty. So a server must not become the primary without a copy,
-or with one that has gone back in time.
+Replicas copy their primary's data even if it is empty. So a server must not become the primary if it has no data,
+or if its disk was reverted to an older state.
 """
 
 import math
@@ -31,38 +31,40 @@ ELECTION_TIMEOUT_S = 4.0
 # How long a future primary waits for all other servers, and how long one run of await-copy waits for the data.
 PEERS_TIMEOUT_S, COPY_TIMEOUT_S = 30.0, 300.0
 # The append-only file has no replication offset, so copies are compared by the time of their last write. A replica
-# publishes that as its availability zone: a free text that INFO shows, and that applications cannot set.
+# publishes that time in its option availability-zone, which accepts any text, appears in INFO, and cannot be set by
+# applications.
 WRITTEN_AT = "written-at-"
 # Servers that lose power together have written their files within this time of each other.
 WRITE_TOLERANCE_S = 5
 
 
 def start(cache: Cache) -> None:
-    """Write the server's start file. Raises HostError if it must not start yet; systemd then tries again."""
-    facts = cache.facts
+    """Write the server's configuration file. Raises HostError if it must not start yet; systemd then tries again."""
+    settings = cache.facts
     leadership, reason = cache.find_primary()
     primary = leadership.primary
-    if primary == facts.own:
+    if primary == settings.own:
         primary, reason = await_successor(cache, reason)
-    if primary == facts.own and not cache.has_copy():
+    if primary == settings.own and not cache.has_copy():
         require_empty_peers(cache)
         files.remove(cache.no_copy_file)
-    elif primary == facts.own:
+    elif primary == settings.own:
         require_current_copy(cache)
-    if primary != facts.own or facts.data == [facts.own]:
-        # A replica can copy the data again. A primary must not start empty, as its replicas would be emptied too.
-        argv = (facts.put_aside, facts.server, USER, facts.state, DAMAGE_PATTERN, "", "appendonlydir")
+    if primary != settings.own or settings.data == [settings.own]:
+        # Quarantine damaged data only on a replica, which can copy it again, or on a single server. A primary with
+        # replicas must not start empty, because they would be emptied too.
+        argv = (settings.put_aside, settings.server, USER, settings.state, DAMAGE_PATTERN, "", "appendonlydir")
         commands.run(argv, DATA_STALL, stdout=None, stderr=None)
-    lines = [f"include {facts.folder}/holdfast.conf", *read_saved_maxmemory(cache)]
-    if primary != facts.own:
-        lines.append(f"replicaof {primary} {facts.port}")
+    lines = [f"include {settings.folder}/holdfast.conf", *read_saved_maxmemory(cache)]
+    if primary != settings.own:
+        lines.append(f"replicaof {primary} {settings.port}")
         if cache.has_copy():
             lines.append(f"availability-zone {WRITTEN_AT}{last_write_time(cache)}")
         else:
             cache.write_file(cache.no_copy_file, "")
             lines.append("replica-priority 0")
     cache.write_file(cache.server_file, "\n".join(lines) + "\n")
-    print(f"starting as {'primary' if primary == facts.own else 'replica of ' + primary} ({reason})")
+    print(f"starting as {'primary' if primary == settings.own else 'replica of ' + primary} ({reason})")
 
 
 def read_saved_maxmemory(cache: Cache) -> list[str]:
@@ -74,20 +76,25 @@ def read_saved_maxmemory(cache: Cache) -> list[str]:
 
 
 def require_empty_peers(cache: Cache) -> None:
-    """Raise HostError if another server has data or leads, or if the servers known to be empty are no majority."""
-    others = [address for address in cache.facts.data if address != cache.facts.own]
-    silent = others
+    """Check that this server may start as an empty primary.
+
+    Raises HostError if another server has data or is the primary, or if half of all servers or more do not answer.
+    """
+    peer_addresses = [address for address in cache.facts.data if address != cache.facts.own]
+    silent_peers = peer_addresses
     for _ in polls(PEERS_TIMEOUT_S, interval_s=0.2):
-        answers = dict(zip(others, query_all(cache.info, others), strict=True))
+        answers = dict(zip(peer_addresses, query_all(cache.info, peer_addresses), strict=True))
         for address, fields in answers.items():
             has_keys = fields.get("loading") == "1" or any(name.startswith("db") for name in fields)
             if has_keys or fields.get("role") == "master":
                 raise HostError(f"this server is empty and {address} is not: waiting for the sentinels to fail over")
-        silent = [address for address in others if not answers[address]]
-        if not silent:
+        silent_peers = [address for address in peer_addresses if not answers[address]]
+        if not silent_peers:
             return
-    if 2 * len(silent) >= len(cache.facts.data):
-        raise HostError(f"this server is empty, and {', '.join(silent)} may have the data: start the cache there")
+    if 2 * len(silent_peers) >= len(cache.facts.data):
+        raise HostError(
+            f"this server is empty, and {', '.join(silent_peers)} may have the data: start the cache there"
+        )
 
 
 def last_write_time(cache: Cache) -> int:
@@ -96,31 +103,32 @@ def last_write_time(cache: Cache) -> int:
 
 
 def require_current_copy(cache: Cache) -> None:
-    """Raise HostError if a replica has later writes than this server and none agrees with it, or if none answers.
+    """Check that this server's data are recent enough for it to start as the primary.
 
-    Its disk may have been reverted while all servers were off, so that no sentinel could replace it.
+    Its disk may have been reverted while all servers were off, when no sentinel could elect another primary. Raises
+    HostError if a replica has later writes and no replica matches this server, or if no replica answers.
     """
-    others = [address for address in cache.facts.data if address != cache.facts.own]
+    peer_addresses = [address for address in cache.facts.data if address != cache.facts.own]
     written_at = last_write_time(cache)
     # Of two servers, one must be able to start while the other is dead.
-    needs_answer = len(others) > 1
-    leads_s: list[float] = []
+    needs_answer = len(peer_addresses) > 1
+    ahead_by_s: list[float] = []
     for _ in polls(PEERS_TIMEOUT_S if needs_answer else 0, interval_s=0.2):
-        answers = [fields for fields in query_all(cache.info, others) if fields]
+        answers = [fields for fields in query_all(cache.info, peer_addresses) if fields]
         if any(fields.get("role") == "master" for fields in answers):
             raise HostError("another server has been promoted meanwhile")
-        leads_s = [_write_lead_s(fields, written_at) for fields in answers]
-        if any(abs(lead_s) <= WRITE_TOLERANCE_S for lead_s in leads_s):
+        ahead_by_s = [_seconds_ahead(fields, written_at) for fields in answers]
+        if any(abs(difference_s) <= WRITE_TOLERANCE_S for difference_s in ahead_by_s):
             return
-        if len(answers) == len(others):
+        if len(answers) == len(peer_addresses):
             break
-    if any(lead_s > 0 for lead_s in leads_s):
+    if any(difference_s > 0 for difference_s in ahead_by_s):
         raise HostError("this server's data are older than a replica's: waiting for the sentinels to fail over")
-    if needs_answer and not leads_s:
-        raise HostError(f"{', '.join(others)} may have newer data: start the cache there")
+    if needs_answer and not ahead_by_s:
+        raise HostError(f"{', '.join(peer_addresses)} may have newer data: start the cache there")
 
 
-def _write_lead_s(replica: Mapping[str, str], written_at: int) -> float:
+def _seconds_ahead(replica: Mapping[str, str], written_at: int) -> float:
     """Return how many seconds after ``written_at`` a replica last wrote, given its INFO fields.
 
     Returns 0 if the replica has followed a primary since its start, and minus infinity if it started empty.
@@ -147,10 +155,10 @@ def await_copy(cache: Cache) -> None:
 
 
 def await_successor(cache: Cache, reason: str) -> tuple[str, str]:
-    """Wait while this host may be being replaced as primary. Return the primary to use, and the reason."""
-    others = [address for address in cache.facts.data if address != cache.facts.own]
+    """Wait while the sentinels may be electing another primary. Return the primary to use, and the reason."""
+    peer_addresses = [address for address in cache.facts.data if address != cache.facts.own]
     for _ in polls(ELECTION_TIMEOUT_S, interval_s=0.2):
-        answers = zip(others, query_all(cache.info, others), strict=True)
+        answers = zip(peer_addresses, query_all(cache.info, peer_addresses), strict=True)
         primaries = [address for address, answer in answers if answer.get("role") == "master"]
         if primaries:
             return primaries[0], "it is already the primary"

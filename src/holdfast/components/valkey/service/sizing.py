@@ -1,4 +1,4 @@
-"""Give all servers of a cache the memory that its smallest host can spare: cache-tool sizing FACTS
+"""Give all servers of a cache the memory that its smallest host can spare: cache-tool sizing SETTINGS
 
 A replica ignores its own limit and stores all of its primary's data, so no server may be sized on its own. This
 runs after each start of a server, which covers a host that joins or was resized.
@@ -17,14 +17,19 @@ from holdfast.model.memory_budget import divide_memory
 from .cache import Cache, CacheSettings, query_all, run_action
 
 POLL_S, TIMEOUT_S = 5.0, 5.0
-# INFO does not reflect a container's limit, so each server publishes its host's memory in its process title: a free
-# text that applications cannot set.
+# The memory that INFO reports ignores a container's limit. So each server publishes its host's memory in its process
+# title, which accepts any text and which applications may not set.
 TITLE_OPTION, TITLE = "proc-title-template", "{title} {listen-addr} {server-mode} host-mb="
 
 
-def common_size_mb(facts: CacheSettings, totals_mb: Mapping[str, int]) -> int:
-    """Return the smallest share of the cache on any host; ``totals_mb``: address → memory."""
-    return min(divide_memory(totals_mb[address], claims)[facts.layer] for address, claims in facts.claims.items())
+def common_size_mb(settings: CacheSettings, totals_mb: Mapping[str, int]) -> int:
+    """Return the smallest amount of memory that any of its hosts can give the cache.
+
+    ``totals_mb`` has the total memory of each host, by address.
+    """
+    return min(
+        divide_memory(totals_mb[address], claims)[settings.layer] for address, claims in settings.claims.items()
+    )
 
 
 def configure(cache: Cache, address: str, *arguments: str) -> str:
@@ -51,25 +56,22 @@ def set_size(cache: Cache, address: str, size_mb: int) -> None:
 
 def resize(cache: Cache) -> None:
     """Wait until all servers answer, and set their ``maxmemory``. Raises HostError."""
-    facts = cache.facts
-    if not facts.claims:
+    settings = cache.facts
+    if not settings.claims:
         return
-    configure(cache, facts.own, "SET", TITLE_OPTION, f"{TITLE}{memory.total_mb()}")
+    configure(cache, settings.own, "SET", TITLE_OPTION, f"{TITLE}{memory.total_mb()}")
     for _ in polls(FOREVER, POLL_S):
-        answers = dict(zip(facts.data, query_all(cache.info, facts.data), strict=True))
-        sizes_mb = {
-            address: int(info["maxmemory"]) // MIB for address, info in answers.items() if "maxmemory" in info
-        }
+        infos = dict(zip(settings.data, query_all(cache.info, settings.data), strict=True))
+        sizes_mb = {address: int(info["maxmemory"]) // MIB for address, info in infos.items() if "maxmemory" in info}
         totals_mb = {address: published_total_mb(cache, address) for address in sizes_mb}
-        if all(totals_mb.get(address) for address in facts.data):
+        if all(totals_mb.get(address) for address in settings.data):
             break
-        # A new server may be promoted before all answer, and must not evict the primary's keys then.
-        primary_mb = max(
-            (sizes_mb[address] for address in sizes_mb if answers[address]["role"] == "master"), default=0
-        )
-        if sizes_mb.get(facts.own, primary_mb) < primary_mb:
-            set_size(cache, facts.own, primary_mb)
-    size_mb = common_size_mb(facts, totals_mb)
+        # Until all servers answer, use at least the primary's size: this server may be promoted meanwhile, and must
+        # not evict keys then.
+        primary_mb = max((sizes_mb[address] for address in sizes_mb if infos[address]["role"] == "master"), default=0)
+        if sizes_mb.get(settings.own, primary_mb) < primary_mb:
+            set_size(cache, settings.own, primary_mb)
+    size_mb = common_size_mb(settings, totals_mb)
     for address, current_mb in sizes_mb.items():
         if current_mb != size_mb:
             set_size(cache, address, size_mb)

@@ -1,4 +1,4 @@
-"""Switch over to a replica without losing an acknowledged write: cache-tool handover FACTS [ADDRESS]"""
+"""Switch over to a replica without losing an acknowledged write: cache-tool handover SETTINGS [ADDRESS]"""
 
 import re
 import sys
@@ -9,7 +9,7 @@ from holdfast.host.waiting import wait_until
 from .cache import Cache, query_all, run_action
 
 POLL_S = 0.05
-# For replies that the switchover depends on. It is long, so that a busy host is not mistaken for a dead one.
+# The timeout for replies that the switchover depends on. It is long, so that a busy host does not count as dead.
 ANSWER_TIMEOUT_S = 10.0
 
 
@@ -65,14 +65,14 @@ def switch_over(cache: Cache, target: str = "") -> None:
         cache.ask(own_address, port, "operator", "CLIENT", "UNPAUSE", timeout_s=ANSWER_TIMEOUT_S)
         cache.ask(target, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=ANSWER_TIMEOUT_S)
 
-    def is_agreed() -> bool:
+    def sentinels_agree() -> bool:
         return all(
             leadership.primary != own_address
             for leadership in query_all(cache.sentinel_leadership, cache.facts.sentinels)
             if leadership
         )
 
-    wait_until("all sentinels to agree on the new primary", is_agreed, 20, POLL_S)
+    wait_until("all sentinels to agree on the new primary", sentinels_agree, 20, POLL_S)
     wait_until(
         "this host to be a replica", lambda: cache.info(own_address).get("master_link_status") == "up", 20, POLL_S
     )

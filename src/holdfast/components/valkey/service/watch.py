@@ -1,4 +1,4 @@
-"""Report the role of this host's cache server, for frequent polling: cache-tool watch FACTS
+"""Report the role of this host's cache server, for frequent polling: cache-tool watch SETTINGS
 
 Prints one line per line of standard input. "master 2" is a primary with two good replicas ("-" if it needs none),
 "slave 0" is a replica, and anything else means that the server did not answer.
@@ -16,11 +16,11 @@ from .cache import TIMEOUT_S, CacheSettings, read_cache
 class ServerConnection:
     """A persistent connection to this host's server. Starting a process for every query would cost too much."""
 
-    def __init__(self, facts: CacheSettings, context: ssl.SSLContext) -> None:
-        connection = socket.create_connection((facts.own, facts.port), TIMEOUT_S)
-        self.connection = context.wrap_socket(connection, server_hostname=facts.own)
+    def __init__(self, settings: CacheSettings, context: ssl.SSLContext) -> None:
+        connection = socket.create_connection((settings.own, settings.port), TIMEOUT_S)
+        self.connection = context.wrap_socket(connection, server_hostname=settings.own)
         self.file = self.connection.makefile("rb")
-        self.send_command(f"AUTH probe {facts.passwords['probe']}")
+        self.send_command(f"AUTH probe {settings.passwords['probe']}")
 
     def send_command(self, command: str) -> str:
         """Send a command and return the reply's first line. Raises OSError, or ValueError for an error reply."""
@@ -39,11 +39,11 @@ class ServerConnection:
 
 def main(path: str) -> None:
     """Answer until standard input ends; the connection is reopened after a failure."""
-    facts = read_cache(path).facts
-    context, session = client_tls_context(facts.tls), None
+    settings = read_cache(path).facts
+    context, session = client_tls_context(settings.tls), None
     for _ in sys.stdin:
         try:
-            session = session or ServerConnection(facts, context)
+            session = session or ServerConnection(settings, context)
             fields = session.info()
             print(fields["role"], fields.get("min_slaves_good_slaves", "-"), flush=True)
         except (OSError, ValueError, KeyError) as error:
