@@ -1,4 +1,7 @@
-"""The lock broker that runs beside each member if the cluster has single workers or jobs; see `service/locks.py`."""
+"""The lock broker, which runs beside each member if a worker or job must run on only one host at a time.
+
+The program is `service/locks.py`.
+"""
 
 import json
 from collections.abc import Iterator
@@ -20,7 +23,10 @@ def client_layers(spec: Spec) -> tuple[Layer, ...]:
 
 
 def broker_parts(context: Context, member: str, member_tls: str) -> Iterator[Part]:
-    """Yield the broker's parts for one host; none of them restarts etcd. ``member``: the local etcd endpoint."""
+    """Yield the broker's parts for one host. A change to them never restarts etcd.
+
+    ``member`` is the endpoint of the local etcd member, and ``member_tls`` the folder with the certificates for it.
+    """
     spec, certificate_secret = context.spec, f"pki/{PURPOSE}/{context.host.name}"
     if not client_layers(spec):
         return
@@ -46,7 +52,8 @@ def broker_parts(context: Context, member: str, member_tls: str) -> Iterator[Par
 
 
 def _build_grant(spec: Spec, layer: Layer) -> dict[str, object]:
-    # Guards of older versions take this key directly in etcd. With another key, an upgrade would run workers twice.
+    # In older versions, an application's guard process takes this key directly in etcd. If the broker used another
+    # key, an old and a new host could both hold the lock during an upgrade, and workers would run twice.
     name = "app" if layer.name == "app" else f"app-{layer.name}"
     hosts = {spec.host(host).address: host for host in sorted(layer.hosts)}
     return {"prefix": f"/holdfast-single/{spec.name}/{name}", "hosts": hosts}

@@ -110,6 +110,10 @@ def _render_drop_in(context: Context) -> str:
 
 
 def survive(context: Context) -> Survival:
-    """Start with an empty store: a new cluster ID, and no leases of lost hosts. The clients repopulate it."""
+    """Return the command that sets the only surviving member's store aside.
+
+    The member then starts with an empty store, a new cluster ID and no leases of lost hosts. Clients write their keys
+    again.
+    """
     script = '[ ! -e "$0" ] || { rm -rf "$0.abandoned" && mv -T "$0" "$0.abandoned" && sync -f "$0.abandoned"; }'
     return Survival((), ("sh", "-c", script, data_folder(context)))

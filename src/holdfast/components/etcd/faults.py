@@ -34,16 +34,16 @@ def ask(url, path, body):
     with urllib.request.urlopen(request, timeout=5, context=context) as answer:
         return json.load(answer)
 def status():
-    found = ask(url, "/v3/maintenance/status", {})
-    return found["header"]["member_id"], found.get("leader", "0")
-end = time.monotonic() + 10
-while time.monotonic() < end:
-    own, leader = status()
-    if own == leader:
+    reply = ask(url, "/v3/maintenance/status", {})
+    return reply["header"]["member_id"], reply.get("leader", "0")
+deadline = time.monotonic() + 10
+while time.monotonic() < deadline:
+    local_id, leader = status()
+    if local_id == leader:
         sys.exit(0)
     for member in ask(url, "/v3/cluster/member/list", {})["members"]:
         if member["ID"] == leader:
-            ask(member["clientURLs"][0], "/v3/maintenance/transfer-leadership", {"targetID": own})
+            ask(member["clientURLs"][0], "/v3/maintenance/transfer-leadership", {"targetID": local_id})
     time.sleep(0.1)
 sys.exit("the dcs leader did not switch over within 10 s")
 """

@@ -14,7 +14,10 @@ TLS_OPTIONS = ("--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/host.crt", "--key"
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the probes. One curl call fetches /health, a read that needs quorum, and the status with the leader."""
+    """Return the probes of the member and of its lock broker.
+
+    One curl call fetches both /health, which succeeds only with a quorum, and the status, which names the leader.
+    """
     url = f"https://{context.host.address}:{CLIENT_PORT}"
     argv = (
         "curl",
@@ -47,10 +50,10 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     )
 
 
-def irreplaceable(others: Mapping[Member, Reading]) -> str:
+def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
     """Return why a member cannot be replaced, or "". A majority of all members must be healthy to admit a new one."""
-    healthy_hosts = [member.host for member, reading in others.items() if reading.state is State.OK]
-    quorum = (len(others) + 1) // 2 + 1
+    healthy_hosts = [member.host for member, reading in other_readings.items() if reading.state is State.OK]
+    quorum = (len(other_readings) + 1) // 2 + 1
     if len(healthy_hosts) >= quorum:
         return ""
     return (

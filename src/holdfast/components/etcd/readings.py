@@ -16,8 +16,8 @@ def read_etcd(output: Output) -> Reading:
     if not answers:
         return Reading(State.DOWN, reason=output.no_answer_message)
     health, status = answers[0], answers[1] if len(answers) > 1 else {}
-    role = _role(status)
-    facts = _facts(status)
+    role = _parse_role(status)
+    facts = _parse_facts(status)
     if status.get("isLearner"):
         return Reading(State.STARTING, "learner", "has no vote until it has caught up", facts)
     if health.get("health") != "true":
@@ -35,14 +35,14 @@ def read_broker(output: Output) -> Reading:
     return Reading(State.OK, warnings={Code.LOCK_BROKER_DOWN: message} if output.exit_code else {})
 
 
-def _role(status: Mapping[str, Any]) -> str:
+def _parse_role(status: Mapping[str, Any]) -> str:
     member_id = status.get("header", {}).get("member_id")
     if member_id is None or status.get("leader", "0") == "0":
         return ""
     return "leader" if status["leader"] == member_id else "follower"
 
 
-def _facts(status: Mapping[str, Any]) -> dict[str, str]:
+def _parse_facts(status: Mapping[str, Any]) -> dict[str, str]:
     fact_names = {
         "version": "server_version",
         "raftTerm": "raft_term",

@@ -20,7 +20,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     if len(client_hosts) == 2:
         # A third member breaks ties.
         return spec.spread_over_zones(client_hosts, (host.name for host in spec.hosts), _SMALL_CLUSTER_SIZE)
-    # Four hosts would give an even number of members.
+    # Of four hosts, use three, because the number of members must be odd.
     size = _SMALL_CLUSTER_SIZE if len(client_hosts) == _SMALL_CLUSTER_SIZE + 1 else _LARGE_CLUSTER_SIZE
     return _spread_over_zones(spec, client_hosts, size)
 
@@ -70,9 +70,9 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         zone, names = majority
         message = f"{' and '.join(names)} share zone {zone}: losing it loses the etcd quorum"
         yield Finding(message, zone, "spread the dcs members over three zones, so that no zone holds a majority")
-    exposed = ", ".join(sorted(exposed_hosts(spec).intersection(members)))
-    if exposed and any(client.kind == "database" for client in _client_layers(spec)):
-        message = f"root on {exposed} can take over the databases, which trust every member of etcd"
+    exposed_names = ", ".join(sorted(exposed_hosts(spec).intersection(members)))
+    if exposed_names and any(client.kind == "database" for client in _client_layers(spec)):
+        message = f"root on {exposed_names} can take over the databases, which trust every member of etcd"
         yield Finding(message, "layers.dcs.hosts", "name only hosts with a database, or a small host for etcd alone")
 
 

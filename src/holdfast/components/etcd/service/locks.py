@@ -25,10 +25,12 @@ from holdfast.host.notify import notify
 TIMEOUT_S = 2.0
 # The key under a lock's prefix that names the holder and carries the lease.
 HOLDER_KEY = "host"
-# A full etcd would prevent failover. It keeps up to two hours of history: 40 MB per host and broker at these limits.
+# These limits keep a client from filling etcd, which would prevent failover. etcd keeps up to two hours of history,
+# so one host can store at most 40 MB through each broker.
 REQUEST_MAX_BYTES, WRITES_PER_S, BURST, NOTES_MAX = 1024, 5, 500, 1000
 LEASE_MAX_S = 60
-# Survives a restart of the process, and is cleared at a reboot, when the monotonic clock is reset too.
+# The rate limits are stored here. The folder survives a restart of the broker. A reboot clears it, which is necessary
+# because the stored times come from the monotonic clock.
 RUN_FOLDER = Path("/run/etcd-locks")
 
 
@@ -40,7 +42,12 @@ class Grant(NamedTuple):
 
 
 class BrokerSettings(NamedTuple):
-    """The listen address, the endpoint of the local etcd ``member``, their TLS folders, and the locks by name."""
+    """The broker's settings.
+
+    - ``listen_address``, ``tls_folder``: where the broker listens, and its certificates.
+    - ``etcd_endpoint``, ``etcd_tls_folder``: the local etcd member, and the certificates for connecting to it.
+    - ``locks``: the grant of each lock, by the lock's name.
+    """
 
     listen: peers.Address
     tls: str
@@ -95,7 +102,7 @@ class Lock(NamedTuple):
         return decode_base64(entries[0].get("value", "")) if entries else ""
 
     def write(self, name: str, text: str) -> None:
-        """Write a note. Raises Refused when there are too many."""
+        """Write a note. Raises RefusedError if the lock has too many notes."""
         # "0" is the character after "/", so this range covers the whole prefix.
         key_range = {"key": self._key(""), "range_end": encode_base64(f"{self.prefix}0")}
         response = self.etcd.post("/kv/range", key_range | {"count_only": True, "serializable": True})
@@ -104,7 +111,11 @@ class Lock(NamedTuple):
         self.etcd.post("/kv/put", {"key": self._key(name), "value": encode_base64(text)})
 
     def _owns_lease(self, lease: str) -> bool:
-        """Return whether a lease is this lock's. IDs are sequential, so a client could guess a database leader's."""
+        """Return whether a lease belongs to this lock.
+
+        Lease IDs are sequential, so without this check a client could guess and revoke the lease of a database
+        leader.
+        """
         return self.etcd.post("/lease/timetolive", {"ID": lease, "keys": True}).get("keys") == [self._key(HOLDER_KEY)]
 
     def _key(self, name: str) -> str:
@@ -114,7 +125,8 @@ class Lock(NamedTuple):
 class RateLimit:
     """A token bucket for each host, stored in a file so that a client gains no writes by crashing the broker.
 
-    Starting with empty buckets would refuse a legitimate guard, which writes a note for each job when it takes over.
+    Starting with empty buckets instead would refuse legitimate bursts: a host that takes over a lock writes a note
+    for each of its jobs at once.
     """
 
     def __init__(self, file: Path) -> None:
@@ -123,7 +135,7 @@ class RateLimit:
         self._mutex = threading.Lock()
 
     def spend(self, host: str, now_s: float) -> None:
-        """Count one write by a host. Raises Refused if it exceeds the limit."""
+        """Count one write by a host. Raises RefusedError if it exceeds the limit."""
         with self._mutex:
             full_at = max(self._full_at.get(host, now_s), now_s) + 1 / WRITES_PER_S
             if full_at - now_s > BURST / WRITES_PER_S:
@@ -143,7 +155,7 @@ class Broker:
         self._settings = settings_file
 
     def answer(self, addresses: list[str], path: str, request: Request) -> JsonObject:
-        """Answer the client whose certificate has these addresses. Raises Refused and DcsError."""
+        """Answer the client whose certificate has these addresses. Raises RefusedError and DcsError."""
         host, lock = self._authorize(addresses, request.lock)
         match path:
             case "/take" if 0 < request.lease_s <= LEASE_MAX_S:
@@ -163,7 +175,8 @@ class Broker:
         raise RefusedError("the lock broker does not allow this request")
 
     def _authorize(self, addresses: list[str], name: str) -> tuple[str, Lock]:
-        # Read on every request: a release may add an application's first job, and restarts only the application.
+        # Read the settings for every request: a release may add an application's first job without restarting the
+        # broker.
         settings = records.read(BrokerSettings, self._settings)
         grant = settings.locks.get(name, Grant("", {}))
         host = next((grant.hosts[address] for address in addresses if address in grant.hosts), "")
@@ -178,13 +191,14 @@ class Broker:
 class Handler(BaseHTTPRequestHandler):
     """Handles one HTTP request."""
 
-    def __init__(self, broker: Broker, link: ssl.SSLSocket) -> None:
-        certificate: Any = link.getpeercert()
-        # Use the addresses: a host's issuer can sign any common name, but not the address of another host.
+    def __init__(self, broker: Broker, connection: ssl.SSLSocket) -> None:
+        certificate: Any = connection.getpeercert()
+        # Identify the client by the addresses in its certificate. A host's issuing CA can sign any common name, but
+        # not the address of another host.
         self.addresses = [address for kind, address in certificate.get("subjectAltName", ()) if kind == "IP Address"]
         self.broker = broker
         # The base constructor handles the request. It needs neither the client's address nor a server.
-        super().__init__(link, ("", 0), None)  # type: ignore[arg-type]
+        super().__init__(connection, ("", 0), None)  # type: ignore[arg-type]
 
     def do_POST(self) -> None:
         """Answer the request. After an error response the client tries the next broker."""
@@ -213,7 +227,7 @@ class Handler(BaseHTTPRequestHandler):
 def main(settings_file: Path) -> None:
     """Serve until the service is stopped."""
     settings, broker = records.read(BrokerSettings, settings_file), Broker(settings_file, RUN_FOLDER)
-    peers.TlsServer(settings.tls, lambda link: Handler(broker, link), TIMEOUT_S).listen(settings.listen)
+    peers.TlsServer(settings.tls, lambda connection: Handler(broker, connection), TIMEOUT_S).listen(settings.listen)
     notify("READY=1")
     signal.pause()
 

@@ -23,28 +23,30 @@ REQUEST_ERRORS = (*peers.PEER_ERRORS, KeyError)
 SendRequest = Callable[[str, str, dict[str, Any]], Any]
 
 
-def promote(ask: SendRequest, local_url: str, voter_url: str) -> None:
+def promote(send_request: SendRequest, local_url: str, voter_url: str) -> None:
     """Have a voting member promote the local member if it is a learner. Raises one of `REQUEST_ERRORS`."""
-    status = ask(local_url, "/v3/maintenance/status", {})
+    status = send_request(local_url, "/v3/maintenance/status", {})
     if status.get("isLearner"):
-        ask(voter_url, "/v3/cluster/member/promote", {"ID": status["header"]["member_id"]})
+        send_request(voter_url, "/v3/cluster/member/promote", {"ID": status["header"]["member_id"]})
         print("this member has caught up, and votes from now on")
 
 
-def remove(ask: SendRequest, local_url: str, peer_url: str) -> None:
+def remove(send_request: SendRequest, local_url: str, peer_url: str) -> None:
     """Remove the member with this peer URL, if there is one. Raises one of `REQUEST_ERRORS`."""
-    for member in ask(local_url, "/v3/cluster/member/list", {"linearizable": True})["members"]:
+    for member in send_request(local_url, "/v3/cluster/member/list", {"linearizable": True})["members"]:
         if peer_url in member["peerURLs"]:
-            ask(local_url, "/v3/cluster/member/remove", {"ID": member["ID"]})
+            send_request(local_url, "/v3/cluster/member/remove", {"ID": member["ID"]})
 
 
 def main(verb: str, local_url: str, *urls: str) -> None:
     """Retry the change with each URL in turn until it succeeds or times out."""
-    ask = partial(ask_once, context=peers.client_tls_context(TLS), timeout_s=REQUEST_TIMEOUT_S)
+    send_request = partial(ask_once, context=peers.client_tls_context(TLS), timeout_s=REQUEST_TIMEOUT_S)
     change, url_cycle = {"promote": promote, "remove": remove}[verb], cycle(urls)
     try:
         if urls:
-            retry_call(lambda: change(ask, local_url, next(url_cycle)), REQUEST_ERRORS, CHANGE_TIMEOUT_S, RETRY_S)
+            retry_call(
+                lambda: change(send_request, local_url, next(url_cycle)), REQUEST_ERRORS, CHANGE_TIMEOUT_S, RETRY_S
+            )
     except REQUEST_ERRORS as error:
         sys.exit(f"cannot {verb} the member: {type(error).__name__}: {error}")
 

@@ -57,7 +57,13 @@ class Cluster:
 
 
 def decide_start_action(members: list[MemberEntry] | None, peer_url: str) -> tuple[str, MemberEntry]:
-    """Return the action (start, join, replace or added), and this member's entry in the list if it has one."""
+    """Return what a member without data must do, and its entry in the member list if it has one.
+
+    - ``start``: take part in the first start of the cluster.
+    - ``join``: add itself to the cluster, which does not list it.
+    - ``replace``: remove its old entry and add itself again, because it has run before and lost its data.
+    - ``added``: start as a new member; it was already added by an earlier attempt.
+    """
     if members is None:
         return "start", {}
     local_entry = next((member for member in members if peer_url in member["peerURLs"]), None)
@@ -65,7 +71,8 @@ def decide_start_action(members: list[MemberEntry] | None, peer_url: str) -> tup
         return "join", {}
     if local_entry.get("clientURLs"):
         return "replace", local_entry
-    # Named but never seen: the cluster's first start. Unnamed: it was added, but stopped before it could start.
+    # The entry has no client URL, so this member has never run. If the entry has a name, it comes from the initial
+    # cluster configuration. Otherwise the member was added later, but stopped before it could start.
     return ("start" if local_entry.get("name") else "added"), local_entry
 
 
@@ -80,26 +87,26 @@ def is_damaged(journal: str) -> bool:
     return bool(DAMAGE_PATTERN.search(journal)) and not DISK_FULL_PATTERN.search(journal)
 
 
-def has_wal(data: Path) -> bool:
+def has_wal(data_dir: Path) -> bool:
     """Return whether the member has a WAL, which records its votes."""
-    folder = data / "member" / "wal"
+    folder = data_dir / "member" / "wal"
     return folder.is_dir() and any(path.suffix == ".wal" for path in folder.iterdir())
 
 
-def quarantine_if_damaged(cluster: Cluster, data: Path) -> None:
+def quarantine_if_damaged(cluster: Cluster, data_dir: Path) -> None:
     """Quarantine damaged data, provided that the other members have a quorum. Raises NoSpaceError."""
-    journal = "\n".join(crashes.read_fatal_output("etcd.service", (data / "member").stat().st_ctime))
-    if has_wal(data) and not is_damaged(journal):
+    journal = "\n".join(crashes.read_fatal_output("etcd.service", (data_dir / "member").stat().st_ctime))
+    if has_wal(data_dir) and not is_damaged(journal):
         return
     if cluster.list_members() is None:
-        print(f"{data} is damaged; kept in use, as the other members have no quorum")
+        print(f"{data_dir} is damaged; kept in use, as the other members have no quorum")
         return
-    quarantine_path = quarantine.move_in(data, quarantine.default_path(data))
-    print(f"{data} is damaged: put aside as {quarantine_path}")
+    quarantine_path = quarantine.move_in(data_dir, quarantine.default_path(data_dir))
+    print(f"{data_dir} is damaged: put aside as {quarantine_path}")
 
 
 def add_member(cluster: Cluster, url: str, entry: MemberEntry) -> list[MemberEntry]:
-    """Add a member and return the new list. An extra member is a learner, so a failed start cannot cost quorum."""
+    """Add a member and return the new member list. Raises one of `REQUEST_ERRORS`."""
     return retry_call(
         lambda: list(cluster.request(url, "add", entry)["members"]), REQUEST_ERRORS, ADD_TIMEOUT_S, interval_s=0.5
     )
@@ -118,6 +125,7 @@ def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
     if action == "replace":
         cluster.request(url, "remove", {"ID": local_entry["ID"]})
     if action in ("join", "replace"):
+        # An additional member joins as a learner, so that the cluster keeps its quorum if the start fails.
         members = add_member(cluster, url, {"peerURLs": [peer_url], "isLearner": action == "join"})
     cluster_list = format_initial_cluster(members, name, peer_url)
     ENVIRONMENT.write_text(f"ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER={cluster_list}\n")
@@ -125,14 +133,14 @@ def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
 
 def main(folder: str, name: str, peer_url: str, *client_urls: str) -> None:
     """Quarantine damaged data and join the cluster, where necessary."""
-    data = Path(folder)
+    data_dir = Path(folder)
     ENVIRONMENT.unlink(missing_ok=True)
     if not client_urls:
         return
     cluster = Cluster(client_urls)
-    if (data / "member").is_dir():
-        quarantine_if_damaged(cluster, data)
-    if not has_wal(data):
+    if (data_dir / "member").is_dir():
+        quarantine_if_damaged(cluster, data_dir)
+    if not has_wal(data_dir):
         join_cluster(cluster, name, peer_url)
 
 

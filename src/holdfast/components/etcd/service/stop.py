@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -Es
 """etcd-stop OWN_URL OTHER_URL…: transfer the leadership before a member stops.
 
-Otherwise, or if no other member can take over, the stop causes an election of a second or two.
+If the leader stops without a transfer, the other members need a second or two to elect a new one.
 """
 
 import sys
@@ -20,30 +20,31 @@ SendRequest = Callable[[str, str, dict[str, Any]], Any]
 REQUEST_ERRORS = (*peers.PEER_ERRORS, KeyError)
 
 
-def find_successor(leader_id: str, other_urls: Sequence[str], ask: SendRequest) -> tuple[str, str] | None:
+def find_successor(leader_id: str, other_urls: Sequence[str], send_request: SendRequest) -> tuple[str, str] | None:
     """Return the URL and ID of the first voting member that follows this leader, or None."""
     for url in other_urls:
         try:
-            status = ask(url, STATUS, {})
-            follows = status["leader"] == leader_id and not status.get("isLearner")
+            status = send_request(url, STATUS, {})
+            is_follower = status["leader"] == leader_id and not status.get("isLearner")
             member_id = str(status["header"]["member_id"])
         except REQUEST_ERRORS:
             continue
-        if follows:
+        if is_follower:
             return url, member_id
     return None
 
 
-def transfer_leadership(local_url: str, other_urls: Sequence[str], ask: SendRequest) -> str:
+def transfer_leadership(local_url: str, other_urls: Sequence[str], send_request: SendRequest) -> str:
     """Transfer the leadership if this member has it, and describe the outcome. Raises one of `REQUEST_ERRORS`."""
-    status = ask(local_url, STATUS, {})
+    status = send_request(local_url, STATUS, {})
     if status["leader"] != status["header"]["member_id"]:
         return "another member leads"
-    target = find_successor(str(status["leader"]), other_urls, ask)
-    if target is None:
+    successor = find_successor(str(status["leader"]), other_urls, send_request)
+    if successor is None:
         return "no other member can take over: an election will follow"
-    ask(local_url, TRANSFER, {"targetID": target[1]})
-    return f"leadership was transferred to {target[0]}"
+    successor_url, successor_id = successor
+    send_request(local_url, TRANSFER, {"targetID": successor_id})
+    return f"leadership was transferred to {successor_url}"
 
 
 if __name__ == "__main__":
