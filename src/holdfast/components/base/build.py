@@ -47,7 +47,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_clock_parts(context.spec.time_servers),
         *_journal_parts(),
         *_sysctl_parts(),
-        # No reload: a socket-activated sshd may not survive one. A restart ends no session.
+        # Restart sshd, because a socket-activated one may not survive a reload. A restart ends no session.
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operator_key_parts(context.spec.ssh),
         File(PROBE, render(__package__, "probe.sh.j2", memory=PROGRAM, claims=CLAIMS_FILE), mode=0o755),
@@ -67,7 +67,10 @@ def _update_policy_parts() -> tuple[Part, ...]:
 
 
 def _memory_parts(context: Context) -> tuple[Part, ...]:
-    """Return the claims on the host's memory. A change restarts nothing: engines read them when they start."""
+    """Return the file that divides the host's memory among its layers, and the program that reads it.
+
+    A change restarts nothing: engines read the file when they start.
+    """
     claims = json.dumps(memory_claims(context.spec, context.host.name), indent=2) + "\n"
     return (File(CLAIMS_FILE, claims, early=True), launcher("memory", "holdfast.host.memory "))
 

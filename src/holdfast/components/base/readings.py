@@ -24,17 +24,17 @@ def read_host(output: Output) -> Reading:
     facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
     if facts.get("system") in ("initializing", "starting"):
         return Reading(State.STARTING, reason="the host is still starting its units", facts=facts)
-    nearly_full = (disk for disk in _parse_disks(facts) if max(disk[1:3]) >= DISK_NEARLY_FULL_PERCENT)
-    disk_warnings = [(Code.DISK_NEARLY_FULL, _describe_disk(disk)) for disk in nearly_full]
+    nearly_full_disks = filter(_is_nearly_full, _parse_disks(facts))
+    disk_warnings = [(Code.DISK_NEARLY_FULL, _describe_disk(disk)) for disk in nearly_full_disks]
     ssh_warnings = [(Code.SSH_PASSWORD_LOGIN, PASSWORD_LOGIN_WARNING)] if facts.get("ssh passwords") == "yes" else []
     full_disks = [_describe_disk(disk) for disk in _parse_disks(facts) if _is_full(disk)]
     failed_units = _describe_failed_units(facts)
     problems = [problem for problem in (failed_units, _describe_clock_problem(facts), *full_disks) if problem]
     if problems:
-        # A unit that customers need belongs to a member, which reports the failure itself.
-        minor = tuple(facts["failed"].split()) if problems == [failed_units] else ()
+        # Failed units alone are a minor problem: if customers need a unit, its own member reports the failure.
+        minor_units = tuple(facts["failed"].split()) if problems == [failed_units] else ()
         remedy = _FULL_DISK_REMEDY if full_disks else ""
-        return Reading(State.DEGRADED, reason="; ".join(problems), facts=facts, remedy=remedy, minor=minor)
+        return Reading(State.DEGRADED, reason="; ".join(problems), facts=facts, remedy=remedy, minor=minor_units)
     return Reading(
         State.OK,
         "",
@@ -45,32 +45,41 @@ def read_host(output: Output) -> Reading:
 
 
 def _describe_failed_units(facts: dict[str, str]) -> str:
-    failed = facts.get("failed", "").split()
-    return f"failed units: {', '.join(failed)}" if failed else ""
+    failed_units = facts.get("failed", "").split()
+    return f"failed units: {', '.join(failed_units)}" if failed_units else ""
 
 
 def _parse_disks(facts: dict[str, str]) -> list[tuple[str, int, int, int]]:
     """Return mount point, used space (%), used inodes (%) and the space left (MB) of each disk with data."""
     entries = {tuple(entry.split(":")) for entry in facts.get("disk", "").split()}
     return [
-        (mount, int(space), int(inodes) if inodes.isdigit() else 0, int(left.removesuffix("MB")))
-        for mount, space, inodes, left in sorted(entries)
+        (
+            mount,
+            int(space_percent),
+            int(inodes_percent) if inodes_percent.isdigit() else 0,
+            int(free_space.removesuffix("MB")),
+        )
+        for mount, space_percent, inodes_percent, free_space in sorted(entries)
     ]
 
 
+def _is_nearly_full(disk: tuple[str, int, int, int]) -> bool:
+    _, space_percent, inodes_percent, _ = disk
+    return max(space_percent, inodes_percent) >= DISK_NEARLY_FULL_PERCENT
+
+
 def _is_full(disk: tuple[str, int, int, int]) -> bool:
-    mount, space, inodes, left_mb = disk
-    is_full = inodes >= 99 or (space >= DISK_NEARLY_FULL_PERCENT and left_mb < DISK_FULL_MB)
-    # No engine needs /boot, and the patch that removes old kernels needs a healthy host.
+    mount, space_percent, inodes_percent, left_mb = disk
+    is_full = inodes_percent >= 99 or (space_percent >= DISK_NEARLY_FULL_PERCENT and left_mb < DISK_FULL_MB)
+    # A full /boot does not count: no engine needs it, and patching, which removes old kernels, needs a healthy host.
     return is_full and mount != "/boot"
 
 
 def _describe_disk(disk: tuple[str, int, int, int]) -> str:
-    mount, space, inodes, left_mb = disk
+    mount, space_percent, inodes_percent, left_mb = disk
     level = "full" if _is_full(disk) else "nearly full"
-    return (
-        f"the disk of {mount} is {level}: {left_mb} MB left ({space} % of its space, {inodes} % of its inodes used)"
-    )
+    usage = f"{space_percent} % of its space, {inodes_percent} % of its inodes used"
+    return f"the disk of {mount} is {level}: {left_mb} MB left ({usage})"
 
 
 def _in_container(facts: dict[str, str]) -> bool:

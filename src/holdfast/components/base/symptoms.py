@@ -6,7 +6,8 @@ SYMPTOMS = (
     Symptom(Rank.MACHINE, r"^Journal started", "", unit="systemd-journald.service", is_host=True),
     Symptom(
         Rank.MACHINE,
-        # Match measurements only. A host that relays another host's measurement prefixes it with that host's name.
+        # Match only messages that report a measured full disk. When a host repeats another host's message, it puts
+        # that host's name in front.
         r"(?:@(?P<host>[\w-]+): )?the disk of \S+ is full: |(?:stepped down|not starting yet): its disk is full",
         "the disk of {host} is full",
         "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply frees the reserve first",

@@ -1,8 +1,8 @@
 #!/usr/bin/python3 -Es
 """base-operators check|settle USER LIST: restrict SSH logins to the listed keys.
 
-The user's authorized_keys becomes a copy of the list. It is not a file of the design, because such a file is removed
-when the design drops it, and then nobody could log in.
+The user's authorized_keys becomes a copy of the list. It is not managed as a file of the design: an apply removes
+such a file when the design no longer has it, and then nobody could log in.
 """
 
 import os
@@ -12,9 +12,9 @@ from pathlib import Path
 
 from holdfast.host import files
 
-# Debian's sshd reads both.
+# Debian's sshd reads both of these files.
 KEYS, LEGACY_KEYS = "authorized_keys", "authorized_keys2"
-# sshd does not read this one.
+# Removed keys are saved in this file, which sshd does not read.
 REMOVED = "removed_keys"
 
 
@@ -24,9 +24,9 @@ def read_keys(path: Path) -> list[str]:
     return [line for line in map(str.strip, lines) if line and not line.startswith("#")]
 
 
-def find_unlisted_keys(folder: Path, allowed: list[str]) -> list[str]:
-    """Return the authorized key lines whose key is not in ``allowed``."""
-    key_blobs = {line.split()[1] for line in allowed}
+def find_unlisted_keys(folder: Path, allowed_keys: list[str]) -> list[str]:
+    """Return the authorized key lines whose key is not in ``allowed_keys``."""
+    key_blobs = {line.split()[1] for line in allowed_keys}
     return [
         line
         for name in (KEYS, LEGACY_KEYS)
@@ -35,25 +35,25 @@ def find_unlisted_keys(folder: Path, allowed: list[str]) -> list[str]:
     ]
 
 
-def has_only_allowed_keys(folder: Path, allowed: list[str]) -> bool:
+def has_only_allowed_keys(folder: Path, allowed_keys: list[str]) -> bool:
     """Return whether exactly the allowed keys may log in."""
-    return read_keys(folder / KEYS) == allowed and not read_keys(folder / LEGACY_KEYS)
+    return read_keys(folder / KEYS) == allowed_keys and not read_keys(folder / LEGACY_KEYS)
 
 
-def authorize_only(folder: Path, allowed: list[str]) -> None:
+def authorize_only(folder: Path, allowed_keys: list[str]) -> None:
     """Authorize exactly the allowed keys. A full disk or a power cut leaves either the old file or the new one."""
     folder.mkdir(mode=0o700, exist_ok=True)
-    removed = [*read_keys(folder / REMOVED), *find_unlisted_keys(folder, allowed)]
-    files.replace(folder / REMOVED, "".join(f"{line}\n" for line in removed), 0o600)
+    removed_keys = [*read_keys(folder / REMOVED), *find_unlisted_keys(folder, allowed_keys)]
+    files.replace(folder / REMOVED, "".join(f"{line}\n" for line in removed_keys), 0o600)
     header = "# Written by Holdfast from ssh.operators. The next apply removes all other keys."
-    files.replace(folder / KEYS, "".join(f"{line}\n" for line in (header, *allowed)), 0o600)
+    files.replace(folder / KEYS, "".join(f"{line}\n" for line in (header, *allowed_keys)), 0o600)
     files.remove(folder / LEGACY_KEYS)
 
 
 def main(verb: str, user_name: str, list_file: str) -> None:
-    """Run ``check`` or ``authorize_only``. Exit with 0 if exactly the listed keys are authorized."""
-    allowed, user = read_keys(Path(list_file)), pwd.getpwnam(user_name)
-    if not allowed:
+    """Print the unlisted keys, and remove them if ``verb`` is "settle". Exit with 0 if only listed keys remain."""
+    allowed_keys, user = read_keys(Path(list_file)), pwd.getpwnam(user_name)
+    if not allowed_keys:
         sys.exit(f"{list_file} has no key")
     # Root must not follow a link in a user's home.
     os.setgroups([])
@@ -61,11 +61,11 @@ def main(verb: str, user_name: str, list_file: str) -> None:
     os.setuid(user.pw_uid)
     os.umask(0o077)
     folder = Path(user.pw_dir, ".ssh").resolve()
-    if unlisted_keys := find_unlisted_keys(folder, allowed):
+    if unlisted_keys := find_unlisted_keys(folder, allowed_keys):
         print(f"removes the keys of {', '.join(ascii(line.split()[-1][-40:]) for line in unlisted_keys)}")
     if verb == "settle":
-        authorize_only(folder, allowed)
-    sys.exit(0 if has_only_allowed_keys(folder, allowed) else 1)
+        authorize_only(folder, allowed_keys)
+    sys.exit(0 if has_only_allowed_keys(folder, allowed_keys) else 1)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,15 @@
 #!/usr/bin/python3 -Es
 """put-aside UNIT USER FOLDER PATTERN TEST NAME…: quarantine damaged data before an engine starts.
 
-For engines whose availability matters more than their data. If the previous run exited with an error, and its last
-output matches PATTERN, the entries of FOLDER that the output names move to FOLDER.damaged. If it names none, the
-entries move for which the program TEST fails (it gets the path; "" means no test). If none fails, NAME… move. So each
-start finds less damage, until one succeeds.
+This is for engines whose availability matters more than their data. If the previous run of UNIT exited with an error
+and its last output matches PATTERN, damaged entries of FOLDER are moved to FOLDER.damaged. They are chosen by the
+first of these rules that finds any:
+
+1. the entries that the output mentions;
+2. the entries for which the program TEST fails when it is given their path ("" means that there is no such program);
+3. the entries called NAME.
+
+Each failed start thus removes some of the damage, until a start succeeds.
 """
 
 import os
@@ -31,12 +36,14 @@ def find_mentioned(lines: list[str], entries: list[str]) -> list[str]:
     return [name for name in entries if any(re.search(rf"(?<![\w-]){re.escape(name)}\b", line) for line in lines)]
 
 
-def fails_test(test: str, path: Path) -> bool:
-    """Return whether a path fails the test.
+def fails_test(test_program: str, path: Path) -> bool:
+    """Return whether the test program fails for a path.
 
-    Raises TimedOutError, or OSError if it cannot start: neither means damage.
+    Raises TimedOutError if the program hangs, and OSError if it cannot start. Neither shows that the path is damaged.
     """
-    with commands.spawn((test, path), DATA_STALL, stdout=commands.DEVNULL, stderr=commands.DEVNULL) as process:
+    with commands.spawn(
+        (test_program, path), DATA_STALL, stdout=commands.DEVNULL, stderr=commands.DEVNULL
+    ) as process:
         return process.wait() != 0
 
 
@@ -51,7 +58,7 @@ def drop_privileges(user: str, quarantine_folder: Path) -> None:
     os.setuid(account.pw_uid)
 
 
-def main(unit: str, user: str, path: str, pattern: str, test: str, *names: str) -> None:
+def main(unit: str, user: str, path: str, pattern: str, test_program: str, *fallback_names: str) -> None:
     """Move damaged entries to the quarantine, if there are any."""
     folder, quarantine_folder = Path(path), Path(f"{path}.damaged")
     lines = find_damage_reports(crashes.read_fatal_output(unit), pattern)
@@ -59,12 +66,14 @@ def main(unit: str, user: str, path: str, pattern: str, test: str, *names: str) 
         return
     drop_privileges(user, quarantine_folder)
     entries = sorted(child.name for child in folder.iterdir())
-    damaged = find_mentioned(lines, entries) or [name for name in entries if test and fails_test(test, folder / name)]
-    damaged = damaged or [name for name in names if name in entries]
-    if not damaged:
+    damaged_names = find_mentioned(lines, entries) or [
+        name for name in entries if test_program and fails_test(test_program, folder / name)
+    ]
+    damaged_names = damaged_names or [name for name in fallback_names if name in entries]
+    if not damaged_names:
         return
     entry = quarantine.add_entry(quarantine_folder)
-    for name in damaged:
+    for name in damaged_names:
         # The source may be on a separate mount.
         shutil.move(folder / name, entry / name)
         print(f"{folder / name} is damaged: it was put aside in {entry}")

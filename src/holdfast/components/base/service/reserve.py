@@ -1,9 +1,11 @@
 #!/usr/bin/python3 -Es
 """base-reserve check|settle|usage: reserve space on every disk with data, in a file that nothing needs.
 
-When a disk is full, the file is deleted: engines start again, and there is time to remove something. When there is
-enough free space again, the file is recreated. ``describe_due_actions`` prints the action that is due and what fills
-the disk; it exits 0 if none is due. ``describe_disks`` prints at any time what fills each disk.
+When a disk is full, the file is deleted, so that engines can start again and there is time to clean up. When there is
+enough free space again, the file is recreated.
+
+`settle` deletes or creates the files as needed. `check` prints what `settle` would do, and exits with 0 if nothing is
+due. `usage` prints what fills each disk.
 """
 
 import os
@@ -17,7 +19,7 @@ from holdfast.host import commands
 from holdfast.host.mounts import DISK_FILE_SYSTEMS, file_systems
 
 MOUNTS = Path("/proc/self/mounts")
-# On the disk of the ledger, which an apply has to write.
+# This reserve is on the same disk as the ledger, which every apply has to write.
 MAIN_RESERVE = Path("/var/lib/holdfast/reserve")
 DATA = "/var/lib/"
 # Podman's mounts here are temporary, and their contents are on another disk anyway.
@@ -30,7 +32,7 @@ DISK_DIVISOR, FULL_DIVISOR = 20, 4
 MIN_FREE_RESERVES = 3
 DU_TIMEOUT_S = 12.0
 DELETED = " (deleted)"
-# These hold nine in ten files, so they take longest to scan, and they never fill a disk.
+# du skips these folders: they hold most of the files and take longest to scan, but never fill a disk.
 PROGRAMS = ("/usr/lib", "/usr/share")
 
 
@@ -41,12 +43,14 @@ def reserve_paths(mounts: str) -> list[Path]:
         for mount_point, kind in file_systems(mounts).items()
         if mount_point.startswith(DATA) and kind in DISK_FILE_SYSTEMS
     ]
-    others = sorted({Path(mount_point) for mount_point in data_mounts if not mount_point.startswith(CONTAINERS)})
+    mount_points = sorted(
+        {Path(mount_point) for mount_point in data_mounts if not mount_point.startswith(CONTAINERS)}
+    )
     return [
         MAIN_RESERVE,
         *(
             mount_point / ".holdfast-reserve"
-            for mount_point in others
+            for mount_point in mount_points
             if not MAIN_RESERVE.is_relative_to(mount_point)
         ),
     ]
@@ -58,14 +62,11 @@ def reserve_size_mib(total_mib: int) -> int:
 
 
 def due_action(total_mib: int, free_mib: int, has_reserve: bool) -> str:
-    """Return the action that is due on a disk: ``release``, ``make`` or "".
-
-    ``has_reserve``: the reserve exists now.
-    """
-    size = reserve_size_mib(total_mib)
+    """Return what to do with a disk's reserve: ``release`` it, ``make`` it, or "" for nothing."""
+    size_mib = reserve_size_mib(total_mib)
     if has_reserve:
-        return "release" if free_mib < size // FULL_DIVISOR else ""
-    return "make" if free_mib >= MIN_FREE_RESERVES * size else ""
+        return "release" if free_mib < size_mib // FULL_DIVISOR else ""
+    return "make" if free_mib >= MIN_FREE_RESERVES * size_mib else ""
 
 
 def mounted_below(folder: Path, mounts: str) -> list[str]:
@@ -76,21 +77,21 @@ def mounted_below(folder: Path, mounts: str) -> list[str]:
 def largest_leaves(sizes: Iterable[tuple[int, str]], limit: int = 3) -> list[tuple[int, str]]:
     """Return the largest of the (MiB, path) pairs, leaving out folders that contain another listed path."""
     largest_first = sorted(sizes, reverse=True)
-    deepest = [
-        (size, path)
-        for size, path in largest_first
+    leaves = [
+        (size_mib, path)
+        for size_mib, path in largest_first
         if not any(other.startswith(f"{path.rstrip('/')}/") for _, other in largest_first if other != path)
     ]
-    return deepest[:limit]
+    return leaves[:limit]
 
 
-def deleted_files(folder: Path, skipped: Sequence[str], min_mib: int) -> list[tuple[int, str]]:
+def deleted_files(folder: Path, skipped_folders: Sequence[str], min_mib: int) -> list[tuple[int, str]]:
     """Return (MiB, description) of large files below a folder that are deleted but still open. du misses those."""
     by_inode: dict[int, tuple[int, str]] = {}
     for link in glob("/proc/[0-9]*/fd/*"):  # noqa: PTH207 (Path.glob fails when a process ends meanwhile)
         with suppress(OSError):
             path = Path(link).readlink()
-            is_on_disk = path.is_relative_to(folder) and not any(map(path.is_relative_to, skipped))
+            is_on_disk = path.is_relative_to(folder) and not any(map(path.is_relative_to, skipped_folders))
             if is_on_disk and path.name.endswith(DELETED) and not str(path).startswith("/memfd:"):
                 file_stat, name = Path(link).stat(), str(path).removesuffix(DELETED)
                 description = f"{name}, deleted but held open by process {link.split('/')[2]}"
@@ -100,14 +101,22 @@ def deleted_files(folder: Path, skipped: Sequence[str], min_mib: int) -> list[tu
 
 def describe_usage(folder: Path, total_mib: int) -> str:
     """Describe the paths that take at least a tenth of ``total_mib``. Return "" if du timed out without any."""
-    # Not `-x`: on an overlay each file seems to be on another disk than its folder.
-    skipped, min_mib = (*PROGRAMS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
-    argv = ["du", "-am", f"--threshold={min_mib}M", *(f"--exclude={excluded}" for excluded in skipped), str(folder)]
+    # `du -x` is not used: on an overlay file system, each file seems to be on a different device than its folder.
+    skipped_folders, min_mib = (*PROGRAMS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
+    argv = [
+        "du",
+        "-am",
+        f"--threshold={min_mib}M",
+        *(f"--exclude={excluded}" for excluded in skipped_folders),
+        str(folder),
+    ]
     # Use timeout(1), which preserves the output that du has printed so far.
     result = commands.run(["timeout", f"{DU_TIMEOUT_S:g}", *argv], 2 * DU_TIMEOUT_S)
-    sizes = [(int(size), path) for size, _, path in (line.partition("\t") for line in result.stdout.splitlines())]
-    sizes += deleted_files(folder, skipped, min_mib)
-    summary = ", ".join(f"{path} ({size} MB)" for size, path in largest_leaves(sizes) if path != str(folder))
+    sizes = [
+        (int(size_mib), path) for size_mib, _, path in (line.partition("\t") for line in result.stdout.splitlines())
+    ]
+    sizes += deleted_files(folder, skipped_folders, min_mib)
+    summary = ", ".join(f"{path} ({size_mib} MB)" for size_mib, path in largest_leaves(sizes) if path != str(folder))
     return summary or ("" if result.timed_out else "many small files")
 
 
@@ -125,8 +134,8 @@ def describe_due_actions(paths: Sequence[Path]) -> str:
         mount_point, total_mib, free_mib = measure_disk(path)
         match due_action(total_mib, free_mib, path.exists()):
             case "release":
-                largest = describe_usage(mount_point, total_mib)
-                detail = f"most is in {largest}; " if largest else ""
+                usage = describe_usage(mount_point, total_mib)
+                detail = f"most is in {usage}; " if usage else ""
                 messages.append(
                     f"the disk of {mount_point} is full: {free_mib} of {total_mib} MB left; {detail}remove something"
                 )
