@@ -17,7 +17,7 @@ NFT = "/usr/sbin/nft"
 RULES_CHECK_SCRIPT = "/usr/local/lib/holdfast/firewall-in-force"
 REPAIR, REPAIR_UNIT = "/usr/local/lib/holdfast/firewall-repair", "holdfast-firewall-repair"
 COMMENT_MAX_BYTES = 127
-# Enough for a heartbeat, a vote or a log entry, but not for a snapshot.
+# Packets up to this size may be sent twice. That covers a heartbeat, a vote or a log entry, but not a snapshot.
 SMALL_PACKET_BYTES = 1000
 _UNPRINTABLE = re.compile(r"[^ !#-\[\]-~]+")
 
@@ -27,7 +27,7 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("nftables"),
         # The rules name these users, so they must exist first.
-        *(reach.untrusted.user for reach in context.outgoing.allowed),
+        *(allowance.untrusted.user for allowance in context.outgoing.allowed),
         *_trusted_users(context),
         File(RULES, render_incoming_table(context), unit=UNIT, effect=Effect.RELOAD),
         File(DUPLICATION_RULES, render_duplication_table(context), unit=UNIT, effect=Effect.RELOAD),
@@ -79,15 +79,18 @@ def _repair_parts() -> tuple[Part, ...]:
 
 
 def _trusted_users(context: Context) -> tuple[User, ...]:
-    """Return the users that may connect to unauthenticated ports. The rules need them before their engines exist."""
-    untrusted = {reach.untrusted.user.name for reach in context.outgoing.allowed}
-    trusted = {name for trusting_port in context.outgoing.unauthenticated for name in trusting_port.users}
-    return tuple(User(name) for name in sorted(trusted - untrusted))
+    """Return the users that may connect to ports without authentication.
+
+    They are created here, because the rules name them before their engines' packages are installed.
+    """
+    untrusted_names = {allowance.untrusted.user.name for allowance in context.outgoing.allowed}
+    trusted_names = {name for trusting_port in context.outgoing.unauthenticated for name in trusting_port.users}
+    return tuple(User(name) for name in sorted(trusted_names - untrusted_names))
 
 
 def render_incoming_table(context: Context) -> str:
     """Return one host's table for incoming traffic, in nft syntax."""
-    incoming = sorted(
+    incoming_flows = sorted(
         {flow for flow in context.flows if flow.source != context.host.name and not _is_ssh(context.spec, flow)},
         key=lambda flow: (flow.source, flow.protocol, flow.port, flow.reason),
     )
@@ -99,20 +102,20 @@ def render_incoming_table(context: Context) -> str:
         others=[host.address for host in context.spec.hosts if host.name != context.host.name],
         tunnel=TUNNEL,
         tunnelled=[str(site.network) for site in context.spec.sites or (context.spec,) if context.spec.wireguard],
-        flows=[flow_rule for flow in incoming for flow_rule in format_flow_rules(context.spec, flow)],
+        flows=[flow_rule for flow in incoming_flows for flow_rule in format_flow_rules(context.spec, flow)],
     )
 
 
 def render_duplication_table(context: Context) -> str:
-    """Return the table that duplicates the small packets of flows marked ``twice``, in nft syntax."""
-    twice = [flow for flow in context.flows if flow.twice]
+    """Return the table that sends the small packets of some flows twice, to mask packet loss. In nft syntax."""
+    duplicated_flows = [flow for flow in context.flows if flow.twice]
     members = [host.address for host in context.spec.hosts if host.name != context.host.name]
     return render(
         __package__,
         "twice.nft.j2",
         members=members,
-        ports=sorted({flow.port for flow in twice if not flow.sender}),
-        senders=sorted({(flow.sender, flow.port) for flow in twice if flow.sender}),
+        ports=sorted({flow.port for flow in duplicated_flows if not flow.sender}),
+        senders=sorted({(flow.sender, flow.port) for flow in duplicated_flows if flow.sender}),
         small_bytes=SMALL_PACKET_BYTES,
     )
 
@@ -126,8 +129,11 @@ def render_outgoing_table(context: Context) -> str:
         table=OUTGOING_TABLE,
         rules=rules,
         members=_trusted_addresses(context.spec),
-        # The mark for each untrusted user's connections. A checksum of the name is stable when the file changes.
-        marks={reach.untrusted.user.name: crc32(reach.untrusted.user.name.encode()) for reach in rules.allowed},
+        # The packet mark of each untrusted user. A checksum of the name does not change when other users are added.
+        marks={
+            allowance.untrusted.user.name: crc32(allowance.untrusted.user.name.encode())
+            for allowance in rules.allowed
+        },
     )
 
 

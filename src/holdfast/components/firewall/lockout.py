@@ -13,12 +13,16 @@ from holdfast.model.templates import program_source, render
 PORT, REASON = 7908, "which hosts were given up"
 NAME, PROGRAM = "holdfast-lockout", f"{LIBRARY}/lockout"
 GROWN_TOKEN = "lockout-grown"  # noqa: S105 (its name in the vault)
-# Limited, because the address will be reassigned. A host that returns later has most likely booted, and checks then.
+# A lost host is contacted only for this long, because its address will be reassigned. A host that returns later has
+# most likely rebooted, and then asks the other hosts itself.
 NOTIFY_FOR_S = 30 * 86400
 
 
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
-    """Open the port to peers and lost hosts. They connect outside the tunnel, which no longer admits a lost host."""
+    """Open the lockout port to the other hosts and to lost hosts.
+
+    They connect outside the WireGuard tunnel, because the tunnel no longer admits a lost host.
+    """
     if spec.sites:
         return Declaration()
     public_addresses = [other.public for other in spec.hosts if spec.wireguard and other != host]
@@ -30,7 +34,7 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
 
 
 def lockout_parts(context: Context) -> Iterator[Part]:
-    """Yield the program, its settings and its units. A cluster with two sites relies on site terms instead."""
+    """Yield the program, its settings and its units. A cluster with two sites relies on its site terms instead."""
     spec, token = context.spec, f"{TOKENS}{context.host.name}"
     if spec.sites:
         return
@@ -39,7 +43,7 @@ def lockout_parts(context: Context) -> Iterator[Part]:
         "member": context.member.name,
         "port": PORT,
         "token": value(token),
-        "revoked": [revoked for host in spec.lost for revoked in host.tokens],
+        "revoked": [revoked_token for host in spec.lost for revoked_token in host.tokens],
         # The floating address leads to the cluster even when all its hosts have changed.
         "peers": [*peer_addresses, spec.entry.vip] if peer_addresses and spec.entry.vip else peer_addresses,
         "notify_until": _notify_until(spec),

@@ -5,7 +5,8 @@ from holdfast.components.firewall.readings import LOCKED_OUT, LOCKOUT_MARKER, RE
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
-# Prints when the host reloaded its firewall, if that was within a day; then runs the command that follows.
+# Prints the time at which the host reloaded a flushed firewall, if that was within the last day. Then it runs the
+# command in its arguments.
 _WITH_RELOAD = '[ ! -e "$0" ] || TZ=UTC find "$0" -mtime 0 -printf "reloaded %TF %TR UTC\\n"; exec "$@"'
 _UNLESS_LOCKED_OUT = f"[ ! -e {LOCKOUT_MARKER} ] || exec echo {LOCKED_OUT}; "
 
@@ -14,8 +15,8 @@ def probes(context: Context) -> tuple[Probe, ...]:
     """Return probes that query the kernel, not the unit: another program may have flushed all tables."""
     list_chain = (NFT, "list", "chain", "inet")
     script = _UNLESS_LOCKED_OUT + _WITH_RELOAD
-    table = Probe(
+    table_probe = Probe(
         "table", ("sh", "-c", script, RELOADED, *list_chain, "holdfast", "input"), read_table, units=(UNIT,)
     )
-    outgoing = Probe("outgoing", (*list_chain, OUTGOING_TABLE, "output"), read_outgoing, units=(UNIT,))
-    return (table, outgoing) if context.outgoing.allowed else (table,)
+    outgoing_probe = Probe("outgoing", (*list_chain, OUTGOING_TABLE, "output"), read_outgoing, units=(UNIT,))
+    return (table_probe, outgoing_probe) if context.outgoing.allowed else (table_probe,)

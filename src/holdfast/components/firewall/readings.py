@@ -5,7 +5,7 @@ import re
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, Warnings
 
-# Touched when the host has reloaded a flushed table.
+# The host touches this file when it has reloaded a table that was flushed.
 RELOADED = "/run/holdfast-firewall-reloaded"
 # The marker file that `service/lockout.py` creates, and the probe's output while that file exists.
 LOCKOUT_MARKER, LOCKED_OUT = "/var/lib/holdfast/lockout/locked-out", "locked-out"
@@ -26,15 +26,15 @@ def read_table(output: Output) -> Reading:
     drop_counter = _DROPPED.search(output.stdout)
     if not drop_counter:
         return Reading(State.DOWN, reason="the input chain has lost its rules")
-    accepted = sum(" accept" in line for line in output.stdout.splitlines())
-    facts = {"rules": str(accepted), "dropped_packets": drop_counter.group(1)}
+    accept_rule_count = sum(" accept" in line for line in output.stdout.splitlines())
+    facts = {"rules": str(accept_rule_count), "dropped_packets": drop_counter.group(1)}
     return Reading(State.OK, facts=facts, warnings=_reload_warning(output.stdout))
 
 
 def _reload_warning(stdout: str) -> Warnings:
-    if not (reloaded := re.match("reloaded (.+)", stdout)):
+    if not (match := re.match("reloaded (.+)", stdout)):
         return {}
-    message = f"something flushed the firewall at {reloaded[1]}, and the host reloaded it"
+    message = f"something flushed the firewall at {match[1]}, and the host reloaded it"
     return {Code.FIREWALL_RELOADED: f"{message}. Delete {RELOADED} to clear this warning"}
 
 

@@ -1,14 +1,15 @@
 #!/usr/bin/python3 -Es
 """Take a host out of service after an operator has given it up: lockout check|answer|notify
 
-Two lost hosts have a quorum of their own, so no engine would stop them. Hosts exchange the tokens of all lost hosts,
-and a host that receives its own token locks itself out. The token is secret until the operator publishes it.
+Two lost hosts that return form a quorum of their own, so no engine would stop them. Therefore every host has a secret
+token. When the operator gives a host up, its token is published to the remaining hosts. Hosts exchange the published
+tokens, and a host that receives its own token locks itself out.
 
 A host whose disk dates from when it was the only server would also start by itself and take the floating address.
 It detects that the address is in use, and stays out of service.
 
 check    at boot, before the engines: query the other hosts and the floating address
-answer   one exchange on standard input, started by a socket unit
+answer   exchange tokens with the host on standard input; started by a socket unit
 notify   contact the lost hosts, in case they return without a reboot; exits when all have been notified
 """
 
@@ -33,11 +34,16 @@ CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 2.0, 10.0
 
 @dataclass(frozen=True, slots=True)
 class LockoutSettings:
-    """``token``: this host's secret. ``revoked``: the tokens of lost hosts. ``peers``: the addresses to query.
+    """The lockout settings of one host.
 
-    ``notify_until``: the Unix time until which each lost host is contacted, by address. ``member``: the member whose
-    units keep running in a lockout. ``vip_if_alone``: the floating address, if this is the cluster's only host.
-    ``grown_token``: a secret that all hosts have, but send only if their cluster has several hosts.
+    - ``member``: the member whose units keep running during a lockout.
+    - ``token``: this host's secret token.
+    - ``revoked_tokens``: the published tokens of lost hosts.
+    - ``peers``: the addresses to query at boot.
+    - ``notify_until``: the Unix time until which each lost host is contacted, by address.
+    - ``vip_if_alone``: the floating address, if this is the cluster's only host.
+    - ``multi_host_token``: a secret that all hosts have, but send only if their cluster has several hosts. It proves
+      to an old snapshot of a single host that the cluster has grown since.
     """
 
     member: str
@@ -50,23 +56,23 @@ class LockoutSettings:
     grown_token: str = ""
 
 
-def exchange_tokens(settings: LockoutSettings, link: socket.socket) -> list[str]:
-    """Send the published tokens to a peer, and return those that it sends. Raises one of `peers.TROUBLE`."""
-    peers.send(link, [*settings.revoked, settings.grown_token] if settings.peers else settings.revoked)
-    return next(peers.receive(list[str], link, ANSWER_TIMEOUT_S))
+def exchange_tokens(settings: LockoutSettings, connection: socket.socket) -> list[str]:
+    """Send the published tokens to a peer, and return those that it sends. Raises one of `peers.PEER_ERRORS`."""
+    peers.send(connection, [*settings.revoked, settings.grown_token] if settings.peers else settings.revoked)
+    return next(peers.receive(list[str], connection, ANSWER_TIMEOUT_S))
 
 
-def check_revoked(settings: LockoutSettings, link: socket.socket) -> bool:
-    """Swap revoked tokens with a peer; return whether this host's is among them. Raises one of `peers.TROUBLE`."""
-    tokens = exchange_tokens(settings, link)
+def check_revoked(settings: LockoutSettings, connection: socket.socket) -> bool:
+    """Exchange tokens with a peer; return whether this host's is revoked. Raises one of `peers.PEER_ERRORS`."""
+    tokens = exchange_tokens(settings, connection)
     # Compare digests, so that the timing reveals nothing about the secret.
     return sha256(settings.token.encode()).digest() in {sha256(token.encode()).digest() for token in tokens}
 
 
 def contact_host(settings: LockoutSettings, address: str) -> bool:
-    """Connect to a host, and `check_revoked`."""
-    with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as link:
-        return check_revoked(settings, link)
+    """Exchange tokens with the host at an address, and return whether this host's token is revoked."""
+    with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as connection:
+        return check_revoked(settings, connection)
 
 
 def has_successor(settings: LockoutSettings) -> bool:
@@ -75,10 +81,13 @@ def has_successor(settings: LockoutSettings) -> bool:
     if not address:
         return False
     try:
-        with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as link:
-            is_other_host = link.getsockname()[0] != address
+        with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as connection:
+            is_other_host = connection.getsockname()[0] != address
             # A lost host lacks some of the tokens, so it is not a successor. It locks itself out on receiving them.
-            return is_other_host and set(exchange_tokens(settings, link)) >= {settings.grown_token, *settings.revoked}
+            return is_other_host and set(exchange_tokens(settings, connection)) >= {
+                settings.grown_token,
+                *settings.revoked,
+            }
     except peers.PEER_ERRORS:
         return False
 
@@ -97,14 +106,14 @@ def lock_out(settings: LockoutSettings, reason: str) -> None:
 
 def notify(settings: LockoutSettings) -> None:
     """Contact each lost host until it answers or its deadline passes."""
-    pending = settings.notify_until
+    deadlines = settings.notify_until
     for _ in polls(FOREVER, 0.5):
-        pending = {address: deadline for address, deadline in pending.items() if deadline > time.time()}
-        if not pending:
+        deadlines = {address: deadline for address, deadline in deadlines.items() if deadline > time.time()}
+        if not deadlines:
             return
-        for address in peers.query_peers(pending, partial(contact_host, settings))[0]:
+        for address in peers.query_peers(deadlines, partial(contact_host, settings))[0]:
             print(f"{address} has been told that it was given up", flush=True)
-            del pending[address]
+            del deadlines[address]
 
 
 def main(verb: str) -> None:
