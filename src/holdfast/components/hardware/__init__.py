@@ -10,7 +10,7 @@ component = Component(
     place=on_all_hosts,  # The Design cannot distinguish virtual from physical hosts.
     build=build,
     probes=probes,
-    # Moving work away from a failing disk takes an apply, so that disk must not stop one.
+    # Not vital: moving work away from a failing disk takes an apply, so the disk's state must not block applies.
     vital=False,
     system=True,
 )

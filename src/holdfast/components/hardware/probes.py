@@ -7,6 +7,6 @@ from holdfast.model.probes import Probe
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Print the kind of virtualization; where there is none, also the time and the report."""
+    """Return the probe. It prints the kind of virtualization, and on a physical host also the time and the report."""
     script = 'systemd-detect-virt || { date +%s; cat "$0"; }'
     return (Probe("report", ("sh", "-c", script, REPORT), read_report, units=(TIMER,)),)

@@ -9,13 +9,14 @@ from holdfast.model.warnings import Code, Warnings, by_code
 
 Device = Mapping[str, Any]
 
-# Three runs of the timer.
+# A report is stale after this time, in which the timer should have run three times.
 STALE_S = 1800
 # New errors per week that are normal for healthy devices. Any other counter warns at the first error.
 TOLERATED_WEEKLY_ERRORS = {"corrected errors": 10, "receive errors": 100, "transmit errors": 100, "link losses": 10}
-# Data that cannot be read now: these counters warn even if they do not grow.
+# These counters mean that data cannot be read now, so they cause a warning even if they do not grow.
 ALWAYS_WARN_COUNTERS = ("pending sectors", "mismatched sectors")
-# These warn without growth only during a disk's first week here, until they are known to be stable.
+# During a disk's first week in this host, these counters cause a warning even if they do not grow, because it is not
+# yet known whether they are stable.
 DAMAGE_COUNTERS = ("reallocated sectors", "uncorrectable errors", "media errors")
 WORN_PERCENT, WORN_WITHIN_DAYS = 90, 90
 # Most disks are specified up to 60 °C, most SSDs up to 70 °C.
@@ -52,29 +53,37 @@ def _unavailable_reading(reason: str, facts: Mapping[str, str], warnings: Warnin
     return Reading(State.OK, "", f"not available here: {reason}", facts, warnings, available=False)
 
 
-def _judge_devices(devices: Sequence[Device], disks_gone: int) -> Reading:
-    facts = {name: text for device in devices for name, text in _facts(device)}
-    failing = [
+def _judge_devices(devices: Sequence[Device], missing_disk_count: int) -> Reading:
+    facts = {name: text for device in devices for name, text in _device_facts(device)}
+    failing_warnings = [
         (Code.DEVICE_FAILING, _describe_device(device, symptoms))
         for device in devices
-        if (symptoms := list(_symptoms(device)))
+        if (symptoms := list(_find_symptoms(device)))
     ]
-    missing = [(Code.DISK_MISSING, f"{disks_gone} of last week's disks can no longer be read")] if disks_gone else []
-    warnings = by_code([*failing, *missing])
+    missing_warnings = (
+        [(Code.DISK_MISSING, f"{missing_disk_count} of last week's disks can no longer be read")]
+        if missing_disk_count
+        else []
+    )
+    warnings = by_code([*failing_warnings, *missing_warnings])
     if failures := [_describe_device(device, device["failures"]) for device in devices if device["failures"]]:
         return Reading(State.DEGRADED, "", "; ".join(failures), facts, warnings, _REPLACE_REMEDY)
     readable_kinds = {device["kind"] for device in devices if not device["unreadable"]}
     if "disk" not in readable_kinds:
         return _unavailable_reading("no disk gives SMART data", facts, warnings)
-    unavailable = [kind for kind in EXPECTED_KINDS if kind not in readable_kinds] + [
-        _name(device) for device in devices if device["unreadable"]
+    unavailable_names = [kind for kind in EXPECTED_KINDS if kind not in readable_kinds] + [
+        _device_name(device) for device in devices if device["unreadable"]
     ]
     return Reading(
-        State.OK, "", f"not available here: {', '.join(unavailable)}" if unavailable else "", facts, warnings
+        State.OK,
+        "",
+        f"not available here: {', '.join(unavailable_names)}" if unavailable_names else "",
+        facts,
+        warnings,
     )
 
 
-def _symptoms(device: Device) -> Iterator[str]:
+def _find_symptoms(device: Device) -> Iterator[str]:
     gauges, days_left = device["gauges"], device["days_left"]
     for name, count in device["counters"].items():
         if device["growth"][name] > TOLERATED_WEEKLY_ERRORS.get(name, 0):
@@ -97,11 +106,11 @@ def _temperature_limit_c(gauges: Mapping[str, float]) -> float:
     return HOT_SSD_C if "wear" in gauges else HOT_DISK_C
 
 
-def _facts(device: Device) -> Iterator[tuple[str, str]]:
-    """Yield every value by its name. Numbers become metrics, and a "share of" something gets a forecast."""
-    name = _name(device)
+def _device_facts(device: Device) -> Iterator[tuple[str, str]]:
+    """Yield a device's values as facts. Numeric facts become metrics, and those named "share of" get a forecast."""
+    name = _device_name(device)
     for metric, value in (device["counters"] | device["gauges"]).items():
-        # Without an exponent, or it would not count as a number.
+        # Format the value without an exponent, or it would not be recognised as a number.
         yield f"{name}: {metric}", f"{value:f}".rstrip("0").rstrip(".")
     if "wear" in device["gauges"]:
         yield f"share of rated writes ({name})", f"{device['gauges']['wear'] / 100:.2f}"
@@ -111,11 +120,11 @@ def _facts(device: Device) -> Iterator[tuple[str, str]]:
         yield name, device["unreadable"]
 
 
-def _name(device: Device) -> str:
+def _device_name(device: Device) -> str:
     return f"{device['kind']} {device['name']}".strip()
 
 
 def _describe_device(device: Device, findings: Sequence[str]) -> str:
     # The technician who swaps a disk needs its serial number.
     serial = f" (serial {device['serial']})" if device["serial"] else ""
-    return f"{_name(device)}{serial} {' and '.join(findings)}"
+    return f"{_device_name(device)}{serial} {' and '.join(findings)}"

@@ -52,15 +52,15 @@ def read_clock() -> Device:
         return Device("clock", unreadable="chrony does not answer")
 
 
-def main(report: Path) -> None:
+def main(report_file: Path) -> None:
     """Examine the devices, and write the report. A history that a power cut has damaged starts again."""
     devices, now_s = (*read_disks(), *sysfs.read_devices(Path("/sys")), read_clock()), time.time()
-    history_file = report.with_name("history.json")
+    history_file = report_file.with_name("history.json")
     old_history: list[Any] = records.read_or(list[Any], history_file, [])
     new_history = history.add_snapshot(old_history, history.snapshot(devices, now_s))
     if new_history != old_history:
         records.write(history_file, new_history)
-    records.write(report, history.report(devices, new_history, now_s))
+    records.write(report_file, history.report(devices, new_history, now_s))
 
 
 if __name__ == "__main__":

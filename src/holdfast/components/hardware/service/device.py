@@ -9,8 +9,10 @@ class Device:
     """One device at one moment.
 
     - ``serial``: identifies a disk when its name changes, and distinguishes it from its replacement.
-    - ``counters``: errors, which only grow. ``gauges``: values that rise and fall.
-    - ``failures``: faults that the device itself declares. ``unreadable``: the reason why it gave no data.
+    - ``counters``: error counts, which only grow.
+    - ``gauges``: values that rise and fall, such as the temperature.
+    - ``failures``: faults that the device itself declares.
+    - ``unreadable``: the reason why the device gave no data, or "".
     """
 
     kind: str

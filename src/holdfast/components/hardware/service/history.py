@@ -1,4 +1,4 @@
-"""Daily snapshots of all values, and their trends: the growth of errors, and when an SSD will be worn out."""
+"""Daily snapshots of the devices' measurements, and their trends: the growth of errors, and when an SSD wears out."""
 
 from collections.abc import Sequence
 from dataclasses import asdict
@@ -9,12 +9,12 @@ from .device import Device
 
 DAY_S = 86400
 RECENT_S, RETENTION_S = 7 * DAY_S, 180 * DAY_S
-# Wear is reported in whole per cent, so a single step does not show its rate.
+# Wear is reported in whole per cent, so it must have risen by this much before its rate can be estimated.
 WEAR_STEPS = 2
 
 
 class Snapshot(TypedDict):
-    """All values by the key of their device, and how many disks could be read."""
+    """The measurements at one time. ``values`` has them by `Device.key`; ``disks`` counts the readable disks."""
 
     at_s: float
     disks: int
@@ -30,24 +30,28 @@ def snapshot(devices: Sequence[Device], now_s: float) -> Snapshot:
 
 def add_snapshot(history: Sequence[Snapshot], current: Snapshot) -> list[Snapshot]:
     """Return the history without expired snapshots, and with ``current`` added if the last one is a day old."""
-    retained = [entry for entry in history if 0 <= current["at_s"] - entry["at_s"] <= RETENTION_S]
-    return retained if retained and current["at_s"] - retained[-1]["at_s"] < DAY_S else [*retained, current]
+    retained_snapshots = [entry for entry in history if 0 <= current["at_s"] - entry["at_s"] <= RETENTION_S]
+    return (
+        retained_snapshots
+        if retained_snapshots and current["at_s"] - retained_snapshots[-1]["at_s"] < DAY_S
+        else [*retained_snapshots, current]
+    )
 
 
 def report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: float) -> dict[str, Any]:
     """Return the devices with the growth of their counters in the last week, and the days until they wear out."""
     snapshots = [*history, snapshot(devices, now_s)]
-    recent = [entry for entry in snapshots if now_s - entry["at_s"] <= RECENT_S]
+    recent_snapshots = [entry for entry in snapshots if now_s - entry["at_s"] <= RECENT_S]
     old_keys = {key for entry in snapshots if now_s - entry["at_s"] > RECENT_S for key in entry["values"]}
     device_reports = [
         asdict(device)
-        | {"growth": {name: _growth(_series(recent, device, name)) for name in device.counters}}
+        | {"growth": {name: _growth(_series(recent_snapshots, device, name)) for name in device.counters}}
         | {"days_left": _days_left(_series(snapshots, device, "wear")), "new": device.key not in old_keys}
         for device in devices
     ]
     return {
         "at_s": now_s,
-        "disks_gone": max(entry["disks"] for entry in recent) - snapshots[-1]["disks"],
+        "disks_gone": max(entry["disks"] for entry in recent_snapshots) - snapshots[-1]["disks"],
         "devices": device_reports,
     }
 
@@ -58,14 +62,14 @@ def _series(history: Sequence[Snapshot], device: Device, name: str) -> list[tupl
 
 
 def _growth(series: Sequence[tuple[float, float]]) -> float:
-    # Step by step, because the kernel's counters start again at each boot.
+    # Add up the increases between snapshots, because the kernel's counters restart from zero at each boot.
     return sum(max(0, after - before) for (_, before), (_, after) in pairwise(series))
 
 
 def _days_left(wear: Sequence[tuple[float, float]]) -> int | None:
     if not wear:
         return None
-    (first_s, first), (last_s, last) = wear[0], wear[-1]
-    if last - first < WEAR_STEPS or last_s - first_s < RECENT_S:
+    (first_s, first_percent), (last_s, last_percent) = wear[0], wear[-1]
+    if last_percent - first_percent < WEAR_STEPS or last_s - first_s < RECENT_S:
         return None
-    return max(0, round((100 - last) / (last - first) * (last_s - first_s) / DAY_S))
+    return max(0, round((100 - last_percent) / (last_percent - first_percent) * (last_s - first_s) / DAY_S))

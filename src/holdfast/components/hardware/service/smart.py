@@ -17,7 +17,8 @@ ATA_COUNTERS = {
     198: "offline uncorrectable sectors",
     199: "cable errors",
 }
-# Their normalized value falls from 100 as an SSD wears. By name, because vendors give the numbers other meanings.
+# The normalized value of these attributes falls from 100 as an SSD wears. They are identified by name, because
+# vendors use the same attribute IDs for different things.
 ATA_LIFE_LEFT = {"Wear_Leveling_Count", "Media_Wearout_Indicator", "SSD_Life_Left", "Percent_Lifetime_Remain"}
 # The bits of NVMe's critical warning, the lowest first.
 NVME_WARNINGS = (
@@ -33,29 +34,31 @@ NVME_LOG = "nvme_smart_health_information_log"
 def parse_disk(name: str, report: Json) -> Device:
     """Return a disk from the output of ``smartctl --json --all``."""
     serial = report.get("serial_number", "")
-    if "smart_status" not in report and not _attributes(report):
+    if "smart_status" not in report and not _ata_attributes(report):
         messages = [message["string"] for message in _lookup(report, "smartctl", "messages") or ()]
         return Device("disk", name, serial, unreadable=messages[0] if messages else "it offers no SMART data")
     gauges = {"temperature": _lookup(report, "temperature", "current") or None, "wear": _wear_percent(report)}
-    return Device("disk", name, serial, _counters(report), drop_missing(gauges), tuple(_failures(report)))
+    return Device("disk", name, serial, _read_counters(report), drop_missing(gauges), tuple(_find_failures(report)))
 
 
-def _counters(report: Json) -> dict[str, float]:
-    scsi = [log.get("total_uncorrected_errors", 0) for log in report.get("scsi_error_counter_log", {}).values()]
-    # Not NVMe's count of log entries: many healthy drives add one at every boot.
+def _read_counters(report: Json) -> dict[str, float]:
+    scsi_errors = [
+        log.get("total_uncorrected_errors", 0) for log in report.get("scsi_error_counter_log", {}).values()
+    ]
+    # NVMe's count of error log entries is left out, because many healthy drives add one at every boot.
     counters = {
         "media errors": _lookup(report, NVME_LOG, "media_errors"),
         "reallocated sectors": report.get("scsi_grown_defect_list"),
-        "uncorrectable errors": sum(scsi) if scsi else None,
+        "uncorrectable errors": sum(scsi_errors) if scsi_errors else None,
         "logged errors": _lookup(report, "ata_smart_error_log", "summary", "count"),
         "failed self-tests": _lookup(report, "ata_smart_self_test_log", "standard", "error_count_total"),
     }
-    ata = {
+    ata_counters = {
         ATA_COUNTERS[attribute["id"]]: _raw_value(attribute)
-        for attribute in _attributes(report)
+        for attribute in _ata_attributes(report)
         if attribute["id"] in ATA_COUNTERS
     }
-    return drop_missing(counters | ata)
+    return drop_missing(counters | ata_counters)
 
 
 def _raw_value(attribute: Json) -> int | None:
@@ -70,26 +73,26 @@ def _wear_percent(report: Json) -> float | None:
         report.get("scsi_percentage_used_endurance_indicator"),
         *(
             max(0, 100 - attribute["value"])
-            for attribute in _attributes(report)
+            for attribute in _ata_attributes(report)
             if attribute["name"] in ATA_LIFE_LEFT
         ),
     )
     return next((percent for percent in candidates if percent is not None), None)
 
 
-def _failures(report: Json) -> Iterator[str]:
+def _find_failures(report: Json) -> Iterator[str]:
     if _lookup(report, "smart_status", "passed") is False:
         yield "fails its own health check"
     yield from (
         f"is past its limit of {attribute['name']}"
-        for attribute in _attributes(report)
+        for attribute in _ata_attributes(report)
         if attribute.get("when_failed") == "now"
     )
     bits = _lookup(report, NVME_LOG, "critical_warning") or 0
     yield from (warning for bit, warning in enumerate(NVME_WARNINGS) if bits >> bit & 1)
 
 
-def _attributes(report: Json) -> list[Json]:
+def _ata_attributes(report: Json) -> list[Json]:
     return _lookup(report, "ata_smart_attributes", "table") or []
 
 

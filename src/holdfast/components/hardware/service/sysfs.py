@@ -5,55 +5,68 @@ from pathlib import Path
 
 from .device import Device, drop_missing
 
-# Sensors without a limit often give 0, or thousands of degrees.
+# Sensors that have no critical temperature often report 0 or thousands of degrees for it.
 PLAUSIBLE_LIMITS_C = range(40, 150)
 
 
-def read_devices(sys: Path) -> tuple[Device, ...]:
-    """Return all arrays, memory controllers, sensors and network interfaces. ``sys`` is the mount point of sysfs."""
-    return (*_read_arrays(sys), *_read_memory(sys), *_read_sensors(sys), *_read_interfaces(sys))
+def read_devices(sysfs: Path) -> tuple[Device, ...]:
+    """Return all arrays, memory controllers, sensors and network interfaces. ``sysfs`` is normally /sys."""
+    return (*_read_arrays(sysfs), *_read_memory(sysfs), *_read_sensors(sysfs), *_read_interfaces(sysfs))
 
 
-def _read_arrays(sys: Path) -> Iterator[Device]:
-    for md in sorted(sys.glob("block/md*/md")):
-        failures = ["is broken"] if _read_text(md / "array_state") == "broken" else []
-        if missing := _read_number(md / "degraded"):
-            rebuilding = ", and is rebuilding" if _read_text(md / "sync_action") == "recover" else ""
-            failures.append(f"lacks {missing} of its {_read_text(md / 'raid_disks')} disks{rebuilding}")
+def _read_arrays(sysfs: Path) -> Iterator[Device]:
+    for array_folder in sorted(sysfs.glob("block/md*/md")):
+        failures = ["is broken"] if _read_text(array_folder / "array_state") == "broken" else []
+        if missing_count := _read_number(array_folder / "degraded"):
+            rebuilding = ", and is rebuilding" if _read_text(array_folder / "sync_action") == "recover" else ""
+            failures.append(
+                f"lacks {missing_count} of its {_read_text(array_folder / 'raid_disks')} disks{rebuilding}"
+            )
         # On mirrors, mismatches also come from swap and are harmless: see md(4).
-        parity = _read_text(md / "level") in ("raid4", "raid5", "raid6")
-        counters = drop_missing({"mismatched sectors": _read_number(md / "mismatch_cnt") if parity else None})
-        gauges = drop_missing({"missing disks": missing})
-        yield Device("array", md.parent.name, counters=counters, gauges=gauges, failures=tuple(failures))
+        has_parity = _read_text(array_folder / "level") in ("raid4", "raid5", "raid6")
+        counters = drop_missing(
+            {"mismatched sectors": _read_number(array_folder / "mismatch_cnt") if has_parity else None}
+        )
+        gauges = drop_missing({"missing disks": missing_count})
+        yield Device("array", array_folder.parent.name, counters=counters, gauges=gauges, failures=tuple(failures))
 
 
-def _read_memory(sys: Path) -> Iterator[Device]:
-    for controller in sorted(sys.glob("devices/system/edac/mc/mc[0-9]*")):
+def _read_memory(sysfs: Path) -> Iterator[Device]:
+    for controller in sorted(sysfs.glob("devices/system/edac/mc/mc[0-9]*")):
         corrected, uncorrected = _read_number(controller / "ce_count"), _read_number(controller / "ue_count")
         counters = drop_missing({"corrected errors": corrected, "uncorrected errors": uncorrected})
         failures = ("had errors that it could not correct",) if uncorrected else ()
         yield Device("memory", controller.name, counters=counters, failures=failures)
 
 
-def _read_sensors(sys: Path) -> Iterator[Device]:
-    """Yield one sensor for each chip, the one nearest to its limit: a processor has one for every core."""
-    for chip in sorted(sys.glob("class/hwmon/hwmon*")):
+def _read_sensors(sysfs: Path) -> Iterator[Device]:
+    """Yield for each chip only the sensor that is nearest to its limit. A processor has a sensor for every core."""
+    for chip in sorted(sysfs.glob("class/hwmon/hwmon*")):
         if temperatures := list(_read_temperatures_c(chip)):
-            temperature, critical = max(temperatures, key=lambda pair: pair[0] - pair[1])
+            temperature, critical_temperature = max(temperatures, key=lambda pair: pair[0] - pair[1])
             name = f"{_read_text(chip / 'name')} ({chip.name})"
-            yield Device("sensor", name, gauges={"temperature": temperature, "critical temperature": critical})
+            yield Device(
+                "sensor", name, gauges={"temperature": temperature, "critical temperature": critical_temperature}
+            )
 
 
 def _read_temperatures_c(chip: Path) -> Iterator[tuple[int, int]]:
     for sensor in chip.glob("temp*_input"):
-        temperature, critical = _read_number(sensor), _read_number(chip / sensor.name.replace("input", "crit"))
-        if temperature is not None and critical is not None and critical // 1000 in PLAUSIBLE_LIMITS_C:
-            yield temperature // 1000, critical // 1000
+        temperature, critical_temperature = (
+            _read_number(sensor),
+            _read_number(chip / sensor.name.replace("input", "crit")),
+        )
+        if (
+            temperature is not None
+            and critical_temperature is not None
+            and critical_temperature // 1000 in PLAUSIBLE_LIMITS_C
+        ):
+            yield temperature // 1000, critical_temperature // 1000
 
 
-def _read_interfaces(sys: Path) -> Iterator[Device]:
+def _read_interfaces(sysfs: Path) -> Iterator[Device]:
     # Bridges, bonds and tunnels have no device.
-    for interface in sorted(device_link.parent for device_link in sys.glob("class/net/*/device")):
+    for interface in sorted(device_link.parent for device_link in sysfs.glob("class/net/*/device")):
         counters = {
             "receive errors": _read_number(interface / "statistics/rx_errors"),
             "transmit errors": _read_number(interface / "statistics/tx_errors"),
