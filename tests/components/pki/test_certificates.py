@@ -164,7 +164,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     monkeypatch.setattr(stored, "FOLDER", folder)
     monkeypatch.setattr(act, "apply_units", lambda ledger, *_: ledger["owed"].clear())
     for name, path in {
-        "FAILURE": folder / "failure",
+        "FAILURE_FILE": folder / "failure",
         "AUTHORITIES": made.ca,
         "APPLY_LOCK": tmp_path / "lock",
     }.items():

@@ -10,5 +10,5 @@ from holdfast.model.probes import Probe
 
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return the probe for the expiry of the host's certificates and of the CA."""
-    read = partial(read_certificates, authority=AUTHORITY, folder=CERTIFICATES, unit=SERVICE)
-    return (Probe("certificates", (PROBE,), read, units=(SERVICE,)),)
+    reader = partial(read_certificates, authority=AUTHORITY, folder=CERTIFICATES, unit=SERVICE)
+    return (Probe("certificates", (PROBE,), reader, units=(SERVICE,)),)

@@ -1,8 +1,9 @@
 #!/usr/bin/python3 -Es
 """pki-renew: renew this host's certificates without an operator.
 
-Each certificate has an issuer beside it that can sign only for the same names. One that expires soon is renewed and
-copied into the files that use it, as listed in the ledger. Their units are then reloaded, as after an apply.
+Beside each certificate lies an issuing CA that can sign only for the same names. A certificate that expires soon is
+renewed and copied into the files that use it, which the ledger lists. Their units are then reloaded, as after an
+apply.
 """
 
 import grp
@@ -19,10 +20,10 @@ from holdfast.host.errors import HostError
 from holdfast.host.ledger import APPLY_LOCK, Ledger, read_ledger, text_digest, write_ledger
 from holdfast.host.locks import LockBusyError, hold_lock
 
-# Why the last renewal failed, for `status`.
+# This file has the error of the last renewal, for `holdfast status`.
 FAILURE = certificates.FOLDER / "failure"
 AUTHORITIES = Path("/etc/holdfast/authorities.crt")
-# For each call of openssl and systemctl.
+# The timeout for each call of openssl and systemctl.
 TIMEOUT_S = 90.0
 # The names are copied from the previous certificate; only the key and the signer are new.
 OPENSSL_CONFIG = """
@@ -47,7 +48,7 @@ Part = dict[str, Any]
 
 
 def openssl(*arguments: str | Path) -> None:
-    """Run openssl. Raises Failed."""
+    """Run openssl. Raises HostError."""
     commands.run(("openssl", *arguments), TIMEOUT_S)._replace(program=f"openssl {arguments[0]}").stdout_or_raise()
 
 
@@ -66,7 +67,9 @@ def renew(certificate: Path) -> None:
     """Renew a certificate with the same names and a new key. Raises HostError, leaving the old one in place."""
     issuer, now = certificate.with_suffix(".issuer.pem"), datetime.now(UTC)
     with files.scratch(certificates.FOLDER) as folder:
-        settings, key, request, renewed = (folder / name for name in ("settings", "key", "request", "certificate"))
+        settings, key, request, new_certificate = (
+            folder / name for name in ("settings", "key", "request", "certificate")
+        )
         settings.write_text(OPENSSL_CONFIG.format(folder=folder))
         (folder / "index").touch()
         openssl("genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", key)
@@ -74,10 +77,11 @@ def renew(certificate: Path) -> None:
         openssl("x509", *request_options, "-out", request)
         validity = ("-startdate", f"{now - BACKDATE:%Y%m%d%H%M%SZ}", "-enddate", f"{now + LIFETIME:%Y%m%d%H%M%SZ}")
         signer = ("-config", settings, "-cert", issuer, "-keyfile", issuer, "-notext", "-batch")
-        openssl("ca", *signer, *validity, "-in", request, "-out", renewed)
-        openssl("verify", "-CAfile", AUTHORITIES, "-untrusted", issuer, renewed)
+        openssl("ca", *signer, *validity, "-in", request, "-out", new_certificate)
+        openssl("verify", "-CAfile", AUTHORITIES, "-untrusted", issuer, new_certificate)
         write_file(
-            certificate, key.read_text() + renewed.read_text() + certificates.read_pem_blocks(issuer, keys=False)
+            certificate,
+            key.read_text() + new_certificate.read_text() + certificates.read_pem_blocks(issuer, keys=False),
         )
 
 
@@ -104,7 +108,10 @@ def is_outdated(part: Part, recorded_digest: str) -> bool:
     path = Path(part["path"])
     if not (actual_digest := files.digest_of(path)):
         return False
-    return (actual_digest == recorded_digest) != (actual_digest == text_digest(render_content(part)))
+    matches_ledger = actual_digest == recorded_digest
+    has_current_content = actual_digest == text_digest(render_content(part))
+    # If both are true, nothing is left to do. If neither is, someone else has changed the file.
+    return matches_ledger != has_current_content
 
 
 def pending_reloads(ledger: Ledger) -> list[str]:
@@ -134,7 +141,7 @@ def reload(ledger: Ledger, unit: str) -> None:
     write_ledger(ledger)
 
 
-def renew_all(due: list[Path]) -> list[str]:
+def renew_all(due_certificates: list[Path]) -> list[str]:
     """Renew certificates, update their files and reload units. Continue after failures, and return the errors."""
     ledger, problems = read_ledger(), []
 
@@ -144,7 +151,7 @@ def renew_all(due: list[Path]) -> list[str]:
         except (HostError, OSError, LookupError) as error:
             problems.append(str(error) if isinstance(error, HostError) else f"{type(error).__name__}: {error}")
 
-    for certificate in due:
+    for certificate in due_certificates:
         attempt(renew, certificate)
         ledger["files"][str(certificate)]["sha256"] = text_digest(certificate.read_text())
     for part in outdated_files(ledger):
@@ -160,13 +167,13 @@ def main() -> int:
     host_certificates = sorted(
         path for path in certificates.FOLDER.rglob("*.pem") if not path.name.endswith(".issuer.pem")
     )
-    due = [certificate for certificate in host_certificates if expires_soon(certificate)]
+    due_certificates = [certificate for certificate in host_certificates if expires_soon(certificate)]
     ledger = read_ledger()
     problems: list[str] = []
-    if due or outdated_files(ledger) or pending_reloads(ledger):
+    if due_certificates or outdated_files(ledger) or pending_reloads(ledger):
         try:
             with hold_lock(APPLY_LOCK, timeout_s=0):
-                problems = renew_all(due)
+                problems = renew_all(due_certificates)
         except LockBusyError:
             print("an apply is running here; it renews the certificates that are due")
             return 0
