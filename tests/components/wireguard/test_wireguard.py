@@ -115,7 +115,7 @@ def test_a_new_host_does_not_wait_for_those_that_are_left_out(
     mesh.rent("b")
     cluster = replace(mesh.cluster(meshed()), without=frozenset("ac"))
     asyncio.run(cluster.apply(asyncio.run(cluster.plan())))
-    for name in ("SETTINGS", "FOLDER", "LEFT_OUT", "GREETED"):
+    for name in ("SETTINGS", "FOLDER", "SKIPPED_HOSTS_FILE", "PEERS_REACHED_MARKER"):
         monkeypatch.setattr(tunnel, name, tmp_path / name)
     tunnel.SETTINGS.write_text(mesh.keyed["b"].files[SETTINGS])
     tunnel.generate_keys(mesh.keyed["b"].left_out)

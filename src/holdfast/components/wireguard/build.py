@@ -43,16 +43,19 @@ def build(context: Context) -> tuple[Part, ...]:
         Unit(UNIT),
         # The unit stays "active" when somebody removes the interface or adds a peer.
         Step("load the peers", ("systemctl", "reload-or-restart", UNIT), unless=(PROGRAM, "check")),
-        # Only once, so that a dead host does not block later applies.
+        # This step runs only once, so that a dead host does not block later applies.
         Step("reach the other hosts", (PROGRAM, "greet"), unless=("test", "-e", f"{KEYS}/greeted"), timeout_s=120),
         *(_switch_phase_parts() if phase is Phase.SWITCH else ()),
     )
 
 
 def _switch_phase_parts() -> tuple[Part, ...]:
-    """Return the parts of a rotation's second phase. Its step waits until the follower runs on all hosts."""
+    """Return the parts of a key rotation's second phase, in which each host switches to its new key.
+
+    The follower unit notices when a peer starts to use its new key. No host switches before it runs on all hosts.
+    """
     follower = running_unit(FOLLOWER, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
-    # The effect makes hosts take turns. If two begin a handshake at once, both may have to wait 5 s.
+    # The effect RESTART makes hosts switch one at a time. Two handshakes at once may both be delayed by 5 s.
     switch = Step("use the new key", (PROGRAM, "switch"), ("test", "!", "-e", f"{KEYS}/next"), Effect.RESTART, 120)
     return (*follower, switch)
 

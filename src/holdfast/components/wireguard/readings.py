@@ -5,7 +5,7 @@ import json
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code
 
-# A session is renewed every two minutes, and refused after three.
+# WireGuard repeats the handshake every two minutes, and drops a session whose handshake is three minutes old.
 SESSION_S = 180
 
 
@@ -16,6 +16,6 @@ def read_tunnel(output: Output, port: int) -> Reading:
     status = json.loads(output.stdout)
     if status["differs"]:
         return Reading(State.DEGRADED, reason=status["differs"])
-    silent = [name for name, age_s in status["handshakes"].items() if age_s is None or age_s > SESSION_S]
-    warning = f"no handshake with {', '.join(silent)}: it is down, or {port}/udp is blocked on the way"
-    return Reading(State.OK, warnings={Code.TUNNEL_PEER_SILENT: warning} if silent else {})
+    silent_peers = [name for name, age_s in status["handshakes"].items() if age_s is None or age_s > SESSION_S]
+    warning = f"no handshake with {', '.join(silent_peers)}: it is down, or {port}/udp is blocked on the way"
+    return Reading(State.OK, warnings={Code.TUNNEL_PEER_SILENT: warning} if silent_peers else {})

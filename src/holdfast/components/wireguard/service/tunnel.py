@@ -18,10 +18,11 @@ from holdfast.host.errors import HostError
 SETTINGS, LOCK = Path("/etc/holdfast/wireguard.json"), Path("/run/holdfast-wireguard.lock")
 FOLDER = Path("/var/lib/holdfast/wireguard")
 KEY, NEXT_KEY, GREETED = FOLDER / "key", FOLDER / "next", FOLDER / "greeted"
-# The hosts that the last apply left out, as passed to `generate_keys`.
+# This file lists the hosts that the last apply skipped, as passed to `generate_keys`.
 LEFT_OUT = Path("/run/holdfast-wireguard.left-out")
 COMMAND_TIMEOUT_S, REACH_TIMEOUT_S, FOLLOW_INTERVAL_S = 20.0, 30.0, 0.02
-# Below the 30 s for which NAT and firewalls track UDP. It also sustains the handshakes that `status` relies on.
+# This is below the 30 s after which NAT routers and firewalls forget a UDP flow. The keepalives also cause the
+# regular handshakes that `status` reports.
 KEEPALIVE_S = 25
 PING_HEADERS_BYTES = 28
 
@@ -31,7 +32,12 @@ Handshakes = Mapping[str, int]
 
 @dataclass(frozen=True, slots=True)
 class TunnelHost:
-    """One end of the tunnel. ``keys``: its public keys, space-separated, newest last; empty until it has one."""
+    """One end of the tunnel.
+
+    - ``address``: its address inside the tunnel.
+    - ``public_address``: the address at which the other hosts reach its WireGuard port.
+    - ``keys``: its public keys, separated by spaces, with the newest last; empty until it has a key.
+    """
 
     name: str
     address: str
@@ -46,7 +52,7 @@ class TunnelHost:
 
 @dataclass(frozen=True, slots=True)
 class TunnelSettings:
-    """The tunnel's settings. ``prefix``: this site's prefix length. ``routes``: the other site's networks."""
+    """The tunnel's settings. ``prefix_length`` is that of this site's network; ``routes`` lead to the other site."""
 
     interface: str
     port: int
@@ -102,9 +108,9 @@ def _public_key(private_key_file: Path) -> str:
     return _run("wg", "pubkey", feed=private_key_file.read_text())
 
 
-def generate_keys(left_out: Sequence[str], *paths: Path) -> None:
-    """Generate any missing private keys, and record the hosts that will not receive the public keys."""
-    files.replace(LEFT_OUT, " ".join(left_out))
+def generate_keys(skipped_hosts: Sequence[str], *paths: Path) -> None:
+    """Generate the private keys that are missing, and record the hosts that will not receive the public keys."""
+    files.replace(LEFT_OUT, " ".join(skipped_hosts))
     files.make_folder(FOLDER, 0o700)
     for path in paths:
         if not path.exists():
@@ -145,7 +151,10 @@ def load() -> None:
 
 
 def start() -> None:
-    """Load the settings and try all peer keys, as a reboot during a rotation loses track of those in use."""
+    """Load the settings, and send a keepalive to every key of every peer.
+
+    After a reboot during a rotation, only a handshake shows which of a peer's keys is in use.
+    """
     load()
     configure(keepalive_all=True)
     configure()
@@ -156,19 +165,21 @@ def describe_difference(settings: TunnelSettings) -> str:
     name, address = settings.interface, settings.host.address
     if _run("wg", "show", name, "public-key") != _public_key(KEY):
         return f"{name} does not have the host's key"
-    actual, expected = (
+    actual_addresses, expected_addresses = (
         _read_peer_field(settings, "allowed-ips"),
         allowed_addresses(settings, _read_handshakes(settings)),
     )
-    if unknown_keys := sorted(actual.keys() - expected.keys()):
+    if unknown_keys := sorted(actual_addresses.keys() - expected_addresses.keys()):
         return f"{name} accepts a key that belongs to no host: {unknown_keys[0]}"
-    if actual != expected:
+    if actual_addresses != expected_addresses:
         return f"the peers of {name} differ from its settings"
     if not _run("ip", "-oneline", "address", "show", "dev", name, "up", "to", address):
         return f"{name} is down, or lacks the address {address}"
     # The kernel drops routes when the interface goes down, and does not restore them.
-    if missing := [network for network in settings.routes if not _run("ip", "route", "show", network, "dev", name)]:
-        return f"{name} lacks the route to {missing[0]}, the other site"
+    if missing_routes := [
+        network for network in settings.routes if not _run("ip", "route", "show", network, "dev", name)
+    ]:
+        return f"{name} lacks the route to {missing_routes[0]}, the other site"
     return ""
 
 
@@ -189,16 +200,18 @@ def status() -> None:
     print(json.dumps({"differs": describe_difference(settings), "handshakes": ages}))
 
 
-def wait_for_peers(left_out: Sequence[str] = ()) -> None:
-    """Wait until every peer outside ``left_out`` has answered a full-size ping. Raises HostError."""
+def wait_for_peers(skipped_hosts: Sequence[str] = ()) -> None:
+    """Wait until every peer except ``skipped_hosts`` has answered a full-size ping. Raises HostError."""
     settings = _read_settings()
     ping = ("ping", "-c", "1", "-W", "1", "-M", "do", "-s", str(settings.mtu_bytes - PING_HEADERS_BYTES))
-    silent = [peer for peer in settings.peers if peer.keys and peer.name not in left_out]
+    silent_peers = [peer for peer in settings.peers if peer.keys and peer.name not in skipped_hosts]
     for _ in waiting.polls(REACH_TIMEOUT_S, 0.1):
-        silent = [peer for peer in silent if not commands.run((*ping, peer.address), COMMAND_TIMEOUT_S).ok]
-        if not silent:
+        silent_peers = [
+            peer for peer in silent_peers if not commands.run((*ping, peer.address), COMMAND_TIMEOUT_S).ok
+        ]
+        if not silent_peers:
             return
-    names = ", ".join(f"{peer.name} ({peer.public})" for peer in silent)
+    names = ", ".join(f"{peer.name} ({peer.public})" for peer in silent_peers)
     raise HostError(
         f"no answer from {names} through the tunnel within {REACH_TIMEOUT_S:.0f} s: check the public addresses, and "
         f"allow {settings.port}/udp between them in the providers' firewalls"
@@ -212,7 +225,7 @@ def greet() -> None:
 
 
 def switch() -> None:
-    """Use the next key and destroy the old one; wait until all peers have followed."""
+    """Replace the private key with the next one, and wait until all peers accept it."""
     files.move(NEXT_KEY, KEY)
     _wg_set(_read_settings(), "private-key", str(KEY))
     wait_for_peers()
@@ -221,12 +234,20 @@ def switch() -> None:
 def follow() -> None:
     """Move each peer's address to its new key once that key completes a handshake, until all have moved."""
     settings = _read_settings()
-    awaited = {key: peer.address for peer in settings.peers for key in peer.keys.split()[1:]}
+    addresses_by_new_key = {key: peer.address for peer in settings.peers for key in peer.keys.split()[1:]}
     # No timeout, because a rotation may be interrupted indefinitely.
     for _ in waiting.polls(waiting.FOREVER, FOLLOW_INTERVAL_S):
-        for key in awaited.keys() & _read_handshakes(settings).keys():
-            _wg_set(settings, "peer", key, "allowed-ips", awaited.pop(key), "persistent-keepalive", str(KEEPALIVE_S))
-        if not awaited:
+        for key in addresses_by_new_key.keys() & _read_handshakes(settings).keys():
+            _wg_set(
+                settings,
+                "peer",
+                key,
+                "allowed-ips",
+                addresses_by_new_key.pop(key),
+                "persistent-keepalive",
+                str(KEEPALIVE_S),
+            )
+        if not addresses_by_new_key:
             return
 
 
