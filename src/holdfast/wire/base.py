@@ -35,11 +35,17 @@ class RefusedError(Exception):
 class Address:
     """The SSH connection settings of a machine. ``known_keys`` is the file of previously seen host keys.
 
-    ``address``: its cluster address, under which its host key is stored. ``name``: the SSH destination, if different.
-    ``user``: "" leaves the choice to ``~/.ssh/config``, and defaults to root.
-    ``keepalive_timeout_s``: the connection is dropped after this long without a response.
-    ``allowed_keys``: if not empty, only these public keys are used to log in.
-    ``host_key``: the pinned fingerprint, if any. ``in_lab``: ``~/.ssh/config`` does not apply.
+    - ``host``: the host's name in the cluster file.
+    - ``address``: its cluster address, under which its host key is stored.
+    - ``user``: the login user. If it is "", ``~/.ssh/config`` decides, and the default is root.
+    - ``key_file``: the private key file to log in with, if the operator has named one.
+    - ``known_keys_file``: the file of previously seen host keys.
+    - ``keepalive_timeout_s``: the connection is dropped after this long without a response.
+    - ``allowed_keys``: if not empty, only these public keys are used to log in.
+    - ``ssh_name``: the SSH destination, if it differs from ``address``.
+    - ``jump_host``: the jump host, if any.
+    - ``host_key``: the fingerprint that the host key must have, if the cluster file gives one.
+    - ``in_lab``: whether this is a lab machine, to which ``~/.ssh/config`` does not apply.
     """
 
     host: str

@@ -52,13 +52,14 @@ class _Pool:
 
 @dataclass(slots=True)
 class HttpClient:
-    """An HTTP client for one base URL (``https://10.0.0.100``). ``ca`` is the CA certificate to verify it with.
-
-    ``name`` is the Host header, for when the address alone does not identify the site.
+    """An HTTP client for one base URL, such as ``https://10.0.0.100``.
 
     After a failure all connections are replaced, because a floating address may have moved away from their machine.
-    This happens at most once in ``renewal_s``: a handshake for every request would keep busy machines overloaded.
-    ``connect_timeout_s`` limits connecting. ``connections`` limits concurrent connections; 0 means no limit.
+    - ``ca``: the CA certificate with which the server is verified.
+    - ``renewal_s``: the minimum time between two such replacements. A new handshake for every request would keep busy
+      machines overloaded.
+    - ``host_header``: the Host header, for when the address alone does not identify the website.
+    - ``max_connections``: the limit for concurrent connections; 0 means no limit.
     """
 
     base_url: str
@@ -135,7 +136,7 @@ class HttpClient:
         session = aiohttp.ClientSession(
             base_url=self.base_url,
             headers={"Host": self.name} if self.name else None,
-            # Without a limit, an open-loop load never waits for its own earlier requests.
+            # By default there is no limit, so a load test at a fixed rate never waits for its own earlier requests.
             connector=aiohttp.TCPConnector(ssl=self._tls, limit=self.connections),
             timeout=aiohttp.ClientTimeout(total=None, sock_connect=self.connect_timeout_s),
             cookie_jar=aiohttp.DummyCookieJar(),

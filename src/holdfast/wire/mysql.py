@@ -12,19 +12,17 @@ from holdfast.wire.sql import BulkSession, Rows, SqlAddress, format_error
 if TYPE_CHECKING:
     import aiomysql  # type: ignore[import-untyped]
 
-# The driver reports error numbers, not SQLSTATEs; these are the states that other engines use for the same errors.
-# In order: no quorum, too many connections, read-only server, two write conflicts (the second: a row changed since
-# it was read), lock timeout, statement timeout, and two constraint violations.
+# The driver reports error numbers. These are the SQLSTATEs that other engines use for the same errors.
 _SQLSTATES = {
-    1047: "57P03",
-    1040: "53300",
-    1290: "25006",
-    1213: "40001",
-    1020: "40001",
-    1205: "55P03",
-    1969: "57014",
-    1062: "23505",
-    4025: "23514",
+    1047: "57P03",  # No quorum.
+    1040: "53300",  # Too many connections.
+    1290: "25006",  # The server is read-only.
+    1213: "40001",  # Deadlock or write conflict.
+    1020: "40001",  # A row has changed since it was read.
+    1205: "55P03",  # Lock timeout.
+    1969: "57014",  # Statement timeout.
+    1062: "23505",  # Duplicate key.
+    4025: "23514",  # A check constraint failed.
 }
 # These errors come from the driver itself, and mean that no response arrived.
 _CLIENT_ERROR_CODES = range(2000, 3000)

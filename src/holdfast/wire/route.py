@@ -18,7 +18,8 @@ from holdfast.wire.client import asyncssh
 DIAL_TIMEOUT_S = 3.0
 # OpenSSH uses whichever of these comes first.
 _PROXY_KEYWORDS = ("ProxyJump", "ProxyCommand")
-# Prompts would be invisible. The proxy must not be a control master either: it is killed with its connection.
+# The proxy must not prompt, as nobody would see it. Nor may it become a control master for other connections, because
+# it is killed when ours ends.
 _UNATTENDED_OPTIONS = ("-o", "BatchMode=yes", "-o", "ControlMaster=no")
 
 
@@ -39,8 +40,8 @@ class ProxyError(Exception):
 def find_route(address: Address) -> Route:
     """Return the route to a machine. Raises ValueError or OSError if ``~/.ssh/config`` cannot be read.
 
-    The cluster file's user and jump host take precedence. Its port does not: that is where sshd listens, and a router
-    may forward another port to it.
+    The user and jump host in the cluster file take precedence over ``~/.ssh/config``. The port does not: the cluster
+    file gives the port on which sshd listens, but a router may forward a different port to it.
     """
     if address.in_lab:
         return Route(address.destination, address.port, address.user or "root")

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 class SqlAddress:
     """The connection settings of a database. ``port`` is a forwarded port on this computer.
 
-    ``limits`` are settings for every session, such as timeouts.
+    ``session_settings`` are (name, value) pairs that are set in every session, such as timeouts.
     """
 
     port: int
@@ -86,8 +86,8 @@ class _Session:
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
-            # The driver would send a cancel request. That ends a commit's wait for its standby and exposes data
-            # that may yet be lost, so the client would itself cause the anomaly that it looks for.
+            # Drop the connection, because the driver would send a cancel request. That would end a commit's wait for
+            # its standby and expose data that may yet be lost: the very anomaly that a drill looks for.
             self.hang_up()
             await asyncio.gather(task, return_exceptions=True)
             raise

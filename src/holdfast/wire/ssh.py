@@ -43,7 +43,11 @@ class _Client(asyncssh.SSHClient):
 
 
 def is_trusted(address: Address, key: HostKey) -> bool:
-    """Return whether ``key`` is the pinned host key or, without a pin, the known or first one. If so, store it."""
+    """Return whether a host key is trusted, and store it if so.
+
+    If the cluster file gives a fingerprint, the key must match it. Otherwise the key must match the stored one, or be
+    the first key seen at that address.
+    """
     known_keys = KnownKeys(address.known_keys)
     if address.host_key and address.host_key != key.fingerprint:
         return False
@@ -260,8 +264,8 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
     try:
         yield route
     except TimeoutError:
-        through = f" through {shlex.join(route.proxy)}" if route.proxy else ""
-        raise WireError(f"{address}: no answer on port {route.port}{through}") from None
+        proxy_note = f" through {shlex.join(route.proxy)}" if route.proxy else ""
+        raise WireError(f"{address}: no answer on port {route.port}{proxy_note}") from None
     except ProxyError as error:
         raise WireError(f"{address}: cannot connect through {shlex.join(route.proxy)}: {error}") from error
     except asyncssh.HostKeyNotVerifiable:
@@ -284,7 +288,10 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
 
 
 def _host_key_algorithms(address: Address) -> str | tuple[()]:
-    """Return the host key algorithms to request: the library's default if version 0.1 stored such a key."""
+    """Return the host key algorithms to request.
+
+    Ed25519 is preferred, unless version 0.1 stored a key of another type; then the library's default order applies.
+    """
     key_type = KnownKeys(address.known_keys).get(address.address).partition(" ")[0]
     return _ED25519_FIRST if address.host_key or key_type in ("", "ssh-ed25519") else ()
 
@@ -303,7 +310,8 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
     return await asyncssh.connect(
         **(_restrict_to_listed_keys(address, login) if address.allowed_keys else login),
         sock=sock,
-        # Only the keys of ~/.ssh/config apply here: the socket is connected already, and no session is interactive.
+        # Ignore the proxy and terminal options of ~/.ssh/config: the socket is connected, and no session is
+        # interactive.
         tunnel=None,
         request_pty=False,
         # Forward nothing of the operator's to a server: no agent, display, variables or Kerberos ticket.
@@ -327,13 +335,13 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
 
 
 def _restrict_to_listed_keys(address: Address, options: Mapping[str, Any]) -> dict[str, Any]:
-    """Return ``options``, restricted so that neither key files nor the agent offer an unlisted key."""
-    listed = [b64decode(line.split()[1]) for line in address.allowed_keys]
+    """Return ``options``, restricted so that key files and the SSH agent offer only the ``allowed_keys``."""
+    allowed_public_keys = [b64decode(line.split()[1]) for line in address.allowed_keys]
     defaults = asyncssh.SSHClientConnectionOptions(**options)
-    listed_pairs = [pair for pair in defaults.client_keys or () if pair.public_data in listed]
+    allowed_pairs = [pair for pair in defaults.client_keys or () if pair.public_data in allowed_public_keys]
     # An empty list would select the default key files, and None would disable the agent too. So pass a dummy key.
     return {
         **options,
-        "client_keys": listed_pairs or [asyncssh.generate_private_key("ssh-ed25519")],
-        "agent_identities": listed,
+        "client_keys": allowed_pairs or [asyncssh.generate_private_key("ssh-ed25519")],
+        "agent_identities": allowed_public_keys,
     }
