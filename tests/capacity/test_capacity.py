@@ -85,9 +85,9 @@ def test_what_is_at_its_limit_is_named(step: RateStep, changes: dict[str, object
 
 
 def test_usage_is_what_two_looks_differ_by() -> None:
-    before = {"at_s": 10.0, "processors": 2, "busy_s": 100.0, "taken_s": 5.0, "waited_s": 1.0, "disk_waited_s": 2.0}
+    before = {"at_s": 10.0, "processors": 2, "busy_s": 100.0, "steal_s": 5.0, "waited_s": 1.0, "disk_waited_s": 2.0}
     old = {"unit": "app.service", "name": "python3", "spent_s": 50.0}
-    after = {"at_s": 12.0, "processors": 2, "busy_s": 103.0, "taken_s": 5.4, "waited_s": 2.0, "disk_waited_s": 2.2}
+    after = {"at_s": 12.0, "processors": 2, "busy_s": 103.0, "steal_s": 5.4, "waited_s": 2.0, "disk_waited_s": 2.2}
     # The process with number 8 is another one now: all that it has used is new.
     now = {"7": old | {"spent_s": 51.0}, "8": {"unit": "nginx.service", "name": "nginx", "spent_s": 0.5}}
     found = usage_between("a", before | {"processes": {"7": old, "8": old}}, after | {"processes": now}, ())

@@ -23,7 +23,7 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     a_shop(tmp_path)
     made = Desk(tmp_path, monkeypatch, capsys)
     for machine in made.machines.values():
-        machine.tells = {"audit": ANSWER | {"lists_s": 4e9}, "connect": {"tried": []}}
+        machine.tells = {"audit": ANSWER | {"lists_s": 4e9}, "connect": {"outcomes": []}}
 
     def only_ssh(targets: Sequence[Target], _wait_s: float = 0) -> dict[Target, str]:
         return {each: OPEN if each[1] == 22 else REFUSED for each in targets}

@@ -57,7 +57,7 @@ class Cluster:
 
     def of(self, _file: Path, design: Design, _gate_s: float = 0.0) -> Any:
         async def plan() -> Any:
-            return SimpleNamespace(empty=design.digest == self.in_force, unreachable={})
+            return SimpleNamespace(is_empty=design.digest == self.in_force, unreachable={})
 
         async def apply(_plan: object, verb: str = "apply") -> None:
             digest = design.spec.sources["app"].digest

@@ -25,7 +25,7 @@ def taken(cluster: LabCluster, source: str, targets: Iterable[ports.Target]) -> 
         return {target for target, how in tried(list(targets)).items() if how == OPEN}
     asked = agent.encode_request("connect", {"targets": list(targets)}).decode()
     said = json.loads(cluster.inside(source, *agent.ARGV, stdin=asked, timeout_s=300).splitlines()[-1])
-    return {(address, port) for address, port, how in said["answer"]["tried"] if how == OPEN}
+    return {(address, port) for address, port, how in said["answer"]["outcomes"] if how == OPEN}
 
 
 def test_nothing_is_open_that_the_design_does_not_need(cluster: LabCluster, measured: Measured) -> None:

@@ -80,7 +80,7 @@ def test_damage_is_named_and_mended_and_a_restart_owed(damage: str, host: Host) 
     assert (host.state(), read_ledger()["owed"]) == ({}, {})
     do(host.path / name)
     for _ in range(2):
-        assert host.state() == {"state": "differs", "why": f"damaged or missing: {name!r}", "live": True}
+        assert host.state() == {"state": "differs", "reason": f"damaged or missing: {name!r}", "live": True}
     host.deliver()
     assert (host.state(), read_ledger()["owed"]) == ({}, {"app.service": "restart"})
     assert manifests.make_manifest(host.path) == sound
@@ -122,7 +122,7 @@ def test_apply_mends_a_live_release_host_by_host_and_out_of_use(tmp_path: Path) 
     Releases.beside(lab.file).store(archive.digest, tuple)
     lab.apply()
     key, a = f"archive:{archive.path}", lab.machines["a"]
-    a.damaged[key] = {"state": "differs", "why": "damaged or missing: 'page'", "live": True}
+    a.damaged[key] = {"state": "differs", "reason": "damaged or missing: 'page'", "live": True}
     a.done.clear()
     sick = {member.name: each for member, each in asyncio.run(lab.cluster().status()).members if each.reason}
     assert {name: each.state for name, each in sick.items()} == {"store@a": State.DEGRADED}

@@ -40,7 +40,7 @@ def test_a_failed_start_shows_the_error_above_its_trace(tmp_path: Path, monkeypa
         return tuple(LogLine(EPOCH, host, query.units[0], 6, text) for text in texts)
 
     lab = Lab(tmp_path)
-    events = [{"event": "unit", "unit": "store.service", "action": "start"}, {"event": "failed", "why": "exit 1"}]
+    events = [{"event": "unit", "unit": "store.service", "action": "start"}, {"event": "failed", "reason": "exit 1"}]
     monkeypatch.setattr(lab.machines["b"], "_act", lambda _request: events)
     monkeypatch.setattr(gate, "search_journal", journal)
     with pytest.raises(RunError, match=r"b: exit 1\nlast error of store\.service: KeyError: no secret"):

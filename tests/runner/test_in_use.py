@@ -39,7 +39,7 @@ BOOKS = {
     "member": "store@b",
     "ports": ["5432"],
     "folder": "/var/lib/postgresql/17/main",
-    "words": "PostgreSQL Cluster 17-main",
+    "description": "PostgreSQL Cluster 17-main",
 }
 
 

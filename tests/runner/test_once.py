@@ -83,12 +83,12 @@ def test_a_file_of_a_unit_comes_first_if_it_is_read_and_the_restart_later(lab: L
 
 def test_nobody_changes_when_it_fails(lab: Lab) -> None:
     a = lab.machines["a"]
-    a.task_ends = {"exit_code": 1, "last": [], "words": "exit code 1: no such column"}
+    a.task_ends = {"exit_code": 1, "last_lines": [], "summary": "exit code 1: no such column"}
     with pytest.raises(RunError, match="no such column"):
         lab.apply()
     assert not any("file:/etc/store.conf" in machine.done for machine in lab.machines.values())
     # Whoever comes later finds what is left.
-    a.task_ends = {"exit_code": 0, "last": [], "words": ""}
+    a.task_ends = {"exit_code": 0, "last_lines": [], "summary": ""}
     a.done.clear()
     lab.apply()
     assert done(lab) == ["a migrate first", "b mark", "c mark"]

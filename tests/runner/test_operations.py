@@ -88,7 +88,7 @@ def test_a_switchover_that_is_repeated_during_the_election_follows_the_first(lab
 
 
 def test_a_task_that_failed_says_why(lab: Lab) -> None:
-    lab.machines["a"].task_ends = {"exit_code": 1, "words": "exit code 1: no replica is streaming"}
+    lab.machines["a"].task_ends = {"exit_code": 1, "summary": "exit code 1: no replica is streaming"}
     with pytest.raises(RunError, match="the lead moves failed: exit code 1: no replica is streaming"):
         carry_out(lab, switchover(lab))
     assert lab.machines["a"].done == ["switch ", "systemctl reset-failed holdfast-task.service"]

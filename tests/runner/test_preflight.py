@@ -336,7 +336,7 @@ def test_a_host_echoes_to_the_preflight_alone_until_it_is_told_to_stop(protocol:
             await over.wait()
             yield b"\n"
 
-        request = {"host": "a", "token": "token", "ports": [(protocol, target.port)], "hidden": [target.port]}
+        request = {"host": "a", "token": "token", "ports": [(protocol, target.port)], "hidden_ports": [target.port]}
         events = agent.events(LocalWire(), "echo", request, talk())
         await anext(events)
         with pytest.raises(TimeoutError if protocol == "tcp" else ConnectionRefusedError):

@@ -95,7 +95,7 @@ def test_no_member_is_rebuilt_from_a_corrupt_or_absent_one(design: Design) -> No
 
 
 def test_a_layer_without_data_names_those_that_can_be_rebuilt(design: Design) -> None:
-    with pytest.raises(UsageError, match="these have: database"):
+    with pytest.raises(UsageError, match="the layers that do: database"):
         find_member(design, "edge", "a")
 
 

@@ -140,7 +140,7 @@ ENDED = said("systemd:Started x.service - X.", "systemd:x.service: Deactivated s
         ({"ActiveState": "activating", "NRestarts": "9"}, (), "x.service keeps crashing: 9 restarts so far"),
         ({"ActiveState": "activating", "NRestarts": "0"}, (), None),
         (
-            {"ActiveState": "active", "halted": True, "MainPID": "7"},
+            {"ActiveState": "active", "is_suspended": True, "MainPID": "7"},
             (),
             "x.service is suspended: its process 7 received SIGSTOP",
         ),
@@ -225,19 +225,26 @@ def test_a_port_that_refuses_is_closed_only_while_its_service_runs() -> None:
 
 def told(member: Member, **more: Any) -> dict[str, Any]:
     """What a host tells when all is well on it."""
-    units = {name: {"ActiveState": "active", "halted": False} for name in units_of(SHOP, member)}
-    return {"now_s": NOW_S, "units": units, "words": {}, "homes": {}, "folders": {}, "closed": []} | more
+    units = {name: {"ActiveState": "active", "is_suspended": False} for name in units_of(SHOP, member)}
+    return {
+        "now_s": NOW_S,
+        "units": units,
+        "journals": {},
+        "data_folders": {},
+        "folders": {},
+        "closed_ports": [],
+    } | more
 
 
 def test_disks_and_owners_are_told() -> None:
     member = next(each for each in SHOP.of("valkey") if each.host == "b")
     unit, data = units_of(SHOP, member)[0], "/var/lib/data"
     homes, strange = {unit: [data]}, {data: {"wrong_owner": [f"{data}/dump", "root", "cache"]}}
-    assert causes_of(SHOP, member, {}, told(member, folders=strange, homes=homes)) == ()
-    denied = {unit: [{"at_s": NOW_S, "by": "engine", "text": "dump: Permission denied"}]}
-    (found,) = causes_of(SHOP, member, {}, told(member, folders=strange, homes=homes, words=denied))
+    assert causes_of(SHOP, member, {}, told(member, folders=strange, data_folders=homes)) == ()
+    denied = {unit: [{"at_s": NOW_S, "program": "engine", "text": "dump: Permission denied"}]}
+    (found,) = causes_of(SHOP, member, {}, told(member, folders=strange, data_folders=homes, journals=denied))
     assert found.what == f"{data}/dump belongs to root, not to cache"
-    (full,) = causes_of(SHOP, member, {}, told(member, folders={data: {"full": 4096}}, homes=homes))
+    (full,) = causes_of(SHOP, member, {}, told(member, folders={data: {"full": 4096}}, data_folders=homes))
     assert full.what == f"the disk of {data} is full"
 
 
@@ -246,7 +253,7 @@ def test_what_somebody_changed_is_told_and_what_is_only_planned_is_not() -> None
     own = [part for part in SHOP.parts[member] if isinstance(part, (Directory, File, Package, User))]
     file = next(part for part in own if isinstance(part, File))
     same: dict[str, dict[str, str]] = {key_of(part): {"state": "same"} for part in own}
-    other = same | {key_of(file): {"state": "differs", "why": "content", "sha256": "b"}}
+    other = same | {key_of(file): {"state": "differs", "reason": "content", "sha256": "b"}}
 
     def seen(written: str) -> tuple[Finding, ...]:
         ledger = {"design": SHOP.digest, "files": {file.path: {"sha256": written}}}

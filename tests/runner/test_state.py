@@ -188,11 +188,15 @@ def test_a_server_keeps_a_state_when_it_has_all_of_it(tmp_path: Path, monkeypatc
     monkeypatch.setattr(state, "FOLDER", tmp_path / "state")
     first = {"names": ["current", "r1"], "stamp": {"number": 1}, "files": {"current": "YQ=="}}
     assert state.answer(first) == {"missing": ["r1"]}
-    assert state.answer({"wanted": "current"}) == {"names": [], "stamp": {}, "data": ""}
+    assert state.answer({"file_to_read": "current"}) == {"names": [], "stamp": {}, "data": ""}
     assert state.answer(first | {"files": {"current": "YQ==", "r1": "Yg=="}}) == {"missing": []}
-    assert state.answer({"wanted": "r1"}) == {"names": ["current", "r1"], "stamp": {"number": 1}, "data": "Yg=="}
+    assert state.answer({"file_to_read": "r1"}) == {
+        "names": ["current", "r1"],
+        "stamp": {"number": 1},
+        "data": "Yg==",
+    }
     assert state.answer({"names": ["current"], "stamp": {"number": 2}, "files": {}}) == {"missing": []}
-    assert state.answer({"wanted": "r1"}) == {"names": ["current"], "stamp": {"number": 2}, "data": ""}
+    assert state.answer({"file_to_read": "r1"}) == {"names": ["current"], "stamp": {"number": 2}, "data": ""}
     state.answer(first | {"private": True})
     assert (tmp_path / "state").stat().st_mode & 0o777 == 0o700
     (tmp_path / "state").chmod(0o750)

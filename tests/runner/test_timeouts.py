@@ -138,8 +138,8 @@ def test_a_unit_of_which_systemd_says_nothing_is_not_stopped(monkeypatch: pytest
     with pytest.raises(NoAnswerError, match="systemctl show"):
         look.inspect_systemd({"unit": [{"name": "x.service", "running": True}]})
     found = survey.answer({"probes": [], "archives": {}, "packages": {"x.service": ["x"]}})
-    assert found["unanswered"]
-    assert not found["idle"]
+    assert found["units_error"]
+    assert not found["stopped_units"]
 
 
 def test_a_check_of_new_files_that_timed_out_has_not_refused_them() -> None:
@@ -156,7 +156,7 @@ def test_a_port_that_answered_while_we_did_not_run_is_not_silent() -> None:
 def test_the_operator_hears_in_words_that_a_question_got_no_answer() -> None:
     request = {"parts": [{"kind": "step", "key": "step:s", "unless": ["sh", "-c", "exit 124"]}]}
     done = subprocess.run(agent.ARGV, input=agent.encode_request("look", request), capture_output=True, timeout=60)
-    assert json.loads(done.stdout)["why"].startswith("sh -c timed out twice")
+    assert json.loads(done.stdout)["reason"].startswith("sh -c timed out twice")
 
 
 # Decisions
@@ -191,7 +191,7 @@ def lab(tmp_path: Path) -> Lab:
 
 def test_a_look_that_timed_out_makes_no_plan_stale(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     plan = lab.plan(spec(size=11))
-    monkeypatch.setattr(lab.machines["b"], "_look", lambda _: [{"event": "failed", "why": "it timed out twice"}])
+    monkeypatch.setattr(lab.machines["b"], "_look", lambda _: [{"event": "failed", "reason": "it timed out twice"}])
     with pytest.raises(UnreachableError, match="b: it timed out twice\nthe plan could not be checked"):
         lab.apply(spec(size=11), plan)
 
@@ -228,7 +228,7 @@ def test_a_member_whose_units_are_unknown_is_not_healthy(lab: Lab, monkeypatch: 
     usual = lab.machines["a"]._survey
 
     def without_systemd(request: Data) -> list[Data]:
-        return [each | {"answer": each["answer"] | {"unanswered": "systemctl timed out"}} for each in usual(request)]
+        return [each | {"answer": each["answer"] | {"units_error": "systemctl timed out"}} for each in usual(request)]
 
     monkeypatch.setattr(lab.machines["a"], "_survey", without_systemd)
     reading = dict(asyncio.run(lab.cluster().status()).members)[A]

@@ -95,10 +95,10 @@ def test_a_copy_is_seeded_and_catches_up(tmp_path: Path) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
     source, target = store(old, key="k", info="1", wal1="", wal2="x" * 500_000), store(new, wal0="ancient")
     os.utime(old / "repo/wal2", (5, 5))
-    aside = asyncio.run(target.ask("begin", patterns=target.history.files))["aside"]
+    aside = asyncio.run(target.ask("begin", patterns=target.history.files))["moved_to"]
     asyncio.run(mirror(UNUSED, source, target))
     (old / "repo/wal1").unlink()
-    assert asyncio.run(target.ask("begin", patterns=target.history.files))["aside"] == ""
+    assert asyncio.run(target.ask("begin", patterns=target.history.files))["moved_to"] == ""
     asyncio.run(mirror(UNUSED, store(old, info="2"), target))
     assert (contents_of(new), contents_of(Path(aside))) == (contents_of(old), {"wal0": "ancient"})
     assert (new / "repo/wal2").stat().st_mtime == 5

@@ -45,7 +45,7 @@ class Settled(Machine):
         if not _is_release(part):
             return {"state": "same"}
         self.live = self.live or part["target"]
-        return {"state": "same" if part["target"] == self.live else "differs", "why": "it points elsewhere"}
+        return {"state": "same" if part["target"] == self.live else "differs", "reason": "it points elsewhere"}
 
     def _do(self, member: str, part: Data) -> None:
         self.done.append(part["key"])
@@ -59,7 +59,7 @@ class Settled(Machine):
         return [{"event": "answer", "answer": {probe["key"]: found for probe in request["probes"]}}]
 
     def _hold(self, request: Data) -> list[Data]:
-        return [{"event": "answer", "answer": {"held": not self.locked, "by": "somebody", "left": {}}}]
+        return [{"event": "answer", "answer": {"held": not self.locked, "holder": "somebody", "running_task": {}}}]
 
 
 def _is_release(part: Data) -> bool:

@@ -67,7 +67,7 @@ class Machine:
     tells: dict[str, Data] = field(default_factory=dict)
     # What came after the last request.
     heard: bytes = b""
-    task_ends: Data = field(default_factory=lambda: {"exit_code": 0, "last": [], "words": ""})
+    task_ends: Data = field(default_factory=lambda: {"exit_code": 0, "last_lines": [], "summary": ""})
 
     def wire(self) -> FakeWire:
         """An open wire to this machine."""
@@ -110,8 +110,8 @@ class Machine:
         states = {part["key"]: self._state(part) for part in request["parts"]}
         wanted = {part.get("path") for part in request["parts"]}
         extra = {path: self._digest(path) for path in self.ledger["files"] if path not in wanted}
-        foreign = [each for each in self.foreign if each["unit"] in self.running] if "wanted" in request else []
-        answer = {"states": states, "extra": extra, "ledger": self.ledger, "foreign": foreign}
+        foreign = [each for each in self.foreign if each["unit"] in self.running] if "claims" in request else []
+        answer = {"states": states, "obsolete_files": extra, "ledger": self.ledger, "foreign_services": foreign}
         return [{"event": "answer", "answer": answer}]
 
     def _state(self, part: Data) -> Data:
@@ -123,7 +123,7 @@ class Machine:
             there = (part["name"] in self.running) == part["running"]
             if there:
                 return {"state": "same"} | ({"outdated": "lib.so"} if part["name"] in self.outdated else {})
-            return {"state": "differs", "why": "not running", "active": False}
+            return {"state": "differs", "reason": "not running", "active": False}
         if part["kind"] != "file":
             return {"state": "same" if part["key"] in self.others else "absent"}
         if part["path"] not in self.files:
@@ -131,7 +131,7 @@ class Machine:
         present = self._digest(part["path"])
         if present == part["sha256"]:
             return {"state": "same", "sha256": present}
-        return {"state": "differs", "why": "content", "sha256": present, "text": self.files[part["path"]]}
+        return {"state": "differs", "reason": "content", "sha256": present, "text": self.files[part["path"]]}
 
     def _digest(self, path: str) -> str:
         return sha256(self.files[path].encode()).hexdigest() if path in self.files else ""
@@ -149,7 +149,7 @@ class Machine:
             self.restarted += member["restart"]
             for part in member["parts"]:
                 if part["key"] == self.fails_at:
-                    return [{"event": "failed", "why": f"{part['key']} cannot be done"}]
+                    return [{"event": "failed", "reason": f"{part['key']} cannot be done"}]
                 self._do(member["name"], part)
         return [{"event": "answer", "answer": {}}]
 
@@ -161,12 +161,12 @@ class Machine:
                 del self.ledger["units"][unit]
         if "member" not in request:
             self.files, self.kept, self.ledger = {}, {}, Machine(self.name).ledger
-        return [{"event": "answer", "answer": {"left": []}}]
+        return [{"event": "answer", "answer": {"kept_files": []}}]
 
     def _unpack(self, request: Data) -> list[Data]:
         key = f"archive:{request['path']}"
         if key == self.fails_at:
-            return [{"event": "failed", "why": f"{key} cannot be done"}]
+            return [{"event": "failed", "reason": f"{key} cannot be done"}]
         self.done.append(key)
         self.others.add(key)
         self.damaged.pop(key, None)
@@ -208,23 +208,30 @@ class Machine:
         (seen,) = self._observe(request)
         behind = {unit: "lib.so" for unit in request["packages"] if unit in self.outdated}
         archives = {path: self.damaged.get(f"archive:{path}", {}) for path in request["archives"]}
-        answer = {"probes": seen["answer"], "outdated": behind, "idle": [], "archives": archives}
+        answer = {"probes": seen["answer"], "outdated": behind, "stopped_units": [], "archives": archives}
         return [{"event": "answer", "answer": answer}]
 
     def _evidence(self, request: Data) -> list[Data]:
-        facts = {unit: {"ActiveState": "active", "halted": False} for unit in request["units"]}
+        facts = {unit: {"ActiveState": "active", "is_suspended": False} for unit in request["units"]}
         return [
             {
                 "event": "answer",
-                "answer": {"units": facts, "now_s": 0.0, "words": {}, "homes": {}, "folders": {}, "closed": []},
+                "answer": {
+                    "units": facts,
+                    "now_s": 0.0,
+                    "journals": {},
+                    "data_folders": {},
+                    "folders": {},
+                    "closed_ports": [],
+                },
             }
         ]
 
     def _hold(self, request: Data) -> list[Data]:
         self.owner = request["owner"]
         if self.task and self.task["command"] != self.owner["command"]:
-            return [{"event": "answer", "answer": {"held": False, "by": json.dumps(self.task)}}]
-        return [{"event": "answer", "answer": {"held": True, "by": "", "left": self.task}}]
+            return [{"event": "answer", "answer": {"held": False, "holder": json.dumps(self.task)}}]
+        return [{"event": "answer", "answer": {"held": True, "holder": "", "running_task": self.task}}]
 
     def _task(self, request: Data) -> list[Data]:
         if request["argv"]:
@@ -245,11 +252,11 @@ class Machine:
 
     def _state_kept(self, request: Data) -> list[Data]:
         self.private |= request.get("private", False)
-        if "wanted" in request:
-            stamp, data = self.ledger["state"], self.kept.get(request["wanted"], "")
+        if "file_to_read" in request:
+            stamp, data = self.ledger["state"], self.kept.get(request["file_to_read"], "")
             return [{"event": "answer", "answer": {"names": sorted(self.kept), "stamp": stamp, "data": data}}]
-        if "large" in request:
-            self.kept[request["large"]] = base64.b64encode(self.heard).decode()
+        if "file_to_store" in request:
+            self.kept[request["file_to_store"]] = base64.b64encode(self.heard).decode()
             return [{"event": "answer", "answer": {}}]
         missing = [name for name in request["names"] if name not in self.kept | request["files"]]
         if not missing:

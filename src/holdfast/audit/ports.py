@@ -112,7 +112,7 @@ async def scan_ports(
 
     async def scan_from_host(host: str, wire: Wire) -> frozenset[Target]:
         answer = await agent.ask(wire, "connect", {"targets": targets[host]})
-        return frozenset((address, port) for address, port, outcome in answer["tried"] if outcome == OPEN)
+        return frozenset((address, port) for address, port, outcome in answer["outcomes"] if outcome == OPEN)
 
     def scan_from_outside() -> frozenset[Target]:
         # Ports with a known listener get the full timeout, so that a lost packet cannot hide them.

@@ -51,7 +51,7 @@ def usage_between(
         host=host,
         processors=after["processors"],
         busy=(after["busy_s"] - before["busy_s"]) / available_cpu_s,
-        stolen=(after["taken_s"] - before["taken_s"]) / available_cpu_s,
+        stolen=(after["steal_s"] - before["steal_s"]) / available_cpu_s,
         waiting=(after["waited_s"] - before["waited_s"]) / interval_s,
         disk=(after["disk_waited_s"] - before["disk_waited_s"]) / interval_s,
         units=dict(units.most_common(5)),

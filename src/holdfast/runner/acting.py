@@ -16,7 +16,7 @@ from holdfast.runner.manifest import serialize_for_act
 from holdfast.runner.releases import pieces_of
 from holdfast.wire.base import Wire, WireError
 
-# By host: members, each with the parts to apply.
+# For each host, its members and the parts to apply for each member.
 Requests = dict[str, list[tuple[Member, list[Part]]]]
 
 
@@ -25,7 +25,10 @@ async def act_on_hosts(
     requests: Requests,
     restart: Mapping[Member, list[str]] = MappingProxyType({}),
 ) -> None:
-    """Apply parts on several hosts concurrently. Failures raise RunError after all hosts have finished."""
+    """Apply parts on several hosts concurrently, and restart the units that ``restart`` lists for each member.
+
+    Failures raise RunError after all hosts have finished.
+    """
 
     async def act_on_host(host: str, members: list[tuple[Member, list[Part]]]) -> None:
         for archive in [part for _, parts in members for part in parts if isinstance(part, Archive)]:
@@ -59,11 +62,11 @@ async def run_concurrently(work: Mapping[str, Awaitable[None]]) -> None:
 
 async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
     """Send an archive to a host and unpack it there. Raises RunError with the host and the reason."""
-    wire, packed = ctx.fleet.wires[host], ctx.archive_path(archive.digest)
+    wire, archive_file = ctx.fleet.wires[host], ctx.archive_path(archive.digest)
     try:
-        await send_archive.send_pieces(host, wire, archive.path, pieces_of(packed), ctx.archive_path, ctx.tell)
+        await send_archive.send_pieces(host, wire, archive.path, pieces_of(archive_file), ctx.archive_path, ctx.tell)
         await send_archive.send_for_unpacking(
-            wire, packed, path=archive.path, beside=archive.beside, unit=archive.unit
+            wire, archive_file, path=archive.path, beside=archive.beside, unit=archive.unit
         )
     except (HelperError, WireError) as error:
         raise RunError(f"{host}: {error}") from error

@@ -16,8 +16,8 @@ from holdfast.model.templates import module_source
 from holdfast.wire.base import Wire, WireError
 
 _PACKAGE = "holdfast.runner.onhost"
-# One line of stdin holds the modules and the request. If the helper stays, the next line is the next request;
-# otherwise the rest of stdin is left for the modules to read.
+# The bootstrap program. It reads one line of stdin, which holds the source of the modules and the request. If the
+# helper keeps running, the next line is the next request; otherwise the rest of stdin is input for the helper.
 _BOOT = (
     "import sys,json,types,zlib,base64\n"
     "for line in sys.stdin.buffer:\n"
@@ -25,7 +25,7 @@ _BOOT = (
     " for n,t in d['modules']:\n"
     "  if n not in sys.modules:\n"
     "   m=sys.modules[n]=types.ModuleType(n);m.__path__=[];exec(compile(t,n,'exec'),m.__dict__)\n"
-    " sys.modules[n].main(d['request'],d['stay'])\n"
+    " sys.modules[n].main(d['request'],d['keep_running'])\n"
 )
 # -S: the standard library is enough, so Python need not look for the server's packages.
 ARGV = ("python3", "-I", "-S", "-c", _BOOT)
@@ -39,7 +39,10 @@ class HelperError(KnownError):
 
 @cache
 def _required_modules(helper: str) -> list[tuple[str, str]]:
-    """Return name and source of only the modules that a helper needs: inspections are frequent and must be cheap."""
+    """Return the name and source of each module that a helper needs.
+
+    No other modules are sent, because requests are frequent and must be cheap.
+    """
     parents = [(name, "") for name in ("holdfast", "holdfast.host", "holdfast.model", "holdfast.runner", _PACKAGE)]
     needed = dict.fromkeys((*with_imports(f"{_PACKAGE}.{helper}"), *with_imports(f"{_PACKAGE}.entry")))
     return parents + [(name, module_source(name)) for name in needed]
@@ -56,7 +59,7 @@ def encode_request(helper: str, request: Data, keep_running: bool = False) -> by
     With ``keep_running``, the helper then waits for another one.
     """
     data = json.dumps(
-        {"modules": _required_modules(helper), "request": {"ask": helper} | request, "stay": keep_running}
+        {"modules": _required_modules(helper), "request": {"ask": helper} | request, "keep_running": keep_running}
     )
     return base64.b64encode(zlib.compress(data.encode(), 1)) + b"\n"
 
@@ -75,7 +78,7 @@ async def events(
     ):
         event = parse_event(line)
         if event["event"] == "failed":
-            raise HelperError(event["why"])
+            raise HelperError(event["reason"])
         answered = event["event"] == "answer"
         yield event
     if not answered:

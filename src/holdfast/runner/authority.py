@@ -33,7 +33,10 @@ class CertifiedKey:
 
 
 def new_authority(cluster: str, now: datetime, purpose: str = "") -> CertifiedKey:
-    """Return a new CA for a cluster, or for one purpose there. P-256: handshakes of health checks must stay cheap."""
+    """Return a new CA for a cluster, or for one ``purpose`` within that cluster.
+
+    The key uses the curve P-256, which keeps the TLS handshakes of frequent health checks cheap.
+    """
     name = f"Holdfast CA of {cluster}{purpose and f' for {purpose}'}"
     return _self_signed_ca(_x509_name(name), ec.generate_private_key(ec.SECP256R1()), now)
 
@@ -49,7 +52,8 @@ def new_successor_authority(authority: CertifiedKey, now: datetime) -> Certified
 def renew_authority(authority: CertifiedKey, now: datetime) -> CertifiedKey:
     """Return the CA, signed again if it expires soon.
 
-    Key and name stay the same, so a client that trusts either version accepts whatever either one signed directly.
+    The key and the name stay the same. A client that trusts the old CA certificate therefore accepts certificates
+    that were signed directly by the new one, and vice versa.
     """
     ca = _load_certificate(authority.certificate)
     if ca.not_valid_after_utc - now > AUTHORITY_RENEW_BEFORE:
@@ -74,7 +78,8 @@ def constrain_authority(
 ) -> str:
     """Return a CA certificate for users to import, valid only for the names in ``certificates``.
 
-    It has the CA's key and name. ``current_pem``, the one that users have now, is returned if it is still correct.
+    The result has the CA's key and name. ``current_pem`` is the certificate that users have now; it is returned
+    unchanged if it is still correct.
     """
     ca, constraints = _load_certificate(authority.certificate), _name_constraints(*certificates)
     if current_pem:
@@ -101,7 +106,7 @@ def cross_sign(newer: CertifiedKey, authority: CertifiedKey, now: datetime) -> s
 
 
 def new_issuer(authority: CertifiedKey, requested: Certificate, now: datetime) -> CertifiedKey:
-    """Return an issuer that can sign certificates for the names and addresses of one certificate only."""
+    """Return an intermediate CA that can sign only the names and addresses of the ``requested`` certificate."""
     key = ec.generate_private_key(ec.SECP256R1())
     builder = _builder_under(
         authority, _x509_name(f"Holdfast issuer of {requested.name}"), key, now, AUTHORITY_LIFETIME, is_ca=True
@@ -112,7 +117,10 @@ def new_issuer(authority: CertifiedKey, requested: Certificate, now: datetime) -
 
 
 def can_renew(issuer: CertifiedKey, requested: Certificate, authority: CertifiedKey) -> bool:
-    """Return whether an issuer is still usable: same names, same CA, and it does not expire before the CA."""
+    """Return whether an issuer can still renew the ``requested`` certificate.
+
+    It must permit the same names, be signed by ``authority``, and not expire before that CA does.
+    """
     certificate = _load_certificate(issuer.certificate)
     ca = _load_certificate(authority.certificate)
     try:

@@ -29,9 +29,10 @@ COMPROMISE_WARNING = "the build was discarded. Check that server for a compromis
 class Build:
     """The inputs of a release's build.
 
-    ``source``: the application's files. ``secret_variables``: secret variables for the build commands, such as the
-    password of a registry. ``known_pieces``: the pieces of the application's earlier releases, which the server need
-    not send back.
+    - ``source``: the application's files.
+    - ``secret_variables``: secret variables for the build commands, such as the password of a registry.
+    - ``known_pieces``: the pieces (see `onhost/pieces.py`) of the application's earlier releases. The server need not
+      send these back.
     """
 
     release: str
@@ -42,46 +43,59 @@ class Build:
 
 
 async def build(host: str, wire: Wire, job: Build, releases: Releases, report: EventCallback) -> None:
-    """Build the missing parts of a release. On failure, store nothing and raise RunError with the last output."""
+    """Build and store those outputs that the store lacks: the release itself, its dependencies, or both.
+
+    On failure, nothing is stored, and RunError is raised with the last lines of the build's output.
+    """
     release_digest, dependencies_digest = split_release_name(job.release)
     digests = {"release": release_digest, "dependencies": dependencies_digest}
     missing = [name for name, digest in digests.items() if digest in releases.missing(job.release)]
-    selection = {"wanted": missing, "there": sorted(job.known_pieces)}
-    folders = dict(zip(("own", "needed"), release_directories(job.recipe.home, job.release), strict=True))
+    selection = {"outputs": missing, "known_pieces": sorted(job.known_pieces)}
+    folders = dict(
+        zip(("release_dir", "dependencies_dir"), release_directories(job.recipe.home, job.release), strict=True)
+    )
     environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.secret_variables.items())
-    hidden = {text: name for name, text in job.secret_variables.items()}
-    request = asdict(job.recipe) | folders | selection | {"given": environment}
+    secret_names = {text: name for name, text in job.secret_variables.items()}
+    request = asdict(job.recipe) | folders | selection | {"secret_variables": environment}
     with ExitStack() as stack:
-        # The file opened first is stored last, so a release exists only once all contents that it names do.
+        # ExitStack stores the files in reverse order. The release is opened first and stored last, so it exists only
+        # once all of its pieces do.
         files: dict[str, BinaryIO] = {}
         try:
             source_folder = f"{FOLDER}/sources/{Path(job.recipe.home).name}/next"
-            parts = await _send_pieces(host, wire, source_folder, job.source if "release" in missing else (), report)
-            rest = pack_to_bytes(parts.rest)
-            request |= {"source": source_folder, "pieces": parts.names, "size_bytes": len(rest)}
-            async for event in agent.events(wire, "build", request, single_chunk(rest)):
+            split_source = await _send_pieces(
+                host, wire, source_folder, job.source if "release" in missing else (), report
+            )
+            source_archive = pack_to_bytes(split_source.rest)
+            request |= {"source": source_folder, "pieces": split_source.names, "size_bytes": len(source_archive)}
+            async for event in agent.events(wire, "build", request, single_chunk(source_archive)):
                 if event["event"] == "data":
-                    part: str = event["part"]
-                    if part not in files:
-                        if part not in missing and (
-                            part in digests.values() or not _is_valid_piece_name(part, releases)
+                    output_name: str = event["part"]
+                    if output_name not in files:
+                        if output_name not in missing and (
+                            output_name in digests.values() or not _is_valid_piece_name(output_name, releases)
                         ):
-                            raise RunError(f"{host} sent {part!r}, which was not requested: {COMPROMISE_WARNING}")
-                        files[part] = stack.enter_context(releases.open_new_archive(digests.get(part, part)))
-                    files[part].write(base64.b64decode(event["data"]))
+                            raise RunError(
+                                f"{host} sent {output_name!r}, which was not requested: {COMPROMISE_WARNING}"
+                            )
+                        files[output_name] = stack.enter_context(
+                            releases.open_new_archive(digests.get(output_name, output_name))
+                        )
+                    files[output_name].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
-                    text, waiting = redact_secrets(event["text"], hidden), event["event"] == "progress"
-                    report(Event(f"{host}: {text[:150] if waiting else text}", waiting=waiting))
+                    text, is_progress = redact_secrets(event["text"], secret_names), event["event"] == "progress"
+                    report(Event(f"{host}: {text[:150] if is_progress else text}", waiting=is_progress))
         except HelperError as error:
-            raise RunError(f"{host}: {redact_secrets(str(error), hidden)}\nnothing was changed") from None
-        for part, file in files.items():
+            raise RunError(f"{host}: {redact_secrets(str(error), secret_names)}\nnothing was changed") from None
+        for output_name, file in files.items():
             file.flush()
             path = Path(file.name)
-            # Every piece that a release names is sent to its hosts, including this one: allow no other application's.
-            allowed = job.known_pieces | files.keys() if part == "release" else frozenset()
-            is_valid = pieces_of(path) <= allowed if part in digests else is_piece(part, path)
+            # A release's hosts, including the build server, receive every piece that it lists. So it must not list a
+            # piece of another application.
+            allowed_pieces = job.known_pieces | files.keys() if output_name == "release" else frozenset()
+            is_valid = pieces_of(path) <= allowed_pieces if output_name in digests else is_piece(output_name, path)
             if not is_valid:
-                raise RunError(f"{host} sent {part} with invalid content: {COMPROMISE_WARNING}")
+                raise RunError(f"{host} sent {output_name} with invalid content: {COMPROMISE_WARNING}")
 
 
 def _is_valid_piece_name(name: str, releases: Releases) -> bool:
@@ -94,12 +108,12 @@ def _is_valid_piece_name(name: str, releases: Releases) -> bool:
 async def _send_pieces(host: str, wire: Wire, source_folder: str, source: Tree, report: EventCallback) -> SplitTree:
     """Split a source, send its pieces to the build server, and return the split. Raises HelperError."""
     with TemporaryDirectory() as temp_folder:
-        parts, outgoing = split_tree(source, Path(temp_folder)), Path(temp_folder, "outgoing")
+        split_source, outgoing_file = split_tree(source, Path(temp_folder)), Path(temp_folder, "outgoing")
 
         def packed_piece(piece: str) -> Path:
-            with outgoing.open("wb") as file:
-                pack([parts.pieces[piece]], file)
-            return outgoing
+            with outgoing_file.open("wb") as file:
+                pack([split_source.pieces[piece]], file)
+            return outgoing_file
 
-        await send_pieces(host, wire, source_folder, parts.pieces, packed_piece, report)
-    return parts
+        await send_pieces(host, wire, source_folder, split_source.pieces, packed_piece, report)
+    return split_source

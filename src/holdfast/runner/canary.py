@@ -11,18 +11,18 @@ from holdfast.wire.base import Wire, WireError
 
 async def try_canaries(cluster: Cluster) -> list[Canary]:
     """Test each off-site storage from one server; all servers have the same keys. Raises UnreachableError."""
-    keys = cluster.design.hook_results_by_host(lambda engine: engine.backups.storage_keys)
-    if not keys or not folder_of(cluster.design.spec):
+    key_folders = cluster.design.hook_results_by_host(lambda engine: engine.backups.storage_keys)
+    if not key_folders or not folder_of(cluster.design.spec):
         return []
     async with cluster.reachable() as fleet:
-        if not (host := min(keys.keys() & fleet.wires.keys(), default="")):
+        if not (host := min(key_folders.keys() & fleet.wires.keys(), default="")):
             return []
         site = cluster.design.spec.at(cluster.design.spec.host(host).site)
         attempts = []
         for repository in repositories(site, site.of_kind("backup")[0]):
             if repository.elsewhere:
                 location = {"storage": repository.elsewhere.model_dump(), "folder": folder_of(site)}
-                request = location | {"keys": f"{keys[host]}/{repository.number}."}
+                request = location | {"keys": f"{key_folders[host]}/{repository.number}."}
                 attempts.append(_try_canary(repository.place, host, fleet.wires[host], request))
         return await asyncio.gather(*attempts)
 
@@ -32,4 +32,4 @@ async def _try_canary(place: str, host: str, wire: Wire, request: agent.Data) ->
         result = await agent.ask(wire, "canary", request)
     except (agent.HelperError, WireError) as error:
         return Canary(place, host, Verdict.UNKNOWN, str(error))
-    return Canary(place, host, Verdict(result["verdict"]), result["why"])
+    return Canary(place, host, Verdict(result["verdict"]), result["reason"])

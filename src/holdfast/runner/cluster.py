@@ -41,7 +41,7 @@ from holdfast.runner.gate import observe_roles
 from holdfast.runner.key_pairs import fetch_public_keys
 from holdfast.runner.lock import locked
 from holdfast.runner.mail import find_mail_left_behind
-from holdfast.runner.operation import MatchRelease, Operation, Patch, Restart
+from holdfast.runner.operation import MatchRelease, Operation, Patch, Restart, refuse_takeovers
 from holdfast.runner.plan import HostState, Plan, describe_stale_plan, make_plan, with_roles
 from holdfast.runner.releases import Releases, Tree
 from holdfast.runner.root_causes import with_root_causes
@@ -55,7 +55,7 @@ NO_ALERTS = "this cluster sends no alerts: add metrics: {} under layers, and app
 NO_ALERT_RECEIVER = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
 # Alerts are grouped before they are sent, and a receiver may be slow to reject one.
 ALERT_TIMEOUT_S = 90.0
-# Long enough to take the lock, too short to build or wait for a task. A colleague's change is refused regardless.
+# A plan younger than this is not made again under the lock. A colleague's change is detected regardless.
 FRESH_PLAN_S = 2.0
 
 
@@ -67,8 +67,9 @@ class StaleError(KnownError):
 class Cluster:
     """A cluster file with its design, its vault and the means to reach its hosts.
 
-    ``without``: hosts excluded on purpose. ``render_local_values``: returns the design's values that are rendered
-    locally.
+    - ``excluded_hosts``: the hosts that the operator has excluded.
+    - ``render_local_values``: returns the design's values that are rendered on this computer.
+    - ``connect_former_host``: connects to a host that is no longer in the cluster file.
     """
 
     file: Path
@@ -120,8 +121,8 @@ class Cluster:
                 if not copies:
                     raise
             host, wire = next(iter(fleet.wires.items()))
-            places = " and ".join(dict.fromkeys(copy.place for copy in copies))
-            self.tell(Event(f"no server has the cluster's state: {host} fetches it from {places}"))
+            storage_names = " and ".join(dict.fromkeys(state_copy.place for state_copy in copies))
+            self.tell(Event(f"no server has the cluster's state: {host} fetches it from {storage_names}"))
             return await state.pull_from_storage(wire, copies, self.vault.files_of(self.design), key, folder)
 
     async def observe(self, members: tuple[Member, ...]) -> dict[Member, Reading]:
@@ -133,9 +134,9 @@ class Cluster:
             return dict.fromkeys(members, NOT_ASKED) | await observe(self.design, fleet, frozenset(members))
 
     async def backups(self, thorough: bool = False, folder: str = "") -> tuple[Backups, ...]:
-        """Return every database's backups and their locations; ``thorough``: also test WAL or binlog archiving.
+        """Return every database's backups. Raises UnreachableError if no host answers.
 
-        ``folder``: list this storage folder of another site instead. Raises UnreachableError if no host answers.
+        ``thorough`` also tests log archiving. ``folder`` selects another site's folder in the off-site storage.
         """
         async with self.reachable() as fleet:
             return await list_backups(self.design, fleet, thorough, folder)
@@ -152,7 +153,7 @@ class Cluster:
                 yield line
 
     async def fetch_migration_times(self, component: str) -> Mapping[str, datetime]:
-        """Return the releases for which an application's data was prepared, with the times; empty if unknown."""
+        """Return, by release, when an application's data was migrated for that release; empty if unknown."""
         async with self.connected() as fleet:
             return await post_restore.fetch_migration_times(self.design, fleet, component) or {}
 
@@ -168,7 +169,7 @@ class Cluster:
         raise RunError("; ".join(reasons) or NO_ALERTS)
 
     async def try_alerts(self) -> str:
-        """Send a test alert; return the host from which all receivers accepted it. Raises RunError if none."""
+        """Send a test alert, and return the host that delivered it to all receivers. Raises RunError if none did."""
         answers = await self._run_alert_command(lambda commands: commands.test_argv)
         for _, host, output in answers:
             if not output.exit_code:
@@ -208,10 +209,10 @@ class Cluster:
             for member in members:
                 if engine.recovery is None or member.host not in fleet.wires:
                     continue
-                question = engine.recovery.search(self.design.contexts[member], requested)
-                answer = await fleet.wires[member.host].run(question.argv, timeout_s=question.timeout_s)
+                query = engine.recovery.search(self.design.contexts[member], requested)
+                answer = await fleet.wires[member.host].run(query.argv, timeout_s=query.timeout_s)
                 try:
-                    return question.targets(answer)
+                    return query.targets(answer)
                 except NoRecoveryTargetError as error:
                     reasons.append(f"{member.host}: {error}")
                     if readings[member].role in engine.leading.roles:
@@ -229,8 +230,8 @@ class Cluster:
     ) -> None:
         """Run the steps of an operation under the lock. After an interruption, running it again resumes the work.
 
-        ``begin`` is called right before the first change of a plan. ``take_over``: allow changes that stop services
-        that Holdfast did not start.
+        ``begin`` is called right before the first change of a plan. ``take_over`` allows changes that stop
+        services which Holdfast did not start.
 
         Raises StaleError if the servers have changed since a plan was made, LockedError if another operator holds
         the lock, and RunError if a step fails on a machine.
@@ -281,10 +282,10 @@ class Cluster:
     async def _converge(self, ctx: RunContext, plan: Plan, command: str, begin: Callable[[], None]) -> None:
         # In a thread: packing a large release takes longer than the lock survives without a heartbeat.
         await asyncio.to_thread(begin)
-        # Copy the state before the servers get new secrets: if this computer is lost meanwhile, so are the secrets.
+        # Save the new secrets before the servers use them: they must not exist only on this computer.
         await self.save_state(ctx, command)
-        keep_state = partial(self.save_state, command=command)
-        await self._transition().carry_out(ctx, plan, command, self._values, keep_state)
+        push_state = partial(self.save_state, command=command)
+        await self._transition().carry_out(ctx, plan, command, self._values, push_state)
         self.vault.store_public_keys(await fetch_public_keys(self.design, ctx.fleet, self.vault.public_keys))
 
     async def save_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
@@ -312,9 +313,11 @@ class Cluster:
             stamps = [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()]
             state.refuse_stale(stamps, self.vault.path.parent)
             values = self._values()
-            packed = Releases.beside(self.file).archive_path
-            hidden = self.vault.secret_names()
-            ctx = RunContext(self.design, fleet, values, self.vault.id, packed, tell, self.gate_timeout_s, hidden)
+            archive_path = Releases.beside(self.file).archive_path
+            secret_names = self.vault.secret_names()
+            ctx = RunContext(
+                self.design, fleet, values, self.vault.id, archive_path, tell, self.gate_timeout_s, secret_names
+            )
             for host, task in running_tasks.items():
                 await remote_tasks.follow(ctx, host, task)
             try:
@@ -375,16 +378,3 @@ class Cluster:
                     f"{host} was set up with other secrets than those in {self.vault.path} (new ones would lock "
                     "everybody out of the old data): holdfast join gets them from the servers"
                 )
-
-
-def refuse_takeovers(plan: Plan, agreed: bool) -> None:
-    """Raise RunError if a plan would stop a foreign service without consent, or one that systemd cannot stop."""
-    unstoppable = [change for change in plan.takeovers if not change.key.endswith((".service", ".socket"))]
-    if unstoppable:
-        listing = "\n".join(f"{change.member.host}: {change.what}" for change in unstoppable)
-        raise RunError(f"{listing}\nthis is not a systemd service, so stop it yourself; nothing was changed")
-    if plan.takeovers and not agreed:
-        listing = "\n".join(f"{change.member.host}: {change.what}" for change in plan.takeovers)
-        raise RunError(
-            f"{listing}\nnothing was changed; if it may be stopped and its data is safe, run apply --take-over"
-        )

@@ -13,10 +13,12 @@ from holdfast.runner.fleet import Fleet
 class RunContext:
     """The context of one run on a cluster.
 
-    ``archive_path``: returns the archive file for a digest in the release store. ``gate_timeout_s``: how long a
-    changed member may take to become healthy. ``secret_names``: maps secret values, which must never be printed, to
-    their names. ``successors``: by component, the candidate hosts for its leader, best first; by default the engine
-    chooses.
+    - ``values``: the values, such as passwords, that replace the placeholders in the design's files.
+    - ``archive_path``: returns the archive file for a digest in the release store.
+    - ``gate_timeout_s``: how long a changed member may take to become healthy.
+    - ``secret_names``: maps secret values, which must never be printed, to their names.
+    - ``successors``: for each component, the hosts that may take over from its leader, best first. Without an entry,
+      the engine chooses.
     """
 
     design: Design

@@ -29,7 +29,7 @@ from holdfast.runner.key_pairs import ensure_key_pairs
 from holdfast.runner.plan import FOREIGN_KEY_PREFIX, Change, HostState, Plan, member_changes
 from holdfast.runner.remote_tasks import carry_out, run_once
 
-# The Once parts that have already run, as pairs of component and key.
+# The `Once` parts (commands that run on only one host) that have already run, as pairs of component and key.
 DoneOnceKeys = Set[tuple[str, str]]
 # A stage that still has changes after this many rounds will never converge.
 MAX_ROUNDS = 5
@@ -65,7 +65,7 @@ async def apply_component(ctx: RunContext, *stage: str) -> None:
 
 
 async def prepare(ctx: RunContext, plan: Plan) -> None:
-    """Write the early files and install all packages of a host in one go, before any engine is configured."""
+    """Write the files marked ``early`` and install all packages, before any engine is configured."""
     requests = _select_changed_parts(
         ctx, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early)
     )
@@ -84,8 +84,10 @@ async def _deliver_releases(ctx: RunContext, plan: Plan) -> None:
 
     A live release that is damaged is repaired later, when its member is changed.
     """
-    quiet = replace(plan, changes=tuple(change for change in plan.changes if not _interrupts([change])))
-    await act_on_hosts(ctx, _select_changed_parts(ctx, quiet, lambda part: isinstance(part, Archive)))
+    non_interrupting_plan = replace(
+        plan, changes=tuple(change for change in plan.changes if not _interrupts([change]))
+    )
+    await act_on_hosts(ctx, _select_changed_parts(ctx, non_interrupting_plan, lambda part: isinstance(part, Archive)))
 
 
 def _select_changed_parts(ctx: RunContext, plan: Plan, is_selected: Callable[[Part], bool]) -> Requests:
@@ -118,40 +120,41 @@ async def take_over(ctx: RunContext, plan: Plan) -> None:
             await act(ctx, host, wire, {"stop": units})
 
 
-async def _apply_stage(ctx: RunContext, stage: Sequence[str], before: Mapping[Member, Reading]) -> None:
+async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: Mapping[Member, Reading]) -> None:
     """Make the changes of a stage in rounds, comparing again each time, because one change can cause another.
 
-    Only the engine can report that a new parameter needs a restart, for example. Non-interrupting changes go first.
+    For example, an engine reports that a new parameter needs a restart only after it has loaded that parameter.
+    Changes that interrupt nobody go first. ``initial_readings`` were taken before the first change.
     """
     members = _reachable_members(ctx, stage)
-    touched: dict[Member, None] = {}
-    readings = dict(before)
+    changed_members: dict[Member, None] = {}
+    readings = dict(initial_readings)
     for _ in range(MAX_ROUNDS):
         changes = await stage_changes(ctx, members)
         if not changes:
-            await wait_for(ctx, touched)
+            await wait_for(ctx, changed_members)
             return
         # A step may have been deferred until the member has a full copy of its data.
-        await wait_for(ctx, touched, members_receiving_copy)
-        done = find_completed_once_keys(ctx.design, members, changes)
-        if pending_once := find_pending_once_parts(ctx.design, changes, done):
+        await wait_for(ctx, changed_members, members_receiving_copy)
+        completed_keys = find_completed_once_keys(ctx.design, members, changes)
+        if pending_once := find_pending_once_parts(ctx.design, changes, completed_keys):
             await _run_once_parts(ctx, pending_once, changes)
             continue
         due_changes = {member: select_due_changes(ctx.design, member, pending) for member, pending in changes.items()}
-        # A member that was down may serve by now, and one that served may come back: change both one by one.
+        # Treat a member as serving if it served at any reading: one that is down now may come back at any moment.
         fresh_readings = await observe_only(
             ctx, tuple(member for member in due_changes if _interrupts(due_changes[member]))
         )
         readings |= {member: reading for member, reading in fresh_readings.items() if reading.state is not State.DOWN}
-        together, alone = split_by_interruption(ctx.design, members, due_changes, readings)
-        touched |= dict.fromkeys(together)
-        if together:
-            await _change_together(ctx, together, due_changes)
+        parallel_members, serial_members = split_by_interruption(ctx.design, members, due_changes, readings)
+        changed_members |= dict.fromkeys(parallel_members)
+        if parallel_members:
+            await _change_together(ctx, parallel_members, due_changes)
             continue
         # Interrupt no member while one that was just changed is unhealthy.
-        await wait_for(ctx, (member for member in touched if member not in changes))
-        for member in alone:
-            # Skip changes made along with another member's (a leader that had to restart before its replicas).
+        await wait_for(ctx, (member for member in changed_members if member not in changes))
+        for member in serial_members:
+            # Look again: a leader that has to restart before its replicas was already changed with the first.
             if remaining := (await stage_changes(ctx, (member,))).get(member):
                 await _change_alone(ctx, member, select_due_changes(ctx.design, member, remaining))
     recurring = "; ".join(change.what for pending in changes.values() for change in pending)
@@ -183,7 +186,7 @@ async def _fetch_host_states(ctx: RunContext, members: tuple[Member, ...]) -> di
 def find_completed_once_keys(
     design: Design, members: Iterable[Member], changes: Mapping[Member, Iterable[Change]]
 ) -> DoneOnceKeys:
-    """Return the Once parts that have already run: at least one member of the component has no change for them."""
+    """Return the `Once` parts that have already run: at least one member of the component no longer needs them."""
     return {
         (member.component, key_of(part))
         for member in members
@@ -195,7 +198,7 @@ def find_completed_once_keys(
 def find_pending_once_parts(
     design: Design, changes: Mapping[Member, Iterable[Change]], done: DoneOnceKeys
 ) -> dict[Member, list[Once]]:
-    """Return the Once parts that still have to run, assigned to the first member of each component that can."""
+    """Return the `Once` parts that still have to run, each assigned to the first member that needs it."""
     first_member: dict[str, Member] = {}
     pending: dict[Member, list[Once]] = {}
     for member in sorted(changes):
@@ -233,9 +236,9 @@ def _is_needed_before_once(part: Part, once_steps: Iterable[Once]) -> bool:
 
 
 def select_due_changes(design: Design, member: Member, changes: tuple[Change, ...]) -> tuple[Change, ...]:
-    """Return the changes of a member that are due now; a step that interrupts waits for all other changes.
+    """Return the changes of a member that are due now. An interrupting step is deferred until no others remain.
 
-    Those may make the step unnecessary or harmless, for example by fixing a parameter that prevents a start.
+    The other changes may make the step unnecessary or harmless, such as by fixing a parameter that prevents a start.
     """
     deferred_keys = {key_of(part) for part in design.parts[member] if _is_interrupting(part)}
     return tuple(change for change in changes if change.key not in deferred_keys) or changes
@@ -251,11 +254,13 @@ def split_by_interruption(
     changes: Mapping[Member, tuple[Change, ...]],
     readings: Mapping[Member, Reading],
 ) -> tuple[tuple[Member, ...], tuple[Member, ...]]:
-    """Split members into two groups: changed together without interruption, and one by one with the leader last."""
-    touched = [member for member in members if member in changes]
-    alone = {member for member in touched if _interrupts(changes[member]) and _is_serving(member, readings)}
-    together = tuple(member for member in touched if member not in alone)
-    return together, tuple(sorted(alone, key=lambda member: _change_order(design, member, readings)))
+    """Return the members that can be changed in parallel, and those to change one by one (the leader last)."""
+    changing_members = [member for member in members if member in changes]
+    serial_members = {
+        member for member in changing_members if _interrupts(changes[member]) and _is_serving(member, readings)
+    }
+    parallel_members = tuple(member for member in changing_members if member not in serial_members)
+    return parallel_members, tuple(sorted(serial_members, key=lambda member: _change_order(design, member, readings)))
 
 
 def _change_order(design: Design, member: Member, readings: Mapping[Member, Reading]) -> tuple[bool, bool, Member]:
@@ -301,8 +306,8 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
                 await _undrain_if_unchanged(ctx, member, changes)
             raise
         if await gate.needs_steps(ctx, member):
-            # The change needs a step that `select_due_changes` defers, such as a restart
-            # for a parameter that was just shared.
+            # The member is waiting for a step that `select_due_changes` has deferred, such as the restart for a
+            # parameter that has just changed.
             steps = [part for part in ctx.design.parts[member] if _is_interrupting(part)]
             await act_on_hosts(ctx, _group_by_host({member: steps}))
             # A step that has to wait for the other site comes back in the next round.
@@ -338,7 +343,7 @@ def find_units_to_restart(changes: Mapping[Member, Iterable[Change]]) -> dict[Me
 
 
 def _select_parts_to_apply(design: Design, member: Member, changes: Iterable[Change]) -> list[Part]:
-    """Return the parts to send, in design order. Non-interrupting steps always go: they check if they are due."""
+    """Return the parts to send, in design order. Units and non-interrupting steps are sent even if unchanged."""
     keys = {change.key for change in changes}
     return [
         part

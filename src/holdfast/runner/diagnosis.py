@@ -9,8 +9,8 @@ from itertools import pairwise
 from holdfast.model.diagnosis import Diagnosis, Event, Rank, Symptom
 from holdfast.model.logs import LogLine
 
-# Events within the first gap belong to one outage. A machine or process that fails or falls silent begins a new
-# outage after the shorter gap already, because such failures are logged at once.
+# Events less than OUTAGE_GAP apart belong to one outage. The failure or silence of a machine or process is logged at
+# once, so it already begins a new outage after NEW_CAUSE_GAP.
 OUTAGE_GAP, NEW_CAUSE_GAP = timedelta(seconds=60), timedelta(seconds=15)
 # An unreachable host that logs nothing for this long is frozen; if it keeps logging, its network has failed.
 FREEZE_THRESHOLD = timedelta(seconds=6)
@@ -18,8 +18,8 @@ FREEZE_THRESHOLD = timedelta(seconds=6)
 STARTED, STOPPED = "Journal started", "Journal stopped"
 NETWORK_FAILED = "{host} kept running but could not reach the other hosts: its network failed"
 WAS_FROZEN = "{host} was frozen for {seconds} s, then resumed"
-LOST_POWER = "{host} went down without warning (power loss or kernel crash), and started again at {back}"
-RESTARTED = "{host} was shut down cleanly, and started again at {back}"
+LOST_POWER = "{host} went down without warning (power loss or kernel crash), and started again at {start_time}"
+RESTARTED = "{host} was shut down cleanly, and started again at {start_time}"
 SILENT = "{host} has been silent since: it is off or unreachable"
 
 
@@ -35,7 +35,8 @@ class ReportedEvent:
 def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near: datetime) -> Diagnosis:
     """Diagnose the outage nearest to the time ``near``. The result has no first event if the lines show no outage.
 
-    The cause is the symptom with the lowest rank: a machine before a process, a process before silence.
+    The cause is the symptom with the lowest rank. A failed machine ranks before a failed process, and a failed
+    process before one that has merely fallen silent.
     """
     outages = _group_outages(sorted(_match_symptoms(sorted(lines), symptoms), key=lambda report: report.event.at))
     if not outages:
@@ -88,18 +89,21 @@ def _merge_duplicates(reports: Iterable[ReportedEvent]) -> list[ReportedEvent]:
     """Return each event of an outage once, with its count and all hosts that logged it."""
     merged: dict[tuple[str, str], ReportedEvent] = {}
     for report in reports:
-        former = merged.get(
+        earlier_report = merged.get(
             (report.event.host, report.event.what), replace(report, event=replace(report.event, times=0))
         )
-        event = replace(former.event, times=former.event.times + 1)
-        merged[event.host, event.what] = ReportedEvent(former.rank, event, former.reporters | report.reporters)
+        event = replace(earlier_report.event, times=earlier_report.event.times + 1)
+        merged[event.host, event.what] = ReportedEvent(
+            earlier_report.rank, event, earlier_report.reporters | report.reporters
+        )
     return list(merged.values())
 
 
 def _find_cause(reports: Iterable[ReportedEvent]) -> ReportedEvent:
     """Return the event that most likely began an outage.
 
-    An isolated host reports all others as unreachable, so within a rank the host that most others report wins.
+    A host that is cut off reports all others as unreachable. Among events of equal rank, we therefore choose the one
+    that the largest number of other hosts have logged.
     """
     causes = (report for report in reports if report.rank.can_start_outage)
     return min(
@@ -141,15 +145,17 @@ def _explain_host_silence(host: str, at: datetime, host_lines: Sequence[LogLine]
     if host_lines and host_lines[0].at >= at and host_lines[0].text.startswith(STARTED):
         # This is the host's first start.
         return at, ""
-    for before, after in pairwise(host_lines):
-        if before.at <= at + FREEZE_THRESHOLD and after.at >= at and after.text.startswith(STARTED):
-            if before.text.startswith(STOPPED) and after.at - before.at < FREEZE_THRESHOLD:
+    for previous_line, next_line in pairwise(host_lines):
+        if previous_line.at <= at + FREEZE_THRESHOLD and next_line.at >= at and next_line.text.startswith(STARTED):
+            if previous_line.text.startswith(STOPPED) and next_line.at - previous_line.at < FREEZE_THRESHOLD:
                 # Only the journal was restarted, for new settings.
                 return at, ""
-            template = RESTARTED if before.text.startswith(STOPPED) else LOST_POWER
-            return before.at, template.format(host=host, back=f"{after.at:%H:%M:%S}")
-        if before.at <= at <= after.at and after.at - at > FREEZE_THRESHOLD:
-            return before.at, WAS_FROZEN.format(host=host, seconds=round((after.at - before.at).total_seconds()))
+            template = RESTARTED if previous_line.text.startswith(STOPPED) else LOST_POWER
+            return previous_line.at, template.format(host=host, start_time=f"{next_line.at:%H:%M:%S}")
+        if previous_line.at <= at <= next_line.at and next_line.at - at > FREEZE_THRESHOLD:
+            return previous_line.at, WAS_FROZEN.format(
+                host=host, seconds=round((next_line.at - previous_line.at).total_seconds())
+            )
     if not host_lines or host_lines[-1].at <= at + FREEZE_THRESHOLD:
         return host_lines[-1].at if host_lines else at, SILENT.format(host=host)
     return at, NETWORK_FAILED.format(host=host)

@@ -61,8 +61,8 @@ async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Drain a member for the duration of a block; it stays drained if the block fails. Raises RunError."""
     await drain_member(ctx, member)
     async with AsyncExitStack() as stack:
-        for user in folder_users(ctx.design, member):
-            await stack.enter_async_context(_drained_if_redundant(ctx, user))
+        for client in folder_users(ctx.design, member):
+            await stack.enter_async_context(_drained_if_redundant(ctx, client))
         yield
     await undrain_member(ctx, member)
 
@@ -77,16 +77,17 @@ def folder_users(design: Design, member: Member) -> tuple[Member, ...]:
 async def _drained_if_redundant(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Drain a member that is not itself being changed, provided that a healthy peer can do its work.
 
-    Failures are ignored: a new edge host cannot drain yet, and a leftover drain shows in the status and expires.
+    Failures are ignored, because a new edge host cannot drain anything yet. If the member stays drained by mistake,
+    the status shows that, and the drain expires by itself.
     """
     peers = (Member(member.component, host.name) for host in ctx.design.contexts[member].peers)
     readings = await observe_only(ctx, tuple(peer for peer in peers if peer != member and find_drainers(ctx, peer)))
-    stand_in = next((peer for peer, reading in readings.items() if reading.state is State.OK), None)
+    healthy_peer = next((peer for peer, reading in readings.items() if reading.state is State.OK), None)
     try:
-        if stand_in:
+        if healthy_peer:
             with suppress(RunError):
-                # A killed command may have left the stand-in drained.
-                await undrain_member(ctx, stand_in)
+                # An interrupted command may have left that peer drained.
+                await undrain_member(ctx, healthy_peer)
                 await drain_member(ctx, member)
         yield
     finally:
@@ -96,7 +97,7 @@ async def _drained_if_redundant(ctx: RunContext, member: Member) -> AsyncIterato
 
 @asynccontextmanager
 async def servers_drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
-    """Drain the servers that a member uses on its own host, for the duration of a block. Raises RunError."""
+    """Drain the services that ``member`` uses on its own host, for the duration of a block. Raises RunError."""
     design = ctx.design
     servers = (binding.server for binding in design.contexts[member].bindings if binding.server.host == member.host)
     candidates = (design.components[server.component].drain_host(design.contexts[server]) for server in servers)

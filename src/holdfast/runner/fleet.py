@@ -39,7 +39,7 @@ Connect = Callable[[str], Awaitable[Wire]]
 
 @dataclass(frozen=True, slots=True)
 class Fleet:
-    """The open connections by host, and the unreachable hosts with the reasons."""
+    """The connections to a cluster: ``wires`` has the open ones by host, ``unreachable`` each failure's reason."""
 
     wires: dict[str, Wire]
     unreachable: Mapping[str, str]
@@ -58,7 +58,7 @@ class Fleet:
 
 @asynccontextmanager
 async def connected(design: Design, connect: Connect, without: frozenset[str] = frozenset()) -> AsyncIterator[Fleet]:
-    """Connect to all hosts of a design in parallel, except those ``without``; disconnect after the block."""
+    """Connect in parallel to all hosts of a design except those in ``without``; disconnect after the block."""
     fleet = Fleet(
         *await _gather({host.name: connect(host.name) for host in design.spec.hosts if host.name not in without})
     )
@@ -91,7 +91,10 @@ async def _gather(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[
 async def inspect_hosts(
     design: Design, fleet: Fleet, values: Mapping[str, str], only: frozenset[Member] | None = None
 ) -> tuple[dict[str, HostState], dict[str, str]]:
-    """Return the state of all members' parts (or ``only`` some) and the failures, by host; one round trip each."""
+    """Return the state of each host and the reason for each failure, both by host name.
+
+    If ``only`` is given, only the parts of those members are inspected. Each host takes one round trip.
+    """
 
     async def look_at_host(host: str, wire: Wire) -> HostState:
         members = _select_members(design, host, only)
@@ -102,13 +105,15 @@ async def inspect_hosts(
             if is_on_servers(part)
         ]
         # Foreign services matter only before the first change; afterwards the running services are Holdfast's.
-        scope = {"wanted": claimed_units_and_ports(design, host)} if only is None else {"partial": True}
+        scope = {"claims": claimed_units_and_ports(design, host)} if only is None else {"partial": True}
         try:
             answer = await agent.ask(wire, "look", {"parts": parts} | scope)
         except (WireError, HelperError):
             await explain_failure(host, wire)
             raise
-        return HostState(answer["states"], answer["extra"], answer["ledger"], tuple(answer["foreign"]))
+        return HostState(
+            answer["states"], answer["obsolete_files"], answer["ledger"], tuple(answer["foreign_services"])
+        )
 
     host_states, failures = await run_on_hosts(fleet, look_at_host)
     return host_states, {**fleet.unreachable, **failures}
@@ -174,12 +179,14 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
         for member, member_units in units.items():
             if member_units.keys() & answer["outdated"].keys():
                 readings[member] = with_warning(readings[member], Code.RESTART_NEEDED, OUTDATED_WARNING)
-            idle = [name for name in member_units if name in answer["idle"]]
-            if idle and readings[member].state is State.OK:
+            stopped_units = [name for name in member_units if name in answer["stopped_units"]]
+            if stopped_units and readings[member].state is State.OK:
                 # The probes can pass although a unit is stopped: a timer, for instance.
-                readings[member] = replace(readings[member], state=State.DEGRADED, reason=f"{idle[0]} does not run")
-            if member_units and "unanswered" in answer and readings[member].state is State.OK:
-                readings[member] = replace(readings[member], state=State.UNKNOWN, reason=answer["unanswered"])
+                readings[member] = replace(
+                    readings[member], state=State.DEGRADED, reason=f"{stopped_units[0]} does not run"
+                )
+            if member_units and "units_error" in answer and readings[member].state is State.OK:
+                readings[member] = replace(readings[member], state=State.UNKNOWN, reason=answer["units_error"])
         for member, part in archives:
             state = answer["archives"].get(part.path, {})
             readings[member] = with_release_check(readings[member], part.path, state)
@@ -195,10 +202,11 @@ def mark_outdated_members(
 ) -> dict[Member, Reading]:
     """Return readings in which a member is at best degraded if it does not run the release that others run.
 
-    ``in_use``: whether a member runs a release folder of the design. If none does, the design may be the old one.
+    ``in_use`` tells, for each member and release folder of the design, whether the member runs from that folder. If
+    no member does, none is marked, because the design itself may be out of date.
     """
-    live = {folder for (_, folder), is_used in in_use.items() if is_used}
-    outdated = {member for (member, folder), is_used in in_use.items() if folder in live and not is_used}
+    live_folders = {folder for (_, folder), is_used in in_use.items() if is_used}
+    outdated = {member for (member, folder), is_used in in_use.items() if folder in live_folders and not is_used}
     return readings | {
         member: replace(
             readings[member],
@@ -216,22 +224,26 @@ def with_release_check(reading: Reading, path: str, state: Data) -> Reading:
         return replace(reading, warnings={**reading.warnings, Code.RELEASE_UNVERIFIED: UNVERIFIED_RELEASE_WARNING})
     if not state.get("live"):
         return reading
-    reason = "; ".join(filter(None, (f"{path} differs from its release ({state['why']})", reading.reason)))
-    worse = max(reading.state, State.DEGRADED, key=SEVERITY.index)
-    return replace(reading, state=worse, reason=reason, remedy="holdfast apply unpacks it again, one host at a time")
+    reason = "; ".join(filter(None, (f"{path} differs from its release ({state['reason']})", reading.reason)))
+    worst_state = max(reading.state, State.DEGRADED, key=SEVERITY.index)
+    return replace(
+        reading, state=worst_state, reason=reason, remedy="holdfast apply unpacks it again, one host at a time"
+    )
 
 
 async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str = "") -> tuple[Backups, ...]:
     """Return the backups that all members report, merged; each database is named after its layer."""
 
     async def list_on_host(host: str, wire: Wire) -> tuple[Backups, ...]:
-        questions = _inventories(design, host, thorough, folder)
+        inventories = _inventories(design, host, thorough, folder)
         # In parallel, because an unreachable repository is slow to fail.
         outputs = await asyncio.gather(
-            *(wire.run(question.argv, timeout_s=question.timeout_s) for question in questions)
+            *(wire.run(inventory.argv, timeout_s=inventory.timeout_s) for inventory in inventories)
         )
         return tuple(
-            backups for question, output in zip(questions, outputs, strict=True) for backups in question.read(output)
+            backups
+            for inventory, output in zip(inventories, outputs, strict=True)
+            for backups in inventory.read(output)
         )
 
     answers, _ = await run_on_hosts(fleet, list_on_host)

@@ -23,9 +23,10 @@ from holdfast.runner.log_excerpts import JournalLine, failure_line
 from holdfast.runner.plan import redact_secrets
 from holdfast.wire.base import WireError
 
-# How long a changed member may be unhealthy without progress, unless `--timeout` is given: in general, for a plain
-# restart or a switchover, and for a switch to the other site.
-TIMEOUT_S, RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 180.0, 60.0, 120.0
+# How long a changed member may stay unhealthy without making progress, unless `--timeout` is given.
+TIMEOUT_S = 180.0
+# The same limit for a plain restart or a switchover, and for a switch to the other site.
+RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 60.0, 120.0
 # Most members are back within a second or two, so a gate polls more often at first.
 PAUSE_S, FIRST_PAUSE_S, FAST_POLLING_S = 0.5, 0.1, 2.0
 # For a member that stays unhealthy: how many journal lines are shown, how many searched, and their maximum length.
@@ -74,10 +75,12 @@ def refuse_unknown_leader(readings: Mapping[Member, Reading], roles: tuple[str, 
 async def wait_for(
     ctx: RunContext, members: Iterable[Member], pending_of: Pending = unhealthy_members
 ) -> dict[Member, Reading]:
-    """Wait until no member is pending. Raises GateError with the reason and the last journal lines.
+    """Wait until ``pending_of`` selects no member, and return the last readings.
 
-    Members that no customer depends on do not block: after a short wait they are reported and skipped.
-    The timeout restarts whenever a pending member makes progress with its data.
+    By default that means until all members are healthy. A member that no customer depends on is reported and skipped
+    after a short wait. The timeout restarts whenever a pending member makes progress with its data.
+
+    Raises GateError with the reason and the last journal lines.
     """
     watched = tuple(members)
     if not watched:
@@ -89,17 +92,19 @@ async def wait_for(
         pending = {member: readings[member] for member in pending_of(readings)}
         if not pending:
             return readings
-        work = await _measure_progress(ctx, pending)
-        gate_clock.update(work.items(), bool(members_receiving_copy(pending)), time.monotonic())
-        vital = {member.host for member in pending if ctx.design.components[member.component].vital}
-        _raise_if_disconnected(ctx.fleet, vital)
-        if gate_clock.idle_s > min(NON_VITAL_WAIT_S, ctx.gate_timeout_s) and not vital:
+        progress_by_member = await _measure_progress(ctx, pending)
+        gate_clock.update(progress_by_member.items(), bool(members_receiving_copy(pending)), time.monotonic())
+        vital_hosts = {member.host for member in pending if ctx.design.components[member.component].vital}
+        _raise_if_disconnected(ctx.fleet, vital_hosts)
+        if gate_clock.idle_s > min(NON_VITAL_WAIT_S, ctx.gate_timeout_s) and not vital_hosts:
             ctx.say(f"continuing without {_describe_pending(pending)}: no customer depends on it")
             return readings
         if gate_clock.has_timed_out:
             raise GateError(await _explain_timeout(ctx, pending, gate_clock.timeout_message))
         summary = _describe_pending(pending)
-        ctx.tell(Event(f"waiting for {summary}  {gate_clock.describe(work)}", {}, summary == last_summary))
+        ctx.tell(
+            Event(f"waiting for {summary}  {gate_clock.describe(progress_by_member)}", {}, summary == last_summary)
+        )
         last_summary = summary
         await asyncio.sleep(
             FIRST_PAUSE_S
@@ -110,7 +115,7 @@ async def wait_for(
 
 async def _measure_progress(ctx: RunContext, pending: Mapping[Member, Reading]) -> dict[str, Progress]:
     """Return the progress of the members that work on their data, by name."""
-    work = {}
+    progress_by_member = {}
     for member, reading in pending.items():
         if (progress := reading.work) is None:
             continue
@@ -118,38 +123,40 @@ async def _measure_progress(ctx: RunContext, pending: Mapping[Member, Reading]) 
             with suppress(WireError, agent.HelperError):
                 answer = await agent.ask(wire, "disk_traffic", {"units": _probed_units(ctx, member)})
                 progress = replace(progress, done_bytes=answer["disk_bytes"])
-        work[member.name] = progress
-    return work
+        progress_by_member[member.name] = progress
+    return progress_by_member
 
 
 def _probed_units(ctx: RunContext, member: Member) -> tuple[str, ...]:
     return tuple(dict.fromkeys(unit for probe in probes_of(ctx.design, member) for unit in probe.units))
 
 
-def _raise_if_disconnected(fleet: Fleet, awaited: set[str]) -> None:
+def _raise_if_disconnected(fleet: Fleet, awaited_hosts: set[str]) -> None:
     """Raise GateError if all awaited hosts are disconnected. Reconnecting would not help: the lock is lost, too."""
-    if awaited and all(host in fleet.wires and fleet.wires[host].is_lost() for host in awaited):
+    if awaited_hosts and all(host in fleet.wires and fleet.wires[host].is_lost() for host in awaited_hosts):
         raise GateError(
-            f"lost the connection to {', '.join(sorted(awaited))}. "
+            f"lost the connection to {', '.join(sorted(awaited_hosts))}. "
             "Run this command again when holdfast status shows that it is back"
         )
 
 
 async def needs_steps(ctx: RunContext, member: Member) -> bool:
-    """Wait until a member is healthy (False), or only an apply can make it so (True). Raises GateError."""
+    """Wait until a member is healthy or needs another step of an apply; return whether it does. Raises GateError."""
     return awaits_apply((await wait_for(ctx, (member,), recovering))[member])
 
 
 async def wait_until_idle(ctx: RunContext, member: Member) -> None:
     """Wait until a member has finished the jobs that a restart would interrupt, or their timeouts have passed."""
     started_s, last_summary = time.monotonic(), ""
-    busy: Mapping[str, float] = {}
+    job_timeouts_s: Mapping[str, float] = {}
     while True:
         elapsed_s = time.monotonic() - started_s
         reading = (await observe_only(ctx, (member,)))[member]
         # A probe that timed out does not prove that a job has ended.
-        busy = {**busy, **reading.busy} if reading.timed_out else reading.busy
-        if not (running_jobs := {job: timeout_s for job, timeout_s in busy.items() if timeout_s > elapsed_s}):
+        job_timeouts_s = {**job_timeouts_s, **reading.busy} if reading.timed_out else reading.busy
+        if not (
+            running_jobs := {job: timeout_s for job, timeout_s in job_timeouts_s.items() if timeout_s > elapsed_s}
+        ):
             return
         summary = f"waiting for {', '.join(running_jobs)} to finish on {member.host}"
         text = f"{summary}  {elapsed_s:.0f} s / {max(running_jobs.values()):.0f} s"
@@ -167,7 +174,8 @@ async def count_standbys(ctx: RunContext, component: str) -> int:
 async def wait_for_standbys(ctx: RunContext, component: str, count: int) -> None:
     """Wait until ``count`` members have a role that the leader relies on again. Raises GateError.
 
-    A replica is healthy before it can acknowledge commits; interrupting another one in between would stop writes.
+    A restarted replica is healthy before it can acknowledge commits. Interrupting another replica during that time
+    would stop all writes.
     """
     leading = ctx.design.components[component].leading
 
@@ -190,7 +198,10 @@ async def observe_only(ctx: RunContext, members: tuple[Member, ...]) -> dict[Mem
 
 
 async def observe_roles(design: Design, fleet: Fleet, members: frozenset[Member]) -> dict[Member, Reading]:
-    """Return the readings of members whose roles matter. Raises UnreachableError if one may be the leader unseen."""
+    """Return the readings of members that are about to be restarted, including their roles.
+
+    Raises UnreachableError if the probe of one of them timed out and that member may be the leader.
+    """
     readings = await observe(design, fleet, members)
     for name in sorted({member.component for member, reading in readings.items() if reading.timed_out}):
         group, roles = design.of(name), design.components[name].leading.roles
@@ -210,8 +221,8 @@ def _describe_reading(reading: Reading) -> str:
     return reading.reason or (f"{reading.role} only" if reading.role else str(reading.state))
 
 
-async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], verdict: str) -> str:
-    texts = [f"{verdict}: {_describe_pending(pending)}"]
+async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], headline: str) -> str:
+    texts = [f"{headline}: {_describe_pending(pending)}"]
     for member in pending:
         log_lines = await _read_journal(ctx, member.host, _probed_units(ctx, member))
         excerpt = (

@@ -28,7 +28,10 @@ async def search_journal(host: str, wire: Wire, query: LogQuery, timeout_s: floa
 
 
 def _is_own_query(entry: dict[str, Any]) -> bool:
-    """Return whether an entry is sudo's log of this query. A visitor's URL with the same text must not be hidden."""
+    """Return whether an entry is sudo's log line about this query.
+
+    The identifier is checked too, so that a visitor cannot hide a request by putting the same text into its URL.
+    """
     return entry.get("SYSLOG_IDENTIFIER") == "sudo" and FIELDS in str(entry.get("MESSAGE"))
 
 
@@ -47,11 +50,11 @@ def journalctl_argv(query: LogQuery) -> Iterator[str]:
 
 def _word_pattern(word: str) -> str:
     """Return a lookahead for a whole word anywhere in a line; a lower-case word matches case-insensitively."""
-    before = r"(?<!\w)" if re.match(r"\w", word) else ""
-    after = r"(?!\w)" if re.search(r"\w$", word) else ""
+    left_boundary = r"(?<!\w)" if re.match(r"\w", word) else ""
+    right_boundary = r"(?!\w)" if re.search(r"\w$", word) else ""
     # Use hex escapes: sudo logs this command to the journal, and the search would otherwise match itself.
     escaped = "".join(f"\\x{ord(char):02x}" if char.isascii() else char for char in word)
-    return f"(?=.*{before}(?{'i' if word.islower() else ''}:{escaped}){after})"
+    return f"(?=.*{left_boundary}(?{'i' if word.islower() else ''}:{escaped}){right_boundary})"
 
 
 def _parse_entry(host: str, entry: dict[str, Any]) -> LogLine:
@@ -59,7 +62,8 @@ def _parse_entry(host: str, entry: dict[str, Any]) -> LogLine:
     # A message with control characters, such as colours, arrives as a list of bytes. Any field may be sent twice.
     if isinstance(text, list) and all(isinstance(byte, int) for byte in text):
         text = bytes(text).decode(errors="replace")
-    # The journal lacks the unit of a process that exited at once, and any user can choose an identifier.
+    # The journal lacks the unit of a process that exited at once. The syslog identifier is used instead, but only for
+    # root, because any user can choose any identifier.
     name = entry.get("SYSLOG_IDENTIFIER", "") if entry.get("_UID", "0") == "0" else f"user {entry['_UID']}"
     # Attribute systemd's messages about a unit to systemd, not to that unit.
     unit = str(entry.get("_SYSTEMD_UNIT") or name).replace("init.scope", "systemd")

@@ -13,10 +13,10 @@ from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.wire.base import Wire
 
 TIMEOUT_S = 60.0
-# A host's answer goes into the files of all others, so accept only 32-byte keys in base64. The last two bits
-# must be zero, or the other hosts could not load any of their peers.
+# A host's keys go into the configuration of all other hosts, so accept only 32-byte keys in base64. The two padding
+# bits must be zero; otherwise the other hosts would reject their whole list of peers.
 _KEY = re.compile("[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
-# The key in use, and the next one.
+# A host has at most two keys: the one in use, and its successor during a rotation.
 MAX_KEYS = 2
 
 
@@ -27,14 +27,15 @@ def _key_pairs_on(design: Design, host: str) -> list[KeyPair]:
 async def fetch_public_keys(design: Design, fleet: Fleet, remembered: Mapping[str, str]) -> dict[str, str]:
     """Return the public keys of the reachable hosts, by name. Raises RunError for an invalid or duplicate key.
 
-    A pair whose command fails is omitted, so that an apply can repair it. ``remembered``: the keys last seen, by
-    name, so that no host can claim the key of an absent host.
+    A key pair whose command fails is omitted, so that an apply can repair it. ``remembered`` holds the keys that were
+    last seen, by name, so that no host can claim the key of a host that is down.
     """
 
     async def fetch_keys(host: str, wire: Wire) -> dict[str, str]:
         host_keys = {}
         for pair in _key_pairs_on(design, host):
-            # A new host lacks the program. env has an exit code for that; sudo has none.
+            # A new host lacks the program. env reports that with exit code 127, whereas sudo exits with 1 as for any
+            # error.
             output = await wire.run(("env", *pair.show), timeout_s=TIMEOUT_S)
             keys = output.stdout.split()
             if len(keys) > MAX_KEYS or not all(map(_KEY.fullmatch, keys)):

@@ -14,9 +14,9 @@ from holdfast.runner.vault import LAB_KEY_FILE, make_private_folder
 HOST_KEYS, LAYOUT = "known_hosts.json", "layout.json"
 FORMER_LAB = "former-lab"
 LAB_COPY_HINT = "a lab needs a folder of its own: holdfast lab copy FOLDER"
-# These record a run even if no server was ever set up.
+# These commands change nothing, and record a run even if no server was ever set up.
 _OBSERVING_VERBS = ("audit", "drill", "load", "prove")
-# Reports and public vulnerability lists hold no secret, and nothing is deployed from them.
+# These folders stay when a lab is removed: reports and vulnerability lists hold no secret and are never deployed.
 _OUTLIVES_LAB = ("runs", "lists", FORMER_LAB)
 
 
@@ -26,7 +26,7 @@ def has_lab(folder: Path) -> bool:
 
 
 def has_changed_real_servers(folder: Path) -> bool:
-    """Return whether the history in a state folder has a change of hosts that were not lab machines."""
+    """Return whether the history in a state folder shows that real servers were changed."""
     runs = filter(None, map(read_json, folder.glob("runs/*/run.json")))
     return any(not run.get("lab") and run.get("verb") not in _OBSERVING_VERBS for run in runs)
 
@@ -38,7 +38,7 @@ def knows_real_servers(folder: Path) -> bool:
 
 
 def is_left_by_lab(folder: Path) -> bool:
-    """Return whether a state folder still has the secrets of a removed lab, as after version 1.0.0's ``lab down``."""
+    """Return whether a state folder still has the secrets of a removed lab; version 1.0.0 left them behind."""
     if has_lab(folder) or (folder / LAYOUT).exists() or not (folder / "ca.crt").exists():
         return False
     return any(folder.glob("runs/*/run.json")) and not has_changed_real_servers(folder)
@@ -60,15 +60,15 @@ def refuse_lab_state(folder: Path) -> None:
 def retire_lab_state(folder: Path) -> bool:
     """Move the state of a removed lab into `FORMER_LAB`, and return whether there was any.
 
-    The state of real servers stays, also where version 1.0.0 has started a lab on top of it.
+    The state of real servers is not moved, even if version 1.0.0 has started a lab with it.
     """
     key = folder / LAB_KEY_FILE
     if not has_lab(folder) and not is_left_by_lab(folder):
         return False
     # Host keys that were learned after the lab had gone are those of real servers.
-    staying = (*_OUTLIVES_LAB, key.parent.name, *(() if has_lab(folder) else (HOST_KEYS,)))
+    kept_names = (*_OUTLIVES_LAB, key.parent.name, *(() if has_lab(folder) else (HOST_KEYS,)))
     is_real = has_changed_real_servers(folder)
-    entries = [] if is_real else [path for path in folder.resolve().iterdir() if path.name not in staying]
+    entries = [] if is_real else [path for path in folder.resolve().iterdir() if path.name not in kept_names]
     # The files that mark the state as a lab's go last, so that an interrupted command can be repeated.
     for path in sorted(entries, key=lambda path: path.name == "ca.crt"):
         target = path.parent / FORMER_LAB / path.name

@@ -1,4 +1,4 @@
-"""The lock that keeps two operators apart. It is held on every server for as long as heartbeats arrive."""
+"""The lock that lets only one operator change a cluster. Every server holds it for as long as heartbeats arrive."""
 
 import asyncio
 import fcntl
@@ -49,19 +49,19 @@ async def _hold_lock(host: str, wire: Wire, command: str) -> AsyncIterator[Data]
     answer = agent.parse_event(await anext(lines))["answer"]
     if not answer["held"]:
         await lines.aclose()
-        raise LockedError(f"{host}: {_describe_owner(answer['by'])}")
+        raise LockedError(f"{host}: {_describe_owner(answer['holder'])}")
     try:
         refuse_newer(host, answer.get("version", ""))
-        yield answer["left"]
+        yield answer["running_task"]
     finally:
         await lines.aclose()
 
 
 @contextmanager
 def measurement_lock(cluster_file: Path, command: str) -> Iterator[None]:
-    """Allow only one drill or load test per state folder during the block: their clients share tables and faults.
+    """Allow only one drill or load test per state folder during the block. Raises LockedError.
 
-    Raises LockedError.
+    Two at once would write to the same tables, and each would suffer from the other's faults.
     """
     folder = cluster_file.resolve().parent / FOLDER
     make_private_folder(folder)
@@ -95,16 +95,15 @@ def _owner_record(command: str) -> dict[str, str]:
 
 def _describe_owner(owner: str) -> str:
     try:
-        data = json.loads(owner)
-        if "patching" in data:
+        record = json.loads(owner)
+        if "patching" in record:
             return "locked: this host is being patched; run holdfast host patch to follow its progress"
-        operator = f"{data['user']} on {data['machine']}"
-        activity = f"'holdfast {respell_command(data['command'])}' since {data['since']}"
-        if "what" in data:
+        operator = f"{record['user']} on {record['machine']}"
+        activity = f"'holdfast {respell_command(record['command'])}' since {record['since']}"
+        if "what" in record:
             advice = "run the same command to follow it, or systemctl stop holdfast-task on that host to stop it"
-            return (
-                f"locked: {operator} began {activity}, and its last step is still running ({data['what']}): {advice}"
-            )
+            step = record["what"]
+            return f"locked: {operator} began {activity}, and its last step is still running ({step}): {advice}"
         return f"locked: {operator} runs {activity}"
     except (ValueError, KeyError):
         return "locked by another operator"

@@ -46,17 +46,17 @@ MAX_REASON_LENGTH = 240
 
 @dataclass(frozen=True, slots=True)
 class JournalLine:
-    """A unit's log line: its time in seconds since 1970, the program that logged it (``by``), and its text."""
+    """A unit's log line: its time in seconds since 1970, the program that logged it, and its text."""
 
     at_s: float
-    by: str
+    program: str
     text: str
 
 
 def failure_reason(lines: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
     """Return the latest of an engine's most severe error messages, without its prefix; "" if there is none.
 
-    ``since_s``: ignore earlier lines. ``fatal``: consider only lines that the engine itself marks as fatal.
+    Lines before ``since_s`` are ignored. With ``fatal``, only lines that the engine itself marks as fatal count.
     """
     return plain_text(failure_line(lines, since_s, fatal))[:MAX_REASON_LENGTH]
 
@@ -72,7 +72,7 @@ def failure_line(lines: Sequence[JournalLine], since_s: float = 0.0, fatal: bool
 def _severity(line: JournalLine) -> int:
     """Return 2 for a fatal error, 1 for any other error, and 0 for a line that explains no failure."""
     if (
-        (line.by == _SYSTEMD and _ROUTINE.search(line.text))
+        (line.program == _SYSTEMD and _ROUTINE.search(line.text))
         or _CONSEQUENCE.search(line.text)
         or _STACK_FRAME.search(line.text)
     ):
@@ -84,7 +84,7 @@ def _severity(line: JournalLine) -> int:
 
 def was_stopped(lines: Sequence[JournalLine]) -> bool:
     """Return whether systemd has stopped a unit since its last start, as opposed to the unit exiting by itself."""
-    events = [line.text.split(" ", 1)[0] for line in lines if line.by == _SYSTEMD]
+    events = [line.text.split(" ", 1)[0] for line in lines if line.program == _SYSTEMD]
     return next(
         (event == "Stopping" for event in reversed(events) if event in ("Started", "Starting", "Stopping")), False
     )

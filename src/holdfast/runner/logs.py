@@ -1,6 +1,7 @@
-"""Search the log servers. Each one stores all lines, and fills in those that another has recently missed.
+"""Search the logs of a cluster.
 
-Without log servers, the journal of every host is searched instead.
+Every log server stores the lines of all hosts. All log servers are searched and the results merged, because one may
+have missed recent lines. Without log servers, the journal of every host is searched instead.
 """
 
 import asyncio
@@ -49,7 +50,7 @@ async def search(design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[
     if not searches:
         for host, reason in failed_hosts.items():
             tell(Event(f"the log lines of {host} are missing: {reason}"))
-    # The set also drops lines that were sent twice because an answer was lost.
+    # The set also removes lines that a log server has stored twice, after a host had to resend them.
     return tuple(sorted(set().union(*answers.values())))[-query.limit :]
 
 

@@ -37,7 +37,7 @@ class Relays:
         return [host for host in self.hosts if host not in self.fleet.wires]
 
     async def test(self, address: str) -> dict[str, str]:
-        """Send a test mail from each host; return by host why the service rejected it, or "" if it was accepted."""
+        """Send a test mail from each host. Returns, by host, the reason for a rejection, or "" if there was none."""
         answers = await self._run(("test", address), dict.fromkeys(self.hosts, ()))
         return {host: _failure_reason(output) for host, output in answers.items()}
 
@@ -76,16 +76,16 @@ def relay_hosts(design: Design) -> tuple[str, ...]:
 
 async def find_stranded_mail(before: Design, after: Design, fleet: Fleet) -> list[str]:
     """Return a message with a remedy for each host that would lose its relay with mail unsent. Raises RunError."""
-    staying = _hosts_with_relay(after)
+    remaining_hosts = _hosts_with_relay(after)
     return await _describe_unsent(
-        Relays(tuple(host for host in _hosts_with_relay(before) if host not in staying), fleet)
+        Relays(tuple(host for host in _hosts_with_relay(before) if host not in remaining_hosts), fleet)
     )
 
 
 async def find_mail_left_behind(plan: Plan, fleet: Fleet) -> list[str]:
     """Like `find_stranded_mail`, for a plan that removes relays without moving members.
 
-    A broken relay only adds a message.
+    If a relay cannot list its queue, the result has a message about that, and no error is raised.
     """
     hosts = tuple(
         change.member.host for change in plan.changes if (change.action, change.key) == ("-", f"file:{PROGRAM}")

@@ -1,4 +1,4 @@
-"""Serialize parts for requests to a server, filling in their values at the last moment."""
+"""Serialize parts for requests to a server. Only here are placeholders replaced by values such as passwords."""
 
 from collections.abc import Mapping
 from dataclasses import fields

@@ -1,4 +1,4 @@
-"""Add members to a running cluster and remove them. Every action is repeatable, as an apply can stop anywhere."""
+"""Add members to a running cluster and remove them. Every action is idempotent, as an apply can stop anywhere."""
 
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping
@@ -25,44 +25,50 @@ COMMAND_TIMEOUT_S = 120.0
 
 
 async def join(ctx: RunContext, phase: Phase) -> None:
-    """Start the new members that get a copy of data, one at a time, before any other is restarted. Raises RunError.
+    """Start the new members that need a copy of the data, one at a time. Raises RunError.
 
-    The remaining members are left to the converge that follows.
+    This happens before any running member is restarted. All other changes are left to the apply that follows.
     """
     design = ctx.design
-    order = [name for stage in design.stages for name in stage]
+    start_order = [name for stage in design.stages for name in stage]
     for stage in design.stages:
-        # Apply them together: one may need the tunnel that another one sets up to become healthy.
-        if system := [name for name in stage if design.components[name].system]:
-            await converge.apply_component(ctx, *system)
-    running = (member for name in order for member in design.of(name) if member not in phase.joining)
-    await _announce_new_members(ctx, running, phase.regrouped_components)
-    # Do these first: their old members are cut off by now, and a database may take hours to join.
+        # Apply a stage's system components together: one may be healthy only once another has set up the tunnel.
+        if system_components := [name for name in stage if design.components[name].system]:
+            await converge.apply_component(ctx, *system_components)
+    running_members = (member for name in start_order for member in design.of(name) if member not in phase.joining)
+    await _announce_new_members(ctx, running_members, phase.regrouped_components)
+    # Start the new hosts for backups, logs and metrics first. Their predecessors no longer receive data, and a
+    # database may take hours to join.
     for name in dict.fromkeys(transfer.component for transfer in phase.transfers):
         await converge.apply_component(ctx, name)
-    needed = {
+    prerequisites = {
         binding.server.component
         for binding in design.bindings
         if binding.need.first
         and binding.client in phase.joining
         and binding.client.component in phase.regrouped_components
     }
-    for name in order:
+    for name in start_order:
         if name in phase.regrouped_components and phase.staying_members(name):
             for member in sorted(phase.joining.intersection(design.of(name))):
                 await _admit(ctx, member)
-        elif name in needed:
+        elif name in prerequisites:
             await converge.apply_component(ctx, name)
 
 
-async def _announce_new_members(ctx: RunContext, members: Iterable[Member], regrouped: tuple[str, ...]) -> None:
+async def _announce_new_members(
+    ctx: RunContext, members: Iterable[Member], regrouped_components: tuple[str, ...]
+) -> None:
     """Announce new members to running ones, with reloads only, so that peers admit them and routers find them."""
     ctx.say("introducing the new members to the running ones")
     changes = await converge.stage_changes(ctx, tuple(member for member in members if member.host in ctx.fleet.wires))
     # Host by host, so that the others keep serving while one reloads.
     for host in ctx.fleet.wires:
         member_parts = [
-            (member, non_interrupting_parts(ctx.design, member, member_changes, member.component in regrouped))
+            (
+                member,
+                non_interrupting_parts(ctx.design, member, member_changes, member.component in regrouped_components),
+            )
             for member, member_changes in changes.items()
             if member.host == host
         ]
@@ -70,21 +76,21 @@ async def _announce_new_members(ctx: RunContext, members: Iterable[Member], regr
 
 
 def non_interrupting_parts(design: Design, member: Member, changes: Iterable[Change], grows: bool) -> list[Part]:
-    """Return the changed parts of a member that need a reload at most, and the running units that may get one.
+    """Return the changed parts of a member that need at most a reload, and the running units that may be reloaded.
 
-    If the member's group ``grows``, also return the units that it has to start: a lone member runs no voting
-    service, and the first member to join would wait in vain for a quorum.
+    If the member's group ``grows``, the units that it has yet to start are included. A single member runs no voting
+    service, so without them the first new member would wait in vain for a quorum.
     """
     effects = {change.key: change.effect for change in changes}
 
-    def is_quiet(part: Part) -> bool:
+    def is_non_interrupting(part: Part) -> bool:
         if isinstance(part, Unit):
             effect = effects.get(key_of(part), Effect.RELOAD)
             return effect is Effect.RELOAD or (grows and part.running and effect is Effect.NONE)
         changed = key_of(part) in effects and effects[key_of(part)] <= Effect.RELOAD
         return changed and isinstance(part, (User, Directory, Certificate, File))
 
-    return [part for part in design.parts[member] if is_quiet(part)]
+    return [part for part in design.parts[member] if is_non_interrupting(part)]
 
 
 async def _admit(ctx: RunContext, member: Member) -> None:
@@ -122,11 +128,14 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
 
 
 def forget_commands(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield (host, argv) to make leaving members forget the released hosts. Staying members get new settings."""
+    """Yield the (host, argv) of commands that make leaving members forget the hosts that leave the cluster.
+
+    Members that stay need no such command, because they get new settings.
+    """
     for member in sorted(phase.leaving):
-        if forget := phase.before.components[member.component].membership.forget:
+        if make_argv := phase.before.components[member.component].membership.forget:
             yield from (
-                (member.host, forget(phase.before.contexts[member], released_host))
+                (member.host, make_argv(phase.before.contexts[member], released_host))
                 for released_host in phase.released
             )
 
@@ -139,7 +148,7 @@ async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:
 
 
 async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Reading, group_size: int) -> None:
-    engine, staying = ctx.design.components[member.component], phase.staying_members(member.component)
+    engine, staying_members = ctx.design.components[member.component], phase.staying_members(member.component)
     # A standby site's leader may be at the other site.
     needs_leader = engine.leading.switchover and not await is_standby_site(ctx.design, ctx.fleet)
 
@@ -147,25 +156,26 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
         has_leader = not needs_leader or members_in_roles(readings, engine.leading.roles)
         return unhealthy_members(readings) if has_leader else tuple(readings)
 
-    await wait_for(ctx, staying, pending)
+    await wait_for(ctx, staying_members, pending)
     ctx.say(f"{member.name} leaves")
-    expel = engine.membership.expel if staying and data_folders_of(ctx.design, member) else None
-    # A member expelled while running returns errors to its clients. But if one of two stops, no quorum can expel it.
+    expel_command = engine.membership.expel if staying_members and data_folders_of(ctx.design, member) else None
+    # A member that is expelled while it runs returns errors to its clients, so it is normally stopped first. In a
+    # group of two, however, stopping it would leave no quorum to expel it.
     stops_first = group_size >= MIN_QUORUM_GROUP
-    if expel and not stops_first:
-        await _run_host_command(ctx, staying[0], expel, member)
+    if expel_command and not stops_first:
+        await _run_host_command(ctx, staying_members[0], expel_command, member)
     if member.host in ctx.fleet.wires:
         if reading.state is not State.DOWN:
             await wait_until_idle(ctx, member)
             await drain_member(ctx, member)
         remaining_parts = () if member in phase.joining else phase.after.parts.get(member, ())
-        discard = engine.membership.disposable(ctx.design.contexts[member])
+        disposable_folders = engine.membership.disposable(ctx.design.contexts[member])
         async with servers_drained(ctx, member) if engine.membership.leaves_first else nullcontext():
             await removal.stop_member(
-                ctx, member, [part.name for part in remaining_parts if isinstance(part, Unit)], discard
+                ctx, member, [part.name for part in remaining_parts if isinstance(part, Unit)], disposable_folders
             )
-    if expel and stops_first:
-        await _run_host_command(ctx, staying[0], expel, member)
+    if expel_command and stops_first:
+        await _run_host_command(ctx, staying_members[0], expel_command, member)
 
 
 async def _run_host_command(ctx: RunContext, executor: Member, command: HostCommand, member: Member) -> None:

@@ -21,7 +21,7 @@ NO_BACKUPS = "this cluster has no backups: add backup: {} under layers, and appl
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """A step that restarts all members of a component. ``why`` and ``interrupts`` are display text, as in `Task`."""
+    """A step that restarts all members of a component. The other fields are display text, as in `Task`."""
 
     component: str
     why: str = "one member at a time, each when the previous one is healthy; a leader switches over first"
@@ -37,8 +37,12 @@ class Restart:
 class MatchRelease:
     """A step that matches an application's release to its restored data; a no-op if they match already.
 
-    ``release`` is the live release. ``roll_back_to`` selects the release that fits the data and returns the design
-    with it. If that is unwanted or the release is gone, it returns None and the live release migrates the data again.
+    - ``release``: the live release.
+    - ``roll_back_to``: takes the release that fits the data, selects it, and returns the design with that release. It
+      returns None if the operator wants no rollback or the release is gone; the live release then migrates the data
+      again.
+
+    The remaining fields are display text, as in `Task`.
     """
 
     component: str
@@ -51,7 +55,7 @@ class MatchRelease:
 
 @dataclass(frozen=True, slots=True)
 class Patch:
-    """A step in which a host carries out a patch order. The last three fields are display text, as in `Task`."""
+    """A step in which a host installs or rolls back updates. The last three fields are display text, as in `Task`."""
 
     host: str
     order: Order
@@ -82,10 +86,10 @@ def make_switchover_operation(
     """
     engine = design.components[component]
     refuse_unknown_leader(readings, engine.leading.roles)
-    leading = members_in_roles(readings, engine.leading.roles)
-    if engine.leading.switchover is None or not leading:
+    leaders = members_in_roles(readings, engine.leading.roles)
+    if engine.leading.switchover is None or not leaders:
         raise RunError(f"{component} has no {' or '.join(engine.leading.roles)} at present; nothing to switch over")
-    context = design.contexts[leading[0]]
+    context = design.contexts[leaders[0]]
     steps = () if context.host.name == to_host else (engine.leading.switchover(context, to_host),)
     return Operation(switchover_command(context.layer.name, to_host), steps)
 
@@ -105,7 +109,8 @@ def plan_backup(
 ) -> Operation:
     """Return the operation that makes a backup now in every repository, skipping the hosts in ``without``.
 
-    ``leaders`` are a poor source, and ``corrupt`` members the last resort. Raises RunError without a repository.
+    A backup is taken from one of the ``leaders`` only if no replica is available, and from a ``corrupt`` member only
+    as a last resort. Raises RunError if the cluster has no repository.
     """
     if not (steps := backup_tasks(design, requested_at, without, only_files, leaders, corrupt)):
         raise RunError(NO_BACKUPS)
@@ -167,11 +172,11 @@ def plan_restored_copy(
         for member, context in design.contexts.items()
     )
     copies = {
-        context.host.name: copy
+        context.host.name: restored_copy
         for context, make_copy in candidates
         if make_copy
         and context.host.name not in without
-        and (copy := make_copy(context, database, target.arguments, requested_at))
+        and (restored_copy := make_copy(context, database, target.arguments, requested_at))
     }
     if not copies:
         raise RunError(NO_BACKUPS)
@@ -190,12 +195,12 @@ def plan_partial_restore(
 
     Raises RunError if there is no leader, or there are no backups.
     """
-    leading = members_in_roles(
+    leaders = members_in_roles(
         {member: readings[member] for member in design.of(database)}, design.components[database].leading.roles
     )
-    if not leading:
+    if not leaders:
         raise RunError(f"{database} currently has no leader to restore into")
-    for member in design.on(leading[0].host):
+    for member in design.on(leaders[0].host):
         make_task = design.components[member.component].backups.restore_part
         if make_task and (task := make_task(design.contexts[member], database, target.arguments, part, requested_at)):
             return task
@@ -241,9 +246,10 @@ def plan_file_restore(
 
 
 def pick_least_busy_host(design: Design, hosts: Iterable[str], readings: Mapping[Member, Reading]) -> str:
-    """Return the host with the fewest database leaders; ties go to healthy databases, then to no other leaders.
+    """Return the host that is best able to take on extra work, such as a restore test.
 
-    A database leader refuses a restore test, whereas a cache leader or the holder of an address is only busier.
+    The host with the fewest database leaders is chosen, because a database leader refuses a restore test. Among
+    equals, we prefer a host whose databases are healthy, then one that leads nothing else, such as a cache.
     """
 
     def rank(host: str) -> tuple[int, bool, bool, str]:
@@ -252,11 +258,16 @@ def pick_least_busy_host(design: Design, hosts: Iterable[str], readings: Mapping
             for member, reading in readings.items()
             if member.host == host
         ]
-        leading = [engine for engine, reading in host_readings if reading.role in engine.leading.roles]
-        unhealthy = any(
+        led_engines = [engine for engine, reading in host_readings if reading.role in engine.leading.roles]
+        has_unhealthy_database = any(
             engine.kind == "database" and reading.state is not State.OK for engine, reading in host_readings
         )
-        return sum(engine.kind == "database" for engine in leading), unhealthy, bool(leading), host
+        return (
+            sum(engine.kind == "database" for engine in led_engines),
+            has_unhealthy_database,
+            bool(led_engines),
+            host,
+        )
 
     return min(hosts, key=rank)
 
@@ -284,16 +295,16 @@ def plan_restore(
     refuse_unknown_leader(component_readings, design.components[component].leading.roles)
     for target in targets:
         tasks = recovery.restore(contexts, readings, target)
-        backups = backup_tasks(design, target.begun or datetime.now(UTC), without)
-        if not backups:
+        backup_steps = backup_tasks(design, target.begun or datetime.now(UTC), without)
+        if not backup_steps:
             raise RunError(NO_BACKUPS)
         if any(tuple(task.pending(readings)) for task in tasks):
-            # Forced: a scheduled backup may finish as the restore begins, and would hold the data being replaced.
+            # Force the backups: a scheduled one may finish as the restore begins, and it would hold the old data.
             return target, Operation(
-                command, (*tasks, *release_steps, *(replace(task, forced=True) for task in backups))
+                command, (*tasks, *release_steps, *(replace(task, forced=True) for task in backup_steps))
             )
-        if any(tuple(task.pending(readings)) for task in backups):
-            return target, Operation(command, (*tasks, *release_steps, *backups))
+        if any(tuple(task.pending(readings)) for task in backup_steps):
+            return target, Operation(command, (*tasks, *release_steps, *backup_steps))
     raise RunError(f"{component} is already at that recovery target")
 
 
@@ -305,3 +316,16 @@ def refuse_changed_leader(
         is_leader(design, member, planned) != is_leader(design, member, current) for member in design.of(component)
     ):
         raise RunError(f"the leader of {component} has changed meanwhile; nothing was changed: run the command again")
+
+
+def refuse_takeovers(plan: Plan, agreed: bool) -> None:
+    """Raise RunError if a plan would stop an unmanaged service without consent, or a process outside systemd."""
+    unstoppable = [change for change in plan.takeovers if not change.key.endswith((".service", ".socket"))]
+    if unstoppable:
+        listing = "\n".join(f"{change.member.host}: {change.what}" for change in unstoppable)
+        raise RunError(f"{listing}\nthis is not a systemd service, so stop it yourself; nothing was changed")
+    if plan.takeovers and not agreed:
+        listing = "\n".join(f"{change.member.host}: {change.what}" for change in plan.takeovers)
+        raise RunError(
+            f"{listing}\nnothing was changed; if it may be stopped and its data is safe, run apply --take-over"
+        )

@@ -1,4 +1,4 @@
-"""Patching from the operator's side: send each host its order, and follow its progress to the end."""
+"""Patching from the operator's side: send each host an `Order` to patch itself, and follow its progress."""
 
 import asyncio
 import json
@@ -21,7 +21,7 @@ from holdfast.runner.operation import Patch
 from holdfast.runner.remote_tasks import without_secrets
 from holdfast.wire.base import Wire, WireError, single_chunk
 
-# Servers with much memory spend minutes in their firmware.
+# A server with much memory spends minutes in its firmware's self-test when it reboots.
 REBOOT_TIMEOUT_S = 900.0
 # apt may have to wait for its lock, and then for a slow mirror.
 ANSWER_TIMEOUT_S = 900.0
@@ -42,7 +42,7 @@ async def call_patch_tool(wire: Wire, verb: str, request: object) -> str:
 def plan_patch_steps(
     design: Design, pending: Mapping[str, Pending], readings: Mapping[Member, Reading], order: Order
 ) -> tuple[Patch, ...]:
-    """Return a step for each host that needs one: unfinished hosts first, hosts with leaders last."""
+    """Return a step for each host that needs one: first those with an unfinished patch, last those with leaders."""
     hosts = (
         find_hosts_to_roll_back(pending) if order.back else [host for host, status in pending.items() if status.due]
     )
@@ -52,7 +52,7 @@ def plan_patch_steps(
 
     def step(host: str) -> Patch:
         status = pending[host]
-        pinned = tuple(update.pinned for update in status.updates if update.new)
+        package_versions = tuple(update.pinned for update in status.updates if update.new)
         description = f"{host}: roll back to the previous versions" if order.back else f"{host}: patch and restart"
         reason = (
             _format_updates(Update(update.name, update.new, update.old) for update in status.last.updates)
@@ -60,7 +60,11 @@ def plan_patch_steps(
             else _explain_patch(status)
         )
         return Patch(
-            host, replace(order, run=run_id, pinned=pinned), description, reason, "; ".join(interruptions[host])
+            host,
+            replace(order, run=run_id, pinned=package_versions),
+            description,
+            reason,
+            "; ".join(interruptions[host]),
         )
 
     def sort_key(host: str) -> tuple[bool, int, str]:
@@ -132,13 +136,13 @@ async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
 
 
 async def find_patching_hosts(fleet: Fleet) -> list[str]:
-    """Return the hosts that still have an order, from an interrupted run or from the schedule."""
+    """Return the hosts that are still being patched, by an interrupted run or by the schedule."""
     orders, _ = await run_on_hosts(fleet, lambda _host, wire: call_patch_tool(wire, "order", {}))
     return [host for host, order in orders.items() if parse_json_object(order)]
 
 
 async def follow(fleet: Fleet, host: str, connect: Connect, report: Callable[[Event], None]) -> str:
-    """Report a host's progress until its order has ended; return the failure message, or "" on success.
+    """Report a host's progress until its patching has ended; return the failure message, or "" on success.
 
     After a reboot, the host's wire in ``fleet`` is replaced. Raises RunError if the host does not come back.
     """

@@ -32,7 +32,13 @@ FOREIGN_KEY_PREFIX = "foreign:"
 
 @dataclass(frozen=True, slots=True)
 class HostState:
-    """A server's observed state: the state of every part, left-over files, its ledger, and unmanaged services."""
+    """A server's observed state.
+
+    - ``states``: the state of every part, by the part's key.
+    - ``obsolete_files``: the SHA-256, by path, of files that Holdfast wrote and the design no longer has.
+    - ``ledger``: the server's record of what Holdfast has installed there.
+    - ``foreign_services``: running services that Holdfast does not manage and that conflict with the design.
+    """
 
     states: Mapping[str, Mapping[str, Any]]
     extra: Mapping[str, str]
@@ -42,7 +48,7 @@ class HostState:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One change. ``action`` is ``+`` (create), ``~`` (modify) or ``-`` (remove); ``what`` describes it.
+    """One change. ``action`` is ``+`` (create), ``~`` (modify) or ``-`` (remove).
 
     ``drift`` means that the part was changed outside Holdfast.
     """
@@ -62,21 +68,23 @@ class Change:
 
     @property
     def is_intrusive(self) -> bool:
-        """Whether customers could notice the change. A command with another purpose must not make such changes."""
+        """Whether customers could notice the change. Only a command that is meant to apply changes may make it."""
         return self.effect >= Effect.RESTART or self.migrates
 
     def as_json(self) -> dict[str, Any]:
         """Return the change as plain data."""
-        data = {name: getattr(self, name) for name in ("key", "action", "what", "diff", "drift")}
-        return {"member": self.member.name, "host": self.member.host, "effect": self.effect.label} | data
+        details = {"key": self.key, "action": self.action, "what": self.what, "diff": self.diff, "drift": self.drift}
+        return {"member": self.member.name, "host": self.member.host, "effect": self.effect.label} | details
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """All changes in the order of execution, with notes, and the reason for each host that did not answer.
+    """All changes in the order of execution.
 
-    ``moves`` describes how members join and leave. ``new_hosts`` have never been changed by Holdfast.
-    ``unfinished``: a server has an interim cluster state from an unfinished command; even an empty plan must end it.
+    - ``unreachable``: the reason for each host that did not answer.
+    - ``moves``: sentences that describe how members join and leave.
+    - ``new_hosts``: the hosts that Holdfast has never changed.
+    - ``unfinished``: whether an earlier command was interrupted. If so, even an empty plan must be applied.
     """
 
     cluster: str
@@ -138,10 +146,10 @@ def make_plan(
         changes += (*removals, *map(_plan_takeover, host_states[host].foreign))
         for member in design.on(host):
             parts = design.parts[member]
-            own_changes = member_changes(member, parts, host_states[host], secret_names)
+            changes_of_member = member_changes(member, parts, host_states[host], secret_names)
             part_order = {key_of(part): number for number, part in enumerate(parts)}
-            own_changes += _dependent_step_changes(member, parts, host_states[host], own_changes)
-            changes += sorted(own_changes, key=lambda change: part_order[change.key])
+            changes_of_member += _dependent_step_changes(member, parts, host_states[host], changes_of_member)
+            changes += sorted(changes_of_member, key=lambda change: part_order[change.key])
     ordered = sorted(changes, key=lambda change: (change.effect is not Effect.TAKEOVER, _stage_index(design, change)))
     new_hosts = tuple(
         sorted(
@@ -174,19 +182,19 @@ def member_changes(
 ) -> tuple[Change, ...]:
     """Return the changes of one member, including reloads and restarts left pending by an interrupted apply."""
     server_parts = tuple(part for part in parts if is_on_servers(part))
-    differing = tuple(
+    part_changes = tuple(
         _make_change(member, part, host_state, secret_names)
         for part in server_parts
         if host_state.states[key_of(part)]["state"] != "same"
     )
-    changed = {change.key for change in differing}
-    outdated = tuple(
+    changed_keys = {change.key for change in part_changes}
+    update_restarts = tuple(
         Change(member, key_of(part), "~", Effect.RESTART, f"restart {part.name}: an update has replaced {file}")
         for part in server_parts
         if isinstance(part, Unit) and (file := host_state.states[key_of(part)].get("outdated"))
     )
-    changed |= {change.key for change in outdated}
-    owed = tuple(
+    changed_keys |= {change.key for change in update_restarts}
+    leftover_actions = tuple(
         Change(
             member,
             key_of(part),
@@ -196,16 +204,16 @@ def member_changes(
         )
         for part in server_parts
         if isinstance(part, Unit)
-        and key_of(part) not in changed
+        and key_of(part) not in changed_keys
         and (pending_action := host_state.ledger["owed"].get(part.name, "none")) != "none"
     )
-    return differing + outdated + owed
+    return part_changes + update_restarts + leftover_actions
 
 
 def _make_change(member: Member, part: Part, host_state: HostState, secret_names: Mapping[str, str]) -> Change:
     state = host_state.states[key_of(part)]
     absent = state["state"] == "absent"
-    description = describe_part(part) + (f" ({state['why']})" if state.get("why") else "")
+    description = describe_part(part) + (f" ({state['reason']})" if state.get("reason") else "")
     diff = _diff_file(part, state, secret_names) if isinstance(part, File) else ""
     return Change(
         member,
@@ -305,7 +313,7 @@ def _plan_removals(host: str, host_state: HostState) -> tuple[list[Change], list
 def _plan_takeover(service: Mapping[str, Any]) -> Change:
     """Return the change that stops an unmanaged service which conflicts with the design."""
     member = _parse_member(service["member"])
-    name = f"{service['unit']} ({service['words']})" if service["words"] else service["unit"]
+    name = f"{service['unit']} ({service['description']})" if service["description"] else service["unit"]
     ports = f" on port {' and '.join(service['ports'])}" if service["ports"] else ""
     data_note = f"its data stays in {service['folder']}" if service["folder"] else "its files stay"
     description = (
@@ -351,8 +359,8 @@ def _with_role(change: Change, plan: Plan, design: Design, readings: Mapping[Mem
             return replace(change, what=f"{change.what}; no other member can take over meanwhile")
         diffs = "".join(other.diff for other in plan.changes if other.member == change.member)
         if change.key.startswith("step:") and (reason := component.leading.in_place(diffs)):
-            cost = "restarts without a switchover, so writes stop until it is back"
-            return replace(change, what=f"{change.what}; {change.member.name} is {role} and {cost}: {reason}")
+            consequence = "restarts without a switchover, so writes stop until it is back"
+            return replace(change, what=f"{change.what}; {change.member.name} is {role} and {consequence}: {reason}")
         return replace(change, effect=Effect.FAILOVER, what=f"{change.what}; {change.member.name} is {role}")
     return change
 

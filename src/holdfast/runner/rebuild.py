@@ -22,7 +22,7 @@ def find_member(design: Design, layer: str, host: str) -> Member:
     ]
     if layer not in layers:
         raise UsageError(
-            f"layer {layer} has no members that can be rebuilt; these have: {', '.join(layers) or 'none'}"
+            f"layer {layer} has no members that can be rebuilt; the layers that do: {', '.join(layers) or 'none'}"
         )
     members = {member.host: member for member in members_with_data(design, design.member_name_for(layer))}
     if host not in members:
@@ -31,7 +31,7 @@ def find_member(design: Design, layer: str, host: str) -> Member:
 
 
 def members_with_data(design: Design, component: str) -> list[Member]:
-    """Return the members of a component that keep a copy of its data, unlike an arbitrator or a client."""
+    """Return the members of a component that keep a copy of its data. Arbitrators and clients keep none."""
     membership = design.components[component].membership
     assert membership.rebuild is not None
     contexts = (design.contexts[member] for member in design.of(component))

@@ -26,7 +26,7 @@ File = tuple[str, Path, int]
 Tree = Iterable[File]
 # The number of releases kept per application, both beside the cluster file and on each server.
 RELEASES_KEPT = 5
-# Followed by a layer's name: the file that holds the layer's release history from before an unfinished rollback.
+# The prefix, before a layer's name, of the file that holds its release history from before an unfinished rollback.
 ROLLBACK_PREFIX = "rollback-"
 _BLOCK_BYTES = 2**20
 # A source of at least this size is transferred in pieces, so that later releases send only the changed ones.
@@ -38,7 +38,12 @@ _SUFFIX = ".tar.gz"
 
 @dataclass(frozen=True, slots=True)
 class SplitTree:
-    """A directory split into pieces. ``names`` maps large files and bundles to pieces; ``rest`` has other files."""
+    """A directory that is split into pieces; see `onhost/pieces.py`.
+
+    - ``names``: maps the path of each large file and each bundle to the name of its piece.
+    - ``pieces``: maps the name of each piece to its file.
+    - ``other_files``: the files that belong to no piece.
+    """
 
     names: Mapping[str, str]
     pieces: Mapping[str, File]
@@ -49,7 +54,7 @@ class SplitTree:
 class Releases:
     """The release store of one cluster file.
 
-    The stored key ``history`` is a layer's release history, oldest first.
+    Each layer has a JSON file with its release history, oldest first, under the key ``line``.
     """
 
     folder: Path
@@ -80,13 +85,13 @@ class Releases:
 
     def _store_pieces(self, files: Tree, folder: Path) -> Tree:
         """Store the new pieces of a tree; return the remaining files, preceded by the piece index."""
-        parts = split_tree(files, folder)
-        for piece, file in parts.pieces.items():
+        split_source = split_tree(files, folder)
+        for piece, file in split_source.pieces.items():
             if not self._path(piece).exists():
                 with self.open_new_archive(piece) as destination:
                     pack([file], destination)
-        (folder / PIECES).write_text(json.dumps(parts.names))
-        return ((PIECES, folder / PIECES, 0o644), *parts.rest)
+        (folder / PIECES).write_text(json.dumps(split_source.names))
+        return ((PIECES, folder / PIECES, 0o644), *split_source.rest)
 
     @contextmanager
     def open_new_archive(self, digest: str) -> Iterator[BinaryIO]:
@@ -103,7 +108,10 @@ class Releases:
         self.checksum(digest)
 
     def checksum(self, digest: str) -> str:
-        """Return the SHA-256 that an archive had when it was stored; ``digest`` identifies only its inputs."""
+        """Return the SHA-256 that an archive had when it was stored.
+
+        It differs from ``digest``, which identifies the inputs of the build and not its result.
+        """
         checksum_file = self._checksum_file(digest)
         # Earlier versions recorded no checksum.
         if not checksum_file.exists() or not checksum_file.stat().st_size:
@@ -158,16 +166,18 @@ class Releases:
 
         A layer's very first release is provisional until `mark_live` is called.
         """
-        tried_flag = {} if self.history(layer) else {TRIED_KEY: True}
-        self._write(release_file(self.folder, layer), {"digest": history[-1], "line": list(history)} | tried_flag)
+        provisional_flag = {} if self.history(layer) else {TRIED_KEY: True}
+        self._write(
+            release_file(self.folder, layer), {"digest": history[-1], "line": list(history)} | provisional_flag
+        )
 
     def history_before_rollback(self, layer: str) -> tuple[str, ...]:
         """Return a layer's release history, including the last release if an unfinished rollback has removed it."""
-        line, recorded_line = (
+        history, recorded_history = (
             self.history(layer),
             _history_of(_read_record(self.folder / f"{ROLLBACK_PREFIX}{layer}")),
         )
-        return recorded_line if recorded_line[:-1] == line else line
+        return recorded_history if recorded_history[:-1] == history else history
 
     def begin_rollback(self, layer: str) -> None:
         """Record where a rollback starts, so that repeating the command does not go back further."""
@@ -192,16 +202,16 @@ class Releases:
 
     def prune(self) -> None:
         """Remove the archives that neither a layer's release history nor an unfinished rollback needs."""
-        lines = [
+        histories = [
             _history_of(_read_record(path)) for path in (*self._files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
         ]
-        needed = {
-            digest for line in lines for release in line for digest in split_release_name(release)
+        needed_digests = {
+            digest for history in histories for release in history for digest in split_release_name(release)
         } & self.stored_digests()
-        needed |= {piece for digest in needed for piece in pieces_of(self._path(digest))}
-        for unused in self.stored_digests() - needed:
-            self._checksum_file(unused).unlink(missing_ok=True)
-            self._path(unused).unlink()
+        needed_digests |= {piece for digest in needed_digests for piece in pieces_of(self._path(digest))}
+        for unused_digest in self.stored_digests() - needed_digests:
+            self._checksum_file(unused_digest).unlink(missing_ok=True)
+            self._path(unused_digest).unlink()
 
     def _checksum_file(self, digest: str) -> Path:
         return self.folder / "checksums" / digest
@@ -225,12 +235,14 @@ def _history_of(record: dict[str, Any]) -> tuple[str, ...]:
 def pieces_of(archive_path: Path) -> frozenset[str]:
     """Return the names of the pieces that a release's archive refers to. Raises RunError for an invalid name."""
     with tarfile.open(archive_path) as tar:
-        first = tar.next()
-        file = tar.extractfile(first) if first and PurePath(first.name) == PurePath(PIECES) else None
+        first_entry = tar.next()
+        file = (
+            tar.extractfile(first_entry) if first_entry and PurePath(first_entry.name) == PurePath(PIECES) else None
+        )
         names = frozenset(json.load(file).values()) if file else frozenset()
     # The index was written by a server, so its entries must not become local paths unchecked.
-    if invalid := next((name for name in names if not PIECE_NAME_PATTERN.fullmatch(str(name))), ""):
-        raise RunError(f"{archive_path.name} lists an invalid piece {invalid!r}: build the release again")
+    if invalid_name := next((name for name in names if not PIECE_NAME_PATTERN.fullmatch(str(name))), ""):
+        raise RunError(f"{archive_path.name} lists an invalid piece {invalid_name!r}: build the release again")
     return names
 
 
@@ -248,18 +260,20 @@ def is_piece(name: str, archive_path: Path) -> bool:
 
 def split_tree(tree: Tree, folder: Path) -> SplitTree:
     """Split a tree into pieces and remaining files; the bundles are written into ``folder``."""
-    rest = {entry[0]: entry for entry in tree}
-    sizes = {name: path.stat().st_size for name, path, _ in rest.values() if not path.is_symlink()}
-    separate_files = [rest.pop(name) for name, size in sizes.items() if size >= LARGE_BYTES]
+    remaining_files = {entry[0]: entry for entry in tree}
+    sizes = {name: path.stat().st_size for name, path, _ in remaining_files.values() if not path.is_symlink()}
+    separate_files = [remaining_files.pop(name) for name, size in sizes.items() if size >= LARGE_BYTES]
     for name, members in group_into_bundles(sizes).items():
         bundle_path = folder / PurePath(name).name
         # Uncompressed: most bundles are written only to find out that they have not changed.
         with tarfile.open(bundle_path, "w") as tar:
-            _add_to_tar([rest.pop(member) for member in members], tar)
+            _add_to_tar([remaining_files.pop(member) for member in members], tar)
         separate_files.append((name, bundle_path, 0o644))
     names = {name: piece_name(_sha256(path), mode) for name, path, mode in separate_files}
     return SplitTree(
-        names, {names[name]: (names[name], path, mode) for name, path, mode in separate_files}, tuple(rest.values())
+        names,
+        {names[name]: (names[name], path, mode) for name, path, mode in separate_files},
+        tuple(remaining_files.values()),
     )
 
 

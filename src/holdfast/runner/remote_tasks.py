@@ -23,22 +23,28 @@ async def carry_out(ctx: RunContext, task: Task) -> bool:
     if not task.forced and not tuple(task.pending(await observe_only(ctx, members))):
         return False
     ctx.say(task.what)
-    request = {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s, "aside": task.aside}
+    request = {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s, "low_priority": task.aside}
     await _run_task(ctx, task.member.host, request)
     await wait_for(ctx, members, task.pending)
     return True
 
 
 async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
-    """Run a once-for-all-hosts command on a member's host, reporting every line of its output. Raises RunError."""
+    """Run a `Once` command on a member's host, reporting every line of its output. Raises RunError."""
     ctx.say(f"{member.host}: {part.argv[-1]}")
     description = f"{part.argv[-1]} (once for all hosts, on {member.host})"
-    request = {"argv": part.argv, "what": description, "timeout_s": part.timeout_s, "aside": False, "aloud": True}
+    request = {
+        "argv": part.argv,
+        "what": description,
+        "timeout_s": part.timeout_s,
+        "low_priority": False,
+        "stream_output": True,
+    }
     await _run_task(ctx, member.host, request)
 
 
 async def follow(ctx: RunContext, host: str, task: Data) -> None:
-    """Follow a task to its end that an interrupted run of the same operation left on a host. Raises RunError."""
+    """Wait for a task that an interrupted run of the same operation left running on a host. Raises RunError."""
     ctx.say(f"{host}: an interrupted run started this at {task['since']}, and it is still running: {task['what']}")
     await _run_task(ctx, host, {"argv": (), "what": task["what"], "timeout_s": 0})
 
@@ -53,7 +59,9 @@ async def _run_task(ctx: RunContext, host: str, request: Data) -> None:
             elif event["event"] == "progress":
                 is_working = meter.record_sample(Progress(event.get("disk_bytes")), time.monotonic())
                 rate = f"  ({pace} on disk)" if is_working and (pace := meter.format_pace()) else ""
-                ctx.tell(Event(f"{host}: {without_secrets(ctx, event['text'])}{rate}", waiting=event["again"]))
+                ctx.tell(
+                    Event(f"{host}: {without_secrets(ctx, event['text'])}{rate}", waiting=event["replaces_progress"])
+                )
             answer = event.get("answer", answer)
     except HelperError as error:
         raise RunError(f"{host}: {error}") from error
@@ -62,9 +70,9 @@ async def _run_task(ctx: RunContext, host: str, request: Data) -> None:
         raise WireError(f"{error}\n{request['what']}: {hint}") from error
     if answer["exit_code"]:
         await ctx.fleet.wires[host].run(RESET_FAILED_ARGV)
-        raise RunError(f"{request['what']} failed: {without_secrets(ctx, answer['words'])}")
-    if not request.get("aloud"):
-        for line in answer["last"]:
+        raise RunError(f"{request['what']} failed: {without_secrets(ctx, answer['summary'])}")
+    if not request.get("stream_output"):
+        for line in answer["last_lines"]:
             ctx.say(f"{host}: {without_secrets(ctx, line)}")
 
 

@@ -69,7 +69,7 @@ async def clear_host(ctx: RunContext, host: str) -> None:
     answer = await _request_retire(
         ctx, host, {"system": [member.name for member in system_members], "unmask": masked}
     )
-    for path in answer["left"]:
+    for path in answer["kept_files"]:
         ctx.say(f"{host}: {path} was changed by hand; it is left alone")
 
 

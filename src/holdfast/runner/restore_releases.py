@@ -1,4 +1,4 @@
-"""Match each application's release to its restored data: announced first, then done as part of the restore."""
+"""Plan the steps of a restore that give each application the release which matches its restored data."""
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
@@ -16,7 +16,8 @@ KEEP_RELEASE_FLAG = "--keep-release"
 def release_steps(cluster: Cluster, data_component: str, at: datetime | None, keep: bool) -> tuple[MatchRelease, ...]:
     """Return the steps that match each application to its data in ``data_component``, restored to ``at``.
 
-    ``at`` is None for the newest state. With ``keep``, the live release stays and prepares the data again.
+    ``at`` is None for the newest state. With ``keep``, the live release is not rolled back; it migrates the data
+    again instead.
     """
     return tuple(
         MatchRelease(
@@ -41,13 +42,13 @@ def _find_applications(design: Design, data_component: str) -> Iterator[tuple[st
     yield from layer_names.items()
 
 
-def _make_rollback(cluster: Cluster, layer: str, keep: bool) -> Callable[[str], Design | None]:
+def _make_rollback(cluster: Cluster, layer: str, keep_release: bool) -> Callable[[str], Design | None]:
     """Return a function that selects an earlier release and returns its design, or None if that is not possible."""
     releases, spec = Releases.beside(cluster.file), cluster.design.spec
 
     def roll_back_to(release: str) -> Design | None:
         history = releases.history(layer)
-        if keep or release not in history or releases.missing(release):
+        if keep_release or release not in history or releases.missing(release):
             return None
         releases.set_history(layer, history[: history.index(release) + 1])
         source = replace(spec.sources[layer], digest=release)
@@ -56,32 +57,36 @@ def _make_rollback(cluster: Cluster, layer: str, keep: bool) -> Callable[[str], 
     return roll_back_to
 
 
-def _describe_effect(cluster: Cluster, component: str, layer: str, at: datetime | None, keep: bool) -> str:
+def _describe_effect(
+    cluster: Cluster, component: str, layer: str, target_time: datetime | None, keep_release: bool
+) -> str:
     """Describe how the restore affects an application's release."""
-    prepared_at = asyncio.run(cluster.fetch_migration_times(component)) if at else {}
-    return describe_release_match(layer, prepared_at, at, Releases.beside(cluster.file).history(layer), keep)
+    migration_times = asyncio.run(cluster.fetch_migration_times(component)) if target_time else {}
+    return describe_release_match(
+        layer, migration_times, target_time, Releases.beside(cluster.file).history(layer), keep_release
+    )
 
 
 def describe_release_match(
     layer: str, prepared_at: Mapping[str, datetime], at: datetime | None, history: tuple[str, ...], keep: bool
 ) -> str:
     """Describe which releases went live after ``at``, and which release matches the restored data."""
-    rerun = "its before_release runs again where needed"
-    later = [release for release in prepared_at if at is not None and prepared_at[release] > at]
-    if at is None or not later:
-        return f"{layer} is matched to its data: {rerun}"
-    later.sort(key=lambda release: prepared_at[release])
-    earlier = [release for release in prepared_at if prepared_at[release] <= at]
-    matching = max(earlier, key=lambda release: prepared_at[release], default="")
+    migration_note = "its before_release runs again where needed"
+    later_releases = [release for release in prepared_at if at is not None and prepared_at[release] > at]
+    if at is None or not later_releases:
+        return f"{layer} is matched to its data: {migration_note}"
+    later_releases.sort(key=lambda release: prepared_at[release])
+    earlier_releases = [release for release in prepared_at if prepared_at[release] <= at]
+    matching_release = max(earlier_releases, key=lambda release: prepared_at[release], default="")
     later_text = " and ".join(
-        f"{release[:12]} ({prepared_at[release].astimezone():%Y-%m-%d %H:%M:%S})" for release in later
+        f"{release[:12]} ({prepared_at[release].astimezone():%Y-%m-%d %H:%M:%S})" for release in later_releases
     )
     prefix = f"release {later_text} of {layer} went live after that moment"
-    if history[-1:] and history[-1] in earlier:
+    if history[-1:] and history[-1] in earlier_releases:
         return f"{prefix}; the current one, {history[-1][:12]}, matches the data"
-    if keep or matching not in history:
-        return f"{prefix}: {rerun}"
+    if keep or matching_release not in history:
+        return f"{prefix}: {migration_note}"
     return (
-        f"{prefix}: {layer} goes back to {matching[:12]}, which matches the data "
-        f"({KEEP_RELEASE_FLAG}: it stays, and {rerun})"
+        f"{prefix}: {layer} goes back to {matching_release[:12]}, which matches the data "
+        f"({KEEP_RELEASE_FLAG}: it stays, and {migration_note})"
     )

@@ -57,12 +57,12 @@ async def with_root_causes(
     }
     if not unhealthy and not thorough:
         return dict(readings)
-    secret_values = values()
+    part_values = values()
 
     async def inspect_host(host: str, wire: Wire) -> tuple[Data, Data]:
         host_members = [member for member in design.on(host) if member in unhealthy]
         parts = [
-            serialize_for_look(part, secret_values)
+            serialize_for_look(part, part_values)
             for member in host_members
             for part in _diagnostic_parts(design, member)
         ]
@@ -73,23 +73,23 @@ async def with_root_causes(
 
     answers, _ = await run_on_hosts(fleet, inspect_host)
     names = {host.address: host.name for host in design.spec.hosts}
-    closed = frozenset(
+    failed_connections = frozenset(
         BlockedConnection(host, names[address], port, failure == "refused")
         for host, (_, evidence) in answers.items()
-        for address, port, failure in evidence["closed"]
+        for address, port, failure in evidence["closed_ports"]
     )
-    explained = dict(readings)
+    explained_readings = dict(readings)
     for member in unhealthy:
         if member.host in answers:
             reading, (observed, evidence) = readings[member], answers[member.host]
             causes = (
                 *causes_of(design, member, observed, evidence),
-                *blocked_connections(design, member, closed, readings),
+                *blocked_connections(design, member, failed_connections, readings),
             )
-            explained[member] = prepend_causes(
+            explained_readings[member] = prepend_causes(
                 reading, causes, find_logged_reason(design, member, evidence, reading.state)
             )
-    return _add_port_warnings(design, explained, closed, readings)
+    return _add_port_warnings(design, explained_readings, failed_connections, readings)
 
 
 def build_evidence_request(design: Design, members: Iterable[Member], host: str, reachable: frozenset[str]) -> Data:
@@ -105,7 +105,8 @@ def build_evidence_request(design: Design, members: Iterable[Member], host: str,
     ports = {
         (addresses[flow.target], flow.port)
         for flow in design.flows
-        # Skip ports restricted to one user, which would refuse the test, and peer-only ports, which it may disturb.
+        # Skip ports that only one user may connect to, as the test would be refused. Also skip transient ports, whose
+        # service would mistake the test for a peer.
         if flow.source == host != flow.target and flow.protocol == "tcp" and not (flow.sender or flow.transient)
         if flow.target in reachable
     }
@@ -124,13 +125,15 @@ def units_of(design: Design, member: Member) -> tuple[str, ...]:
 def causes_of(design: Design, member: Member, observed: Data, evidence: Data) -> tuple[Finding, ...]:
     """Return the causes of a member's problem that its own host shows, the most fundamental first."""
     folders = [part.path for part in design.parts[member] if isinstance(part, Directory)]
-    folders += [path for name in units_of(design, member) for path in evidence["homes"].get(name, ())]
+    folders += [path for name in units_of(design, member) for path in evidence["data_folders"].get(name, ())]
     problem_folders = {path: evidence["folders"][path] for path in folders if path in evidence["folders"]}
     log_reason = find_logged_reason(design, member, evidence).lower()
     # Folders with the same free space are on the same disk.
-    full = {problems["full"]: path for path, problems in reversed(problem_folders.items()) if "full" in problems}
+    full_folders = {
+        problems["full"]: path for path, problems in reversed(problem_folders.items()) if "full" in problems
+    }
     causes = [
-        *(Finding(f"the disk of {path} is full", remedy=_DISK_FULL_REMEDY) for path in full.values()),
+        *(Finding(f"the disk of {path} is full", remedy=_DISK_FULL_REMEDY) for path in full_folders.values()),
         *(
             Finding(f"the disk of {path} is read-only", remedy="check that disk")
             for path in problem_folders
@@ -143,9 +146,9 @@ def causes_of(design: Design, member: Member, observed: Data, evidence: Data) ->
         for problems in problem_folders.values():
             if "wrong_owner" not in problems:
                 continue
-            item, actual_owner, owner = problems["wrong_owner"]
-            remedy = f"on {member.host}: chown -R {owner}: {item}; then {_APPLY}"
-            causes.append(Finding(f"{item} belongs to {actual_owner}, not to {owner}", remedy=remedy))
+            entry_path, actual_owner, owner = problems["wrong_owner"]
+            remedy = f"on {member.host}: chown -R {owner}: {entry_path}; then {_APPLY}"
+            causes.append(Finding(f"{entry_path} belongs to {actual_owner}, not to {owner}", remedy=remedy))
     causes += [
         cause
         for name in units_of(design, member)
@@ -157,7 +160,7 @@ def causes_of(design: Design, member: Member, observed: Data, evidence: Data) ->
 def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[JournalLine, ...]) -> Finding | None:
     """Return the reason why a unit is not running, or None if it runs or need not run."""
     state, pid = facts.get("ActiveState"), facts.get("MainPID")
-    if facts.get("halted"):
+    if facts.get("is_suspended"):
         return Finding(
             f"{name} is suspended: its process {pid} received SIGSTOP", remedy=f"on {host}: kill -CONT {pid}"
         )
@@ -175,11 +178,11 @@ def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[Jo
         return Finding(f"{name} no longer exists", remedy=_APPLY)
     if state == "inactive":
         timestamp = facts.get("InactiveEnterTimestamp", "").removeprefix("@")
-        since = f" at {datetime.fromtimestamp(float(timestamp)).astimezone():%H:%M:%S}" if timestamp else ""
+        time_suffix = f" at {datetime.fromtimestamp(float(timestamp)).astimezone():%H:%M:%S}" if timestamp else ""
         if was_stopped(journal):
-            outcome = f"was stopped by hand{since}"
+            outcome = f"was stopped by hand{time_suffix}"
         elif timestamp:
-            outcome = f"exited by itself{since}"
+            outcome = f"exited by itself{time_suffix}"
         else:
             outcome = "is not started"
         return Finding(f"{name} {outcome}", remedy=f"{_APPLY} starts it")
@@ -188,15 +191,16 @@ def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[Jo
 
 
 def _journal_of(evidence: Data, unit: str) -> tuple[JournalLine, ...]:
-    return tuple(JournalLine(**entry) for entry in evidence["words"].get(unit, ()))
+    return tuple(JournalLine(**entry) for entry in evidence["journals"].get(unit, ()))
 
 
 def find_logged_reason(design: Design, member: Member, evidence: Data, state: State = State.DOWN) -> str:
-    """Return the latest failure reason from a member's own journal."""
+    """Return the latest failure reason from a member's own journal; "" if there is none."""
     names = units_of(design, member)
     journal = [line for name in names for line in _journal_of(evidence, name)]
     is_running = all(evidence["units"].get(name, {}).get("ActiveState") == "active" for name in names)
-    # A running service has recovered from its old errors. A degraded one also logs errors that concern its peers.
+    # A running service has recovered from its old errors, so only recent lines count. If it is degraded, only fatal
+    # errors count, because it also logs errors that concern its peers.
     return failure_reason(
         journal, evidence["now_s"] - RECENT_S if is_running else 0.0, fatal=is_running and state is State.DEGRADED
     )
@@ -212,7 +216,7 @@ def _find_drift_causes(design: Design, member: Member, observed: Data) -> Iterab
     if not observed:
         return
     ledger, states = observed["ledger"], observed["states"]
-    applied = ledger["design"] == design.digest
+    is_design_applied = ledger["design"] == design.digest
     for part in _diagnostic_parts(design, member):
         state = states[key_of(part)]
         if state["state"] == "same":
@@ -226,11 +230,11 @@ def _find_drift_causes(design: Design, member: Member, observed: Data) -> Iterab
                     f"{part.path} was changed by hand",
                     remedy=f"holdfast check drift shows the change, {_APPLY} undoes it",
                 )
-            elif written_sha256 and state.get("why") != "content":
-                yield Finding(f"{part.path} is {state.get('why')}", remedy=_APPLY)
-        elif applied:
+            elif written_sha256 and state.get("reason") != "content":
+                yield Finding(f"{part.path} is {state.get('reason')}", remedy=_APPLY)
+        elif is_design_applied:
             name = part.path if isinstance(part, Directory) else f"{type(part).__name__.lower()} {part.name}"
-            yield Finding(f"{name} is {state.get('why') or 'missing'}", remedy=_APPLY)
+            yield Finding(f"{name} is {state.get('reason') or 'missing'}", remedy=_APPLY)
 
 
 def blocked_connections(
@@ -259,8 +263,8 @@ def find_listening_members(design: Design, closed: BlockedConnection) -> tuple[M
     )
 
 
-def _format_firewall_remedy(closed: Iterable[BlockedConnection]) -> str:
-    hosts = _format_list(sorted({connection.target for connection in closed}))
+def _format_firewall_remedy(connections: Iterable[BlockedConnection]) -> str:
+    hosts = _format_list(sorted({connection.target for connection in connections}))
     return f"a firewall rule or the network blocks the connection: nft list ruleset on {hosts} shows the rules"
 
 
@@ -302,20 +306,20 @@ def prepend_causes(reading: Reading, causes: tuple[Finding, ...], log_reason: st
 
 def _add_port_warnings(
     design: Design,
-    explained: dict[Member, Reading],
-    closed: Iterable[BlockedConnection],
-    before: Mapping[Member, Reading],
+    readings: dict[Member, Reading],
+    connections: Iterable[BlockedConnection],
+    original_readings: Mapping[Member, Reading],
 ) -> dict[Member, Reading]:
     """Add a warning to each healthy member whose port is blocked for another host."""
-    for member, reading in explained.items():
+    for member, reading in readings.items():
         if reading.state is State.OK:
             blocked = [
                 connection
-                for connection in closed
+                for connection in connections
                 if not connection.refused and member in find_listening_members(design, connection)
             ]
-            if blocked and before[member].state is State.OK:
-                explained[member] = with_warning(
+            if blocked and original_readings[member].state is State.OK:
+                readings[member] = with_warning(
                     reading, Code.PORT_UNREACHABLE, "; ".join(describe_blocked_connections(blocked))
                 )
-    return explained
+    return readings

@@ -26,9 +26,9 @@ PHASE_DESCRIPTIONS = {
 async def rotate(cluster: Cluster, remaining_plan: Plan, cluster_for: Callable[[Design], Cluster]) -> None:
     """Run all remaining phases, beginning with ``remaining_plan``, the unapplied changes of the current phase.
 
-    ``cluster_for`` returns the same cluster, with the same vault, for another design.
+    ``cluster_for`` returns the same cluster, with the same vault, for another design. The vault of each phase is
+    copied to the servers before any of them is changed, so any operator can continue after an interruption.
 
-    The servers store a phase's vault before any of them changes, so any operator can continue after an interruption.
     Raises the same errors as `Cluster.carry_out`.
     """
     vault = cluster.vault
@@ -36,7 +36,7 @@ async def rotate(cluster: Cluster, remaining_plan: Plan, cluster_for: Callable[[
         cluster.tell(Event(PHASE_DESCRIPTIONS[vault.phase]))
         await cluster.apply(remaining_plan, COMMAND)
     while vault.phase is not Phase.REVOKE:
-        # The next phase restarts members, and a quorum cannot spare a second one.
+        # The next phase restarts members. If one is already down, restarting another would lose the quorum.
         await _wait_until_healthy(cluster)
         vault.advance(cluster.design, authority.now())
         cluster = cluster_for(in_phase(cluster.design, vault.phase))
@@ -48,9 +48,9 @@ async def rotate(cluster: Cluster, remaining_plan: Plan, cluster_for: Callable[[
 
 
 async def _wait_until_healthy(cluster: Cluster) -> None:
-    design, packed = cluster.design, Releases.beside(cluster.file).archive_path
+    design, archive_path = cluster.design, Releases.beside(cluster.file).archive_path
     async with cluster.hold_lock(COMMAND) as fleet:
-        ctx = RunContext(design, fleet, {}, cluster.vault.id, packed, cluster.tell, cluster.gate_timeout_s)
+        ctx = RunContext(design, fleet, {}, cluster.vault.id, archive_path, cluster.tell, cluster.gate_timeout_s)
         await wait_for(ctx, (member for member in design.members if not design.components[member.component].system))
 
 

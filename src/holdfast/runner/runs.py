@@ -31,10 +31,14 @@ RESULT_FILES = {
 
 @dataclass(frozen=True, slots=True)
 class RunSummary:
-    """The stored summary of one run. ``result`` is "" while the run is in progress, or if it was killed.
+    """The stored summary of one run. The field names are also the keys in ``--format json``.
 
-    ``id`` is a short name, the same on every computer. ``by`` is the operator, ``command`` the verb with arguments.
-    ``lab``: whether the hosts were lab machines; None for a run of a version that did not record it.
+    - ``begun``, ``ended``: the start and end time, in ISO 8601.
+    - ``result``: the outcome; "" while the run is in progress, or if it was killed.
+    - ``id``: a short name for the run, the same on every computer.
+    - ``by``: the operator.
+    - ``command``: the verb with its arguments.
+    - ``lab``: whether the hosts were lab machines; None for a run of a version that did not record this.
     """
 
     folder: str
@@ -58,14 +62,14 @@ class Run:
     """The journal of one run: events as JSON lines, then its result."""
 
     def __init__(self, cluster_file: Path, command: str, digest: str) -> None:
-        begun, verb = datetime.now(UTC), command.partition(" ")[0]
-        folder_name = f"{begun:%Y%m%dT%H%M%S.%f}"[:-3] + f"Z-{verb}-{digest[:12]}"
+        started_at, verb = datetime.now(UTC), command.partition(" ")[0]
+        folder_name = f"{started_at:%Y%m%dT%H%M%S.%f}"[:-3] + f"Z-{verb}-{digest[:12]}"
         self.folder = runs_folder(cluster_file) / folder_name
         make_private_folder(self.folder)
-        lab = (cluster_file.resolve().parent / FOLDER / LAB_KEY_FILE).exists()
-        details = {"verb": verb, "command": command, "digest": digest, "lab": lab}
+        is_lab = (cluster_file.resolve().parent / FOLDER / LAB_KEY_FILE).exists()
+        details = {"verb": verb, "command": command, "digest": digest, "lab": is_lab}
         self.write(
-            "run.json", {"begun": begun.isoformat(timespec="milliseconds"), "by": get_operator_name()} | details
+            "run.json", {"begun": started_at.isoformat(timespec="milliseconds"), "by": get_operator_name()} | details
         )
 
     def append_event(self, event: Event) -> None:
@@ -118,12 +122,12 @@ def _past_runs(folder: Path) -> Iterator[RunSummary]:
     if not folder.is_dir():
         return
     for run_dir in sorted(folder.glob("*-*-*")):
-        data, end = read_json(run_dir / "run.json"), read_json(run_dir / "result.json")
-        if data:
+        start_record, end_record = read_json(run_dir / "run.json"), read_json(run_dir / "result.json")
+        if start_record:
             short_id = sha256(run_dir.name.encode()).hexdigest()[:6]
-            fields = {name: data.get(name, "") for name in ("begun", "verb", "digest", "by", "command")}
-            fields |= {name: end.get(name, "") for name in ("result", "ended")}
-            yield RunSummary(str(run_dir), id=short_id, lab=data.get("lab"), **fields)
+            fields = {name: start_record.get(name, "") for name in ("begun", "verb", "digest", "by", "command")}
+            fields |= {name: end_record.get(name, "") for name in ("result", "ended")}
+            yield RunSummary(str(run_dir), id=short_id, lab=start_record.get("lab"), **fields)
 
 
 def read_json(path: Path) -> dict[str, Any]:

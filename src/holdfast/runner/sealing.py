@@ -1,7 +1,7 @@
-"""The files of a sealed state: their names, and how they are sealed and opened.
+"""The files of the cluster's sealed (encrypted and authenticated) state: their names and their format.
 
-A server or storage that holds the files can rename, swap and replay them. So each is sealed together with its name,
-and the file ``current`` lists the SHA-256 of all others.
+A server or storage that holds the files could rename them, swap them or return old versions. To detect that, each
+file is sealed together with its name, and the file ``current`` lists the SHA-256 of all others.
 """
 
 import io
@@ -16,18 +16,20 @@ from typing import Any
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-# The one file that names all others.
+# The name of the file that lists all other files.
 CURRENT = "current"
-# The files inside it: the vault, the stamp, and the SHA-256 of each release's archive by the release's digest.
+# The files in the archive inside ``current``. The manifest maps each release's digest to the SHA-256 of its archive.
 VAULT, STAMP, MANIFEST = "vault.json", "state.json", "manifest.json"
 _NONCE_BYTES, _TAG_BYTES = 12, 16
 
 
 @dataclass(frozen=True, slots=True)
 class Stamp:
-    """The version of a state: ``number`` rises with each change, and ``id`` tells equal numbers apart.
+    """The version of a state.
 
-    ``at``, ``by`` and ``command`` record when, by whom and with which command the state was made.
+    - ``number``: rises with each change.
+    - ``id``: a random value that distinguishes two states with the same number.
+    - ``at``, ``by``, ``command``: when, by which operator and with which command the state was made.
     """
 
     number: int = 0
@@ -37,7 +39,7 @@ class Stamp:
     command: str = ""
 
     def follows(self, other: "Stamp") -> bool:
-        """Whether this stamp is newer than ``other``, or was made concurrently by an operator who lacked it."""
+        """Return whether this stamp has a change that ``other`` lacks: it is newer, or was made concurrently."""
         return self.number > other.number or (self.number == other.number and self.id != other.id)
 
 
@@ -51,7 +53,7 @@ class Current:
 
 
 def seal(key: str, name: str, data: bytes) -> bytes:
-    """Encrypt data so that only a recovery key opens it, unchanged and under this name (AES-256-GCM)."""
+    """Encrypt data with the recovery key (AES-256-GCM). Opening it fails if the data or its ``name`` has changed."""
     nonce = os.urandom(_NONCE_BYTES)
     return nonce + _cipher(key).encrypt(nonce, data, name.encode())
 
@@ -71,7 +73,7 @@ def is_obsolete(key: str, sealed: bytes) -> bool:
 def sealed_name(key: str, checksum: str) -> str:
     """Return the name of the sealed release whose archive has this SHA-256.
 
-    Copies compare only names, so different content or a new key must give a different name.
+    Copies of the state are synchronised by file name alone, so the name must change with the content and the key.
     """
     return sha256(f"holdfast names {_normalise_key(key)} {checksum}".encode()).hexdigest()
 

@@ -17,11 +17,11 @@ from holdfast.wire.base import Wire
 
 Readings = Mapping[Member, Reading]
 START_TIMEOUT_S = 20.0
-_CACHES_NOTE = "caches start empty, with the sessions and queued jobs in them"
+_CACHES_NOTE = "caches start empty, so their sessions and queued jobs are lost"
 
 
 def find_term_keepers(design: Design) -> tuple[Member, ...]:
-    """Return the members that keep the term; `plan_site_switch` needs their readings."""
+    """Return the members that store which site is in charge (the term). `plan_site_switch` needs their readings."""
     return tuple(member for member in design.members if design.components[member.component].leading.begin_term)
 
 
@@ -43,7 +43,8 @@ def plan_site_switch(
 ) -> Operation:
     """Return the operation that puts site ``to`` in charge. Raises RunError if that is not possible.
 
-    ``lost`` gives up the other site. ``on_milestone`` is called with every milestone reached so far, at every poll.
+    ``lost`` means that the other site is given up without waiting for its latest writes. At every poll,
+    ``on_milestone`` is called with each milestone that has been reached so far.
     """
     keeper_readings = {
         member: readings[member] for member in find_term_keepers(design) if site_state.TERM in readings[member].facts
@@ -52,39 +53,40 @@ def plan_site_switch(
         member: reading for member, reading in keeper_readings.items() if design.spec.host(member.host).site == to
     }
     old_site = {member: reading for member, reading in keeper_readings.items() if member not in new_site}
-    other = next(site.name for site in design.spec.sites if site.name != to)
+    other_site = next(site.name for site in design.spec.sites if site.name != to)
     if 2 * len(new_site) <= len(design.spec.at(to).hosts):
         raise RunError(f"most hosts of {to} must answer for it to take over; holdfast status says what is wrong")
     current_term = newest_term(keeper_readings)
-    # A repeated command continues its term. Only giving up the other site midway needs a new one.
-    resumes = current_term.site == to and (
+    # A repeated command continues the term that it began. A new term is needed only if the operator gives up the
+    # other site in the middle of a switch.
+    is_resuming = current_term.site == to and (
         not lost or all(_is_serving(reading, current_term) for reading in new_site.values())
     )
-    term = current_term if resumes else Term(current_term.number + 1, to, lost)
-    if not resumes and not lost and (reasons := list(_list_switch_obstacles(design, keeper_readings))):
-        hint = f"Nothing was changed. If {other} is gone: holdfast site switch {to} --lost {other}"
+    term = current_term if is_resuming else Term(current_term.number + 1, to, lost)
+    if not is_resuming and not lost and (reasons := list(_list_switch_obstacles(design, keeper_readings))):
+        hint = f"Nothing was changed. If {other_site} is gone: holdfast site switch {to} --lost {other_site}"
         raise RunError("\n  ".join((f"{to} cannot take over without loss now:", *reasons)) + f"\n{hint}")
-    command = design.components[min(new_site).component].leading.begin_term
-    assert command
+    make_argv = design.components[min(new_site).component].leading.begin_term
+    assert make_argv
 
     def pending(current: Readings) -> list[Member]:
         for milestone in _milestones(current[min(new_site)], term):
             on_milestone(milestone)
         return [member for member in new_site if not _is_serving(current[member], term)]
 
-    promote = Task(
+    promote_task = Task(
         min(new_site),
-        command(term),
-        what=f"term {term.number}: {to} takes over from {other}",
-        why=_describe_data_loss(new_site, old_site, to, other)
+        make_argv(term),
+        what=f"term {term.number}: {to} takes over from {other_site}",
+        why=_describe_data_loss(new_site, old_site, to, other_site)
         if lost
-        else f"{other} stops writing, {to} catches up, then takes writes",
+        else f"{other_site} stops writing, {to} catches up, then takes writes",
         interrupts=_CACHES_NOTE if lost else f"writes pause for a few seconds; {_CACHES_NOTE}",
         pending=pending,
     )
-    fence = (_make_fence_task(old_site, command(term), term, other),) if lost and old_site else ()
-    lost_option = f" --lost {other}" if lost else ""
-    return Operation(f"site switch {to}{lost_option}", (*fence, promote))
+    fence_tasks = (_make_fence_task(old_site, make_argv(term), term, other_site),) if lost and old_site else ()
+    lost_option = f" --lost {other_site}" if lost else ""
+    return Operation(f"site switch {to}{lost_option}", (*fence_tasks, promote_task))
 
 
 def build_backup_start_commands(site: Design) -> dict[Member, tuple[str, ...]]:
@@ -111,25 +113,26 @@ async def start_backups(site: Design, connect: Connect, without: frozenset[str])
 
 
 def list_removal_obstacles(design: Design, site: str, readings: Readings) -> Iterator[str]:
-    """Yield the reasons why a site cannot be removed now: the other must be in charge and have fully taken over."""
-    other = next(site_spec.name for site_spec in design.spec.sites if site_spec.name != site)
+    """Yield the reasons why a site cannot be removed now. The other site must be in charge and have taken over."""
+    other_site = next(site_spec.name for site_spec in design.spec.sites if site_spec.name != site)
     term = newest_term(readings)
-    hint = f"With the previous file, run holdfast site switch {other}; add --lost {site} if {site} is gone"
-    other_keepers = (member for member in find_term_keepers(design.at(other)) if member in readings)
+    hint = f"With the previous file, run holdfast site switch {other_site}; add --lost {site} if {site} is gone"
+    other_keepers = (member for member in find_term_keepers(design.at(other_site)) if member in readings)
     if term.site == site:
         yield f"site {site} is in charge, and has the newest data. {hint}"
-    elif not_ready := [member.host for member in other_keepers if not _is_serving(readings[member], term)]:
-        yield f"{other} must take writes before {site} leaves, and {', '.join(not_ready)} cannot confirm that. {hint}"
+    elif unready_hosts := [member.host for member in other_keepers if not _is_serving(readings[member], term)]:
+        host_list = ", ".join(unready_hosts)
+        yield f"{other_site} must take writes before {site} leaves, and {host_list} cannot confirm that. {hint}"
 
 
-def _make_fence_task(old_site: Readings, argv: tuple[str, ...], term: Term, other: str) -> Task:
+def _make_fence_task(old_site: Readings, argv: tuple[str, ...], term: Term, old_site_name: str) -> Task:
     def may_write(reading: Reading) -> bool:
         return reading.facts.get(site_state.TERM) != str(term.number) or bool(reading.facts[site_state.WRITING])
 
     return Task(
         min(old_site),
         argv,
-        what=f"term {term.number}: {other} stops serving",
+        what=f"term {term.number}: {old_site_name} stops serving",
         why=f"{min(old_site).host} still answers, and may not learn of the switch from {term.site}",
         interrupts=f"nobody can write until {term.site} has taken over",
         pending=lambda current: [member for member in old_site if may_write(current[member])],
@@ -168,25 +171,31 @@ def _count_transactions(readings: Readings) -> dict[str, int]:
     return {name.removeprefix(site_state.TRANSACTIONS): count for count, name in counts}
 
 
-def _describe_data_loss(new_site: Readings, old_site: Readings, to: str, other: str) -> str:
-    complete_times = complete_until(new_site) if find_site_in_charge(new_site) != to else {}
+def _describe_data_loss(new_site: Readings, old_site: Readings, new_name: str, old_name: str) -> str:
+    complete_times = complete_until(new_site) if find_site_in_charge(new_site) != new_name else {}
     new_counts, old_counts = _count_transactions(new_site), _count_transactions(old_site)
     coverage = [
-        f"{to} has {layer} until {until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC, "
+        f"{new_name} has {layer} until {until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC, "
         f"{(datetime.now(UTC) - until).total_seconds():.0f} s ago. "
         for layer, until in complete_times.items()
     ]
     gaps = [
-        f"So far {other} has up to {max(old_counts[layer] - new_counts[layer], 0):,} more transactions in {layer}. "
+        f"So far {old_name} has up to {max(old_counts[layer] - new_counts[layer], 0):,} "
+        f"more transactions in {layer}. "
         for layer in complete_times
         if layer in new_counts and layer in old_counts
     ]
-    awaited = {
+    awaited_layers = {
         layer for reading in new_site.values() for layer in reading.facts[site_state.AWAITED].split(", ") if layer
     }
-    incomplete = sorted(awaited - complete_times.keys()) if find_site_in_charge(new_site) != to else []
-    gaps += [f"{to} does not report a complete copy of {layer}: much of it may be missing. " for layer in incomplete]
+    incomplete_layers = (
+        sorted(awaited_layers - complete_times.keys()) if find_site_in_charge(new_site) != new_name else []
+    )
+    gaps += [
+        f"{new_name} does not report a complete copy of {layer}: much of it may be missing. "
+        for layer in incomplete_layers
+    ]
     return "".join(coverage + gaps) + (
-        f"Data that only {other} has is lost. If {other} still runs but neither {to} nor this computer reaches it, "
-        "both sites will write: make sure that it is off"
+        f"Data that only {old_name} has is lost. If {old_name} still runs but neither {new_name} "
+        "nor this computer reaches it, both sites will write: make sure that it is off"
     )

@@ -64,21 +64,25 @@ def transition_to(design: Design, folder: Path, without: frozenset[str], reach: 
 
 @dataclass(frozen=True, slots=True)
 class TwoSiteTransition(Transition):
-    """A transition in which both sites stay. ``current_layout`` is the current layout."""
+    """A transition of a cluster that has two sites before and after it."""
 
     current_layout: Layout
 
     async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
-        """Describe the transition, even if only the layout changes, because an empty plan is not applied."""
+        """Describe the transition.
+
+        If only the stored layout is outdated, that is listed as a step too, because an empty plan would not be
+        applied.
+        """
         if moves := await Transition.check_and_describe(self, fleet, host_states):
             return moves
         is_current = self.without.issuperset(self.current_layout.outdated)
         return () if is_current else ("record the layout of each site",)
 
     def record(self, layout: Layout) -> None:
-        """Record the layout, including the hosts that have missed a change of hosts."""
-        missed = self.without.intersection(layout.host_names if self.phases else self.current_layout.outdated)
-        write_layout(self.folder, replace(layout, outdated=tuple(sorted(missed))))
+        """Record the layout, noting the excluded hosts that have missed a change of hosts."""
+        outdated_hosts = self.without.intersection(layout.host_names if self.phases else self.current_layout.outdated)
+        write_layout(self.folder, replace(layout, outdated=tuple(sorted(outdated_hosts))))
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +93,7 @@ class SiteAddition(Transition):
     target: Design
 
     async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
-        """Raise RunError for hosts of a removed site: their old term could put their old data in charge."""
+        """Raise RunError if a new host once belonged to a removed site: it could take charge with its old data."""
         refuse_unsafe_change(find_returning_hosts(self.current_layout.host_names, self.target, host_states))
         return ()
 
@@ -97,13 +101,13 @@ class SiteAddition(Transition):
         self, ctx: RunContext, plan: Plan, command: str, values: Values, push_state: PushState
     ) -> None:
         """Make the changes of a plan. Raises RunError."""
-        first, second = (ctx.design.at(site.name) for site in ctx.design.spec.sites)
+        first_site, second_site = (ctx.design.at(site.name) for site in ctx.design.spec.sites)
         if not self.current_layout.unsettled:
-            # A restore may have brought back the leftovers of an earlier standby.
-            await _forget_sites(ctx, first, set(ctx.design.spec.layers).difference(self.current_layout.layers))
+            # A restore may have brought back an earlier standby site's settings, so remove them first.
+            await _forget_sites(ctx, first_site, set(ctx.design.spec.layers).difference(self.current_layout.layers))
             standby = ctx.design.spec.sites[1].name
             write_layout(
-                self.folder, replace(self.current_layout, unsettled=frozenset(second.members), standby=standby)
+                self.folder, replace(self.current_layout, unsettled=frozenset(second_site.members), standby=standby)
             )
             await push_state(ctx)
         await Transition.carry_out(self, ctx, plan, command, values, push_state)
@@ -113,7 +117,8 @@ class SiteAddition(Transition):
 class SiteRemoval(Transition):
     """A transition that clears the standby site, then removes all traces of the two sites from the remaining one.
 
-    ``phases`` holds the rest of an unfinished change of hosts at the remaining site.
+    - ``clearing_phase``: the phase in which the standby site is cleared.
+    - ``phases``: the rest of an unfinished change of hosts at the remaining site, if there is one.
     """
 
     clearing: Phase
@@ -140,7 +145,10 @@ class SiteRemoval(Transition):
         )
 
     async def release(self, ctx: RunContext, host: str) -> None:
-        """Clear a host, including its term: a design without sites has none, and it would overrule later sites."""
+        """Clear a host using the two-site design, so that its stored term is deleted too.
+
+        A leftover term would be higher than the first terms of a site that is added later, and would overrule them.
+        """
         await removal.release_host(replace(ctx, design=self.clearing.before), host)
 
     @property
@@ -153,11 +161,11 @@ class SiteRemoval(Transition):
         self, ctx: RunContext, plan: Plan, command: str, values: Values, push_state: PushState
     ) -> None:
         """Make the changes of a plan. Raises RunError."""
-        phase, whole = self.clearing, self._combined_transition
+        phase, combined_transition = self.clearing, self._combined_transition
         remaining_site, removed_site = (site_spec.name for site_spec in phase.before.spec.sites)
         async with (
-            whole._connect_former_hosts(ctx.fleet) as former_wires,
-            whole._lock_former_hosts(ctx, former_wires, command),
+            combined_transition._connect_former_hosts(ctx.fleet) as former_wires,
+            combined_transition._lock_former_hosts(ctx, former_wires, command),
         ):
             if not phase.start.removed_site:
                 site = phase.before.at(removed_site)
@@ -179,7 +187,7 @@ class SiteRemoval(Transition):
             ctx,
             removal_phase(layout_during_removal(phase, layout_of(ctx.design)), ctx.design).before.at(remaining_site),
         )
-        # The site's newest backup may predate the last switch, and no record of that switch remains.
+        # Make a new backup: the newest one may be older than the last site switch, of which no record remains now.
         for task in backup_tasks(ctx.design, datetime.now(UTC), self.without):
             await remote_tasks.carry_out(ctx, task)
         write_layout(self.folder, layout_of(ctx.design))

@@ -65,8 +65,9 @@ class JoinResult:
 class _Copy:
     """The sealed files on one server, in one storage or in one folder.
 
-    ``current`` is None if the key does not decrypt it. ``claimed_stamp`` is the unverified stamp from a server's
-    ledger. ``is_obsolete``: Holdfast 0.1.0 sealed it.
+    - ``current``: the opened file ``current``; None if the key does not decrypt it.
+    - ``claimed_stamp``: the unverified stamp from a server's ledger.
+    - ``is_obsolete``: whether Holdfast 0.1.0 sealed the files.
     """
 
     location: str
@@ -106,7 +107,7 @@ def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
 
 async def list_server_states(fleet: Fleet) -> dict[str, agent.Data]:
     """Return the state's ``stamp`` and file ``names`` for each reachable host that has a copy."""
-    answers, _ = await run_on_hosts(fleet, lambda _host, wire: agent.ask(wire, "state", {"wanted": ""}))
+    answers, _ = await run_on_hosts(fleet, lambda _host, wire: agent.ask(wire, "state", {"file_to_read": ""}))
     return {host: answer for host, answer in answers.items() if answer["stamp"]}
 
 
@@ -133,7 +134,7 @@ async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: st
     async def push_to_host(host: str, wire: Wire) -> None:
         missing = (await agent.ask(wire, "state", request | {"private": _is_private(design, host)}))["missing"]
         for name in (candidate for candidate in digests if candidate in missing):
-            upload = {"large": name, "size_bytes": len(seal_release(name))}
+            upload = {"file_to_store": name, "size_bytes": len(seal_release(name))}
             await agent.ask(wire, "state", upload, single_chunk(seal_release(name)))
         if missing:
             await agent.ask(wire, "state", request)
@@ -142,7 +143,7 @@ async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: st
 
 
 def _is_private(design: Design, host: str) -> bool:
-    """Return whether only root may read the state on a host. A member that backs it up grants its user access."""
+    """Return whether only root may read the state on a host, which is so unless a member there backs it up."""
     parts = (part for member in design.on(host) for part in design.parts[member])
     return not any(isinstance(part, Directory) and part.path == STATE for part in parts)
 
@@ -200,7 +201,7 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_Copy]:
     """Return the hosts' copies. If there are none, raise NoStateError if all hosts answered, else RunError."""
 
     async def fetch_copy(host: str, wire: Wire) -> _Copy | None:
-        answer = await agent.ask(wire, "state", {"wanted": CURRENT})
+        answer = await agent.ask(wire, "state", {"file_to_read": CURRENT})
         if not answer["data"]:
             return None
         sealed = _decode_base64(answer["data"])
@@ -216,7 +217,7 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_Copy]:
     answers, failures = await run_on_hosts(fleet, fetch_copy)
     if copies := [copy for copy in answers.values() if copy]:
         return copies
-    # `pull_from_storage` hands the storage's credentials to a server, so one server's answer must not trigger it.
+    # Going on to `pull_from_storage` gives a server the storage's credentials, so all servers must agree.
     if host_errors := {**fleet.unreachable, **failures}:
         raise RunError(
             "\n".join(("no reachable server has the cluster's state, but these may:", *host_errors.values()))
@@ -225,7 +226,7 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_Copy]:
 
 
 async def _read_sealed_file(wire: Wire, name: str) -> bytes:
-    return _decode_base64((await agent.ask(wire, "state", {"wanted": name}))["data"])
+    return _decode_base64((await agent.ask(wire, "state", {"file_to_read": name}))["data"])
 
 
 def _decode_base64(data: object) -> bytes:
@@ -244,24 +245,29 @@ async def pull_from_storage(
     ``values`` fills the placeholders in ``copies``. Raises RunError if no copy is available (with the reason for
     each one), if the key does not decrypt the state, or if the folder has a newer one.
     """
-    fetched, reasons = [], []
-    for copy in copies:
-        files = {path: fill_values(text, values) for path, text in copy.files.items()}
-        request = {"package": copy.package, "files": files, "argv": list(copy.argv), "target": copy.target}
+    fetched_copies, reasons = [], []
+    for state_copy in copies:
+        files = {path: fill_values(text, values) for path, text in state_copy.files.items()}
+        request = {
+            "package": state_copy.package,
+            "files": files,
+            "argv": list(state_copy.argv),
+            "target": state_copy.target,
+        }
         try:
             stored_files = await agent.ask(wire, "storage", request)
         except agent.HelperError as error:
-            reasons.append(f"{copy.place}: {error}")
+            reasons.append(f"{state_copy.place}: {error}")
             continue
         if CURRENT in stored_files:
-            fetched.append(
-                _make_copy(copy.place, {name: _decode_base64(data) for name, data in stored_files.items()}, key)
+            fetched_copies.append(
+                _make_copy(state_copy.place, {name: _decode_base64(data) for name, data in stored_files.items()}, key)
             )
         else:
-            reasons.append(f"{copy.place} has no state of this cluster")
-    if not fetched:
+            reasons.append(f"{state_copy.place} has no state of this cluster")
+    if not fetched_copies:
         raise RunError("\n".join(("no server has the cluster's state, and no backup storage returned it:", *reasons)))
-    return await _install_newest(fetched, key, folder, _SERVER_SPECIFIC_FILES)
+    return await _install_newest(fetched_copies, key, folder, _SERVER_SPECIFIC_FILES)
 
 
 async def pull_from_folder(copy: Path, key: str, folder: Path) -> JoinResult:
@@ -287,10 +293,13 @@ def _select_newest(copies: Sequence[_Copy]) -> Current:
     """Return the state with the highest sealed stamp. Raises WrongKeyError, or RunError for a state of 0.1.0."""
     if all(copy.is_obsolete for copy in copies):
         raise RunError(f"the cluster's state was written by {OBSOLETE_VERSION}")
-    opened = [copy.current for copy in copies if copy.current]
-    newest = max(opened, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
-    # A server that missed a rotation still has a state for the former key. A minority cannot lock operators out.
-    if newest and sum(not copy.current and copy.claimed_stamp.follows(newest.stamp) for copy in copies) < len(opened):
+    opened_states = [copy.current for copy in copies if copy.current]
+    newest = max(opened_states, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
+    # A server that missed a rotation has a state that the former key opens. Refuse that key, unless the copies that
+    # it opens outnumber those that claim to be newer.
+    if newest and sum(not copy.current and copy.claimed_stamp.follows(newest.stamp) for copy in copies) < len(
+        opened_states
+    ):
         return newest
     raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced")
 

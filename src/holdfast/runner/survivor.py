@@ -1,8 +1,12 @@
 """Continue from the only surviving server.
 
-`assess` reports what may be lost. `give_up` records the operator's decision. `detach` stops all members, locks the
-lost hosts out and makes the data independent of them. An ordinary apply then starts a cluster of one server.
-From `give_up` to the end of `detach` the layout names the survivor, and every other change is refused.
+The steps are:
+- `assess` reports what may be lost.
+- `give_up` records the operator's decision.
+- `detach` stops all members, locks the lost hosts out and makes the data independent of them.
+
+An ordinary apply then starts a cluster of one server. From `give_up` to the end of `detach`, the layout names the
+survivor, and every other change is refused.
 """
 
 import asyncio
@@ -45,7 +49,7 @@ def format_command(survivor: str) -> str:
 
 
 def make_departure_phase(layout: Layout, alone: Design) -> Phase:
-    """Return the phase that shrinks a layout to the single host of ``alone``; its ``released`` hosts are lost."""
+    """Return the phase that shrinks a layout to the single host of ``alone``. It releases all the lost hosts."""
     return plan_phases(layout, alone, frozenset(layout.host_names - {alone.spec.hosts[0].name}))[0]
 
 
@@ -58,7 +62,7 @@ def collect_survivals(design: Design) -> dict[Member, Survival]:
 def refuse_missing_copies(design: Design, phase: Phase) -> None:
     """Raise RunError if the survivor never had, or was still receiving, data that the cluster requires."""
     for member, survival in collect_survivals(phase.after).items():
-        # In the present ``design``, a member that offers nothing only votes.
+        # A member that offers no service in the current design only votes, and has no data.
         serves = member in design.declarations and design.declarations[member].offers
         if survival.assess and not (serves and member.host in phase.start.settled_copies(member.component)):
             raise RunError(
@@ -70,17 +74,17 @@ def refuse_missing_copies(design: Design, phase: Phase) -> None:
 async def assess(cluster: Cluster, phase: Phase) -> list[str]:
     """Return lines that describe what may be lost. Changes nothing except Holdfast's programs on the survivor.
 
-    Raises RunError if a lost host answers or a copy is unusable, LockedError, UnreachableError.
+    Raises RunError if a lost host answers or the survivor's data is unusable; also LockedError and UnreachableError.
     """
     refuse_missing_copies(cluster.design, phase)
     survivor = phase.after.spec.hosts[0].name
     async with cluster.hold_lock(format_command(survivor)) as fleet:
         fleet.require_any()
-        vault, packed = cluster.vault, Releases.beside(cluster.file).archive_path
+        vault, archive_path = cluster.vault, Releases.beside(cluster.file).archive_path
         state.refuse_stale(
             [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()], vault.path.parent
         )
-        ctx = RunContext(cluster.design, fleet, {}, vault.id, packed, cluster.tell, 0, vault.secret_names())
+        ctx = RunContext(cluster.design, fleet, {}, vault.id, archive_path, cluster.tell, 0, vault.secret_names())
         await _refuse_live_hosts(cluster, ctx, phase)
         await _update_programs(ctx, survivor)
 
@@ -99,10 +103,10 @@ async def assess(cluster: Cluster, phase: Phase) -> list[str]:
 
 async def _refuse_live_hosts(cluster: Cluster, ctx: RunContext, phase: Phase) -> None:
     answers = await asyncio.gather(*map(partial(_is_alive, cluster, ctx, phase), phase.released))
-    if alive := [host.name for host, answer in zip(phase.released, answers, strict=True) if answer]:
+    if live_hosts := [host.name for host, answer in zip(phase.released, answers, strict=True) if answer]:
         raise RunError(
-            f"still answering: {', '.join(alive)}; nothing was changed. Newer data may be there: repair the cluster "
-            "(holdfast diagnose), or switch off every host that you want to give up"
+            f"still answering: {', '.join(live_hosts)}; nothing was changed. Newer data may be there: "
+            "repair the cluster (holdfast diagnose), or switch off every host that you want to give up"
         )
 
 
@@ -158,7 +162,8 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
                 (*removal.stop_order(phase.before), *layout.members.keys() - design.components)
             ):
                 await removal.stop_member(ctx, Member(name, survivor))
-            # Not earlier: after a boot without a quorum, the host is unhealthy while its members are still starting.
+            # Lock the lost hosts out only now. That waits until the host is healthy, which it is not while its
+            # members are trying to start without a quorum.
             ctx.say(f"locking out {', '.join(host.name for host in phase.released)}")
             for stage in design.stages:
                 if system_components := [name for name in stage if design.components[name].system]:
@@ -172,7 +177,7 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
                     member, survival.detach, description, "", "", lambda _readings: (), DATA_TIMEOUT_S, forced=True
                 )
                 await remote_tasks.carry_out(ctx, task)
-            # Prevents a rebuilt cluster from starting from the off-site folder that is now outdated.
+            # Record the new off-site folder, so that a cluster rebuilt later does not start from the outdated one.
             last_folder = design.spec.site_number if folder_of(design.spec) else 0
             write_layout(cluster.vault.path.parent, replace(layout_of(design), last_folder=last_folder))
             run.end("done")

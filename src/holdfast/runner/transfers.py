@@ -1,5 +1,8 @@
 """Copy the history of backups, logs and metrics to new hosts; see `History`. Every step is idempotent.
 
+A *keeper* is a host that stores such a history. A new keeper is first *seeded* with a full copy, and later *catches
+up* with the files that the old keeper has received since.
+
 Files pass through the operator's connections, so no host needs a key or an open port for another host's data.
 """
 
@@ -24,7 +27,8 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.lock import heartbeats
 from holdfast.wire.base import Wire, WireError
 
-# Files are compacted or expire only every few hours, so one of these short passes will be undisturbed.
+# How often a copy is repeated if files vanish during it. Files are compacted or expire only every few hours, so one
+# of a few short passes will be undisturbed.
 MAX_PASSES = 5
 # Releases the lock a minute after the operator's last heartbeat.
 HOLD_LOCK_SCRIPT = "echo locked; while read -r -t 60; do :; done"
@@ -73,14 +77,17 @@ class Store:
 
 
 async def abandon(ctx: RunContext, start: Layout, transfers: Sequence[Transfer]) -> None:
-    """Start new keepers empty if they have no source, which may have died while seeding them. Raises RunError."""
+    """Discard the partial copies of new keepers whose source has died during seeding. Raises RunError."""
     end = layout_of(ctx.design)
-    for component, places in start.archives.items():
-        served = {*places, *(transfer.target for transfer in transfers if transfer.component == component)}
-        for host in sorted(set(history_hosts(end, component)).intersection(ctx.fleet.wires) - served):
+    for component, repositories in start.archives.items():
+        hosts_with_history = {
+            *repositories,
+            *(transfer.target for transfer in transfers if transfer.component == component),
+        }
+        for host in sorted(set(history_hosts(end, component)).intersection(ctx.fleet.wires) - hosts_with_history):
             for _, history in _list_histories(ctx, component, host):
                 store = Store(host, ctx.fleet.wires[host], history)
-                if moved_to := (await store.ask("abandon", patterns=history.files)).get("aside"):
+                if moved_to := (await store.ask("abandon", patterns=history.files)).get("moved_to"):
                     ctx.say(f"{host} starts without history. The part that had arrived is now in {moved_to}")
 
 
@@ -89,12 +96,12 @@ def warn_of_dead_targets(ctx: RunContext, start: Layout, transfers: Sequence[Tra
     for transfer in start.transfers:
         if transfer not in transfers and transfer.source in history_hosts(layout_of(ctx.design), transfer.component):
             for _, history in _list_histories(ctx, transfer.component, transfer.source):
-                _warn_of_gap(ctx, history, transfer.source, dead=transfer.target)
+                _warn_of_gap(ctx, history, transfer.source, dead_host=transfer.target)
 
 
-def _warn_of_gap(ctx: RunContext, history: History, keeper: str, dead: str) -> None:
+def _warn_of_gap(ctx: RunContext, history: History, keeper: str, dead_host: str) -> None:
     if history.immutable:
-        ctx.say(f"{history.folder} on {keeper} lacks the newest files from {dead}. {GAP_ADVICE}")
+        ctx.say(f"{history.folder} on {keeper} lacks the newest files from {dead_host}. {GAP_ADVICE}")
 
 
 async def is_lost(ctx: RunContext, transfer: Transfer) -> bool:
@@ -124,7 +131,7 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
             if history.unit:
                 await act(ctx, target.host, target.wire, {"stop": [history.unit]})
             ctx.say(f"copying {history.folder} from {source.host} to {target.host}")
-            if moved_to := (await target.ask("begin", patterns=history.files))["aside"]:
+            if moved_to := (await target.ask("begin", patterns=history.files))["moved_to"]:
                 ctx.say(f"{target.host}: its old history was moved to {moved_to}; delete it to free space")
             # This may take hours, so backups continue meanwhile.
             if await mirror(ctx, source, target):
@@ -157,58 +164,68 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
     """Copy the data that old hosts received after seeding, or the reverse for a reverted move. Raises RunError."""
     for transfer in transfers:
         final_keepers = history_hosts(layout_of(ctx.design), transfer.component)
-        forward = transfer.target in final_keepers
+        is_forward = transfer.target in final_keepers
         other_keepers = set(final_keepers) - {
             transfer.source,
             *(other.target for other in transfers if other.component == transfer.component),
         }
-        keeper = transfer.target if forward else next(iter(final_keepers), "")
+        keeper = transfer.target if is_forward else next(iter(final_keepers), "")
         for _, history in _list_histories(ctx, transfer.component, keeper):
             target = Store(transfer.target, ctx.fleet.wires[transfer.target], history)
             await target.ask("end")
             if transfer.source not in ctx.fleet.wires:
                 # Another old keeper cannot help: its files are encrypted with other keys.
-                if forward:
-                    _warn_of_gap(ctx, history, transfer.target, dead=transfer.source)
-                if forward and history.backfill and other_keepers.isdisjoint(ctx.fleet.wires):
+                if is_forward:
+                    _warn_of_gap(ctx, history, transfer.target, dead_host=transfer.source)
+                if is_forward and history.backfill and other_keepers.isdisjoint(ctx.fleet.wires):
                     ctx.say(f"{transfer.component} on {transfer.target} has only the data that hosts can resend")
                 continue
             source = Store(transfer.source, ctx.fleet.wires[transfer.source], history)
-            old, new = (source, target) if forward else (target, source)
-            if await old.listing(history.immutable):
-                ctx.say(f"{history.folder} on {new.host} catches up with {old.host}, once maintenance has ended")
-                async with old.locked(), new.locked():
-                    for name in await add_missing(ctx, old, new):
-                        ctx.say(f"{name} on {new.host} has other keys and cannot catch up. {GAP_ADVICE}")
-            if forward and history.backfill:
-                ctx.say(f"{transfer.component} on {old.host} sends its history to {new.host}")
-                async with new.locked():
-                    result = await old.wire.run(history.backfill, timeout_s=DATA_TIMEOUT_S)
+            old_store, new_store = (source, target) if is_forward else (target, source)
+            if await old_store.listing(history.immutable):
+                ctx.say(
+                    f"{history.folder} on {new_store.host} catches up with {old_store.host}, "
+                    "once maintenance has ended"
+                )
+                async with old_store.locked(), new_store.locked():
+                    for name in await add_missing(ctx, old_store, new_store):
+                        ctx.say(f"{name} on {new_store.host} has other keys and cannot catch up. {GAP_ADVICE}")
+            if is_forward and history.backfill:
+                ctx.say(f"{transfer.component} on {old_store.host} sends its history to {new_store.host}")
+                async with new_store.locked():
+                    result = await old_store.wire.run(history.backfill, timeout_s=DATA_TIMEOUT_S)
                 if result.exit_code and other_keepers.isdisjoint(ctx.fleet.wires):
-                    raise RunError(f"{old.host}: {result.stderr.strip()}")
+                    raise RunError(f"{old_store.host}: {result.stderr.strip()}")
                 if result.exit_code:
                     donors = ", ".join(sorted(other_keepers))
-                    ctx.say(f"{old.host} could not send its history; {new.host} will get it from {donors}")
+                    ctx.say(
+                        f"{old_store.host} could not send its history; {new_store.host} will get it from {donors}"
+                    )
 
 
 async def add_missing(ctx: RunContext, source: Store, target: Store) -> tuple[str, ...]:
-    """Copy missing immutable files to a target in use; return the folders whose keys differ. Raises RunError."""
+    """Copy missing immutable files to a target that is already in use. Raises RunError.
+
+    Folders whose encryption keys differ between the two hosts are skipped, and their names returned.
+    """
     history = source.history
     source_keys, target_keys = await source.listing(history.keys), await target.listing(history.keys)
-    foreign = tuple(
+    skipped_folders = tuple(
         f"{PurePosixPath(name).parent}/" for name in source_keys if target_keys.get(name) != source_keys[name]
     )
     source_files, target_files = await source.listing(history.immutable), await target.listing(history.immutable)
     missing = {
         name: metadata
         for name, metadata in source_files.items()
-        if name not in target_files and not name.startswith(foreign)
+        if name not in target_files and not name.startswith(skipped_folders)
     }
     await _copy(ctx, source, target, missing, ())
-    return foreign
+    return skipped_folders
 
 
-async def _copy(ctx: RunContext, source: Store, target: Store, listing: Listing, remove: Sequence[str]) -> None:
+async def _copy(
+    ctx: RunContext, source: Store, target: Store, listing: Listing, obsolete_names: Sequence[str]
+) -> None:
     size_bytes, failures = sum(size for size, _ in listing.values()), list[Exception]()
 
     async def relay_events() -> AsyncIterator[bytes]:
@@ -227,8 +244,8 @@ async def _copy(ctx: RunContext, source: Store, target: Store, listing: Listing,
             failures.append(error)
 
     try:
-        if listing or remove:
-            await target.ask("receive", relay_events(), remove=remove, size_bytes=size_bytes)
+        if listing or obsolete_names:
+            await target.ask("receive", relay_events(), remove=obsolete_names, size_bytes=size_bytes)
     finally:
         if failures:
             raise RunError(f"{source.host}: {failures[0]}") from failures[0]

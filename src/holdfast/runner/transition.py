@@ -55,13 +55,17 @@ def read_layout(folder: Path, name: str = LAYOUT) -> Layout | None:
 
 
 def write_layout(folder: Path, layout: Layout) -> None:
-    """Write the layout atomically, preserving ``last_folder``, which is in no cluster file. Raises RunError."""
-    former = read_layout(folder)
-    if previous := former or read_layout(folder, FORMER_LAYOUT):
-        layout = replace(layout, last_folder=max(layout.last_folder, previous.last_folder))
-    if former:
-        # A host that has left comes back reinstalled, or its address goes to another machine.
-        for address in {host.address for host in former.hosts} - {host.address for host in layout.hosts}:
+    """Write the layout atomically. Raises RunError.
+
+    ``last_folder`` is carried over from the previous layout, because it cannot be derived from the cluster file.
+    """
+    stored_layout = read_layout(folder)
+    if previous_layout := stored_layout or read_layout(folder, FORMER_LAYOUT):
+        layout = replace(layout, last_folder=max(layout.last_folder, previous_layout.last_folder))
+    if stored_layout:
+        # Forget the SSH keys of hosts that have left: they come back reinstalled, or another machine gets the
+        # address.
+        for address in {host.address for host in stored_layout.hosts} - {host.address for host in layout.hosts}:
             KnownKeys(folder / HOST_KEYS).forget(address)
     files.replace(folder.resolve() / LAYOUT, json.dumps(layout.as_json(), indent=1, sort_keys=True) + "\n", 0o600)
 
@@ -73,7 +77,10 @@ def forget_layout(folder: Path) -> None:
 
 
 def refuse_layout(folder: Path, design: Design) -> None:
-    """Raise RunError if no apply leads from a folder's layout to a design; servers would merely seem unreachable."""
+    """Raise RunError if a design cannot be applied to the layout in a folder.
+
+    Without this check, the servers would merely seem unreachable.
+    """
     layout = read_layout(folder)
     refuse_tunnel_switch(layout, design)
     if layout and layout.survivor:
@@ -92,7 +99,10 @@ def refuse_tunnel_switch(saved: Layout | None, design: Design) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Transition:
-    """The path from the layout in an operator's ``folder`` to a design. Most applies have no ``phases``."""
+    """The steps from the layout in an operator's ``folder`` to a design.
+
+    ``phases`` is empty unless members join or leave. The operator names ``excluded_hosts`` with --without.
+    """
 
     folder: Path
     phases: tuple[Phase, ...]
@@ -107,70 +117,83 @@ class Transition:
         """Describe the steps. Raises RunError if they are unsafe now, UnreachableError if an old host is down."""
         if not self.phases:
             return ()
-        known = {identifier for host in self.phases[0].start.hosts for identifier in (host.name, host.address)}
+        known_hosts = {identifier for host in self.phases[0].start.hosts for identifier in (host.name, host.address)}
         reasons = [
             *transition_obstacles(self.phases, self.without),
-            *find_returning_hosts(known, self.phases[-1].after, host_states),
+            *find_returning_hosts(known_hosts, self.phases[-1].after, host_states),
         ]
         if not reasons and not fleet.unreachable:
-            async with self._connect_former_hosts(fleet) as former:
-                old = make_phase_fleet(self.phases[0].before, fleet, former)
+            async with self._connect_former_hosts(fleet) as former_wires:
+                old_fleet = make_phase_fleet(self.phases[0].before, fleet, former_wires)
                 for phases in by_site(self.phases).values():
                     site = replace(self, phases=phases)
-                    reasons += [*await site._find_unhealthy_members(old), *await site._find_endangered_backups(old)]
-                reasons += await find_stranded_mail(self.phases[0].before, self.phases[-1].after, old)
+                    reasons += [
+                        *await site._find_unhealthy_members(old_fleet),
+                        *await site._find_endangered_backups(old_fleet),
+                    ]
+                reasons += await find_stranded_mail(self.phases[0].before, self.phases[-1].after, old_fleet)
         refuse_unsafe_change(reasons)
         return describe_transition(self.phases, self.without)
 
     async def _find_unhealthy_members(self, fleet: Fleet) -> list[str]:
-        first = self.phases[0]
-        if first.start.unsettled:
-            # An interrupted apply may have left a member half changed; only continuing repairs it. Gates still apply.
+        first_phase = self.phases[0]
+        if first_phase.start.unsettled:
+            # An interrupted apply may have left a member unhealthy, and only continuing repairs it. The health gates
+            # still protect each step.
             return []
-        needed = frozenset(
+        required_members = frozenset(
             member
             for phase in self.phases
             for name in phase.regrouped_components
-            for member in first.staying_members(name)
+            for member in first_phase.staying_members(name)
         )
         return [
             f"{member.name} must be healthy while others join or leave, and is {reading.state}: {reading.reason}. "
             "Repair it with the previous file first, or switch its host off and remove it as dead"
-            for member, reading in sorted((await observe(first.before, fleet, needed)).items())
+            for member, reading in sorted((await observe(first_phase.before, fleet, required_members)).items())
             if reading.state is not State.OK
         ]
 
     async def _find_endangered_backups(self, fleet: Fleet) -> list[str]:
         """Return an error message for each database whose backups are all in repositories that will be dropped."""
-        first, engines = self.phases[0], self.phases[-1].after.components
-        names = [name for name in first.start.archives if name in engines and engines[name].backups.inventory]
-        lasting = {place for name in names for place in surviving_archives(self.phases, name)}
-        places = dict(enumerate((place for name in names for place in first.start.archives[name]), start=1))
+        first_phase, engines = self.phases[0], self.phases[-1].after.components
+        names = [name for name in first_phase.start.archives if name in engines and engines[name].backups.inventory]
+        surviving_repositories = {
+            repository for name in names for repository in surviving_archives(self.phases, name)
+        }
+        repositories = dict(
+            enumerate((repository for name in names for repository in first_phase.start.archives[name]), start=1)
+        )
         # During a transfer, hosts are configured with different repositories.
-        if first.start.transfers or not set(places.values()) - lasting - self.without:
+        if first_phase.start.transfers or not set(repositories.values()) - surviving_repositories - self.without:
             return []
-        if await is_standby_site(first.before, fleet):
+        if await is_standby_site(first_phase.before, fleet):
             # A standby site cannot make backups, and starts with a full one when it takes over.
             return []
-        inventories = await list_backups(first.before, fleet, thorough=False)
+        inventories = await list_backups(first_phase.before, fleet, thorough=False)
         # Servers number the repositories as the previous file did.
         backed_up = {
             inventory.database
             for inventory in inventories
-            if places.get(inventory.number, inventory.place) in lasting and inventory.backups
+            if repositories.get(inventory.number, inventory.place) in surviving_repositories and inventory.backups
         }
-        # A failed listing names no database. Neither does that of a member left half changed by an interrupted apply.
-        unknown = () if first.start.unsettled else find_unlisted_backups(first.before, self.without, inventories)
+        # A database is missing from the inventories if its listing failed. After an interrupted apply that is
+        # expected, because a half-changed member cannot list its backups.
+        unlisted_names = (
+            ()
+            if first_phase.start.unsettled
+            else find_unlisted_backups(first_phase.before, self.without, inventories)
+        )
         return [
             f"no remaining repository has a backup of {name}. Run holdfast backup run with the previous file first"
-            + ("; if it is new, add it with another apply" if name in unknown else "")
-            for name in sorted({*unknown, *(inventory.database for inventory in inventories)} - backed_up)
+            + ("; if it is new, add it with another apply" if name in unlisted_names else "")
+            for name in sorted({*unlisted_names, *(inventory.database for inventory in inventories)} - backed_up)
         ]
 
     @asynccontextmanager
     async def _connect_former_hosts(self, fleet: Fleet) -> AsyncIterator[dict[Host, Wire]]:
         """Yield wires to the live hosts whose name and address are no longer in the cluster file."""
-        changed = displaced_hosts(self.phases[0].start, self.phases[-1].after)
+        displaced = displaced_hosts(self.phases[0].start, self.phases[-1].after)
         wires: dict[Host, Wire] = {}
         async with AsyncExitStack() as stack:
             for host in (host for phase in self.phases for host in phase.released if host.name not in self.without):
@@ -178,13 +201,13 @@ class Transition:
                     wires[host] = await self.reach(host)
                     stack.push_async_callback(wires[host].close)
                 except WireError as error:
-                    if host not in changed:
+                    if host not in displaced:
                         raise UnreachableError(
                             f"{error}\n{host.name} is being removed, but does not answer; nothing was changed. If it "
                             f"is permanently lost, make sure that it stays off and add --without {host.name}"
                         ) from error
                     # The machine already has its new address, or a new machine has replaced it.
-                    wires[host] = fleet.wires[changed[host].name]
+                    wires[host] = fleet.wires[displaced[host].name]
             yield wires
 
     async def carry_out(
@@ -200,66 +223,84 @@ class Transition:
             await converge.apply(ctx, plan)
             self.record(layout_of(ctx.design))
             return
-        async with self._connect_former_hosts(ctx.fleet) as former, self._lock_former_hosts(ctx, former, command):
+        async with (
+            self._connect_former_hosts(ctx.fleet) as former_wires,
+            self._lock_former_hosts(ctx, former_wires, command),
+        ):
             await converge.take_over(ctx, plan)
             for phase in self.phases:
-                old = replace(ctx, design=phase.before, fleet=make_phase_fleet(phase.before, ctx.fleet, former))
-                await self._shrink(old, phase, ctx, push_state)
-                fleet, successors = make_phase_fleet(phase.after, ctx.fleet, former), phase.successors(ctx.design)
-                new = replace(ctx, design=phase.after, fleet=fleet, values=values(phase.after), successors=successors)
-                await self._grow(new, phase, push_state)
+                old_ctx = replace(
+                    ctx, design=phase.before, fleet=make_phase_fleet(phase.before, ctx.fleet, former_wires)
+                )
+                await self._shrink(old_ctx, phase, ctx, push_state)
+                fleet, successors = (
+                    make_phase_fleet(phase.after, ctx.fleet, former_wires),
+                    phase.successors(ctx.design),
+                )
+                new_ctx = replace(
+                    ctx, design=phase.after, fleet=fleet, values=values(phase.after), successors=successors
+                )
+                await self._grow(new_ctx, phase, push_state)
 
     @asynccontextmanager
     async def _lock_former_hosts(
-        self, ctx: RunContext, former: Mapping[Host, Wire], command: str
+        self, ctx: RunContext, former_wires: Mapping[Host, Wire], command: str
     ) -> AsyncIterator[None]:
-        changed = displaced_hosts(self.phases[0].start, ctx.design)
+        displaced = displaced_hosts(self.phases[0].start, ctx.design)
         async with AsyncExitStack() as stack:
-            for host, wire in former.items():
+            for host, wire in former_wires.items():
                 fleet = Fleet({host.name: wire}, {})
                 # This run already holds the lock of that machine, under its new name or address.
-                with suppress(LockedError) if host in changed else nullcontext():
+                with suppress(LockedError) if host in displaced else nullcontext():
                     for running_task in (await stack.enter_async_context(locked(fleet, command))).values():
                         await follow(replace(ctx, fleet=fleet), host.name, running_task)
             yield
 
-    async def _shrink(self, old: RunContext, phase: Phase, target: RunContext, push_state: PushState) -> None:
+    async def _shrink(self, old_ctx: RunContext, phase: Phase, target_ctx: RunContext, push_state: PushState) -> None:
         if not phase.leaving and not phase.released:
             return
         self.record(replace(phase.start, unsettled=phase.start.unsettled | phase.leaving))
-        await push_state(target)
+        await push_state(target_ctx)
         for (site,) in by_site((phase,)).values():
-            await membership.leave(replace(old, design=site.before, successors=site.successors(target.design)), site)
+            await membership.leave(
+                replace(old_ctx, design=site.before, successors=site.successors(target_ctx.design)), site
+            )
         for host in phase.released:
-            if host.name in old.fleet.wires:
-                await self.release(old, host.name)
+            if host.name in old_ctx.fleet.wires:
+                await self.release(old_ctx, host.name)
 
     async def release(self, ctx: RunContext, host: str) -> None:
         """Clear a host whose members have left. Raises RunError."""
         await removal.release_host(ctx, host)
 
     async def _grow(self, ctx: RunContext, phase: Phase, push_state: PushState) -> None:
-        end = layout_of(phase.after)
-        gone = (phase.leaving | phase.start.unsettled).difference(phase.after.members)
-        interim = replace(layout_during_transfers(phase.start, end, phase.transfers), unsettled=phase.joining | gone)
-        lost = []
+        final_layout = layout_of(phase.after)
+        departed_members = (phase.leaving | phase.start.unsettled).difference(phase.after.members)
+        interim_layout = replace(
+            layout_during_transfers(phase.start, final_layout, phase.transfers),
+            unsettled=phase.joining | departed_members,
+        )
+        lost_transfers = []
         for (site,) in by_site((phase,)).values():
             site_ctx = replace(ctx, design=site.after)
-            begun = (transfer for transfer in site.transfers if transfer in interim.transfers)
-            lost += [transfer for transfer in begun if await transfers.is_lost(site_ctx, transfer)]
+            started_transfers = (transfer for transfer in site.transfers if transfer in interim_layout.transfers)
+            lost_transfers += [
+                transfer for transfer in started_transfers if await transfers.is_lost(site_ctx, transfer)
+            ]
             await transfers.abandon(site_ctx, site.start, site.transfers)
             transfers.warn_of_dead_targets(site_ctx, site.start, site.transfers)
-        interim = replace(
-            interim, transfers=tuple(transfer for transfer in interim.transfers if transfer not in lost)
+        interim_layout = replace(
+            interim_layout,
+            transfers=tuple(transfer for transfer in interim_layout.transfers if transfer not in lost_transfers),
         )
-        self.record(interim)
+        self.record(interim_layout)
         await push_state(ctx)
         if phase.joining or phase.transfers:
             await converge.prepare(ctx, await _replan(ctx))
             ctx = await ensure_key_pairs(ctx)
-        if unseeded := [transfer for transfer in phase.transfers if transfer not in interim.transfers]:
+        if unseeded := [transfer for transfer in phase.transfers if transfer not in interim_layout.transfers]:
             await transfers.seed(ctx, unseeded)
-            self.record(replace(interim, transfers=phase.transfers))
+            self.record(replace(interim_layout, transfers=phase.transfers))
             await push_state(ctx)
         if phase.joining:
             await membership.join(ctx, phase)
@@ -271,10 +312,10 @@ class Transition:
             )
             for (site,) in by_site((phase,)).values():
                 await transfers.catch_up(replace(ctx, design=site.after), site.transfers)
-            self.record(replace(end, unsettled=gone))
+            self.record(replace(final_layout, unsettled=departed_members))
             await push_state(ctx)
         await converge.apply(ctx, await _replan(ctx))
-        self.record(end)
+        self.record(final_layout)
 
 
 def refuse_unsafe_change(reasons: Iterable[str]) -> None:
@@ -288,10 +329,10 @@ def find_returning_hosts(known: set[str], target: Design, host_states: Mapping[s
 
     ``known`` contains the names or addresses of hosts that are not new.
     """
-    new = (host for host in target.spec.hosts if known.isdisjoint((host.name, host.address)))
+    new_hosts = (host for host in target.spec.hosts if known.isdisjoint((host.name, host.address)))
     return [
         f"{host.name} is new, but still has members of this cluster from before. Reinstall its operating system"
-        for host in new
+        for host in new_hosts
         if host.name in host_states and host_states[host.name].ledger["units"]
     ]
 

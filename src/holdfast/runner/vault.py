@@ -54,7 +54,7 @@ SEPARATE_CAS = "pki/apart"
 ID = "vault/id"
 CLUSTER = "vault/cluster"
 RECOVERY = "vault/recovery"
-# Shorter values (an operator may set a number) occur in many harmless texts, so they are not masked.
+# Shorter secrets, such as a number that an operator has set, occur in many harmless texts and are not masked.
 MIN_SECRET_LENGTH = 6
 _ALPHABET = string.ascii_letters + string.digits
 # Crockford's base32, which has no look-alike characters.
@@ -98,8 +98,9 @@ class Vault:
     def values_for(self, design: Design, now: datetime) -> dict[str, str]:
         """Return all values that a design references, generating missing and expiring ones (in memory).
 
-        Certificates live on the servers, so ``NAME.crt`` and ``NAME.key`` remain marks that the servers fill in.
-        ``NAME.pem`` is a new certificate for a server that needs one, and ``NAME/issuer.pem`` signs its renewals.
+        Servers renew their own certificates, so ``NAME.crt`` and ``NAME.key`` remain placeholders that the servers
+        fill in. ``NAME.pem`` is a new certificate for a server that needs one, and ``NAME/issuer.pem`` signs its
+        renewals.
 
         Raises VaultError if a user-supplied file cannot be read, or the vault belongs to another cluster.
         """
@@ -110,28 +111,31 @@ class Vault:
             )
         for secret in design.secrets():
             self._provide_secret(secret)
-        computed = {ID: self.id, OWN_NAMES: value(OWN_NAMES)} | self._certificates(design, now)
-        computed[GENERATION] = self._values.get(GENERATION, "")
-        computed |= {
+        computed_values = {ID: self.id, OWN_NAMES: value(OWN_NAMES)} | self._certificates(design, now)
+        computed_values[GENERATION] = self._values.get(GENERATION, "")
+        computed_values |= {
             secret.name: systemd_value(self._values[secret.name]) for secret in design.secrets() if secret.given
         }
         if design.spec.ssh.operators:
-            computed[LAB_KEY] = _read_lab_public_key(self.path.parent / LAB_KEY_FILE)
-        # A secret that joins the design during a rotation has one value only.
-        rotating = design.secrets() if self.phase.overlaps else ()
+            computed_values[LAB_KEY] = _read_lab_public_key(self.path.parent / LAB_KEY_FILE)
+        # A secret that is added during a rotation has no old and new value, so its one value serves as both.
+        rotating_secrets = design.secrets() if self.phase.overlaps else ()
         rotation_defaults = {
             form(secret.name): self._values[secret.name]
-            for secret in rotating
+            for secret in rotating_secrets
             for form in (old_value_name, new_value_name)
         }
         empty_key_pairs = {key_pair.name: "" for key_pair in design.key_pairs()}
-        plain = rotation_defaults | self._values
-        templated = (secret for secret in design.secrets() if secret.variables)
+        stored_values = rotation_defaults | self._values
+        templated_secrets = (secret for secret in design.secrets() if secret.variables)
         return (
             empty_key_pairs
-            | plain
-            | computed
-            | {secret.name: fill_variables(plain[secret.name], secret, plain) for secret in templated}
+            | stored_values
+            | computed_values
+            | {
+                secret.name: fill_variables(stored_values[secret.name], secret, stored_values)
+                for secret in templated_secrets
+            }
         )
 
     def _certificates(self, design: Design, now: datetime) -> dict[str, str]:
@@ -148,12 +152,12 @@ class Vault:
             main_ca, general_certs, self._values.get(browser_ca_name, ""), now
         )
         values: dict[str, str] = {}
-        replaced = (
+        old_authorities = (
             {name: pair for name in names if (pair := self._pair(old_value_name(name)))}
             if self.phase.overlaps
             else {}
         )
-        for name, old_ca in replaced.items():
+        for name, old_ca in old_authorities.items():
             values[f"{name}.crt"] = old_ca.certificate + self._values[new_value_name(f"{name}.crt")]
         for certificate in certificates:
             authority = authorities[certificate.authority]
@@ -161,7 +165,9 @@ class Vault:
             values |= {name: value(name) for name in (f"{certificate.name}.crt", f"{certificate.name}.key")}
             values[f"{certificate.name}.pem"] = issue(authority, certificate, now).pem
             if certificate.browsers and self.phase is Phase.SWITCH:
-                values[f"{certificate.name}.pem"] += cross_sign(authority, replaced[certificate.authority], now)
+                values[f"{certificate.name}.pem"] += cross_sign(
+                    authority, old_authorities[certificate.authority], now
+                )
         return values
 
     @property
@@ -180,18 +186,24 @@ class Vault:
             values[old_value_name(f"{BROWSER_CA}.crt")] = values[f"{BROWSER_CA}.crt"]
             values |= {name: values[new_value_name(name)] for name in values if new_value_name(name) in values}
         elif phase is Phase.REVOKE:
-            # Not earlier: until now a stolen host certificate could fetch the new keys.
+            # Start the new generation only now: until this phase, a stolen host certificate could fetch its keys.
             self.start_generation()
         elif phase is Phase.NONE:
             rotation_prefixes = (PHASE, old_value_name(""), new_value_name(""))
             self._values = {name: text for name, text in values.items() if not name.startswith(rotation_prefixes)}
 
     def start_generation(self) -> None:
-        """Change `GENERATION` (in memory). It is random, so that an intruder cannot prepare for the next one."""
+        """Set a new `GENERATION` (in memory), which makes the servers distrust the keys that they shared before.
+
+        The value is random, so that an intruder cannot prepare for the next one.
+        """
         self._values[GENERATION] = secrets.token_hex(8)
 
     def _successors(self, design: Design, now: datetime) -> dict[str, str]:
-        """Return new passwords and a successor for every CA in the vault; an unused CA may return with its layer."""
+        """Return new passwords, and a successor for every CA in the vault.
+
+        Unused CAs are included, because their layer may be added again later.
+        """
         successors = {secret.name: _generate_password(secret.length) for secret in design.secrets() if secret.rotates}
         for name in (key.removesuffix(".key") for key in self._values if key.startswith((f"{CA}.", f"{CA}/"))):
             if old_ca := self._pair(name):
@@ -234,7 +246,7 @@ class Vault:
         self._values[f"{IMPORTED}{layer}"] = "yes"
 
     def forget_imports(self) -> None:
-        """Forget all imports, which closes those applications again: the next servers will have no data."""
+        """Forget all imports, so that applications which wait for one are closed again: new servers have no data."""
         self._values = {name: text for name, text in self._values.items() if not name.startswith(IMPORTED)}
 
     def store_public_keys(self, public_keys: Mapping[str, str]) -> None:
@@ -258,7 +270,7 @@ class Vault:
         return {secret.name: self._read(secret) for secret in design.secrets() if secret.file}
 
     def secret_names(self) -> dict[str, str]:
-        """Return value → name of everything that must never be printed (certificates are public)."""
+        """Map every value that must never be printed to its name. Certificates are public, and are left out."""
         return {
             text: name
             for name, text in self._values.items()

@@ -5,7 +5,7 @@ import re
 from holdfast import __version__
 from holdfast.runner.errors import RunError
 
-# The end of every message that refuses the state of the one release before 1.0.0.
+# The end of every message that refuses a state or host from version 0.1.0.
 OBSOLETE_VERSION = (
     "Holdfast 0.1.0, which is no longer supported: update the cluster with Holdfast 1.0.0 first. Nothing was changed"
 )

@@ -7,9 +7,9 @@ from holdfast.design.load import recipe_of, release_of, tree_of
 from holdfast.model.aliases import respell_command
 from holdfast.model.recipe import split_release_name
 from holdfast.model.spec import Source, Spec
-from holdfast.runner.cluster import Cluster, refuse_takeovers
+from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.operation import Operation
+from holdfast.runner.operation import Operation, refuse_takeovers
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.views.changes import plan_lines, removal_lines, step_lines

@@ -216,8 +216,8 @@ def test_on_most_days_nothing_happens(host: Host) -> None:
 def test_an_apply_renews_what_the_host_could_not(host: Host) -> None:
     host.apply(now() - timedelta(days=61))
     found = host.look()["states"]
-    assert found["certificate:pki/host/a"]["why"].startswith("ends ")
-    assert found[f"file:{host.folder}/host.pem"]["why"] == "its certificate is reissued"
+    assert found["certificate:pki/host/a"]["reason"].startswith("expires ")
+    assert found[f"file:{host.folder}/host.pem"]["reason"] == "its certificate is reissued"
     host.apply()
     assert host.days_left() >= 89
 
@@ -234,8 +234,8 @@ def test_each_certificate_is_judged_by_its_own_end(host: Host, tmp_path: Path, d
         parts.append({"key": name, "name": name, "issuer": digest_of(issuer), "renew_s": 30 * 86400.0})
     found = certificates.inspect_certificates(parts)
     assert found["good"] == {}
-    assert found["due"]["why"].startswith("ends ")
-    assert found["ended"]["why"].startswith("cannot be read" if damaged else "expires ")
+    assert found["due"]["reason"].startswith("expires ")
+    assert found["ended"]["reason"].startswith("cannot be read" if damaged else "expires ")
 
 
 def test_a_renewal_that_was_cut_off_is_finished_by_the_next(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:

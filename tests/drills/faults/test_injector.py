@@ -34,7 +34,7 @@ KILLED_INJECTOR = """
 import json, os, signal, sys
 from pathlib import Path
 from holdfast.runner.onhost import fault
-fault.STATE, fault.SYSTEMD = Path(sys.argv[1]), Path("/nowhere")
+fault.FAULTS_DIR, fault.SYSTEMD = Path(sys.argv[1]), Path("/nowhere")
 fault.answer(json.loads(sys.argv[2]))
 os.kill(os.getpid(), signal.SIGKILL)
 """
@@ -275,7 +275,7 @@ class Place:
             return Output(0, "broken" if self.faults else "")
         request = json.loads(zlib.decompress(base64.b64decode(stdin.splitlines()[0])))["request"]
         if request["do"] == self.refuses:
-            return Output(0, json.dumps({"event": "failed", "why": "it is stuck"}) + "\n")
+            return Output(0, json.dumps({"event": "failed", "reason": "it is stuck"}) + "\n")
         self.journal.append(f"{request['do']} {request['id']} on {self.name}")
         switched = request["do"] == "heal" and request["id"] not in self.faults
         (self.faults.add if request["do"] == "inject" else self.faults.discard)(request["id"])

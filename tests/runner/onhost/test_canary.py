@@ -69,7 +69,7 @@ def s3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Data]:
 )
 def test_a_bucket(s3: Data, bucket: str, key: str, verdict: str, why: str) -> None:
     found = answer(s3 | {"storage": s3["storage"] | {"bucket": bucket, "access_key": key}})
-    assert (found["verdict"], why in found["why"]) == (verdict, True), found
+    assert (found["verdict"], why in found["reason"]) == (verdict, True), found
 
 
 def test_a_wrong_key_is_no_protection(s3: Data) -> None:

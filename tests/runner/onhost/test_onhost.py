@@ -73,7 +73,7 @@ def test_a_wrong_mode_is_seen(tmp_path: Path) -> None:
     part = a_file(tmp_path / "x", "1")
     acted(part)
     Path(part["path"]).chmod(0o600)
-    assert "should be" in looked(part)["states"][part["key"]]["why"]
+    assert "should be" in looked(part)["states"][part["key"]]["reason"]
 
 
 def test_sensitive_files_are_not_shown(tmp_path: Path) -> None:
@@ -113,11 +113,11 @@ def test_what_is_not_wanted_any_more_goes_only_if_unchanged(tmp_path: Path, monk
     acted(ours, touched)
     Path(touched["path"]).write_text("precious")
     monkeypatch.setattr(act, "run", lambda *_: Result("systemctl", 0))
-    assert set(looked()["extra"]) == {ours["path"], touched["path"]}
+    assert set(looked()["obsolete_files"]) == {ours["path"], touched["path"]}
     acted(remove=[ours["path"], touched["path"]])
     assert not Path(ours["path"]).exists()
     assert Path(touched["path"]).read_text() == "precious"
-    assert set(looked()["extra"]) == {touched["path"]}
+    assert set(looked()["obsolete_files"]) == {touched["path"]}
 
 
 def unpacked(
@@ -241,7 +241,7 @@ def test_a_link_is_moved_and_given_up_like_a_file(tmp_path: Path) -> None:
     acted(part)
     acted(part | {"target": "/b"})
     assert state(part | {"target": "/b"}) == "same"
-    assert looked()["extra"] == {part["path"]: "link to /b"}
+    assert looked()["obsolete_files"] == {part["path"]: "link to /b"}
 
 
 def a_step(flag: Path) -> Data:

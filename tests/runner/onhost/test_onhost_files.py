@@ -342,12 +342,12 @@ def test_foreign_code_of_a_build_writes_nothing_as_root(
 
         monkeypatch.setattr(build, "run_build_commands", shell)
         request = {
-            "own": "/releases/1",
-            "needed": "",
+            "release_dir": "/releases/1",
+            "dependencies_dir": "",
             "on_server": False,
             "finish": [],
             "environment": {},
-            "there": [],
+            "known_pieces": [],
             "source": str(tmp_path / "source"),
             "pieces": {},
         }
@@ -373,6 +373,6 @@ def test_a_folder_that_its_service_made_a_link_is_no_way_to_another(tmp_path: Pa
     part = {"kind": "directory", "key": "directory:u", "path": str(tmp_path / "uploads"), "mode": 0o750}
     part |= {"owner": "nobody", "group": "nogroup"}
     with untouched(victim):
-        assert "uploads is a link to" in look.inspect_part(part, {})["why"]
+        assert "uploads is a link to" in look.inspect_part(part, {})["reason"]
         with pytest.raises(HostError, match=r"uploads is a link to .* \(made by "):
             act.make_directory(part)

@@ -27,4 +27,4 @@ def test_it_goes_on_when_the_other_has_ended(monkeypatch: pytest.MonkeyPatch) ->
     with ExitStack() as other:
         other.enter_context(turn.exclusive_change())
         monkeypatch.setattr(turn, "emit_event", lambda **_: other.close())
-        assert retire.answer({}) == {"left": []}
+        assert retire.answer({}) == {"kept_files": []}

@@ -144,7 +144,7 @@ def test_services_in_the_way_are_found_by_their_unit_and_by_their_port(server: S
         "member": "sql@a",
         "ports": ["5432"],
         "folder": "/var/lib/books",
-        "words": "a database",
+        "description": "a database",
     }
     assert (found["books.service"]["member"], found["books.service"]["ports"]) == ("web@a", ["80"])
 

@@ -114,8 +114,8 @@ def test_a_disk_without_any_room_is_named_and_not_its_number(
 
     monkeypatch.setattr(act, "answer", full)
     with pytest.raises(SystemExit):
-        main({"ask": "act"}, stay=False)
-    assert "free some space" in json.loads(capsys.readouterr().out)["why"]
+        main({"ask": "act"}, keep_running=False)
+    assert "free some space" in json.loads(capsys.readouterr().out)["reason"]
 
 
 def test_a_deleted_file_that_is_still_open_is_named_with_its_process(tmp_path: Path) -> None:

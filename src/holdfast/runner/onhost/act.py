@@ -42,6 +42,7 @@ def answer(request: Data) -> Data:
         ledger[name] = request.get(name, ledger[name])
     write_ledger(ledger)
     remove(ledger, request["remove"], request["stop"])
+    # The ledger's ``owed`` holds the reloads and restarts that are still to be done, by unit.
     ledger["owed"] |= {unit: "restart" for entry in request["members"] for unit in entry.get("restart", ())}
     members = [(entry["name"], group_by_kind(entry["parts"])) for entry in request["members"]]
     for member, parts_by_kind in members:
@@ -62,7 +63,7 @@ def group_by_kind(parts: list[Data]) -> dict[str, list[Data]]:
 
 def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]) -> None:
     """Apply the parts of one member in the fixed order of kinds. Raises HostError."""
-    before = copy.deepcopy(ledger)
+    original_ledger = copy.deepcopy(ledger)
     record_pending_restarts(ledger, parts_by_kind["file"] + parts_by_kind["link"])
     for part in parts_by_kind["user"]:
         add_user(part)
@@ -74,17 +75,17 @@ def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data
     for part in [part for part in parts_by_kind["step"] if part["ahead"]]:
         run_step(part)
     regular_files = [part for part in parts_by_kind["file"] if not part["early"]]
-    saved = {part["path"]: snapshot(Path(part["path"])) for part in regular_files}
+    snapshots = {part["path"]: snapshot(Path(part["path"])) for part in regular_files}
     write_files(ledger, member, regular_files)
     try:
-        restarts = any(ledger["owed"].get(part["name"]) == "restart" for part in parts_by_kind["unit"])
-        verify(parts_by_kind["unit"] if regular_files or parts_by_kind["link"] or restarts else [])
+        needs_restart = any(ledger["owed"].get(part["name"]) == "restart" for part in parts_by_kind["unit"])
+        verify(parts_by_kind["unit"] if regular_files or parts_by_kind["link"] or needs_restart else [])
         for part in parts_by_kind["once"]:
             mark_once(part)
     except HostError:
-        for path, previous in saved.items():
-            restore_snapshot(Path(path), previous)
-        write_ledger(before)
+        for path, file_snapshot in snapshots.items():
+            restore_snapshot(Path(path), file_snapshot)
+        write_ledger(original_ledger)
         raise
     for part in parts_by_kind["link"]:
         make_link(ledger, member, part)
@@ -122,7 +123,7 @@ def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
 
 
 def back_up_former_file(path: Path) -> None:
-    """Back up a foreign file, with its owner and mode, before Holdfast replaces it."""
+    """Back up a file that Holdfast did not write, with its owner and mode, before Holdfast replaces it."""
     if files.is_file(path):
         files.make_folder(FORMER, 0o700, os.geteuid(), os.getegid())
         files.copy(path, FORMER / path.relative_to("/"))
@@ -184,10 +185,14 @@ def restore_snapshot(path: Path, before: tuple[bytes, os.stat_result] | None) ->
 
 
 def apply_units(ledger: Ledger, member: str, units: list[Data], changed: list[str]) -> None:
-    """Start, reload, restart or stop units as the design and the ledger demand; ``changed``: files just written."""
+    """Start, reload, restart or stop units as the design and the ledger demand.
+
+    ``changed`` lists the paths of the files that were just written.
+    """
     names = [part["name"] for part in units]
     reload_systemd_if_needed(names, changed)
-    # System units that belong to no member. The units of other members wait for their own new files.
+    # First reload or restart the system's own units. Units of other members are skipped: they wait for their new
+    # files.
     for name in [name for name in ledger["owed"] if name not in names and name not in ledger["units"]]:
         if unit_states([name])[name].get("ActiveState") == "active":
             ensure_running(ledger, name, ledger["owed"][name])
@@ -207,8 +212,7 @@ def apply_units(ledger: Ledger, member: str, units: list[Data], changed: list[st
 def reload_systemd_if_needed(names: list[str], changed: list[str]) -> None:
     """Run ``systemctl daemon-reload`` only if needed, including when an interrupted apply left it undone.
 
-    A reload takes a third of a second, or more on a busy server. So does disabling a unit with an old init script
-    (Debian's tool does it twice), even if the unit is already disabled.
+    A reload takes a third of a second, or more on a busy server, so it is worth avoiding.
     """
     stale = any(state.get("NeedDaemonReload") == "yes" for state in unit_states(names).values())
     if stale or any(path.startswith(UNIT_FILES) for path in changed):
@@ -251,7 +255,8 @@ def run_step(part: Data) -> bool:
     if not ask(part["unless"]).ok:
         emit_event(event="step", name=part["name"])
         result = run(part["argv"], part["timeout_s"])
-        # The step's check may test only a file name, and a name reaches the disk before the data does.
+        # Flush now: the step's check may test only that a file exists, and a file's name reaches the disk before its
+        # data.
         files.flush(*files.SYSTEM)
         if result.exit_code not in (0, os.EX_TEMPFAIL):
             raise HostError(result.failure)
@@ -259,9 +264,11 @@ def run_step(part: Data) -> bool:
             emit_event(event="note", text=output)
         if result.exit_code:
             return False
-        after = ask(part["unless"])
-        if not after.ok:
-            raise HostError(f"step {part['name']} ran, but its check still fails: {after.stdout or after.stderr}")
+        check_result = ask(part["unless"])
+        if not check_result.ok:
+            raise HostError(
+                f"step {part['name']} ran, but its check still fails: {check_result.stdout or check_result.stderr}"
+            )
     emit_event(event="done", key=part["key"])
     return True
 

@@ -34,14 +34,20 @@ def find_alterations(inspection: Inspection, installed: set[str]) -> Alterations
 
 
 def find_overrides(units: Collection[str], systemd: Path) -> Iterator[str]:
-    """Yield the administrator's unit files and drop-ins for the given units. Links only enable or mask: skip them."""
+    """Yield the administrator's unit files and drop-ins for the given units.
+
+    Symbolic links are skipped, because they only enable or mask a unit.
+    """
     for unit in (*units, "service", "system.slice"):
         paths = (*systemd.glob(f"system*/{unit}"), *systemd.glob(f"system*/{unit}.d/*.conf"))
         yield from sorted(str(path) for path in paths if not path.is_symlink())
 
 
 def find_redirecting_variables(assignments: str) -> tuple[str, ...]:
-    """Return the names of the variables that redirect a program's connections or libraries. Values may be secret."""
+    """Return the names of variables that redirect a program's connections or libraries.
+
+    Their values are left out, because they may be secret.
+    """
     names = re.findall(r"^(?:export )?((?i:https?|all)_(?i:proxy)|(?:LD_|PYTHON)\w+)=", assignments, re.M)
     return tuple(sorted(set(names)))
 

@@ -15,7 +15,7 @@ from typing import IO
 from holdfast.host.errors import HostError
 from holdfast.host.files import opened
 
-# The owner of all untrusted files, so that their links are not trusted like root's.
+# The UID of the user nobody, who owns all untrusted files. Holdfast follows only links that belong to root.
 NOBODY = 65534
 # Maps archives to directories where they are already unpacked, so that their files can be hard-linked.
 Unpacked = Mapping[tarfile.TarFile, Path]
@@ -34,27 +34,27 @@ def receive_stdin(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
 
 
 def extract(
-    archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile, unpacked: Unpacked = NONE_UNPACKED
+    archive: tarfile.TarFile, folder: Path, *more_archives: tarfile.TarFile, unpacked: Unpacked = NONE_UNPACKED
 ) -> None:
     """Unpack archives into an empty directory as `extract_here` does. Raises HostError."""
     with opened(folder) as folder_fd:
-        extract_here(archive, Path(f"/proc/self/fd/{folder_fd}"), *more, unpacked=unpacked)
+        extract_here(archive, Path(f"/proc/self/fd/{folder_fd}"), *more_archives, unpacked=unpacked)
 
 
 def extract_here(
-    archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile, unpacked: Unpacked = NONE_UNPACKED
+    archive: tarfile.TarFile, folder: Path, *more_archives: tarfile.TarFile, unpacked: Unpacked = NONE_UNPACKED
 ) -> None:
-    """Unpack files, directories and links into a new or empty directory that no other user can change. Portable.
-
-    Raises HostError for any other entry, and if the contents exceed the free space.
+    """Unpack files, directories and links into a new or empty directory that no other user can change.
 
     The archives are untrusted. No path or link may leave the directory, except for links into ``/usr`` like those of
-    a Python environment. Of the permissions only the execute bit is kept.
+    a Python environment. Of the permissions only the execute bit is kept. Unlike `extract`, this does not need Linux.
+
+    Raises HostError for any other kind of entry, and if the contents exceed the free space.
     """
     folder.mkdir(parents=True, exist_ok=True)
     if any(folder.iterdir()):
         raise HostError(f"{folder.resolve()} is not empty, so nothing was unpacked")
-    sources = [(source, member) for source in (archive, *more) for member in source.getmembers()]
+    sources = [(source, member) for source in (archive, *more_archives) for member in source.getmembers()]
     members = [member for _, member in sources]
     for member in members:
         if reason := _rejection_reason(member):
@@ -82,12 +82,16 @@ def extract_here(
             raise HostError(f"{path.relative_to(folder)} is not allowed in an archive: it links outside the archive")
 
 
-def _extract_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, unpacked: Path | None) -> None:
+def _extract_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, unpacked_dir: Path | None) -> None:
     # An archive may contain a name twice: never write into a file that is hard-linked to another release.
     path.unlink(missing_ok=True)
     # The unpacked copy is untrusted, too: the file or one of its parents may be a link.
-    if unpacked and (existing := unpacked / member.name).resolve() == existing and existing.is_file():
-        os.link(existing, path)
+    if (
+        unpacked_dir
+        and (existing_file := unpacked_dir / member.name).resolve() == existing_file
+        and existing_file.is_file()
+    ):
+        os.link(existing_file, path)
     elif data := archive.extractfile(member):
         with path.open("wb") as file:
             shutil.copyfileobj(data, file)

@@ -19,7 +19,8 @@ from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.users import user_name
 
-# Where people keep keys. Services' folders are private, and application sources contain keys for their tests.
+# The folders that are searched for private keys. Services' folders are left out because they are private, and
+# applications' sources because they contain test keys.
 KEY_FOLDERS = ("/etc", "/home", "/root", "/srv", "/usr/local/etc", "/var/backups", "/var/lib/holdfast")
 KEY_NAME = re.compile(r"(^id_\w+|\.key|\.pem|_key)$")
 PRIVATE_KEY_HEADER = re.compile(rb"^-----BEGIN [A-Z ]*PRIVATE KEY-----", re.MULTILINE)
@@ -27,8 +28,9 @@ KEY_MAX_BYTES, SEARCH_TIMEOUT_S = 100_000, 5.0
 SHADOW, LISTS = Path("/etc/shadow"), Path("/var/lib/apt/lists")
 NO_SHELLS = ("nologin", "false", "sync")
 KEY_KINDS = ("ssh-", "ecdsa-", "sk-")
-# The commands to run. sshd reports its settings for one connection (here root's), as `Match` blocks can vary them.
+# The format in which dpkg-query lists each package.
 DPKG_FORMAT = "${db:Status-Abbrev}\t${source:Package}\t${source:Version}\t${Package}\t${Version}\n"
+# sshd reports its settings for one connection (here root's), because `Match` blocks can vary them.
 COMMANDS = {
     "ssh": ("/usr/sbin/sshd", "-T", "-C", "user=root,host=visitor.invalid,addr=192.0.2.1"),
     "sockets": ("ss", "-Hltunp"),
@@ -43,7 +45,12 @@ TIMEOUT_S = 200.0
 def answer(request: Data) -> Data:
     """Return the listening ports, login accounts, world-readable secrets and installed packages.
 
-    ``secrets`` in the request: paths of files with secrets. ``failed`` in the answer: the error of each command.
+    The request's ``secrets`` lists the paths of files that hold secrets. Of the answer's keys, these need explaining:
+    - ``failed``: the error message of each command that failed.
+    - ``open_keys``: the paths of world-readable private keys.
+    - ``searched``: whether the search for those keys finished in time.
+    - ``lists_s``: the Unix time of apt's newest package list.
+    - ``debians``: the installed packages that come from Debian itself.
     """
     with ThreadPoolExecutor(max_workers=2) as pool:
         futures = {name: pool.submit(run, argv, TIMEOUT_S) for name, argv in COMMANDS.items()}
@@ -90,8 +97,8 @@ def read_permissions(path: Path) -> Data:
     except OSError:
         return {}
     mode = stat.S_IMODE(status.st_mode)
-    passable = all(parent.stat().st_mode & stat.S_IXOTH for parent in path.parents)
-    return {"owner": user_name(status.st_uid), "mode": mode, "open": bool(mode & stat.S_IROTH) and passable}
+    is_reachable = all(parent.stat().st_mode & stat.S_IXOTH for parent in path.parents)
+    return {"owner": user_name(status.st_uid), "mode": mode, "open": bool(mode & stat.S_IROTH) and is_reachable}
 
 
 def find_readable_keys() -> tuple[list[str], bool]:
@@ -139,9 +146,13 @@ def list_login_accounts(key_files: list[str]) -> list[Data]:
         if Path(user.pw_shell).name in NO_SHELLS and user.pw_uid:
             continue
         # Report only whether there is a password, and whether it is empty.
-        field = passwords.get(user.pw_name, "*")
+        password_hash = passwords.get(user.pw_name, "*")
         keys = [key for name in key_files for key in read_authorized_keys(authorized_keys_path(name, user))]
-        credentials = {"password": not field.startswith(("!", "*")), "no_password": not field, "keys": keys}
+        credentials = {
+            "password": not password_hash.startswith(("!", "*")),
+            "no_password": not password_hash,
+            "keys": keys,
+        }
         if any(credentials.values()) or not user.pw_uid:
             logins.append({"user": user.pw_name, "uid": user.pw_uid} | credentials)
     return logins

@@ -75,23 +75,25 @@ SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def answer(request: Data) -> Data:
-    """Build the ``wanted`` outputs, "dependencies" or "release" or both, and stream them back. Raises HostError.
+    """Build a release or its dependencies, and stream the results back. Raises HostError.
 
-    The release's pieces follow it one by one, except for those listed in ``there``. ``own`` and ``needed`` are the
-    directories of the release and its dependencies on servers; the other keys are fields of a `Recipe`. The packed
-    source arrives on standard input, except for its ``pieces``, which are already stored beside ``source``.
+    The request has the fields of a `Recipe`, and:
+    - ``outputs``: what to build: "dependencies", "release" or both.
+    - ``release_dir``, ``dependencies_dir``: where servers keep these.
+    - ``known_pieces``: the pieces of the release that need not be sent back.
+    - ``pieces``: the pieces of the source, already stored beside ``source``. The rest arrives on standard input.
     """
     make_folder(FOLDER, 0o700, 0, 0)
     with receive_stdin(FOLDER, request["size_bytes"]) as source, ExitStack() as stack:
         try:
-            # A build whose operator has disconnected ends within seconds.
+            # Wait briefly: an earlier build whose operator has disconnected ends within seconds.
             stack.enter_context(hold_lock(FOLDER / "lock", 2 * MAX_REPORT_INTERVAL_S))
         except LockBusyError:
             raise HostError("another release is being built on this host") from None
         # Stop a build that a disconnected operator left running.
         run(["systemctl", "stop", f"{UNIT}.service"])
         make_folder(SECRETS_FILE.parent, 0o700, 0, 0)
-        replace(SECRETS_FILE, request["given"].encode(), 0o600)
+        replace(SECRETS_FILE, request["secret_variables"].encode(), 0o600)
         try:
             run_recipe(request, source)
         finally:
@@ -104,12 +106,12 @@ def run_recipe(request: Data, source: IO[bytes]) -> None:
     if request["on_server"]:
         ensure_packages(request["packages"])
     root = FOLDER / "server" if request["on_server"] else ensure_build_root(request["packages"], request["home"])
-    dependencies_dir = path_in_root(root, request["needed"]) if request["install"] else None
+    dependencies_dir = path_in_root(root, request["dependencies_dir"]) if request["install"] else None
     if dependencies_dir and (unfinished_marker(dependencies_dir).exists() or not dependencies_dir.exists()):
         install_dependencies(root, dependencies_dir, request)
-    if dependencies_dir and "dependencies" in request["wanted"]:
+    if dependencies_dir and "dependencies" in request["outputs"]:
         send_directory("dependencies", dependencies_dir, ())
-    if "release" in request["wanted"]:
+    if "release" in request["outputs"]:
         build_release(root, dependencies_dir, request, source)
 
 
@@ -124,12 +126,12 @@ def ensure_build_root(packages: list[str], home: str) -> Path:
     Each application has its own root, so that files left by its packages cannot get into another one's release.
     """
     root = FOLDER / hashlib.sha256(" ".join((home, *packages)).encode()).hexdigest()[:12]
-    for old in FOLDER.glob("*.new"):
+    for unfinished_root in FOLDER.glob("*.new"):
         # If creating it was interrupted, the kernel's file systems are still mounted there.
         mounts = [line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines()]
-        for mount_point in reversed([mount for mount in mounts if mount.startswith(f"{old}/")]):
+        for mount_point in reversed([mount for mount in mounts if mount.startswith(f"{unfinished_root}/")]):
             run_checked(["umount", "--lazy", mount_point])
-        remove(old)
+        remove(unfinished_root)
     if root.exists() and time.time() - root.stat().st_mtime > MAX_ROOT_AGE_S:
         # Rename it first: a partly removed root must not pass for a fresh one.
         move(root, root.with_suffix(".new"))
@@ -139,8 +141,8 @@ def ensure_build_root(packages: list[str], home: str) -> Path:
             event="note", text=f"creating a Debian build root with {', '.join(packages) or 'no extras'} (once)"
         )
         ensure_packages(["mmdebstrap"])
-        fresh = root.with_suffix(".new")
-        release = platform.freedesktop_os_release()["VERSION_CODENAME"]
+        new_root = root.with_suffix(".new")
+        codename = platform.freedesktop_os_release()["VERSION_CODENAME"]
         folder = Path("/etc/apt")
         sources = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*.[ls]*"))]
         proxies = [line for line in run_checked(["apt-config", "dump"]).splitlines() if "::Proxy" in line]
@@ -150,10 +152,11 @@ def ensure_build_root(packages: list[str], home: str) -> Path:
         ]
         mirrors = [str(path) for path in sources if path.is_file() and path.read_text().strip()]
         run_with_progress(
-            ["mmdebstrap", "--variant=minbase", *options, release, str(fresh), *mirrors], "creating the build root"
+            ["mmdebstrap", "--variant=minbase", *options, codename, str(new_root), *mirrors],
+            "creating the build root",
         )
-        make_folder(path_in_root(fresh, HOME), 0o755, NOBODY, NOBODY)
-        move(fresh, root)
+        make_folder(path_in_root(new_root, HOME), 0o755, NOBODY, NOBODY)
+        move(new_root, root)
     # Use the server's settings for name resolution, trusted CAs and package sources.
     for path in ("/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt", "/etc/pip.conf", "/etc/npmrc"):
         if is_file(Path(path)):
@@ -171,10 +174,10 @@ def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> N
     """Install the application's dependencies, completely or not at all. Raises HostError."""
     remove(dependencies_dir)
     oldest_first = sorted(dependencies_dir.parent.glob("*/"), key=lambda path: path.stat().st_mtime)
-    for old in oldest_first[: -DEPENDENCIES_KEPT + 1]:
-        replace(unfinished_marker(old), "")
-        remove(old)
-        remove(unfinished_marker(old))
+    for old_dir in oldest_first[: -DEPENDENCIES_KEPT + 1]:
+        replace(unfinished_marker(old_dir), "")
+        remove(old_dir)
+        remove(unfinished_marker(old_dir))
     # Install in place instead of moving afterwards: installed programs contain their own path.
     replace(unfinished_marker(dependencies_dir), "")
     try:
@@ -182,7 +185,7 @@ def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> N
         for name, text in request["inputs"].items():
             replace(dependencies_dir / name, text.encode(), 0o644)
         chown_tree(dependencies_dir, NOBODY)
-        run_build_commands(root, request["needed"], request["install"], {}, SYSTEM_PATH)
+        run_build_commands(root, request["dependencies_dir"], request["install"], {}, SYSTEM_PATH)
         check_build_output(dependencies_dir)
     except BaseException:
         remove(dependencies_dir)
@@ -199,22 +202,22 @@ def unfinished_marker(folder: Path) -> Path:
 
 def build_release(root: Path, dependencies_dir: Path | None, request: Data, source: IO[bytes]) -> None:
     """Run the release's build commands in its directory, and send the result. Raises HostError."""
-    release_dir = path_in_root(root, request["own"])
+    release_dir = path_in_root(root, request["release_dir"])
     remove(release_dir)
     make_folder(release_dir, 0o755, 0, 0)
     try:
         unpack_source(source, request["pieces"], Path(request["source"]).with_name(PIECES), release_dir)
         links = [entry.name for entry in dependencies_dir.iterdir() if entry.is_dir()] if dependencies_dir else []
         for name in links:
-            link(release_dir / name, f"{request['needed']}/{name}")
+            link(release_dir / name, f"{request['dependencies_dir']}/{name}")
         if not request["on_server"]:
             chown_tree(release_dir, NOBODY)
-        programs = [f"{request['own']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
+        programs = [f"{request['release_dir']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
         search_path = ":".join((*programs, SYSTEM_PATH))
         run_build_commands(
-            root, request["own"], request["finish"], request["environment"], search_path, request["on_server"]
+            root, request["release_dir"], request["finish"], request["environment"], search_path, request["on_server"]
         )
-        send_release(release_dir, links, request["there"])
+        send_release(release_dir, links, request["known_pieces"])
     finally:
         remove(release_dir)
 
@@ -229,8 +232,8 @@ def unpack_source(source: IO[bytes], names: dict[str, str], pieces_dir: Path, re
     for name, piece in names.items():
         if not name.startswith(BUNDLES):
             copy(pieces_dir / piece, release_dir / name)
-    for old in set(pieces_dir.glob("*")) - {pieces_dir / piece for piece in names.values()}:
-        remove(old)
+    for unused_piece in set(pieces_dir.glob("*")) - {pieces_dir / piece for piece in names.values()}:
+        remove(unused_piece)
 
 
 def send_release(release_dir: Path, excluded: Iterable[str], known_pieces: Iterable[str]) -> None:

@@ -31,9 +31,10 @@ WRITE_ONCE = (Verdict.PROTECTED, "the canary could be neither deleted nor overwr
 
 
 def answer(request: Data) -> Data:
-    """Return ``verdict`` and ``why`` for the ``folder`` of a ``storage``, given by its options. Raises HostError.
+    """Return the ``verdict`` on whether backups can be destroyed, and the ``reason`` for it. Raises HostError.
 
-    ``keys``: the path prefix of the storage's key files on this server.
+    The request has the options of the ``storage``, the ``folder`` of the backups in it, and in ``keys`` the path
+    prefix of the storage's key files on this server.
     """
     storage, key_prefix = request["storage"], request["keys"]
     name = f"{request['folder']}/canary-{secrets.token_hex(8)}"
@@ -47,7 +48,7 @@ def answer(request: Data) -> Data:
         raise HostError(f"{error.filename or 'a key'} is missing: run holdfast apply") from None
     except (OSError, HTTPException) as error:
         raise HostError(f"no answer: {error}") from None
-    return {"verdict": verdict, "why": reason}
+    return {"verdict": verdict, "reason": reason}
 
 
 class Reply(NamedTuple):
@@ -59,7 +60,7 @@ class Reply(NamedTuple):
 
 @dataclass(frozen=True)
 class S3Object:
-    """One object in a bucket; ``keys`` is the path prefix of the storage's key files."""
+    """One object in a bucket; ``key_prefix`` is the path prefix of the storage's key files."""
 
     storage: Data
     keys: str
@@ -73,7 +74,7 @@ class S3Object:
         query = f"versionId={quote(version, safe='')}" if version else ""
         headers = {"host": host} | ({"x-amz-bypass-governance-retention": "true"} if bypass else {})
         if body:
-            # Object Lock demands it.
+            # Buckets with Object Lock require this header.
             headers["content-md5"] = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
         tls = ssl.create_default_context(cafile=f"{self.keys}ca" if self.storage["ca"] else None)
         # The backup engines accept a private CA without the extensions that Python requires.
@@ -109,7 +110,7 @@ class S3Object:
 
 
 def try_destroy_in_bucket(canary: S3Object) -> Outcome:
-    """Try each way to destroy an object. Raises as `S3Object.ask`."""
+    """Try each way to destroy an object. Raises the same errors as `S3Object.send_request`."""
     written, version = canary.send_request("PUT", body=CONTENT)
     if not written:
         raise HostError("the key may not write a canary")
@@ -120,13 +121,14 @@ def try_destroy_in_bucket(canary: S3Object) -> Outcome:
         return Verdict.DELETABLE, "the bucket keeps versions, but the key may delete them"
     if canary.send_request("DELETE", version, bypass=True).allowed:
         return Verdict.DELETABLE, "Object Lock is in governance mode, and the key may bypass it"
-    # A delete marker is a version that is never locked, so it shows what the key may do once a lock has ended.
+    # Object Lock never protects a delete marker. Trying to delete one therefore shows whether the key may delete
+    # versions once their lock has expired.
     marker = canary.send_request("DELETE").version
     if not marker:
         return Verdict.LOCKED, "the canary has survived, but it is unknown whether the key may delete older files"
     if not canary.send_request("DELETE", marker).allowed:
         return Verdict.PROTECTED, "the bucket keeps versions, and the key may not delete them"
-    # So that the bucket's lifecycle rule removes the canary.
+    # Hide the canary behind a delete marker again, so that the bucket's lifecycle rule removes it.
     canary.send_request("DELETE")
     return Verdict.LOCKED, "Object Lock holds, but the key may delete versions, and backups outlive their lock"
 
@@ -134,13 +136,20 @@ def try_destroy_in_bucket(canary: S3Object) -> Outcome:
 def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
     """Try to delete a file, and to overwrite it. Raises HostError."""
     server, _, port = storage["server"].partition(":")
-    trust = ("IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "UpdateHostKeys=no")
-    login = (
+    host_key_options = ("IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "UpdateHostKeys=no")
+    login_options = (
         f"User={storage['user']}",
         f"IdentityFile={key_prefix}key",
         f"UserKnownHostsFile={key_prefix}known_hosts",
     )
-    argv = ("sftp", "-F/dev/null", "-b-", f"-P{port or 22}", *(f"-o{option}" for option in (*trust, *login)), server)
+    argv = (
+        "sftp",
+        "-F/dev/null",
+        "-b-",
+        f"-P{port or 22}",
+        *(f"-o{option}" for option in (*host_key_options, *login_options)),
+        server,
+    )
     path = PurePath(storage["path"], name)
     with TemporaryDirectory() as folder:
 
@@ -154,6 +163,6 @@ def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
             return Verdict.DELETABLE, "the canary was deleted; snapshots of the server cannot be seen from here"
         # Use one session, so that a lost connection is not mistaken for a refusal.
         attempts = (f"-rm {path}", f"-put other {path}", f"-put other {path}.new", f"-rename {path}.new {path}")
-        sftp(*attempts, f"get {path} left").stdout_or_raise()
-        is_intact = Path(folder, "left").read_bytes() == CONTENT
+        sftp(*attempts, f"get {path} downloaded").stdout_or_raise()
+        is_intact = Path(folder, "downloaded").read_bytes() == CONTENT
     return WRITE_ONCE if is_intact else (Verdict.DELETABLE, "the canary was overwritten")

@@ -30,7 +30,7 @@ def find_valid_certificates(parts: list[Data]) -> set[str]:
         return set()
     paths = [str(paths_of(part["name"])[0]) for part in parts]
     until_s = time.time() + max(part["renew_s"] for part in parts)
-    # Each certificate is its own trust anchor, so only its validity period is checked.
+    # Each certificate is passed as its own trust anchor, so only its validity period is checked.
     trusted = [arg for path in paths for arg in ("-trusted", path)]
     result = ask(["openssl", "verify", "-partial_chain", "-attime", f"{until_s:.0f}", *trusted, *paths])
     output_lines = set(result.stdout.splitlines())
@@ -42,7 +42,7 @@ def _certificate_state(part: Data, valid_names: set[str]) -> Data:
     if not (certificate.is_file() and issuer.is_file()):
         return {"state": "absent"}
     if digest_of(issuer) != part["issuer"]:
-        return {"state": "differs", "why": "issued for other names, or by another CA"}
+        return {"state": "differs", "reason": "issued for other names, or by another CA"}
     if part["name"] in valid_names:
         return {}
     result = ask(
@@ -51,11 +51,14 @@ def _certificate_state(part: Data, valid_names: set[str]) -> Data:
     if result.ok:
         return {}
     end = re.search(r"notAfter=(.+)", result.stdout)
-    return {"state": "differs", "why": f"expires {end.group(1)}" if end else "cannot be read"}
+    return {"state": "differs", "reason": f"expires {end.group(1)}" if end else "cannot be read"}
 
 
 def install_certificate(ledger: Ledger, member: str, part: Data) -> None:
-    """Install a new certificate and its issuer. The issuer goes last, because `inspect_certificates` relies on it."""
+    """Install a new certificate and its issuer.
+
+    The issuer is written last, because `inspect_certificates` takes a matching issuer as proof of a complete install.
+    """
     certificate, issuer = paths_of(part["name"])
     make_folder(certificates.FOLDER, 0o700, 0, 0)
     for path, text in ((certificate, part["pem"]), (issuer, part["issuer"])):

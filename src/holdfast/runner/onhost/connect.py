@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from holdfast.runner.onhost.protocol import Data
 
 OPEN, REFUSED, SILENT = "open", "refused", "silent"
-# A lost packet is sent again after a second.
+# Long enough for two retransmissions of a lost SYN, which are sent about a second apart.
 CONNECT_TIMEOUT_S = 2.5
 # Each socket is an open file, and the default limit for a process is 1024.
 BATCH_SIZE = 500
@@ -21,7 +21,7 @@ Target = tuple[str, int]
 def answer(request: Data) -> Data:
     """Return the outcome of connecting to each (address, port) in ``targets``."""
     outcomes = tried([(address, port) for address, port in request["targets"]])
-    return {"tried": [[*target, outcome] for target, outcome in outcomes.items()]}
+    return {"outcomes": [[*target, outcome] for target, outcome in outcomes.items()]}
 
 
 def tried(targets: Sequence[Target], wait_s: float = CONNECT_TIMEOUT_S) -> dict[Target, str]:

@@ -1,4 +1,4 @@
-"""Measure the disk traffic of units. A gate uses it as progress where an engine reports none."""
+"""Measure the disk traffic of units. A health gate counts it as progress if an engine reports none itself."""
 
 from holdfast.host.activity import measure_disk_bytes
 from holdfast.runner.onhost.protocol import Data

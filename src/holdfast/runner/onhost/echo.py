@@ -15,34 +15,34 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 # The operator's side stops the listener much earlier, unless its connection is lost.
 LIFETIME_S = 900.0
 VRRP = 112
-# An advertisement of version 3 for router 0: firewalls treat it as VRRP, but no router has that ID.
+# The header of a VRRP version 3 advertisement for router 0. Firewalls treat it as VRRP, but no router has that ID.
 VRRP_HEADER = b"\x31\x00"
 MAX_MESSAGE_BYTES = 65536
-# As in RFC 5082: preflight packets start with a TTL that no engine uses, so the kernel can drop all others.
+# Preflight packets start with a higher TTL than any engine uses, so the kernel can drop all others (RFC 5082).
 _TTL, _MIN_TTL = 255, 129
 # From linux/in.h.
 _IP_MINTTL = 21
 
 
 def answer(request: Data) -> Data:
-    """Listen on ``ports`` until standard input ends; return the addresses from which datagrams arrived.
+    """Listen on ``ports`` until standard input ends; return the ``source_addresses`` of the datagrams that arrived.
 
-    The event ``ready`` lists the ports that were opened; another program may hold the rest. To all clients but the
-    preflight, the TCP ports in ``hidden`` look like those of a dead host.
+    The event ``ready`` lists the ports that were opened; another program may hold the rest. The TCP ports in
+    ``hidden_ports`` answer only the preflight; to any other client this host appears to be down.
     """
     with selectors.DefaultSelector() as selector, ExitStack() as stack:
-        ready = []
+        open_ports = []
         for protocol, port in request["ports"]:
             with suppress(OSError):
                 sock = stack.enter_context(open_socket(protocol))
-                if protocol == "tcp" and port in request["hidden"]:
+                if protocol == "tcp" and port in request["hidden_ports"]:
                     sock.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, _MIN_TTL)
                 _listen(sock, port)
                 selector.register(sock, selectors.EVENT_READ)
-                ready.append((protocol, port))
+                open_ports.append((protocol, port))
         selector.register(sys.stdin, selectors.EVENT_READ)
-        emit_event(event="ready", ports=ready)
-        return {"heard": sorted(_serve(selector, request["token"].encode(), request["host"]))}
+        emit_event(event="ready", ports=open_ports)
+        return {"source_addresses": sorted(_serve(selector, request["token"].encode(), request["host"]))}
 
 
 def open_socket(protocol: str) -> socket.socket:

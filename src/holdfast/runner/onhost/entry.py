@@ -17,13 +17,14 @@ DISK_FULL = (
 LOW_PRIORITY_REQUESTS = ("look", "observe", "survey", "evidence", "audit")
 
 
-def main(request: Data, stay: bool) -> None:
-    """Answer a request and exit. With ``stay``, end the answer with an empty line and return instead.
+def main(request: Data, keep_running: bool) -> None:
+    """Answer a request and exit. With ``keep_running``, end the answer with an empty line and return instead.
 
-    Starting Python and loading the modules takes longer than most answers, and an apply sends dozens of requests.
+    Reusing the process pays off, because starting Python takes longer than most answers, and an apply sends dozens of
+    requests.
     """
     # A child process answers, so that no request inherits the priority, the user or the caches of another.
-    if not stay or not (child := os.fork()):
+    if not keep_running or not (child := os.fork()):
         _answer(request)
         sys.exit()
     if code := os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]):

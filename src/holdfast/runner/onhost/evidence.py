@@ -25,40 +25,41 @@ MIN_FREE_BYTES, MIN_FREE_INODES = 64 * 2**20, 100
 def answer(request: Data) -> Data:
     """Return the state and journal of units, the problems of folders, and the ports that accept no connection.
 
-    ``folders``: paths with their owners, besides the units' data folders. ``ports``: (address, port) of services.
+    The request's ``folders`` maps paths to their expected owners; the units' data folders are checked as well. Its
+    ``ports`` lists the (address, port) of each service to connect to.
     """
     units: dict[str, Data] = {
-        name: facts | read_halted_state(facts)
-        for name, facts in read_unit_properties(request["units"], UNIT_PROPERTIES).items()
+        name: properties | read_halted_state(properties)
+        for name, properties in read_unit_properties(request["units"], UNIT_PROPERTIES).items()
     }
-    homes = {name: data_folders_of(facts) for name, facts in units.items()}
-    folders = {path: units[name].get("User") or "root" for name, paths in homes.items() for path in paths}
+    data_folders = {name: data_folders_of(properties) for name, properties in units.items()}
+    folders = {path: units[name].get("User") or "root" for name, paths in data_folders.items() for path in paths}
     return {
         "now_s": time.time(),
         "units": units,
-        "homes": homes,
-        "words": {name: read_unit_journal(name) for name in request["units"]},
+        "data_folders": data_folders,
+        "journals": {name: read_unit_journal(name) for name in request["units"]},
         "folders": {
             path: problems
             for path, owner in (folders | request["folders"]).items()
             if (problems := find_folder_problems(Path(path), owner))
         },
-        "closed": find_closed_ports([(address, port) for address, port in request["ports"]]),
+        "closed_ports": find_closed_ports([(address, port) for address, port in request["ports"]]),
     }
 
 
-def read_halted_state(facts: Data) -> Data:
-    """Return ``halted``: whether the main process of a unit is suspended by a signal."""
+def read_halted_state(properties: Data) -> Data:
+    """Return ``is_suspended``: whether the main process of a unit has been stopped by a signal such as SIGSTOP."""
     with suppress(OSError):
-        state = Path(f"/proc/{facts.get('MainPID') or 0}/stat").read_text().rpartition(")")[2].split()[0]
-        return {"halted": state in "Tt"}
-    return {"halted": False}
+        state = Path(f"/proc/{properties.get('MainPID') or 0}/stat").read_text().rpartition(")")[2].split()[0]
+        return {"is_suspended": state in "Tt"}
+    return {"is_suspended": False}
 
 
-def data_folders_of(facts: Data) -> list[str]:
+def data_folders_of(properties: Data) -> list[str]:
     """Return the folders in which a unit keeps its data, according to its systemd properties."""
-    paths = [f"/var/lib/{name}" for name in facts.get("StateDirectory", "").split()]
-    paths += [path.lstrip("-+") for path in facts.get("ReadWritePaths", "").split()]
+    paths = [f"/var/lib/{name}" for name in properties.get("StateDirectory", "").split()]
+    paths += [path.lstrip("-+") for path in properties.get("ReadWritePaths", "").split()]
     return [path for path in dict.fromkeys(paths) if path.startswith("/var/lib/")]
 
 
@@ -70,7 +71,7 @@ def read_unit_journal(unit: str) -> list[Data]:
     return [
         {
             "at_s": int(entry["__REALTIME_TIMESTAMP"]) / 1e6,
-            "by": entry.get("SYSLOG_IDENTIFIER", ""),
+            "program": entry.get("SYSLOG_IDENTIFIER", ""),
             "text": entry["MESSAGE"][:600],
         }
         for entry in map(json.loads, lines)

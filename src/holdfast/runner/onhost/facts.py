@@ -27,7 +27,7 @@ from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.units import find_foreign_services, unit_of
 
-# By their bits in capabilities(7): for the firewall, for VRRP, and for the sandboxes of units.
+# The capabilities that root needs, by their bit in capabilities(7): for the firewall, VRRP and the units' sandboxes.
 CAPABILITIES = {12: "CAP_NET_ADMIN", 13: "CAP_NET_RAW", 21: "CAP_SYS_ADMIN"}
 UNITS = "/etc/systemd/system"
 MAX_FLUSHES, FLUSH_BUDGET_S = 15, 1.0
@@ -37,8 +37,9 @@ NTP_TRIES, NTP_TIMEOUT_S = 3, 1.0
 _NTP_REQUEST = b"\x23" + bytes(39) + b"holdfast"
 # The default of Debian's chrony.
 DEFAULT_TIME_SERVER = "2.debian.pool.ntp.org"
-# Any answer shows that a name server works, also "no such name".
+# A name that is looked up to test the name servers. Any answer shows that they work, even "no such name".
 ANY_NAME = "debian.org"
+# The free space and inodes that a temporary copy of apt's package lists needs.
 LISTS_BYTES, LISTS_INODES = 200 * 10**6, 100
 
 
@@ -46,9 +47,9 @@ def answer(request: Data) -> Data:
     """Return the `PreflightFacts` that an `Inspection` asks for."""
     inspection = records.load(Inspection, request["inspection"])
     os.environ["RES_OPTIONS"] = "timeout:2 attempts:2"
-    container = ask(["systemd-detect-virt", "--container", "--quiet"]).ok
-    sshd = ask(["sshd", "-T"]).stdout
-    known_places = inspect_paths((*inspection.paths, *inspection.data))
+    is_container = ask(["systemd-detect-virt", "--container", "--quiet"]).ok
+    sshd_settings = ask(["sshd", "-T"]).stdout
+    path_statuses = inspect_paths((*inspection.paths, *inspection.data))
     # Measure first, before apt and the other checks load the disk and the memory.
     flush_s, (memory_bytes, available_bytes) = measure_flush_s("/var/lib"), read_memory()
     installed = installed_packages()
@@ -56,40 +57,40 @@ def answer(request: Data) -> Data:
         packages = pool.submit(
             sources.examine_packages,
             tuple(sorted(set(inspection.packages) - installed)),
-            find_scratch_folder(known_places),
+            find_scratch_folder(path_statuses),
         )
-        altered = pool.submit(alterations.find_alterations, inspection, installed)
-        resolved = pool.submit(resolve, inspection.names)
-        time_servers = pool.submit(check_time_servers, inspection.time_servers, container)
-        claimed = pool.map(find_arp_claimants, inspection.addresses)
+        found_alterations = pool.submit(alterations.find_alterations, inspection, installed)
+        resolved_names = pool.submit(resolve, inspection.names)
+        time_servers = pool.submit(check_time_servers, inspection.time_servers, is_container)
+        arp_claimants = pool.map(find_arp_claimants, inspection.addresses)
         services = find_foreign_services(inspection.units, inspection.ports, read_ledger())
         facts = PreflightFacts(
-            container=container,
+            container=is_container,
             lacking=find_missing_capabilities(read_text_or_empty("/proc/self/status")),
             mapped=read_text_or_empty("/proc/self/uid_map").split()[:2] not in ([], ["0", "0"]),
             memory_bytes=memory_bytes,
             available_bytes=available_bytes,
-            places=known_places,
+            places=path_statuses,
             flush_s=flush_s,
-            synchronised=not container and ask(["timedatectl", "show", "-P", "NTPSynchronized"]).stdout == "yes\n",
+            synchronised=not is_container and ask(["timedatectl", "show", "-P", "NTPSynchronized"]).stdout == "yes\n",
             default_route=bool(ask(["ip", "-4", "route", "show", "table", "all", "default"]).stdout),
             listeners=tuple(parse_listening_ports(ask(["ss", "-Hlntup"]).stdout)),
             in_the_way={service["unit"]: tuple(service["ports"]) for service in services},
             running=list_running_services(),
             failed=list_units("--failed"),
             filters=find_filtering_tables(ask(["nft", "--json", "list", "ruleset"]).stdout),
-            needs_reboot=needs_reboot(container),
-            forwards_ports=not re.search("allowtcpforwarding no|disableforwarding yes", sshd),
-            accepts_passwords="passwordauthentication yes" in sshd,
+            needs_reboot=needs_reboot(is_container),
+            forwards_ports=not re.search("allowtcpforwarding no|disableforwarding yes", sshd_settings),
+            accepts_passwords="passwordauthentication yes" in sshd_settings,
             masked=tuple(unit for unit in inspection.units if Path(UNITS, unit).resolve() == Path(os.devnull)),
             in_use=tuple(filter(has_data, inspection.data)),
             modes={
                 path: stat.S_IMODE(Path(path).stat().st_mode) for path in inspection.public if Path(path).exists()
             },
-            alterations=altered.result(),
+            alterations=found_alterations.result(),
             time_servers=time_servers.result(),
-            claimed=dict(zip(inspection.addresses, claimed, strict=True)),
-            resolved=resolved.result(),
+            claimed=dict(zip(inspection.addresses, arp_claimants, strict=True)),
+            resolved=resolved_names.result(),
             packages=packages.result(),
         )
     return {"facts": records.dump(facts)}
@@ -113,15 +114,19 @@ def read_memory() -> tuple[int, int]:
 def inspect_paths(paths: Iterable[str]) -> tuple[PathStatus, ...]:
     """Return file system facts for the given paths, and for the disks that are mounted directly in /var/lib."""
     kinds = {Path(mount): kind for mount, kind in mount_points(read_text_or_empty("/proc/self/mounts")).items()}
-    data = (str(mount) for mount in kinds if mount.parent == Path("/var/lib") and kinds[mount] in DISK_FILE_SYSTEMS)
-    return tuple(_inspect_path(path, kinds) for path in dict.fromkeys((*paths, *data)))
+    data_mounts = (
+        str(mount) for mount in kinds if mount.parent == Path("/var/lib") and kinds[mount] in DISK_FILE_SYSTEMS
+    )
+    return tuple(_inspect_path(path, kinds) for path in dict.fromkeys((*paths, *data_mounts)))
 
 
 def _inspect_path(path: str, kinds: dict[Path, str]) -> PathStatus:
-    real = Path(path).resolve()
-    existing = next(candidate for candidate in (real, *real.parents) if candidate.exists())
-    mount = next((candidate for candidate in (existing, *existing.parents) if candidate in kinds), Path("/"))
-    disk = os.statvfs(existing)
+    real_path = Path(path).resolve()
+    existing_path = next(candidate for candidate in (real_path, *real_path.parents) if candidate.exists())
+    mount = next(
+        (candidate for candidate in (existing_path, *existing_path.parents) if candidate in kinds), Path("/")
+    )
+    disk = os.statvfs(existing_path)
     read_only = bool(disk.f_flag & os.ST_RDONLY)
     return PathStatus(
         path=path,
@@ -132,7 +137,7 @@ def _inspect_path(path: str, kinds: dict[Path, str]) -> PathStatus:
         free_inodes=disk.f_favail if disk.f_files else None,
         read_only=read_only,
         noexec=bool(disk.f_flag & os.ST_NOEXEC),
-        immutable=not read_only and not os.access(existing, os.W_OK),
+        immutable=not read_only and not os.access(existing_path, os.W_OK),
     )
 
 
@@ -145,10 +150,10 @@ def has_data(folder: str) -> bool:
 
 def find_scratch_folder(candidates: Iterable[PathStatus]) -> str:
     """Return a folder for temporary files with enough free space for apt's lists; "" if there is none."""
-    writable = (place for place in candidates if not place.read_only and not place.immutable)
-    with_inodes = (place for place in writable if place.free_inodes is None or place.free_inodes > LISTS_INODES)
-    usable = {place.path for place in with_inodes if place.free_bytes > LISTS_BYTES}
-    return next((path for path in TEMPORARY_FOLDERS if path in usable), "")
+    writable = (status for status in candidates if not status.read_only and not status.immutable)
+    with_inodes = (status for status in writable if status.free_inodes is None or status.free_inodes > LISTS_INODES)
+    usable_paths = {status.path for status in with_inodes if status.free_bytes > LISTS_BYTES}
+    return next((path for path in TEMPORARY_FOLDERS if path in usable_paths), "")
 
 
 def measure_flush_s(folder: str) -> float | None:
@@ -164,7 +169,10 @@ def measure_flush_s(folder: str) -> float | None:
 
 
 def check_time_servers(configured: tuple[str, ...], container: bool) -> dict[str, bool]:
-    """Return which time servers answer. If no configured one does, also try the host's own, except in a container."""
+    """Return, for each time server, whether it answers.
+
+    If none of the ``configured`` servers does, those in chrony's configuration are tried too, except in a container.
+    """
     with ThreadPoolExecutor(max_workers=8) as pool:
         answers = dict(zip(configured, pool.map(serves_time, configured), strict=True))
         fallback = () if container or any(answers.values()) else read_chrony_servers()

@@ -1,12 +1,13 @@
 """Inject a fault on one machine, after arming a dead man's switch for it, and undo the fault.
 
-There are two requests, selected by ``do``:
+The request's ``id`` names the fault, and its ``do`` selects one of two actions:
+- ``inject`` runs the commands in ``inject``. The switch, whose source code is in ``switch``, runs the commands in
+  ``heal`` after ``undo_after_s``. Without such commands, no switch is started.
+- ``heal`` runs the commands in ``heal``, or else those that were stored at the injection. The answer's ``by_switch``
+  tells whether the switch had already fired.
 
-- ``inject``: ``id``, ``undo_after_s``, ``inject`` and ``heal`` (commands), ``switch`` (the source of `switch`).
-  Without ``heal`` commands there is nothing to undo and no switch. Answers ``took_s``.
-- ``heal``: ``id``, ``heal`` (if empty, the stored commands). Answers ``by_switch`` and ``took_s``.
-
-`STATE` has one folder for each fault. Neither the folders nor the switches survive a reboot.
+Both answers give their duration in ``took_s``. `STATE` has one folder for each fault. Neither the folders nor the
+switches survive a reboot.
 """
 
 import json
@@ -36,7 +37,7 @@ STATE = Path("/run/holdfast-drill")
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 START_TIMEOUT_S = READY_TIMEOUT_S = 10.0
 POLL_S = 0.005
-# Only the drill that armed a switch needs the record that it fired, and not for longer than this.
+# How long the record that a switch has fired is kept. Only the drill that armed the switch reads it.
 FIRED_RETENTION_S = 3600.0
 SYSTEMD = Path("/run/systemd/system")
 

@@ -19,19 +19,23 @@ PATCHING = Path("/run/holdfast-patch/turn")
 
 
 def answer(request: Data) -> Data:
-    """Hold the lock until stdin ends or is silent for `HEARTBEAT_TIMEOUT_S`; if it is taken, return its holder.
+    """Hold the lock until stdin ends or is silent for `HEARTBEAT_TIMEOUT_S`; if it is taken, return its ``holder``.
 
-    The running task of an interrupted operation reserves the lock for the same command; ``left`` describes the task.
+    While the task of an interrupted operation is still running, only the same command may take the lock. The answer
+    then describes that task in ``running_task``.
     """
     try:
         with hold_lock(APPLY_LOCK, timeout_s=0) as file:
-            return {"held": False, "by": _hold(file, request["owner"])}
+            return {"held": False, "holder": _hold(file, request["owner"])}
     except LockBusyError:
-        return {"held": False, "by": APPLY_LOCK.read_text()}
+        return {"held": False, "holder": APPLY_LOCK.read_text()}
 
 
 def _hold(file: TextIO, owner: Data) -> str:
-    """Hold the lock for an owner and then return "", or at once return the conflicting activity as JSON."""
+    """Hold the lock for an owner, and return "" when done.
+
+    If patching or another command's task is in progress, return a JSON description of that at once instead.
+    """
     if PATCHING.exists() and not owner["command"].startswith("patch"):
         return json.dumps({"patching": True})
     running_task = current_task()
@@ -42,7 +46,8 @@ def _hold(file: TextIO, owner: Data) -> str:
     file.flush()
     _log_owner(owner)
     emit_event(
-        event="answer", answer={"held": True, "by": "", "left": running_task, "version": read_ledger()["version"]}
+        event="answer",
+        answer={"held": True, "holder": "", "running_task": running_task, "version": read_ledger()["version"]},
     )
     _wait_for_end()
     file.truncate(0)

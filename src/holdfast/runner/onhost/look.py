@@ -35,8 +35,8 @@ def installed_packages() -> set[str]:
 def answer(request: Data) -> Data:
     """Return the state of every part, the ledger's files that no part names, and the ledger itself.
 
-    ``wanted``, if present: units and ports to check for foreign services (`find_foreign_services`).
-    ``partial``: the request has only some of this host's parts, so the ledger's other files are not examined.
+    If the request has ``claims``, these units and ports are checked for services that Holdfast does not manage.
+    ``partial`` means that the request has only some of this host's parts, so the ledger's other files are ignored.
     """
     ledger, parts = read_ledger(), request["parts"]
     parts_by_kind: dict[str, list[Data]] = {}
@@ -50,31 +50,33 @@ def answer(request: Data) -> Data:
             for part in (*parts_by_kind.pop("step", []), *parts_by_kind.pop("once", []))
         ]
         foreign_services = (
-            pool.submit(find_foreign_services, **request["wanted"], ledger=ledger) if "wanted" in request else None
+            pool.submit(find_foreign_services, **request["claims"], ledger=ledger) if "claims" in request else None
         )
         facts: Data = {
             "packages": installed_packages(),
-            "loose": group_autostart_units(parts_by_kind.get("package", []), find_autostart_units(ledger)),
+            "autostart_units": group_autostart_units(parts_by_kind.get("package", []), find_autostart_units(ledger)),
         }
         facts["installing"] = ledger["installing"]
         design_paths = {part["path"] for part in parts if part["kind"] in ("file", "link")}
         certificate_parts = parts_by_kind.pop("certificate", [])
         design_paths |= {str(path) for part in certificate_parts for path in paths_of(part["name"])}
         certificates = inspect_certificates(certificate_parts)
-        facts["reissued"] = {part["name"] for part in certificate_parts if certificates[part["key"]]}
-        unnamed = () if request.get("partial") else (path for path in ledger["files"] if path not in design_paths)
-        extra = {path: files.digest_of(Path(path)) for path in unnamed}
-        remaining = [part for kind, group in parts_by_kind.items() if kind != "unit" for part in group]
-        states = certificates | {part["key"]: inspect_part(part, facts) for part in remaining}
+        facts["reissued_certificates"] = {part["name"] for part in certificate_parts if certificates[part["key"]]}
+        obsolete_paths = (
+            () if request.get("partial") else (path for path in ledger["files"] if path not in design_paths)
+        )
+        obsolete_files = {path: files.digest_of(Path(path)) for path in obsolete_paths}
+        remaining_parts = [part for kind, group in parts_by_kind.items() if kind != "unit" for part in group]
+        states = certificates | {part["key"]: inspect_part(part, facts) for part in remaining_parts}
         facts |= units.result()
     states |= {part["key"]: inspect_unit(part, facts) for part in parts_by_kind.get("unit", [])}
     states |= {key: future.result() for key, future in steps}
     states = {key: {"state": "same"} | state for key, state in states.items()}
     return {
         "states": states,
-        "extra": extra,
+        "obsolete_files": obsolete_files,
         "ledger": ledger,
-        "foreign": foreign_services.result() if foreign_services else [],
+        "foreign_services": foreign_services.result() if foreign_services else [],
     }
 
 
@@ -83,7 +85,7 @@ def inspect_part(part: Data, facts: Data) -> Data:
     try:
         state: Data = INSPECTORS_BY_KIND[part["kind"]](part, facts)
     except HostError as error:
-        return {"state": "differs", "why": str(error)}
+        return {"state": "differs", "reason": str(error)}
     return state
 
 
@@ -108,16 +110,23 @@ def packages_by_running_unit(parts_by_kind: dict[str, list[Data]]) -> dict[str, 
 def inspect_package(part: Data, facts: Data) -> Data:
     """Check that a package is installed and, for an application's package, that its own services cannot start."""
     if part["name"] not in facts["packages"]:
-        needless = part.get("physical_only") and ask(["systemd-detect-virt", "--quiet"]).ok
-        return {} if needless else {"state": "absent"}
+        is_unneeded = part.get("physical_only") and ask(["systemd-detect-virt", "--quiet"]).ok
+        return {} if is_unneeded else {"state": "absent"}
     if part["name"] in facts["installing"]:
-        return {"state": "differs", "why": "its installation was interrupted"}
-    loose = facts["loose"].get(part["name"], [])
-    return {"state": "differs", "why": f"would start {', '.join(loose)} beside Holdfast's units"} if loose else {}
+        return {"state": "differs", "reason": "its installation was interrupted"}
+    autostart_units = facts["autostart_units"].get(part["name"], [])
+    return (
+        {"state": "differs", "reason": f"would start {', '.join(autostart_units)} beside Holdfast's units"}
+        if autostart_units
+        else {}
+    )
 
 
 def group_autostart_units(packages: list[Data], autostart_units: dict[str, list[str]]) -> dict[str, list[str]]:
-    """Group units that would autostart by the design's package; the first package gets those of dependencies."""
+    """Group the units that would start automatically by the application package that installed them.
+
+    Units that came with a dependency are assigned to the first application package.
+    """
     app_packages = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
     by_package: dict[str, list[str]] = {}
     if not app_packages:
@@ -134,9 +143,9 @@ def inspect_user(part: Data, facts: Data) -> Data:
     except KeyError:
         return {"state": "absent"}
     if lacks_group(user):
-        return {"state": "differs", "why": "its own group is missing"}
+        return {"state": "differs", "reason": "its own group is missing"}
     missing = [name for name in part["groups"] if part["name"] not in members_of(name)]
-    return {"state": "differs", "why": f"not in group {', '.join(missing)}"} if missing else {}
+    return {"state": "differs", "reason": f"not in group {', '.join(missing)}"} if missing else {}
 
 
 def inspect_directory(part: Data, facts: Data) -> Data:
@@ -149,7 +158,7 @@ def inspect_ownership(part: Data, status: os.stat_result) -> Data:
     """Compare owner, group and mode."""
     actual = f"{user_name(status.st_uid)}:{group_name(status.st_gid)} {stat.S_IMODE(status.st_mode):04o}"
     expected = f"{part['owner']}:{part['group']} {part['mode']:04o}"
-    return {} if actual == expected else {"state": "differs", "why": f"{actual}, should be {expected}"}
+    return {} if actual == expected else {"state": "differs", "reason": f"{actual}, should be {expected}"}
 
 
 def inspect_file(part: Data, facts: Data) -> Data:
@@ -163,13 +172,13 @@ def inspect_file(part: Data, facts: Data) -> Data:
         file.seek(0)
         data = file.read(MAX_DIFF_BYTES + 1)
     names = part.get("certificates", [])
-    if any(name.rpartition(".")[0] in facts["reissued"] for name in names):
-        return {"state": "differs", "why": "its certificate is reissued", "sha256": actual_digest}
+    if any(name.rpartition(".")[0] in facts["reissued_certificates"] for name in names):
+        return {"state": "differs", "reason": "its certificate is reissued", "sha256": actual_digest}
     if actual_digest == (text_digest(fill_server_values(part)) if names else part["sha256"]):
         return inspect_ownership(part, status) | {"sha256": actual_digest}
     can_show = not part["sensitive"] and len(data) <= MAX_DIFF_BYTES
     text = {"text": data.decode(errors="replace")} if can_show else {}
-    return {"state": "differs", "why": "content", "sha256": actual_digest} | text
+    return {"state": "differs", "reason": "content", "sha256": actual_digest} | text
 
 
 def inspect_archive(part: Data, facts: Data) -> Data:
@@ -183,25 +192,31 @@ def inspect_link(part: Data, facts: Data) -> Data:
     if not path.is_symlink():
         return {"state": "absent"}
     target = str(path.readlink())
-    return {} if target == part["target"] else {"state": "differs", "why": f"points to {target}"}
+    return {} if target == part["target"] else {"state": "differs", "reason": f"points to {target}"}
 
 
 def inspect_unit(part: Data, facts: Data) -> Data:
     """Check that a unit is enabled and running, or masked and stopped, as the part demands."""
     properties = facts["units"].get(part["name"], {})
     # A unit in a restart loop counts as active here; its probe reports the problem.
-    active = properties.get("ActiveState") in ("active", "activating", "deactivating", "reloading")
-    enabled = properties.get("UnitFileState") not in ("disabled", "masked", "", None)
+    is_active = properties.get("ActiveState") in ("active", "activating", "deactivating", "reloading")
+    is_enabled = properties.get("UnitFileState") not in ("disabled", "masked", "", None)
     if not part["running"]:
         # Masked, not disabled: an update of its package would enable it again.
-        off = properties.get("UnitFileState") == "masked" or properties.get("LoadState") == "not-found"
-        return {} if off and not active else {"state": "differs", "why": "is running" if active else "could start"}
+        is_masked_or_absent = (
+            properties.get("UnitFileState") == "masked" or properties.get("LoadState") == "not-found"
+        )
+        return (
+            {}
+            if is_masked_or_absent and not is_active
+            else {"state": "differs", "reason": "is running" if is_active else "could start"}
+        )
     if properties.get("LoadState") == "not-found":
         return {"state": "absent"}
-    problems = [] if enabled else ["not enabled"]
-    problems += [] if active else [f"not running ({properties.get('ActiveState')})"]
+    problems = [] if is_enabled else ["not enabled"]
+    problems += [] if is_active else [f"not running ({properties.get('ActiveState')})"]
     if problems:
-        return {"state": "differs", "why": ", ".join(problems), "active": active}
+        return {"state": "differs", "reason": ", ".join(problems), "active": is_active}
     return {"outdated": facts["outdated"][part["name"]]} if part["name"] in facts["outdated"] else {}
 
 
@@ -210,7 +225,7 @@ def inspect_step(part: Data) -> Data:
     result = ask(part["unless"])
     if result.ok:
         return {}
-    return {"state": "differs", "why": (result.stdout or result.stderr).strip()[:300] or "not done yet"}
+    return {"state": "differs", "reason": (result.stdout or result.stderr).strip()[:300] or "not done yet"}
 
 
 INSPECTORS_BY_KIND = {

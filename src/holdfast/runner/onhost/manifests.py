@@ -23,7 +23,10 @@ NAMES_SHOWN = 3
 
 
 def make_manifest(folder: Path) -> dict[str, str]:
-    """Return the kind, mode and digest of each entry of a directory, except bundles, kept for the next release."""
+    """Return the kind, mode and digest of each entry of a directory.
+
+    Bundles are left out: no service reads them, and they are kept only for the next release.
+    """
     paths = (
         Path(parent, name) for parent, folders, file_names in os.walk(folder) for name in (*folders, *file_names)
     )
@@ -49,9 +52,9 @@ def find_damaged(folder: Path) -> list[str] | None:
         return None
     # Take the signature before reading, so that a file that changes meanwhile is read again next time.
     signature = _signature(folder, manifest)
-    checked = _read_json(_metadata_path(folder, "checked")) or {}
-    if checked.get("signature") == signature:
-        return list(checked["damaged"])
+    cached_result = _read_json(_metadata_path(folder, "checked")) or {}
+    if cached_result.get("signature") == signature:
+        return list(cached_result["damaged"])
     names = [name for name, expected in manifest.items() if _describe_entry(folder / name) != expected]
     _cache_result(folder, signature, names)
     return names
@@ -71,30 +74,38 @@ def _cache_result(folder: Path, signature: str, names: list[str]) -> None:
 
 
 def is_live(folder: Path) -> bool:
-    """Return whether a link in the releases' home points to a directory, or to another one with links into it."""
-    linked = _link_targets(folder.parent.parent)
-    return folder in linked or any(folder == inner.parent for target in linked for inner in _link_targets(target))
+    """Return whether a directory is in use.
+
+    It is if the link to the live release points to it, or if the live release has links into it.
+    """
+    live_dirs = _link_targets(folder.parent.parent)
+    return folder in live_dirs or any(
+        folder == link_target.parent for target in live_dirs for link_target in _link_targets(target)
+    )
 
 
 def find_missing_links(folder: Path, beside: str) -> list[Path]:
-    """Return the directories in ``beside`` for which a release has no entry of the same name."""
+    """Return the subdirectories of ``beside``, the dependencies' folder, to which a release has no link yet."""
     entries = sorted(Path(beside).glob("*")) if beside else []
     return [entry for entry in entries if entry.is_dir() and not os.path.lexists(folder / entry.name)]
 
 
 def state_of(folder: Path, beside: str) -> Data:
-    """Return an archive's state for ``look``; ``live``: a service runs from it, and a repair will restart that."""
+    """Return an archive's state for a ``look`` request.
+
+    ``live`` is true in the result if a service runs from the archive, so that a repair will restart that service.
+    """
     if not files.is_folder(folder):
-        return {"state": "absent"} | ({"why": "it is gone", "live": True} if is_live(folder) else {})
+        return {"state": "absent"} | ({"reason": "it is gone", "live": True} if is_live(folder) else {})
     names = find_damaged(folder)
     if names is None:
-        return {"state": "differs", "why": "its files were never checked", "unchecked": True}
+        return {"state": "differs", "reason": "its files were never checked", "unchecked": True}
     names = names or [entry.name for entry in find_missing_links(folder, beside)]
     if not names:
         return {}
     shown = ", ".join(ascii(name[-80:]) for name in names[:NAMES_SHOWN])
     more = f" and {len(names) - NAMES_SHOWN} more" if names[NAMES_SHOWN:] else ""
-    return {"state": "differs", "why": f"damaged or missing: {shown}{more}", "live": is_live(folder)}
+    return {"state": "differs", "reason": f"damaged or missing: {shown}{more}", "live": is_live(folder)}
 
 
 def _link_targets(folder: Path) -> list[Path]:
@@ -127,7 +138,10 @@ def _describe_entry(path: Path) -> str:
 
 
 def _signature(folder: Path, names: Iterable[str]) -> str:
-    """Return a hash that changes with these files, their manifest, or a reboot. A ctime cannot be set back."""
+    """Return a hash that changes whenever these files or their manifest change, or the machine reboots.
+
+    It uses ctime, which no program can set back.
+    """
     digest = hashlib.sha256(BOOT_ID.read_bytes())
     for path in (str(_metadata_path(folder, "json")), *(f"{folder}/{name}" for name in names)):
         with suppress(OSError):

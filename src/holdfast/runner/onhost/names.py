@@ -11,7 +11,7 @@ OWN_ADDRESS = "127.0.1.1"
 
 
 def local_host_lines(cluster_hosts: str) -> str:
-    """Return the lines to keep in ``/etc/hosts`` besides the cluster's, which are given as text."""
+    """Return the lines of ``/etc/hosts`` to keep in addition to the cluster's own lines, ``cluster_hosts``."""
     source = FORMER if str(HOSTS) in read_ledger()["files"] else HOSTS
     former_hosts = source.read_text(errors="replace") if source.is_file() else ""
     return "\n".join(merge_host_lines(cluster_hosts, former_hosts, socket.gethostname()))
@@ -20,7 +20,8 @@ def local_host_lines(cluster_hosts: str) -> str:
 def merge_host_lines(cluster_hosts: str, former_hosts: str, hostname: str) -> list[str]:
     """Return the former lines without the cluster's names, plus a line for the hostname if it has none.
 
-    A host's name in the cluster must resolve only to its real address, which is passed on to other hosts.
+    Names in the cluster are removed because each must resolve to its real address only: engines look up their own
+    name and announce the result to other hosts.
     """
     cluster_names = {name for _, names in parse_hosts(cluster_hosts) for name in names}
     retained = [

@@ -20,7 +20,10 @@ LOCAL_ADDRESSES = Path("/proc/net/fib_trie")
 
 
 class ArpProber:
-    """Sends ARP probes for an address, one at a time. A machine cannot probe itself, so it is checked locally."""
+    """Sends ARP probes for an address, one at a time.
+
+    A machine gets no reply from itself, so whether this machine has the address is looked up locally.
+    """
 
     def __init__(self, address: str) -> None:
         self._address = address
@@ -47,7 +50,7 @@ class ArpProber:
         self._asked_s = self._answered_s = now_s
         self._macs = {self.mac} if is_local_address(self._address) else set()
         if self._socket is None and now_s >= self._retry_s:
-            # Looking for the interface starts a process.
+            # Retry only occasionally, because looking for the interface starts a process.
             self._retry_s = now_s + RETRY_S
             self._open()
         try:
@@ -122,6 +125,9 @@ def interface_to(address: str) -> tuple[str, bytes] | None:
 
 
 def is_local_address(address: str) -> bool:
-    """Return whether this machine has an address. A bind would not prove it: non-local binds may be allowed."""
+    """Return whether this machine has an address.
+
+    Binding a socket to it would prove nothing, because the kernel may allow binds to non-local addresses.
+    """
     blocks = LOCAL_ADDRESSES.read_text().split("|-- ")
     return any(block.startswith(f"{address}\n") and "host LOCAL" in block for block in blocks)

@@ -6,8 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
 
-# One probe per processor, plus one that may be waiting. More would only queue for the shared libraries' pages, and
-# any process started meanwhile joins that queue, however urgent: 0.3 s with eight probes on two processors.
+# One probe per processor, plus one that may be waiting for I/O. More probes would compete for the kernel's locks on
+# shared libraries, which delays the start of every other process, however urgent: by 0.3 s with eight probes on two
+# processors.
 MAX_PARALLEL_PROBES = min(8, (os.cpu_count() or 1) + 1)
 
 

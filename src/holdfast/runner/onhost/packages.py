@@ -59,15 +59,15 @@ def install_missing(ledger: Ledger, parts: list[Data]) -> None:
     run_apt([*_APT, "update"], 300)
     finish_interrupted()
     emit_event(event="note", text=f"installing {len(parts)} packages")
-    if unmasked := {part["name"] for part in parts if not part["masked"]}:
-        record_installing(ledger, names | simulate_install(unmasked))
-        install_with_apt(unmasked)
-    if masked := names - unmasked:
-        # Record them before installing: an apply may be interrupted between the two steps.
-        new_packages = simulate_install(masked)
+    if unmasked_names := {part["name"] for part in parts if not part["masked"]}:
+        record_installing(ledger, names | simulate_install(unmasked_names))
+        install_with_apt(unmasked_names)
+    if masked_names := names - unmasked_names:
+        # Record the packages to mask first: the apply may be interrupted between installing and masking them.
+        new_packages = simulate_install(masked_names)
         ledger["masked"] = sorted({*ledger["masked"], *new_packages})
         record_installing(ledger, {*ledger["installing"], *new_packages})
-        install_with_apt(masked)
+        install_with_apt(masked_names)
 
 
 def repair(ledger: Ledger) -> None:
@@ -138,18 +138,18 @@ def run_apt(argv: list[str], timeout_s: float) -> str:
 
     Reports which process holds a lock while waiting.
     """
-    announced = "another process"
+    reported_holder = "another process"
     for _ in polls(LOCK_TIMEOUT_S, LOCK_POLL_S):
         if not (holder := next(filter(None, map(find_lock_holder, LOCKS)), "")):
             result = run(argv, timeout_s)
             # Another process may have taken the lock since the check.
             if result.ok or not _LOCKED.search(result.stderr):
                 return result.stdout_or_raise()
-        elif holder != announced:
+        elif holder != reported_holder:
             emit_event(event="note", text=f"waiting for apt, which is in use by {holder}")
-            announced = holder
+            reported_holder = holder
     raise HostError(
-        f"apt is still in use by {announced} after {LOCK_TIMEOUT_S:.0f} s; try again when it has finished"
+        f"apt is still in use by {reported_holder} after {LOCK_TIMEOUT_S:.0f} s; try again when it has finished"
     )
 
 

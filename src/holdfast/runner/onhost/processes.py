@@ -1,4 +1,4 @@
-"""Run commands for a request, with timeouts that stretch on a slow server and low priority for read-only work."""
+"""Run commands for a request, with longer timeouts on a slow server and low priority for read-only work."""
 
 import os
 from contextlib import suppress
@@ -7,7 +7,7 @@ from pathlib import Path
 from holdfast.host import commands
 from holdfast.host.commands import Argv, Result
 
-# A third of the weight of an ordinary process: a busy server still answers within the timeouts of its probes.
+# The nice value for read-only work. It gives a third of the normal CPU share, so a busy server still answers in time.
 READ_ONLY_NICE = 5
 # A query that timed out is retried once, with this multiple of its timeout.
 RETRY_FACTOR = 3
@@ -44,8 +44,8 @@ def lower_priority(pid: int) -> None:
 def run(argv: Argv, timeout_s: commands.Limit = 60.0, low_priority: bool = False) -> Result:
     """Run a command; see `commands.run`. Output has Unix line endings, and failures quote the start of ``argv``.
 
-    ``low_priority`` runs it at low priority with a timeout that does not stretch, because a drill polls in fixed
-    rounds.
+    With ``low_priority`` the command runs at low priority, and its timeout is not extended on a slow server, because
+    a drill polls at fixed intervals.
     """
     env = os.environ | NO_BUS_TIMEOUT
     if low_priority:

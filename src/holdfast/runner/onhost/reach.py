@@ -30,7 +30,10 @@ _IP_MTU, _IP_TRANSPARENT, _TCP_INFO, _TOTAL_RETRANS = 14, 19, 11, slice(100, 104
 
 
 def answer(request: Data) -> Data:
-    """Return the `Reach` of ``targets``. If ``vip`` is set, also send datagrams with that source address."""
+    """Test the paths to ``targets``, and return the results.
+
+    If ``vip`` is set, also send datagrams with that source address.
+    """
     targets = records.load(tuple[Target, ...], request["targets"])
     prober = Prober(request["token"].encode(), TRY_TIMEOUT_S * request["slowness"])
     if request["vip"]:
@@ -49,7 +52,7 @@ class Prober:
     async def reach(self, targets: Sequence[Target]) -> Reach:
         """Try every target, then measure the route to each host that answered."""
         echoes = await self.collect_echoes(targets)
-        # TCP sorts last and so wins where there is a choice: it carries the data.
+        # Measure each route over TCP if possible, as it carries the data. It sorts last, so the dictionary keeps it.
         ordered = sorted(echoes, key=lambda pair: pair[0].protocol == "tcp")
         reachable = {
             target.host: target for target, echo in ordered if echo.host == target.host and target.protocol != "vrrp"
@@ -68,14 +71,14 @@ class Prober:
     async def measure_route(self, target: Target) -> Route:
         """Measure round-trip time, loss and the largest packet that reaches a responding target."""
         round_trips_s: list[float] = []
-        lost = 0
+        lost_count = 0
         while (
             len(round_trips_s) < SAMPLES
-            and lost < LOSSES
+            and lost_count < LOSSES
             and len(round_trips_s) * min(round_trips_s, default=0) < SAMPLING_S
         ):
             if (round_trip_s := (await self.exchange(target))[1]) is None:
-                lost += 1
+                lost_count += 1
             else:
                 round_trips_s.append(round_trip_s)
         mtu = passes_bytes = _route_mtu(target.address)
@@ -83,7 +86,14 @@ class Prober:
             sizes = [mtu, *(size for size in USUAL_MTUS if size < mtu)]
             echoes = await asyncio.gather(*(self.exchange_with_retries(target, size) for size in sizes))
             passes_bytes = next((size for size, echo in zip(sizes, echoes, strict=True) if not echo.error), 0)
-        return Route(target.host, mtu, passes_bytes, min(round_trips_s, default=0.0), len(round_trips_s) + lost, lost)
+        return Route(
+            target.host,
+            mtu,
+            passes_bytes,
+            min(round_trips_s, default=0.0),
+            len(round_trips_s) + lost_count,
+            lost_count,
+        )
 
     async def exchange_with_retries(self, target: Target, size_bytes: int = 0) -> Echo:
         """Repeat the exchange until it succeeds or the tries run out; return the last reply."""
@@ -93,7 +103,10 @@ class Prober:
         return echo
 
     async def exchange(self, target: Target, size_bytes: int = 0) -> tuple[Echo, float | None]:
-        """Send one packet of ``size_bytes`` (0: a small one); return the reply and its time, None after a loss."""
+        """Send one packet of ``size_bytes`` (0 for a small one), and return the reply and the round-trip time.
+
+        The time is None if a packet was lost.
+        """
         loop = asyncio.get_running_loop()
         try:
             with open_socket(target.protocol) as sock:
@@ -101,7 +114,8 @@ class Prober:
                 if has_tcp_size := size_bytes and target.protocol == "tcp":
                     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, min(payload_bytes, 2**15 - 1))
                 await self._connect(sock, target)
-                # Exactly one full segment: several would be merged, and virtual interfaces pass those at any size.
+                # Send exactly one full segment. The kernel would merge several into one large packet, which virtual
+                # interfaces pass regardless of the MTU.
                 payload_bytes = (
                     sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG) if has_tcp_size else payload_bytes
                 )

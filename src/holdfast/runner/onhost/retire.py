@@ -19,19 +19,22 @@ STOP_TIMEOUT_S = 900
 
 @exclusive_change()
 def answer(request: Data) -> Data:
-    """Stop ``member``, or clear the whole server if none is given; return the files ``left``. Raises HostError."""
+    """Stop ``member``, or clear the whole server if none is given. Raises HostError.
+
+    The answer's ``kept_files`` lists the files that were not removed because somebody had modified them.
+    """
     ledger = read_ledger()
     if not ledger["vault"]:
-        return {"left": []}
+        return {"kept_files": []}
     if ledger["vault"] != request["vault"]:
         raise HostError("it now belongs to another cluster, so nothing was removed from it (see --without)")
     if "member" not in request:
-        return {"left": clear_server(ledger, request["system"], request["unmask"])}
+        return {"kept_files": clear_server(ledger, request["system"], request["unmask"])}
     member_units = [name for name, member in members_by_unit(ledger).items() if member == request["member"]]
     stop_units(ledger, [name for name in member_units if name not in request["keep"]])
     for folder in request["discard"]:
         files.remove(Path(folder))
-    return {"left": []}
+    return {"kept_files": []}
 
 
 def members_by_unit(ledger: Ledger) -> dict[str, str]:
@@ -66,7 +69,8 @@ def stop_units(ledger: Ledger, units: list[str]) -> None:
 def clear_server(ledger: Ledger, system: list[str], unmask: list[str]) -> list[str]:
     """Remove everything Holdfast put here, the ledger last; return the files kept because they were modified.
 
-    Debian's own units of ``system`` members keep running: a server needs its clock.
+    ``system`` lists the system members. Their units keep running if they come from Debian, since the server still
+    needs them, for example to set its clock. ``unmask`` lists the units that Holdfast had masked.
     """
     units = members_by_unit(ledger)
     stop_units(ledger, [name for name in units if units[name] not in system])

@@ -62,7 +62,8 @@ def _query_apt(report: Packages, folder: Path) -> Packages:
         source_errors=parse_source_errors(update.stderr),
         update_fails=not update.ok,
     )
-    # dpkg's unfinished work would be blamed on our packages; apply finishes it first.
+    # Skip the simulation if dpkg has unfinished work: it would fail for that reason alone, and apply finishes it
+    # first.
     if not report.missing or report.update_fails or report.unfinished or report.locked_by:
         return report
     if (install := apt("install", "--simulate", "--no-install-recommends", "--", *report.missing)).timed_out:

@@ -13,31 +13,36 @@ FOLDER = LEDGER.with_name("state")
 
 
 def answer(request: Data) -> Data:
-    """Store state files, or return the file ``wanted`` in base64 with all file ``names`` and the state's ``stamp``.
+    """Read or update this server's copy of the state. The keys of the request select the action:
 
-    ``large`` names a file to store from standard input. ``private`` closes the folder to other users.
+    - ``file_to_read``: return that file in base64, with the ``names`` of all files and the state's ``stamp``.
+    - ``file_to_store``: store standard input under that name.
+    - ``files``: see `store_files`.
+
+    With ``private``, the folder is first closed to other users.
     """
-    # Keep a group's existing access: its backups run until the end of the apply that moves them away.
+    # Leave a group's access in place: if backups are moving away from this host, they run until that apply ends.
     if request.get("private") and (not FOLDER.exists() or FOLDER.stat().st_mode & 0o007):
         make_folder(FOLDER, 0o700, os.geteuid(), os.getegid())
-    if "large" in request:
-        path = FOLDER / request["large"]
+    if "file_to_store" in request:
+        path = FOLDER / request["file_to_store"]
         with receive_stdin(FOLDER, request["size_bytes"]) as source, replacing(path, 0o644) as destination:
             shutil.copyfileobj(source, destination)
         return {}
-    if "wanted" not in request:
+    if "file_to_read" not in request:
         return store_files(request["files"], request["names"], request["stamp"])
     names = sorted(path.name for path in FOLDER.iterdir()) if FOLDER.is_dir() else []
-    exists = request["wanted"] in names
-    data = base64.b64encode((FOLDER / request["wanted"]).read_bytes()).decode() if exists else ""
+    exists = request["file_to_read"] in names
+    data = base64.b64encode((FOLDER / request["file_to_read"]).read_bytes()).decode() if exists else ""
     return {"names": names, "stamp": read_ledger()["state"], "data": data}
 
 
 def store_files(files: Data, names: list[str], stamp: Data) -> Data:
     """Store ``files`` if they complete the state that ``names`` lists; return the names still ``missing``.
 
-    ``files`` refer to the other files, so they are written last: an interrupted update leaves the previous state
-    intact. Then the stamp is recorded in the ledger, and the files of older states are removed.
+    The new ``files`` refer to the files that were uploaded before, so they are written last: an interrupted update
+    leaves the previous state intact. Then the stamp is recorded in the ledger, and the files of older states are
+    removed.
     """
     stored = {path.name: path for path in FOLDER.glob("*")}
     missing = sorted(set(names) - set(stored) - set(files))

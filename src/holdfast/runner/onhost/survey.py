@@ -13,7 +13,7 @@ from holdfast.runner.onhost.protocol import Data
 def answer(request: Data) -> Data:
     """Return probe outputs by key, the units that are outdated or unexpectedly stopped, and the archives' states.
 
-    ``unanswered`` gives the reason if the units' state is unknown; the probe outputs are still valid then.
+    If systemd does not answer, ``units_error`` gives the reason. The probe outputs are still valid then.
     """
     with ThreadPoolExecutor(max_workers=2) as pool:
         unit_states = pool.submit(units.check_units, request["packages"])
@@ -22,14 +22,16 @@ def answer(request: Data) -> Data:
     try:
         return result | unit_states.result()
     except NoAnswerError as error:
-        return result | {"outdated": {}, "idle": [], "unanswered": str(error)}
+        return result | {"outdated": {}, "stopped_units": [], "units_error": str(error)}
 
 
 def read_archive_states(archives: dict[str, str]) -> dict[str, Data]:
     """Return the state of archives. ``archives`` maps each path to the folder whose directories it links to."""
     states: dict[str, Data] = {}
-    for path, beside in archives.items():
-        # The path is behind an untrusted link. A plan reports that; the rest must still be reported here.
+    for path, dependencies_dir in archives.items():
+        # Skip a path that is behind an untrusted link. A plan reports that, and it must not hide the other archives.
         with suppress(UnsafePathError):
-            states[path] = manifests.state_of(Path(path), beside) | {"in_use": manifests.is_live(Path(path))}
+            states[path] = manifests.state_of(Path(path), dependencies_dir) | {
+                "in_use": manifests.is_live(Path(path))
+            }
     return states

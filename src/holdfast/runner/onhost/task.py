@@ -20,17 +20,18 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 from holdfast.runner.onhost.systemd import read_unit_properties
 
 UNIT = "holdfast-task.service"
-# The operator's side resets a failed unit once it has the result: the follower here may have lost its operator.
+# The operator's side runs this once it has received a failure. The server does not, because the operator may have
+# disconnected, and the next run must still see the failure.
 RESET_FAILED_ARGV = ["systemctl", "reset-failed", UNIT]
 FOLDER = Path("/run/holdfast-task")
-# The task's owner, command and start time; and its output.
+# One file holds the task's owner, command and start time, and the other its output.
 INFO_FILE, OUTPUT_FILE = FOLDER / "note.json", FOLDER / "output"
 RUNNING_STATES = ("active", "activating", "deactivating", "reloading")
 # Work that is not urgent gets only idle CPU and disk time.
 LOW_PRIORITY_PROPERTIES = ("Nice=19", "CPUWeight=idle", "IOSchedulingClass=idle")
 # Progress events also reveal that the operator's connection is gone.
 PROGRESS_INTERVAL_S = 5.0
-# The time that systemd needs to catch up with the kernel's view of a process.
+# The time that systemd needs to notice that a process has started or exited.
 SETTLE_S = 0.02
 LAST_LINES = 12
 # Streamed output reaches the operator within this time.
@@ -40,8 +41,8 @@ STREAM_INTERVAL_S = 1.0
 def answer(request: Data) -> Data:
     """Start ``argv`` as a task unless it is empty, and follow the running task to its end.
 
-    ``aloud`` streams every line of output to the operator. Returns ``exit_code`` (124 after a timeout), the ``last``
-    line of output, if any, and a summary for error messages in ``words``.
+    With ``stream_output``, every line of output is sent to the operator. The answer has the ``exit_code`` (124 after
+    a timeout), the ``last_lines`` of output (at most one), and a ``summary`` for error messages.
     """
     if request["argv"]:
         start_task(request)
@@ -66,15 +67,16 @@ def read_task_unit() -> Data:
 def start_task(request: Data) -> None:
     """Start a task as a unit, first reporting an earlier failure that no operator has seen. Raises HostError."""
     if (unit_state := read_task_unit())["ActiveState"] == "failed":
-        emit_event(event="note", text=f"an interrupted run failed here: {task_result(unit_state)['words']}")
+        emit_event(event="note", text=f"an interrupted run failed here: {task_result(unit_state)['summary']}")
         run_checked(RESET_FAILED_ARGV)
     make_folder(FOLDER, 0o700, 0, 0)
     if not (owner := APPLY_LOCK.read_text()):
         raise HostError("the lock on this host expired after 30 s without a heartbeat; run the command again")
-    task_info = json.loads(owner) | {"what": request["what"], "aloud": request.get("aloud", False)}
+    # Other versions may read this file, so it keeps the key "aloud" for streaming the output.
+    task_info = json.loads(owner) | {"what": request["what"], "aloud": request.get("stream_output", False)}
     replace(INFO_FILE, json.dumps(task_info).encode(), 0o600)
     remove(OUTPUT_FILE)
-    priority_properties = LOW_PRIORITY_PROPERTIES if request["aside"] else ()
+    priority_properties = LOW_PRIORITY_PROPERTIES if request["low_priority"] else ()
     properties = (
         f"RuntimeMaxSec={request['timeout_s']:g}",
         f"StandardOutput=append:{OUTPUT_FILE}",
@@ -90,7 +92,10 @@ def start_task(request: Data) -> None:
 
 
 def follow_task() -> Data:
-    """Wait for the unit to end and return its result, sending all output or periodically the last line."""
+    """Wait for the unit to end and return its result.
+
+    Meanwhile, send either all of its output or, at intervals, only its latest line.
+    """
     started_s = reported_s = time.monotonic()
     streaming = INFO_FILE.exists() and json.loads(INFO_FILE.read_text()).get("aloud", False)
     offset_bytes, replaces_progress = 0, False
@@ -143,8 +148,8 @@ def task_result(unit_state: Data) -> Data:
     output_tail = " / ".join(read_output_lines()[-LAST_LINES:]) or "no output"
     return {
         "exit_code": exit_code,
-        "last": read_output_lines()[-1:],
-        "words": f"exit code {exit_code}: {output_tail}",
+        "last_lines": read_output_lines()[-1:],
+        "summary": f"exit code {exit_code}: {output_tail}",
     }
 
 

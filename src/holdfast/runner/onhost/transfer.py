@@ -35,16 +35,16 @@ def answer(request: Data) -> Data:
     if step == "list":
         return {"files": list_entries(folder, request["patterns"])}
     if step == "begin":
-        return {"aside": begin_seeding(folder, request["patterns"])}
+        return {"moved_to": begin_seeding(folder, request["patterns"])}
     if step == "abandon":
-        return {"aside": abandon_seeding(folder, request["patterns"])}
+        return {"moved_to": abandon_seeding(folder, request["patterns"])}
     if step == "send":
         send_files(folder, request["names"])
     elif step == "receive":
         for name in request["remove"]:
             files.remove(path_within(folder, name))
-        if refusal := request["size_bytes"] and disks.find_copy_obstacle(folder, request["size_bytes"]):
-            raise HostError(f"{folder}: {refusal}")
+        if obstacle := request["size_bytes"] and disks.find_copy_obstacle(folder, request["size_bytes"]):
+            raise HostError(f"{folder}: {obstacle}")
         receive_files(folder, map(json.loads, sys.stdin.buffer))
     else:
         files.remove(folder / SEEDING)
@@ -53,7 +53,8 @@ def answer(request: Data) -> Data:
 
 def list_entries(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]]:
     """Return size and modification time (ns) by name, in the order of ``patterns``; zeros for a directory."""
-    # Glob in reverse order, so that everything a listed file refers to is listed too, despite concurrent writes.
+    # Glob in reverse order. Files that refer to others are then listed first, so the files that they refer to are
+    # found too, even if a backup is being written meanwhile.
     matches = [sorted(folder.glob(pattern)) for pattern in reversed(patterns)]
     entries = {}
     for path in (path for paths in reversed(matches) for path in paths):

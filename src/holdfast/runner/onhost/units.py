@@ -12,7 +12,7 @@ from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.systemd import read_unit_properties
 
 PROC, DPKG_INFO = Path("/proc"), Path("/var/lib/dpkg/info")
-# Templates do not count as units here, and neither do static units that other units start.
+# Matches the unit files that can start by themselves. Templates (names with @) cannot, and are left out.
 _UNIT_FILE = re.compile(r"/systemd/system/([^/@]+\.(?:service|socket|timer|path))$")
 _INIT_SCRIPT = re.compile(r"^/etc/init\.d/([^/]+)$")
 START_PROPERTIES = "Id,ActiveState,ExecMainStartTimestamp"
@@ -22,11 +22,11 @@ _AUTOSTART_STATES = ("enabled", "enabled-runtime", "generated")
 def check_units(packages: Mapping[str, Iterable[str]]) -> Data:
     """Return which units in ``packages`` are outdated (see `find_outdated_units`), and which are not running."""
     names = sorted(packages)
-    # `systemctl show` fetches every property of a unit, whichever are requested, and takes five times as long.
+    # Use is-active: `systemctl show` fetches all properties even if few are requested, and takes five times as long.
     states = ask(["systemctl", "is-active", "--", *names]).stdout.split()
-    idle = [name for name, state in zip(names, states, strict=False) if state in ("inactive", "failed")]
-    facts = read_unit_properties([name for name in names if packages[name]], START_PROPERTIES)
-    return {"outdated": find_outdated_units(packages, facts), "idle": idle}
+    stopped_units = [name for name, state in zip(names, states, strict=False) if state in ("inactive", "failed")]
+    properties = read_unit_properties([name for name in names if packages[name]], START_PROPERTIES)
+    return {"outdated": find_outdated_units(packages, properties), "stopped_units": stopped_units}
 
 
 def find_autostart_units(ledger: Ledger) -> dict[str, list[str]]:
@@ -35,19 +35,20 @@ def find_autostart_units(ledger: Ledger) -> dict[str, list[str]]:
     names = sorted(
         {name for package_units in units_by_package.values() for name in package_units} - set(ledger["units"])
     )
-    facts = read_unit_properties(names, "Id,UnitFileState,FragmentPath")
-    loose = {
+    properties_by_unit = read_unit_properties(names, "Id,UnitFileState,FragmentPath")
+    autostart_units = {
         name
-        for name, properties in facts.items()
-        # A unit file in /etc belongs to the administrator. An alias cannot be masked, and follows its unit.
+        for name, properties in properties_by_unit.items()
+        # Skip unit files in /etc, which belong to the administrator. Skip aliases too: they cannot be masked, and
+        # masking the real unit covers them.
         if properties.get("UnitFileState") in _AUTOSTART_STATES
         and not properties.get("FragmentPath", "").startswith("/etc/")
         and properties.get("Id", name) == name
     }
     return {
-        package: sorted(loose & package_units)
+        package: sorted(autostart_units & package_units)
         for package, package_units in units_by_package.items()
-        if loose & package_units
+        if autostart_units & package_units
     }
 
 
@@ -175,5 +176,5 @@ def describe_service(unit: str, conflict: Data) -> Data:
         "member": conflict["member"],
         "ports": conflict["ports"],
         "folder": folder,
-        "words": description,
+        "description": description,
     }

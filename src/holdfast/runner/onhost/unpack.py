@@ -44,8 +44,8 @@ _NAMES_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
 def answer(request: Data) -> Data:
     """Unpack an archive of ``size_bytes`` into the directory ``path``, or store a single ``piece`` beside it.
 
-    ``keep`` is the number of this application's archives to retain. Given ``pieces``, only return those that are
-    absent or damaged, as ``missing``. Raises HostError.
+    ``keep`` is the number of this application's archives to retain. If the request lists ``pieces``, nothing is
+    unpacked; the answer's ``missing`` names those that are absent or damaged. Raises HostError.
     """
     path = Path(request["path"])
     pieces_dir = path.parent / PIECES
@@ -92,9 +92,9 @@ def store_piece(piece: Path, file: IO[bytes]) -> None:
                 raise HostError(f"{piece.name} does not match its checksum: rebuild the release")
 
 
-def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
+def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
     """Unpack an archive beside its destination, then rename it into place. An intact existing copy is kept."""
-    path = Path(part["path"])
+    path = Path(archive_part["path"])
     pieces_dir = path.parent / PIECES
     with scratch(path.parent) as new_dir:
         with tarfile.open(fileobj=file) as archive:
@@ -102,20 +102,21 @@ def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
             extract_with_bundles(archive, new_dir, names, pieces_dir, find_predecessor(ledger, path))
         for name, piece in names.items():
             hard_link(new_dir / name, pieces_dir / piece)
-        for target in manifests.find_missing_links(new_dir, part["beside"]):
+        for target in manifests.find_missing_links(new_dir, archive_part["beside"]):
             link(new_dir / target.name, str(target))
         make_folder(new_dir, 0o755, os.geteuid(), os.getegid())
-        # Keep a live copy that was never checked: its host has not been drained. The next inspection checks it.
-        spared = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
+        # Do not replace a live copy merely because it has no manifest: its host has not been drained. The next
+        # inspection compares it with the new manifest.
+        keeps_live_copy = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
         manifests.write_manifest(path, manifests.make_manifest(new_dir))
-        is_new = not spared and bool(manifests.state_of(path, ""))
+        is_new = not keeps_live_copy and bool(manifests.state_of(path, ""))
         if is_new:
-            swap_into_place(ledger, part, new_dir)
+            swap_into_place(ledger, archive_part, new_dir)
     ledger["archives"] = [
-        *(archive_path for archive_path in ledger["archives"] if archive_path != part["path"]),
-        part["path"],
+        *(archive_path for archive_path in ledger["archives"] if archive_path != archive_part["path"]),
+        archive_part["path"],
     ]
-    prune_archives(ledger, path.parent.parent, part["keep"])
+    prune_archives(ledger, path.parent.parent, archive_part["keep"])
     if is_new:
         # Do this last: a file looks changed when a hard link to it is added or removed.
         manifests.mark_intact(path)

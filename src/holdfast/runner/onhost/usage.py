@@ -9,7 +9,7 @@ from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.units import PROC, list_pids, unit_of
 
 STAT = PROC / "stat"
-# A machine that is a control group has its own counters; on other machines the kernel's counters apply.
+# In a container, the root control group has the pressure counters; otherwise the kernel's own files do.
 CGROUP_ROOT, KERNEL_PRESSURE = Path("/sys/fs/cgroup"), PROC / "pressure"
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
@@ -23,12 +23,12 @@ def answer(_request: Data) -> Data:
         with suppress(OSError):
             name, spent_s = read_process_usage(pid)
             processes[pid] = {"unit": unit_of(pid), "name": name, "spent_s": spent_s}
-    busy_s, taken_s = parse_cpu_times(STAT.read_text(), usable_cpus)
+    busy_s, steal_s = parse_cpu_times(STAT.read_text(), usable_cpus)
     return {
         "at_s": time.monotonic(),
         "processors": len(usable_cpus),
         "busy_s": busy_s,
-        "taken_s": taken_s,
+        "steal_s": steal_s,
         "waited_s": read_pressure_s(CGROUP_ROOT / "cpu.pressure", KERNEL_PRESSURE / "cpu"),
         "disk_waited_s": read_pressure_s(CGROUP_ROOT / "io.pressure", KERNEL_PRESSURE / "io"),
         "processes": processes,
@@ -49,9 +49,9 @@ def parse_cpu_times(stat: str, usable_cpus: set[str]) -> tuple[float, float]:
 
 def read_process_usage(pid: str) -> tuple[str, float]:
     """Return a process's name and the CPU seconds it has used. Raises OSError if it has exited."""
-    before, _, after = (PROC / pid / "stat").read_text().rpartition(")")
-    fields = after.split()
-    return before.partition("(")[2], (int(fields[11]) + int(fields[12])) / TICKS_PER_S
+    pid_and_name, _, counters = (PROC / pid / "stat").read_text().rpartition(")")
+    fields = counters.split()
+    return pid_and_name.partition("(")[2], (int(fields[11]) + int(fields[12])) / TICKS_PER_S
 
 
 def read_pressure_s(*pressure_files: Path) -> float:

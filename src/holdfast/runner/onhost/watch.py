@@ -1,7 +1,7 @@
 """Watch a server during a drill: stream its roles several times a second, and probe results on request.
 
-Every answer carries two CLOCK_MONOTONIC timestamps, of the question and of the reply. A machine that was frozen in
-between must not claim that the answer was still true when it resumed.
+Every answer carries two CLOCK_MONOTONIC timestamps: when the question was sent, and when the reply arrived. If the
+machine was frozen in between, the answer may describe any moment between the two.
 """
 
 import os
@@ -23,7 +23,7 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 # The delay before a command that exited is restarted. Polling a server that is down must be cheap, especially while
 # the others elect a new leader.
 RETRY_S = 0.5
-# The operator's side requests the clock far more often than this.
+# Watching ends after this long without input. The operator's side asks for the time far more often.
 IDLE_TIMEOUT_S = 30.0
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _OUTPUT_LOCK = threading.Lock()
@@ -170,8 +170,8 @@ class WatchSession:
     def _report_round(self) -> None:
         answers, self._answers = self._answers, []
         arp = self._arp_prober.result(time.monotonic()) if self._arp_prober else None
-        holds = self._check_floating_address() if self._address and not arp else None
-        emit_locked(event="seen", mono_s=time.monotonic(), answers=answers, arp=arp, holds=holds)
+        address_check = self._check_floating_address() if self._address and not arp else None
+        emit_locked(event="seen", mono_s=time.monotonic(), answers=answers, arp=arp, holds=address_check)
 
     def _check_floating_address(self) -> list[Any]:
         """Return the start and end time of the check, and whether this machine had the floating address."""

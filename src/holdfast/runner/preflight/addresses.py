@@ -113,19 +113,20 @@ def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[F
         yield refusal(Check.VIP, host, problem, "correct or remove the interface option of the edge layer")
     elif entry.vip and not entry.moved_by_provider and not find_interface_towards(identity, entry.vip):
         problem = f"the floating address {entry.vip} is in none of its subnets, so ARP cannot resolve it"
-        # An address outside the cluster's network may be routed to the link, or to the only edge host.
+        # If the address lies outside the cluster's network, the provider may route it to this link. With a single
+        # edge host it may be routed to that host. In both cases it can still work.
         cannot_work = IPv4Address(entry.vip) in site.network and len(site.hosts_of("edge")) > 1
         yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP_REMEDY)
 
 
 def check_vip_unused(site: Spec, host: str, identity: Identity, facts: PreflightFacts) -> Iterator[Finding]:
     """Check that the floating address of a cluster that is not running yet is unused."""
-    vip, routed = site.entry.vip or "", site.entry.moved_by_provider
+    vip, is_moved_by_provider = site.entry.vip or "", site.entry.moved_by_provider
     if interface := identity.interface_with(vip):
         problem = f"the floating address {vip} is already set on {interface.name}"
         remedy = "remove it from the server's network settings: Holdfast sets it on one host at a time"
-        yield (warning if routed else refusal)(Check.VIP, host, problem, remedy)
-    elif not routed and (macs := facts.claimed.get(vip)):
+        yield (warning if is_moved_by_provider else refusal)(Check.VIP, host, problem, remedy)
+    elif not is_moved_by_provider and (macs := facts.claimed.get(vip)):
         problem = f"the floating address {vip} is in use by {macs[0]}"
         yield refusal(Check.VIP, host, problem, "choose a free address for vip, outside the range of DHCP")
 
@@ -136,7 +137,7 @@ def check_domains(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Find
         *(site.entry.vip for site in spec.by_site),
         *(cluster_host.external_address for cluster_host in spec.hosts),
     }
-    # Behind the user's own router, the public address is not in the cluster file.
+    # If the cluster is behind the user's own router, its public address is not in the cluster file.
     has_public_address = (
         any(IPv4Address(address).is_global for address in cluster_addresses if address)
         and not spec.entry.is_behind_balancer

@@ -27,7 +27,7 @@ from holdfast.wire.base import Wire, WireError
 T = TypeVar("T")
 # Only a hung server takes this long: the timeouts of its own commands expire sooner.
 TIMEOUT_S = 900.0
-# The operator's computer may be far away or blocked on purpose, so its attempts must not take long.
+# The attempts to reach the public ports are kept short, as the operator's computer may be blocked on purpose.
 PUBLIC_TRIES, PUBLIC_TRY_TIMEOUT_S = 2, 1.5
 
 
@@ -36,8 +36,9 @@ async def examine(
 ) -> Preflight:
     """Examine the hosts that are not set up yet, without changing them or leaving anything behind.
 
-    ``vault`` is the ID of the cluster's vault. ``is_first_apply`` means that no earlier host of the cluster can be
-    holding its floating address. ``skipped_addresses`` lists addresses that this computer must not connect to.
+    - ``vault``: the ID of the cluster's vault.
+    - ``is_first_apply``: true if the cluster has never run, so none of its hosts can hold the floating address.
+    - ``skipped_addresses``: addresses that this computer must not connect to.
     """
     return await _Examination(design, fleet, skipped_addresses).run(vault, is_first_apply)
 
@@ -117,11 +118,12 @@ class _Examination:
             self.findings += judge_hosts(
                 self.design, identities, facts, is_first_apply and len(new_hosts) == len(identities)
             )
-            # Run this after the facts: otherwise the test's ports would seem taken, and apt's load would add delay.
+            # Test the network after collecting the facts. Otherwise the test's own ports would be reported as taken,
+            # and apt's load would distort the round-trip times.
             await self._try_network(identities, new_hosts)
-        set_up = identities.keys() - new_hosts
-        examined = {*self.fleet.wires, *self.fleet.unreachable} - set_up
-        return Preflight(tuple(sorted(examined)), tuple(sorted(set_up)), merge_obstacles(self.findings))
+        existing_hosts = identities.keys() - new_hosts
+        examined_hosts = {*self.fleet.wires, *self.fleet.unreachable} - existing_hosts
+        return Preflight(tuple(sorted(examined_hosts)), tuple(sorted(existing_hosts)), merge_obstacles(self.findings))
 
     async def _fetch_facts(self, host: str, wire: Wire) -> PreflightFacts:
         return await _request_record(
@@ -129,21 +131,26 @@ class _Examination:
         )
 
     async def _try_network(self, identities: Mapping[str, Identity], new_hosts: list[str]) -> None:
-        """Test the paths to new hosts only: on the others, the firewall still blocks them and the ports are taken."""
+        """Test the network paths to the new hosts.
+
+        Existing hosts cannot be targets: their firewalls do not admit the new hosts yet, and their ports are in use.
+        """
         spec = self.design.spec
-        addressable = [host for host in identities if _has_address(spec, host, identities)]
-        listeners = [host for host in new_hosts if host in addressable]
-        # Skip fenced ports: a dead leader stays fenced until its successor at that address is a replica.
+        testable_hosts = [host for host in identities if _has_address(spec, host, identities)]
+        listeners = [host for host in new_hosts if host in testable_hosts]
+        # Skip ports that the source has fenced. A dead leader's address stays fenced until its replacement is a
+        # replica.
         paths = [
             (source, target)
-            for source, target in network.list_required_paths(self.design, addressable, listeners)
+            for source, target in network.list_required_paths(self.design, testable_hosts, listeners)
             if f"{target.address}:{target.port}" not in identities[source].fenced
         ]
-        public = network.public_targets(self.design, listeners)
-        all_targets = {*public, *(target for _, target in paths)}
-        # Running engines connect to a host being replaced. A failed TLS handshake costs GlusterFS a good brick too.
+        public_targets = network.public_targets(self.design, listeners)
+        all_targets = {*public_targets, *(target for _, target in paths)}
+        # The engines on running hosts keep connecting to a host that is being replaced, so hide the test's ports from
+        # them. After a failed TLS handshake, GlusterFS would also disconnect from a healthy brick.
         hidden_ports = (
-            {target.port for target in all_targets} - {target.port for target in public}
+            {target.port for target in all_targets} - {target.port for target in public_targets}
             if identities.keys() - new_hosts
             else ()
         )
@@ -154,25 +161,29 @@ class _Examination:
                 for host in {target.host for target in all_targets}
             }
             stack.callback(finished.set)
-            ready = await self._run_on_hosts(echoes, lambda host, _: echoes[host].read_open_ports())
-            listening = {
-                target for target in all_targets if [target.protocol, target.port] in ready.get(target.host, ())
+            open_ports = await self._run_on_hosts(echoes, lambda host, _: echoes[host].read_open_ports())
+            listening_targets = {
+                target for target in all_targets if [target.protocol, target.port] in open_ports.get(target.host, ())
             }
-            vips = _select_vips_to_test(spec, {host: identities[host] for host in addressable})
+            vips = _select_vips_to_test(spec, {host: identities[host] for host in testable_hosts})
             slowness = max(identity.slowness for identity in identities.values())
 
             async def reach(host: str, wire: Wire) -> Reach:
-                targets = [target for source, target in paths if source == host and target in listening]
+                targets = [target for source, target in paths if source == host and target in listening_targets]
                 request = {"targets": records.dump(targets), "token": self.token, "vip": vips.get(host, "")}
                 return await _request_record(wire, "reach", Reach, slowness=slowness, **request)
 
             prober = Prober(self.token.encode(), PUBLIC_TRY_TIMEOUT_S * slowness, PUBLIC_TRIES)
             public_probe = prober.collect_echoes(
-                [target for target in public if target in listening and target.address not in self.skipped_addresses]
+                [
+                    target
+                    for target in public_targets
+                    if target in listening_targets and target.address not in self.skipped_addresses
+                ]
             )
-            reaches, public_echoes = await asyncio.gather(self._run_on_hosts(addressable, reach), public_probe)
+            reaches, public_echoes = await asyncio.gather(self._run_on_hosts(testable_hosts, reach), public_probe)
             finished.set()
-            seen_sources = await self._run_on_hosts(ready, lambda host, _: echoes[host].read_source_addresses())
+            seen_sources = await self._run_on_hosts(open_ports, lambda host, _: echoes[host].read_source_addresses())
         self.findings += judge_network(spec, identities, reaches, public_echoes)
         for vip in set(vips.values()):
             senders = {host: host_reach for host, host_reach in reaches.items() if vips.get(host) == vip}
@@ -187,7 +198,7 @@ class _Examination:
         stack: AsyncExitStack,
     ) -> AsyncIterator[Data]:
         ports = sorted({(target.protocol, target.port) for target in all_targets if target.host == host})
-        request = {"host": host, "token": self.token, "ports": ports, "hidden": sorted(hidden_ports)}
+        request = {"host": host, "token": self.token, "ports": ports, "hidden_ports": sorted(hidden_ports)}
         events = agent.events(self.fleet.wires[host], "echo", request, _newline_when_set(finished))
         stack.push_async_exit(aclosing(events))
         return events
@@ -218,7 +229,7 @@ class _EchoListener:
         return list((await anext(self.events))["ports"])
 
     async def read_source_addresses(self) -> list[str]:
-        return [address async for event in self.events for address in event["answer"]["heard"]]
+        return [address async for event in self.events for address in event["answer"]["source_addresses"]]
 
 
 def judge_network(
@@ -245,9 +256,10 @@ def _has_address(spec: Spec, host: str, identities: Mapping[str, Identity]) -> b
 
 
 def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict[str, str]:
-    """Return the floating address of each edge host that would send from it on the link between the hosts.
+    """Return, by edge host, the floating address to use as the source of test packets.
 
-    The result is empty unless all hosts are new: a neighbour drops packets from an address that it holds itself.
+    A host is included only if that address is on the interface that connects it to the other hosts. The result is
+    empty unless all hosts are new, because a running host may hold the address, and would then drop the packets.
     """
     vips: dict[str, str] = {}
     for site in spec.by_site:

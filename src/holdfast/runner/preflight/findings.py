@@ -55,7 +55,7 @@ def merge_obstacles(obstacles: Iterable[Finding]) -> tuple[Finding, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Preflight:
-    """The result of a preflight. ``examined`` lists the new hosts, ``set_up`` those that were skipped."""
+    """The result of a preflight. It examines the new hosts, and skips those that are already set up."""
 
     examined: tuple[str, ...]
     set_up: tuple[str, ...]

@@ -12,10 +12,11 @@ from holdfast.runner.preflight.findings import Check, refusal, warning
 from holdfast.runner.preflight.system import DEBIAN, SUITE
 
 MB, GB = 10**6, 10**9
-# The kernel reserves some memory: a 1 GB server is above the first limit, and a 2 GB server above the second.
+# A database or application is refused below the minimum, and gets a warning below the advised size. The kernel
+# reserves some memory, so the values are set a little under 1 GB and 2 GB.
 MEMORY_MIN_BYTES, MEMORY_ADVISED_BYTES = 750 * MB, 1700 * MB
 AVAILABLE_MIN_BYTES = 400 * MB
-# The bytes and inodes that must be free where Holdfast writes. Disks mounted below /var/lib need as much as it does.
+# The (bytes, inodes) that must be free where Holdfast writes. Disks mounted below /var/lib need the large minimum.
 _LARGE_MINIMUM, _SMALL_MINIMUM = (GB, 10_000), (20 * MB, 200)
 SHARED_MEMORY = "/dev/shm"  # noqa: S108
 REQUIRED_FREE = {
@@ -69,8 +70,8 @@ def check_machine(design: Design, host: str, facts: PreflightFacts) -> Iterator[
     """Yield all problems of a server that do not involve other hosts."""
     yield from check_privileges(host, facts)
     yield from check_memory(design.spec, host, facts)
-    for place in facts.places:
-        yield from check_mount(host, place)
+    for path_status in facts.places:
+        yield from check_mount(host, path_status)
     yield from check_permissions(host, facts.modes)
     yield from check_free_space(host, facts.places)
     yield from check_flush_time(host, facts.flush_s)
@@ -125,25 +126,25 @@ def check_memory(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Findi
         yield warning(Check.MEMORY, host, problem, "stop large processes (ps aux --sort -rss | head), or add memory")
 
 
-def check_mount(host: str, place: PathStatus) -> Iterator[Finding]:
+def check_mount(host: str, status: PathStatus) -> Iterator[Finding]:
     """Check the file system and mount options of a path."""
-    permanently = f"{place.mount}, and correct /etc/fstab"
-    if place.read_only:
-        remedy = f"look for disk errors in dmesg; else mount -o remount,rw {permanently}"
-        yield refusal(Check.MOUNT, host, f"{place.mount} is mounted read-only", remedy)
-    elif place.immutable:
-        yield refusal(Check.MOUNT, host, f"root cannot write to {place.path}", f"chattr -i {place.path}")
-    elif place.mount == "/etc/hosts":
+    mount_and_fstab = f"{status.mount}, and correct /etc/fstab"
+    if status.read_only:
+        remedy = f"look for disk errors in dmesg; else mount -o remount,rw {mount_and_fstab}"
+        yield refusal(Check.MOUNT, host, f"{status.mount} is mounted read-only", remedy)
+    elif status.immutable:
+        yield refusal(Check.MOUNT, host, f"root cannot write to {status.path}", f"chattr -i {status.path}")
+    elif status.mount == "/etc/hosts":
         yield refusal(Check.MOUNT, host, "/etc/hosts is a mount, so it cannot be replaced", "umount /etc/hosts")
-    if place.noexec and place.path in (*EXECUTABLE_PATHS, *TEMPORARY_FOLDERS):
-        problem = f"{place.mount} is mounted noexec, so no program can run from it"
-        make_obstacle = refusal if place.path in EXECUTABLE_PATHS else warning
-        yield make_obstacle(Check.MOUNT, host, problem, f"mount -o remount,exec {permanently}")
-    if place.kind in ("tmpfs", "ramfs") and place.path not in VOLATILE_PATHS:
-        problem = f"{place.mount} is kept in memory ({place.kind}), so a reboot empties it"
+    if status.noexec and status.path in (*EXECUTABLE_PATHS, *TEMPORARY_FOLDERS):
+        problem = f"{status.mount} is mounted noexec, so no program can run from it"
+        make_obstacle = refusal if status.path in EXECUTABLE_PATHS else warning
+        yield make_obstacle(Check.MOUNT, host, problem, f"mount -o remount,exec {mount_and_fstab}")
+    if status.kind in ("tmpfs", "ramfs") and status.path not in VOLATILE_PATHS:
+        problem = f"{status.mount} is kept in memory ({status.kind}), so a reboot empties it"
         yield refusal(Check.MOUNT, host, problem, "put it on a disk")
-    if place.kind.startswith(("nfs", "cifs", "9p")) and place.path == "/var/lib":
-        problem = f"{place.mount} is on a file server ({place.kind}), where locks and flushes cannot be relied on"
+    if status.kind.startswith(("nfs", "cifs", "9p")) and status.path == "/var/lib":
+        problem = f"{status.mount} is on a file server ({status.kind}), where locks and flushes cannot be relied on"
         yield warning(Check.MOUNT, host, problem, "put it on a disk")
 
 
@@ -157,20 +158,20 @@ def check_permissions(host: str, modes: Mapping[str, int]) -> Iterator[Finding]:
 
 def check_free_space(host: str, places: tuple[PathStatus, ...]) -> Iterator[Finding]:
     """Check the free space and inodes of each file system against its most demanding path."""
-    ordered = sorted(places, key=lambda place: (REQUIRED_FREE.get(place.path, _LARGE_MINIMUM), place.path))
-    for place in {place.mount: place for place in ordered if not place.read_only}.values():
-        need_bytes, need_inodes = REQUIRED_FREE.get(place.path, _LARGE_MINIMUM)
-        problem = f"{place.mount} has {format_size(place.free_bytes)} free of {format_size(place.size_bytes)}"
-        remedy = f"enlarge it, or free some space: du -xm {place.mount} | sort -n | tail"
-        nearly_full = 100 * place.free_bytes < (100 - UPLOADS_REFUSED_PERCENT) * place.size_bytes
-        if place.free_bytes < need_bytes:
+    sorted_statuses = sorted(places, key=lambda status: (REQUIRED_FREE.get(status.path, _LARGE_MINIMUM), status.path))
+    for status in {status.mount: status for status in sorted_statuses if not status.read_only}.values():
+        need_bytes, need_inodes = REQUIRED_FREE.get(status.path, _LARGE_MINIMUM)
+        problem = f"{status.mount} has {format_size(status.free_bytes)} free of {format_size(status.size_bytes)}"
+        remedy = f"enlarge it, or free some space: du -xm {status.mount} | sort -n | tail"
+        nearly_full = 100 * status.free_bytes < (100 - UPLOADS_REFUSED_PERCENT) * status.size_bytes
+        if status.free_bytes < need_bytes:
             yield refusal(Check.DISK, host, f"{problem}, and needs {format_size(need_bytes)}", remedy)
-        elif place.path.startswith("/var/lib") and (nearly_full or place.free_bytes < DATA_ADVISED_BYTES):
+        elif status.path.startswith("/var/lib") and (nearly_full or status.free_bytes < DATA_ADVISED_BYTES):
             yield warning(Check.DISK, host, f"{problem}: data, logs and backups will soon fill it", remedy)
-        if place.free_inodes is not None and place.free_inodes < need_inodes:
-            problem = f"{place.mount} has {place.free_inodes} free inodes, and needs {need_inodes}"
+        if status.free_inodes is not None and status.free_inodes < need_inodes:
+            problem = f"{status.mount} has {status.free_inodes} free inodes, and needs {need_inodes}"
             yield refusal(
-                Check.DISK, host, problem, f"remove small files: du -x --inodes {place.mount} | sort -n | tail"
+                Check.DISK, host, problem, f"remove small files: du -x --inodes {status.mount} | sort -n | tail"
             )
 
 

@@ -11,7 +11,7 @@ from holdfast.model.spec import Spec
 from holdfast.runner.preflight.addresses import NO_ARP_REMEDY, outer_address
 from holdfast.runner.preflight.findings import Check, refusal, warning
 
-# Within a site every commit waits for a round trip; between sites only a switch does.
+# Every commit waits for a round trip within its site. Only a site switch waits for one between the sites.
 ROUND_TRIP_WARN_S, BETWEEN_SITES_WARN_S = 0.01, 0.2
 # One or two late replies are normal on a busy machine.
 LOST_WARN = 3
@@ -42,7 +42,10 @@ def list_required_paths(
 
 
 def _is_initiator(source_index: int, target_index: int) -> bool:
-    """Return whether the source tests this pair, chosen so that each of three or more hosts is a target."""
+    """Return whether the source, rather than the target, sends the test packets for this pair of hosts.
+
+    The direction alternates, so that with three or more hosts each one receives a test.
+    """
     return (source_index < target_index) == bool((target_index - source_index) % 2)
 
 
@@ -67,25 +70,27 @@ def format_ports(targets: Iterable[Target]) -> str:
 
 def check_blocked_paths(reaches: Mapping[str, Reach]) -> Iterator[Finding]:
     """Check for paths that got no reply. Sources with the same failure are reported together."""
-    failed = group_by_key(
+    failed_targets = group_by_key(
         ((source, target.host, target.address, echo.error, target.protocol == "vrrp"), target)
         for source, reach in sorted(reaches.items())
         for target, echo in reach.echoes
         if echo.error
     )
     sources_by_failure = group_by_key(
-        ((*key, format_ports(targets)), source) for (source, *key), targets in failed.items()
+        ((*key, format_ports(targets)), source) for (source, *key), targets in failed_targets.items()
     )
-    blocked = {(source, host) for source, host, *_, is_vrrp in failed if not is_vrrp}
-    routed = {(source, route.host) for source, reach in reaches.items() for route in reach.routes}
+    blocked_pairs = {(source, host) for source, host, *_, is_vrrp in failed_targets if not is_vrrp}
+    routed_pairs = {(source, route.host) for source, reach in reaches.items() for route in reach.routes}
     for (host, address, error, is_vrrp, ports), sources in sources_by_failure.items():
         if not is_vrrp:
             problem = f"{', '.join(sources)} cannot reach it at {address} on {ports}: {error}"
             remedy = f"allow this traffic between the hosts, {_FIREWALLS}"
-            hint = "" if all((source, host) in routed for source in sources) else "check subnets and routes, and "
+            hint = (
+                "" if all((source, host) in routed_pairs for source in sources) else "check subnets and routes, and "
+            )
             yield refusal(Check.REACH, str(host), problem, hint + remedy)
-        # A path on which nothing at all passes is already reported by the branch above.
-        elif peers := [source for source in sources if (source, host) not in blocked - routed]:
+        # Report VRRP separately only if other traffic passes; a completely blocked path was reported above.
+        elif peers := [source for source in sources if (source, host) not in blocked_pairs - routed_pairs]:
             problem = f"VRRP (IP protocol 112) does not pass between it and {', '.join(peers)}"
             remedy = f"allow that protocol {_FIREWALLS}; or leave vip out and use a load balancer"
             yield refusal(Check.VRRP, str(host), problem, remedy)
@@ -123,10 +128,11 @@ def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[
         remedy = "set the MTU of the interfaces to that of their network"
         if passes_bytes:
             remedy += f": {passes_bytes} works"
-        # On a lossy path, large packets may be lost by chance. A tunnel's packets are smaller than the MTU.
-        matters = not spec.wireguard or passes_bytes < TUNNEL_PACKET_BYTES
-        certain = matters and any(not route.lost for _, route in host_holes)
-        yield (refusal if certain else warning)(Check.MTU, host, problem, remedy)
+        # On a lossy path, large packets may have been lost by chance, so that is only a warning. With a tunnel, it is
+        # enough that the tunnel's smaller packets pass.
+        is_harmful = not spec.wireguard or passes_bytes < TUNNEL_PACKET_BYTES
+        is_certain = is_harmful and any(not route.lost for _, route in host_holes)
+        yield (refusal if is_certain else warning)(Check.MTU, host, problem, remedy)
 
 
 def check_packet_loss(reaches: Mapping[str, Reach]) -> Iterator[Finding]:

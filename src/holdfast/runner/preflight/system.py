@@ -57,7 +57,7 @@ async def explain_failure(host: str, wire: Wire) -> None:
         system_info = await fetch_system_info(wire)
     except WireError:
         return
-    # Empty output adds nothing to the original error.
+    # Without any output there is nothing to explain, so the original error stands.
     if (system_info.output.stdout or system_info.output.stderr) and (obstacle := check_usable(host, system_info)):
         raise WireError(f"{host}: {obstacle.what}; {obstacle.remedy}")
 
