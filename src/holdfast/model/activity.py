@@ -13,7 +13,7 @@ _MAX_STATEMENT_LENGTH = 120
 class Activity:
     """A statement with its values removed, and the average number of sessions that were executing it.
 
-    ``waits_for``: what the sessions waited for ("its disk"), or "" if they were computing.
+    ``waits_for``: what the sessions waited for, such as "its disk"; "" if they were using the processor.
     """
 
     statement: str

@@ -1,13 +1,13 @@
 """Alert rules that engines define on their metrics, and the alerts that are currently firing."""
 
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.model.probes import Output
 
-# The remedy of alerts that are sent only to programs.
+# The remedy of an alert that only programs receive, so that no person has anything to do.
 NO_REMEDY = "nothing"
 
 
@@ -15,14 +15,16 @@ NO_REMEDY = "nothing"
 class Alert:
     """An alerting rule.
 
-    - ``name``: a single word. ``when``: a PromQL expression with one result for each thing that is wrong.
-      ``for_s``: how long the condition must hold.
-    - ``what``: the message for the recipient; it may use ``{{ $labels.host }}`` and ``{{ $value }}``.
-      ``remedy``: what to do.
-    - ``urgent``: customers are affected, or will be within hours.
-    - ``follows``: a dead host causes this alert on other hosts, so it is suppressed while a host is dead.
-    - ``topic_label``: a label whose value names the runbook section; by default ``name`` does. Write that
-      section in the component's ``alerts.md``.
+    - ``name``: a single word.
+    - ``expression``: a PromQL expression that has one result for each thing that is wrong.
+    - ``message``: the text for the recipient. It may use ``{{ $labels.host }}`` and ``{{ $value }}``.
+    - ``remedy``: what the recipient should do.
+    - ``for_s``: how long the expression must have a result before the alert fires.
+    - ``urgent``: whether customers are affected, or will be within hours.
+    - ``muted_by_dead_host``: whether the alert is suppressed while a host is dead, because a dead host makes it
+      fire on the other hosts.
+    - ``topic_label``: a label whose value names the alert's section of the runbook. By default the section is named
+      after the alert. Write that section in the component's ``alerts.md``.
     """
 
     name: str
@@ -36,7 +38,7 @@ class Alert:
 
     @property
     def topic(self) -> str:
-        """A template for the anchor of its section in the runbook; "" if there is nothing to do."""
+        """A template for the anchor of the alert's section in the runbook; "" for an alert with `NO_REMEDY`."""
         if self.topic_label:
             return f'{{{{ or $labels.{self.topic_label} "{self.name}" | toLower }}}}'
         return "" if self.remedy == NO_REMEDY else self.name.lower()
@@ -53,14 +55,14 @@ STANDBY_NOT_READY = Alert(
 
 
 def alerts_for_two_sites(alerts: tuple[Alert, ...]) -> tuple[Alert, ...]:
-    """Return a database's alerts so that only the site in charge raises them, and the alert about the standby."""
+    """Return a database's alerts, restricted to the site in charge, and add `STANDBY_NOT_READY` to them."""
     standby = 'holdfast_member_role{role="standby host"}'
     return (*(replace(alert, when=f"{alert.when} unless on () {standby}") for alert in alerts), STANDBY_NOT_READY)
 
 
 @dataclass(frozen=True, slots=True)
 class ActiveAlert:
-    """A firing alert. ``what``: its message. ``since``: its start. ``runbook``: the command that prints the steps."""
+    """An alert that is firing. ``runbook`` is the command that prints the alert's section of the runbook."""
 
     name: str
     what: str
@@ -72,15 +74,25 @@ class ActiveAlert:
 
     def as_json(self) -> dict[str, Any]:
         """Return the alert as stable JSON data, with its time in UTC."""
-        return asdict(self) | {"since": self.since.astimezone(UTC).isoformat()}
+        return {
+            "name": self.name,
+            "what": self.what,
+            "remedy": self.remedy,
+            "since": self.since.astimezone(UTC).isoformat(),
+            "urgent": self.urgent,
+            "runbook": self.runbook,
+            "runbook_url": self.runbook_url,
+        }
 
 
 @dataclass(frozen=True, slots=True)
 class AlertCommands:
-    """The commands for a host that sends alerts.
+    """The commands that list and test alerts, on a host that sends them.
 
-    ``list_argv`` lists active alerts; ``read`` parses its output, or raises ValueError. ``test_argv`` sends a test
-    alert and waits until all receivers accept it or one refuses; it is empty if there are no receivers.
+    - ``list_argv``: lists the active alerts.
+    - ``read``: parses the output of ``list_argv``, or raises ValueError.
+    - ``test_argv``: sends a test alert, and waits until all receivers accept it or one refuses it. It is empty if
+      there are no receivers.
     """
 
     list_argv: tuple[str, ...]

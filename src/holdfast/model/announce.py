@@ -1,4 +1,4 @@
-"""Options for announcing: updating a provider or name server so that traffic reaches the right host."""
+"""The edge's option ``announce``: how a provider or a name server is told which host should get the traffic."""
 
 from typing import Annotated, Literal, Self
 
@@ -15,11 +15,12 @@ from holdfast.model.fields import (
     matching,
 )
 
-# On an edge host, this file is written whenever the floating address comes or goes.
+# On an edge host, this file is rewritten whenever the host gains or loses the floating address.
 HOLDER_FILE = "/run/holdfast-vip/holder"
 # This file contains 1 while the host can reach no other edge host.
 ALONE_FILE = "/run/holdfast-vip/alone"
-# The API of a lab. Link-local addresses are not routed, so only here may a token be sent without TLS.
+# The URL at which a lab imitates a provider's API. It is the only endpoint to which a token may be sent without TLS,
+# because link-local addresses are not routed.
 LAB_ENDPOINT = "http://169.254.169.254"
 Endpoint = Annotated[
     str, matching(r"https?://[\w.-]+(:\d+)?", "an address without a path, such as https://192.0.2.1")

@@ -8,7 +8,7 @@ from typing import Any
 from holdfast.model.probes import Output
 from holdfast.model.task import Task
 
-# Where every server keeps the cluster's sealed state.
+# The folder in which every server keeps an encrypted copy of the cluster's state.
 STATE = "/var/lib/holdfast/state"
 # The reason why a rotation does not replace the backup encryption key.
 KEY_NOT_ROTATED_REASON = (
@@ -19,7 +19,10 @@ KEY_NOT_ROTATED_REASON = (
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """A full, differential or incremental backup. ``data_bytes``: its restored size; ``stored_bytes``: as stored."""
+    """A full, differential or incremental backup.
+
+    ``data_bytes`` is the size of the restored data, and ``stored_bytes`` the space that it takes in the repository.
+    """
 
     label: str
     kind: str
@@ -44,11 +47,15 @@ def parse_full_backup(record: Mapping[str, Any]) -> Backup:
 class Backups:
     """The backups of one database in one repository, oldest first.
 
-    ``database``: the name of its members. ``place``: the repository's location. ``newest``: the latest recovery
-    target, or None if nothing can be restored. ``gaps``: the (from, to) ranges that cannot be restored because WAL
-    or binlog is missing. ``is_cut``: log is also missing after ``newest``. ``proven``: the last passed restore test.
-    ``problem``: why this listing is missing or unreliable. ``number``: the repository's position, if servers identify
-    it only by that. ``fault``: why the newest backup is unreliable; an older one may still restore everything.
+    - ``database``: the name of the database's members, as in `Member.component`.
+    - ``location``: where the repository is: a host, or an off-site storage.
+    - ``newest``: the latest time that can be restored; None if nothing can be restored.
+    - ``gaps``: the (from, to) ranges of time that cannot be restored, because their WAL or binlog is missing.
+    - ``tested_at``: when a restore test last passed.
+    - ``problem``: why this listing is missing or unreliable; "" if it is sound.
+    - ``ends_at_gap``: whether missing WAL or binlog prevents a restore to any time after ``newest``.
+    - ``number``: the repository's number, if servers know the repository only by that.
+    - ``newest_backup_problem``: why the newest backup is unreliable. An older backup may still restore all data.
     """
 
     database: str
@@ -101,18 +108,23 @@ def _format_time(moment: datetime | None) -> str | None:
 class Inventory:
     """A command, run as root on a member's host, that lists the backups in all repositories reachable from there.
 
-    ``expected``: the `Backups.database` names that this member should back up.
+    ``expected_databases``: the databases that this member should back up, named as in `BackupListing.database`.
     """
 
     argv: tuple[str, ...]
     read: Callable[[Output], tuple[Backups, ...]]
     expected: frozenset[str]
-    # Long enough for the full archive of a distant repository. The program gives up on a dead one much sooner.
+    # Long enough to list the whole archive of a distant repository. The program gives up much sooner on a repository
+    # that does not respond.
     timeout_s: float = 600.0
 
 
 def listing_options(thorough: bool, folder: str) -> tuple[str, ...]:
-    """Return the command-line options for the program that an `Inventory` runs."""
+    """Return the command-line options for the program that an `Inventory` runs.
+
+    ``thorough``: also test that new WAL or binlog reaches the repositories. ``folder``: list the off-site backups in
+    this folder, which belongs to another site.
+    """
     if folder:
         return ("--from", folder)
     return ("--try",) if thorough else ()
@@ -120,22 +132,25 @@ def listing_options(thorough: bool, folder: str) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class InspectableCopy:
-    """A database restored to an earlier time, beside production. Root runs ``open_argv`` to open it."""
+    """A copy of a database that ``task`` restores beside production. Root runs ``open_argv`` to connect to it."""
 
     task: Task
     open_argv: tuple[str, ...]
 
 
-# The folder for the files and target of a `StateCopy`, on a server that is not yet part of the cluster.
+# The folder for the temporary files and the target of a `StateCopy`, on a server that is not yet in the cluster.
 STATE_FETCH_FOLDER = "/run/holdfast-storage"
 
 
 @dataclass(frozen=True, slots=True)
 class StateCopy:
-    """The sealed cluster state in an off-site storage, from which any empty server can fetch it.
+    """The encrypted state of the cluster in an off-site storage, and how an empty server fetches it.
 
-    ``files``: path → content of temporary files, with value marks as in a `File`. ``argv`` runs as root once
-    ``package`` is installed, and copies all files of the state into ``target``, an empty folder.
+    - ``location``: the storage, for display.
+    - ``package``: the Debian package that ``argv`` needs.
+    - ``files``: the temporary files that ``argv`` needs, as path → content. As in a `File`, the content may refer to
+      secrets.
+    - ``argv``: the command, run as root, that copies all files of the state into the empty folder ``target``.
     """
 
     place: str
@@ -148,8 +163,9 @@ class StateCopy:
 def merge_inventories(inventories: tuple[tuple[Backups, ...], ...]) -> tuple[Backups, ...]:
     """Merge the listings of several members into one for each database and repository.
 
-    A listing with backups wins, because the other member may not have reached the repository. Next, a listing that
-    reports a problem wins, and then the one with the earlier ``newest``, since only that time is certain.
+    Of two listings, one that has backups is preferred, because the other member may not have reached the repository.
+    After that, one that reports a problem is preferred. The last criterion is the earlier ``newest``, since both
+    members agree that this time can be restored.
     """
     by_repository: dict[tuple[str, str], Backups] = {}
     for listing in (entry for inventory in inventories for entry in inventory):

@@ -8,12 +8,13 @@ DAY_S = 24 * HOUR_S
 WEEK_S = 7 * DAY_S
 # The tolerated clock skew between hosts. A time further in the future comes from a wrong clock.
 SKEW_S = HOUR_S
-# Backups are made at least daily.
+# The longest normal pause between two backups, which are made at least daily.
 MAX_PAUSE_S = DAY_S + HOUR_S
-# The last-resort timeout for work whose progress is invisible, such as a lock or a statement: a day per terabyte.
-# A command that does the work itself gets `DATA_STALL` of `host/activity.py`.
+# The timeout for work whose progress cannot be watched, such as waiting for a lock or for an SQL statement. It allows
+# a day for each terabyte. A command whose progress can be watched gets `DATA_STALL` of `host/activity.py` instead.
 DATA_TIMEOUT_S = 7 * DAY_S
-# A failed retry waits this many times as long as it ran, so retries take a tenth of the host's time at most.
+# After a retry has failed, the next one waits this many times as long as the failed one ran. Retries thus take at
+# most a tenth of the host's time.
 RETRY_FACTOR = 10
 MIN_RETRY_S, MAX_RETRY_S = 60.0, DAY_S
 # The weekly restore test begins this many hours after the daily backup.
@@ -29,7 +30,10 @@ def last_scheduled(now: float, schedule: str) -> float:
 
 
 def is_backup_due(now: float, schedule: str, newest_begun: float) -> bool:
-    """Return whether no backup has begun since the last scheduled time. ``newest_begun``: 0 if there is none."""
+    """Return whether no backup has begun since the last scheduled time.
+
+    ``newest_begun`` is the time at which the newest backup began, or 0 if there is no backup.
+    """
     return newest_begun < last_scheduled(now, schedule)
 
 
@@ -48,7 +52,7 @@ def retry_at(begun: float, failed: float, *, was_retry: bool) -> float:
 
 
 def retention_start(backup_times: Iterable[float], now: float, keep_s: float) -> float:
-    """Return the Unix time back to which backups must reach, given the times of the clean backups.
+    """Return the Unix time back to which backups must reach, given the times of the error-free backups.
 
     A long pause between backups counts as one day, so that neither an outage nor a forward clock jump expires many
     backups at once.

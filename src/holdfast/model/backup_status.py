@@ -1,6 +1,7 @@
 """The backup warnings of `holdfast status` and their thresholds, for every engine. Times are Unix times.
 
-A ``subject`` completes "the backup …": "of postgres", "on b". A time of 0 means never, which is not yet a fault.
+A ``subject`` completes the phrase "the backup …", as in "of postgres" or "on b". A time of 0 means that the event has
+never happened, which causes no warning.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -10,13 +11,15 @@ from typing import Any
 from holdfast.model.backup_schedule import HOUR_S
 from holdfast.model.warnings import Code, CodedWarning
 
-# Database timers run at least once a minute. The timer for files runs hourly, and a large backup can take long.
+# A backup timer counts as stalled after this time. The timer of a database runs at least once a minute. The timer for
+# files runs hourly, and has to wait while a large backup is made.
 STALLED_AFTER_S, FILES_STALLED_AFTER_S = 600.0, 4 * HOUR_S
-# A daily backup of this age was missed.
+# If the newest backup is this old, a daily backup was missed.
 OVERDUE_AFTER_S = 30 * HOUR_S
-# After a brief outage, a repository catches up within half a minute.
+# How long WAL or binlog may fail to reach a repository. After a brief outage, archiving catches up in half a minute.
 ARCHIVE_LAG_S = 120.0
-# The cluster's state is uploaded within half a minute of a change, with all new releases.
+# How long a repository may lack the cluster's newest state. The upload starts within half a minute of a change, but
+# it includes all new releases.
 STATE_LAG_S = 600.0
 # Restore tests as `host.restore_tests.RestoreTest` records them, each with its subject.
 RestoreTests = Iterable[tuple[str, Mapping[str, Any]]]
@@ -69,7 +72,7 @@ def restore_test_warnings(tests: RestoreTests) -> Iterator[CodedWarning]:
 
 
 def restore_test_fact(tests: RestoreTests) -> dict[str, str]:
-    """Return the fact "proven", the time of the last passed restore test; {} if no test has run."""
+    """Return a reading's fact "proven", which is the time of the last passed restore test; {} if no test has run."""
     times = [record.get("proven", 0) for _, record in tests]
     return {"proven": str(max(times))} if times else {}
 
@@ -77,10 +80,11 @@ def restore_test_fact(tests: RestoreTests) -> dict[str, str]:
 def state_fault(repository: str, upload: Mapping[str, Any]) -> str:
     """Return the reason why a repository lacks the cluster's state, or "".
 
-    ``upload`` records the last attempt: ``why`` holds its error; ``foreign`` means another vault owns the repository.
+    ``upload`` is the record of the last upload. Its key "why" holds the error. Its key "foreign" is true if the
+    repository belongs to a cluster with another vault.
     """
     if upload.get("foreign"):
-        # As long as a server has a state, `join` uses it and does not query the storage.
+        # The servers must be reinstalled because `join` asks the storage only if no server has a state.
         return (
             f"{repository} has the backups and the state of another vault, which are left alone: to keep using them, "
             "reinstall the servers and run holdfast join in a fresh folder; to start over, use another repository"

@@ -1,4 +1,4 @@
-"""The operator's backup tasks, for every engine. The engine supplies the command and the fact that marks its end."""
+"""The tasks of `holdfast backup` and `holdfast restore`, for every engine. The engine supplies the command."""
 
 from datetime import datetime
 
@@ -12,7 +12,10 @@ Argv = tuple[str, ...]
 def data_task(
     member: Member, argv: Argv, description: str, reason: str, fact: str, requested_at: datetime, aside: bool
 ) -> Task:
-    """Return a task that interrupts no clients, may run as long as the data requires, and ends as ``fact`` shows."""
+    """Return a task that interrupts no clients, and may run as long as the amount of data requires.
+
+    The task is done when the member's reading has a time under ``fact`` that is not before ``requested_at``.
+    """
     return Task(member, argv, description, reason, "", until_done(member, fact, requested_at), DATA_TIMEOUT_S, aside)
 
 
@@ -31,7 +34,10 @@ def restore_test_task(member: Member, argv: Argv, database: str, requested_at: d
 def partial_restore_task(
     member: Member, argv: Argv, part: Argv, database: str, fact: str, requested_at: datetime
 ) -> Task:
-    """Return the task that restores a ``part`` (the names of a database and a table) into the running database."""
+    """Return the task that restores one database or table into the running server.
+
+    ``part`` holds the name of the database and the name of the table; the latter is empty for a whole database.
+    """
     description = f"{'.'.join(filter(None, part))} is restored into the running {database} on {member.host}"
     reason = "it is taken from a temporary copy beside the database; nothing is overwritten"
     return data_task(member, argv, description, reason, fact, requested_at, aside=False)

@@ -15,7 +15,10 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Canary:
-    """The result of trying to delete a small file in a storage with a host's keys. ``why`` explains the verdict."""
+    """The result of trying to delete a small file in an off-site storage with the credentials that ``host`` has.
+
+    ``place`` names the storage, and ``why`` explains the verdict. The field names are keys of the JSON output.
+    """
 
     place: str
     host: str

@@ -23,7 +23,7 @@ def command_findings(line: str, location: str) -> Iterator[Finding]:
         is_script = _SCRIPT_FOLLOWS.search(" ".join(tokens[max(index - 5, 0) : index]))
         expansion = not is_script and _EXPANSION.search(re.sub(r"\\.|'[^']*'", "", token))
         if shell_syntax := expansion or _OPERATOR.search(re.sub(_QUOTED, "_", token)):
-            # The rest of the word may be a secret.
+            # Quote only the shell syntax, because the rest of the word may be a secret.
             message = (
                 f"no shell runs the command: the program gets {quote_input(shell_syntax[0])} as a literal argument"
             )
@@ -34,7 +34,7 @@ def command_findings(line: str, location: str) -> Iterator[Finding]:
 
 
 def script_findings(script: str, location: str) -> Iterator[Finding]:
-    """Yield the likely syntax errors of a shell script. Only a shell can be sure, so these are mere findings."""
+    """Yield the likely syntax errors of a shell script. They are only findings, because only a shell can be sure."""
     # Here-documents and quoted substitutions follow other quoting rules.
     if "<<" in script or re.search(r'"[^"]*\$\([^)]*"', script):
         return

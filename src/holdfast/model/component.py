@@ -14,7 +14,7 @@ from holdfast.model.terms import Terms
 Protocol = Literal["tcp", "udp", "vrrp"]
 # The interface that carries a host's address in a cluster with WireGuard.
 TUNNEL = "wg-holdfast"
-# Files *.nft in this folder are loaded again when a host repairs its flushed firewall.
+# When a host finds its firewall flushed and reloads it, it also loads the files *.nft in this folder.
 FIREWALL_TABLES = "/etc/holdfast/firewall.d"
 # The largest packet that the tunnel sends between public addresses: the smallest MTU that providers have.
 TUNNEL_PACKET_BYTES = 1400
@@ -24,10 +24,13 @@ T_co = TypeVar("T_co", bound=Terms, covariant=True)
 
 @dataclass(frozen=True, slots=True)
 class Offer(Generic[T_co]):
-    """A service that a member provides on a port; ``terms`` describe how to use it. ``public``: open to everyone.
+    """A service that a member provides on a port.
 
-    ``layer``: the layer that owns the service, if the member only routes to it; by default the member's own layer.
-    ``unauthenticated``: it has no login, so on cluster hosts only its clients' system users may connect.
+    - ``terms``: what a client must know to use the service.
+    - ``public``: whether the port is open to everyone.
+    - ``layer``: the layer that owns the service, if the member only routes to it; by default the member's own layer.
+    - ``unauthenticated``: whether the service has no login. On the cluster's hosts, only the system users of its
+      clients may then connect to it.
     """
 
     terms: T_co
@@ -49,12 +52,14 @@ class Offer(Generic[T_co]):
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """A service that a member uses. ``scope="here"``: on its own host. ``first``: the service must start first.
+    """A service that a member uses.
 
-    ``layer``: the layer that must provide it; by default any. ``account``: the client's account name at the service,
-    if the client needs data of its own.
-    ``flow=False``: only the terms are needed, no connection is made.
-    Only offers of the member's own site meet a need; with ``scope="other site"``, only those of the other site.
+    - ``layer``: the layer that must provide the service; by default any layer.
+    - ``scope``: where the service must be: on "any" host of the member's own site, "here" on the member's host, or
+      at the "other site".
+    - ``starts_first``: whether the service must start before the member.
+    - ``connects``: whether the member connects to the service. If not, it only reads the service's terms.
+    - ``account``: the member's account name at the service, if the member keeps data of its own there.
     """
 
     kind: str
@@ -70,11 +75,13 @@ class Need:
 class Peer:
     """A connection that members of one component make among themselves.
 
-    ``twice``: each small packet is sent twice, for messages that cannot wait for a TCP retransmission.
-    ``sender``: covers only the traffic of this system user, because the port also has other clients.
-    ``transient``: the port is open only at times and treats any client as a peer, so it must not be probed.
-    ``between_sites``: members at the other site also connect. The connection must be encrypted.
-    ``outside``: the connection is between the hosts' public addresses. It must be encrypted.
+    - ``twice``: whether each small packet is sent twice, for messages that cannot wait for a TCP retransmission.
+    - ``sender``: the system user whose packets are sent twice, if the port also has other clients.
+    - ``transient``: whether the port is open only at times, and then treats any client as a peer. Such a port must
+      not be probed.
+    - ``between_sites``: whether members at the other site connect too. The connection must then be encrypted.
+    - ``outside``: whether the connection is made outside the WireGuard tunnel, between the hosts' public addresses.
+      It must then be encrypted.
     """
 
     port: int
@@ -100,11 +107,11 @@ class Admission:
 class Declaration:
     """A member's offers, needs and peer connections, and the additional TCP ``ports`` that it listens on.
 
-    ``user``: the system user that makes its outgoing connections, "" for root or if irrelevant. ``untrusted``: the
-    users under which it runs untrusted programs.
-
-    ``identities``: the purposes (kinds of offer) for which it authenticates with a certificate. Its host then gets
-    ``pki/PURPOSE/HOST.crt`` and ``.key``; a server that admits only such clients trusts only ``pki/ca/PURPOSE.crt``.
+    - ``user``: the system user that makes the member's outgoing connections; "" for root, or if it does not matter.
+    - ``untrusted_users``: the system users under which the member runs untrusted programs.
+    - ``identities``: the purposes (kinds of offer) for which the member authenticates with a certificate. Its host
+      then gets ``pki/PURPOSE/HOST.crt`` and ``.key``. A server that admits only such clients trusts only
+      ``pki/ca/PURPOSE.crt``.
     """
 
     offers: tuple[Offer[Terms], ...] = ()
@@ -146,9 +153,10 @@ def bindings_of_kind(bindings: Iterable[Binding[Terms]], terms: type[T]) -> tupl
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """An allowed connection. ``source`` is a host name, or "" for any address in ``networks`` (empty: anywhere).
+    """A connection that the firewall allows, to the host ``target``.
 
-    For the other fields, see `Peer`.
+    ``source`` is the name of a host. If it is "", any address in ``networks`` may connect, or any address at all if
+    there are no networks. For the other fields, see `Peer`.
     """
 
     source: str
@@ -167,10 +175,13 @@ class Flow:
 class Context:
     """All the information available to a member's `build` and `probes`.
 
-    ``spec``, ``layer`` and ``peers`` contain only the hosts of the member's own site.
-    ``layer``: the layer it was placed for. ``accounts``: the account names of its clients that have their own data.
-    ``flows``: the connections allowed to its host. ``outgoing``: the destinations allowed to programs there.
-    ``identities``: the purposes for which the members of its host need certificates.
+    - ``spec``: the spec of the member's own site. ``layer`` and ``peers`` also have only the hosts of that site.
+    - ``layer``: the layer that the member serves.
+    - ``peers``: all hosts that run the member's component, including its own.
+    - ``accounts``: the account names of those clients that keep data of their own at the member.
+    - ``flows``: the connections that are allowed to the member's host.
+    - ``egress``: the rules for outgoing connections of programs on that host.
+    - ``identities``: the purposes for which the members of that host need certificates.
     """
 
     spec: Spec
@@ -190,11 +201,14 @@ class Context:
         return self.layer.options
 
     def bound(self, terms: type[T]) -> tuple[Binding[T], ...]:
-        """Return the services of a kind that this member uses, sorted by host."""
+        """Return this member's bindings to the services with terms of the given class, sorted by host."""
         return bindings_of_kind(self.bindings, terms)
 
     def endpoints(self, terms: type[T]) -> tuple[list[str], list[str]]:
-        """Return ADDRESS:PORT of a service's local servers, and of its remote ones, rotated to spread the load."""
+        """Return the ADDRESS:PORT of a service's servers on this host, and of its servers on other hosts.
+
+        The second list starts with another server on each host, which spreads the load.
+        """
         local = [f"127.0.0.1:{binding.offer.port}" for binding in self.bound(terms) if binding.host == self.host]
         remote = [
             f"{binding.host.address}:{binding.offer.port}"
@@ -207,7 +221,10 @@ class Context:
 
 @dataclass(frozen=True, slots=True)
 class Drain:
-    """The commands that take a server out of service (``out``) and return it to service (``back``)."""
+    """The commands that take a server out of service and return it to service.
+
+    ``settle_s`` is the time that clients get to finish their requests after ``drain_argv``.
+    """
 
     out: tuple[str, ...]
     back: tuple[str, ...]
@@ -216,10 +233,14 @@ class Drain:
 
 @dataclass(frozen=True, slots=True)
 class Neighbour:
-    """Another member on the same host, as seen by a component that supervises it. ``vital``: customers depend on it.
+    """Another member on the same host, as seen by a component that supervises it.
 
-    ``services``: its services, unless it is a system component. ``switchover``: None if no member could take over as
-    leader. ``application``: its layer's name, if it is an application. For the rest, see `Leading` and `Component`.
+    - ``vital``: whether customers depend on the member.
+    - ``services``: the member's systemd services; empty for a system component.
+    - ``roles`` and ``standby_roles``: as in `Leading`.
+    - ``switchover``: the task that makes another member the leader; None if no other member could take over.
+    - ``drain_host``: as in `Component`.
+    - ``application``: the name of the member's layer, if the member is an application.
     """
 
     member: Member

@@ -35,12 +35,15 @@ _DEFAULT_OUTAGE_RULE = outage_if_all_fail("it is unavailable")
 class Rules:
     """Engine-specific rules and facts about a spec, for `holdfast check`.
 
-    - ``check``: errors. ``weaknesses``: findings in a valid spec.
+    - ``check``: returns the errors in a layer.
+    - ``weaknesses``: returns the findings in a layer that has no errors.
     - ``outage``: the effect on customers when several members fail at once, by the engine's own failover rules.
-    - ``files``: option → path of a small text file of the user, such as a certificate. ``check_files``: validates the
-      contents of those files, keyed by option. The contents are not part of the design.
-    - ``dropped_in_lab``: options that `holdfast lab copy` omits: they reach the outside, or fit real servers only.
-    - ``dropped_on_survivor``: options that `holdfast restore --survivor` removes: they need several hosts.
+    - ``files``: the user's small text files, such as certificates, as option → path. Their contents are not part of
+      the design.
+    - ``check_files``: validates the contents of those files, which it gets as option → text.
+    - ``dropped_in_lab``: the options that `holdfast lab copy` omits, because they refer to services outside the lab
+      or fit real servers only.
+    - ``dropped_on_survivor``: the options that `holdfast restore --survivor` removes, as they need several hosts.
     - ``guarantees``: a database's guarantees, from which `components/databases.py` derives rules.
     """
 
@@ -60,17 +63,19 @@ class Rules:
 class Leading:
     """Leadership among members. The leader is changed last, after a switchover.
 
-    - ``roles``: the leader's roles. ``standby_roles``: the roles of the members that the leader relies on. While
-      fewer members have such a role than before a change, no other member is interrupted.
-    - ``switchover``: the task that moves the lead from a member to the given host, or to any host for "".
-    - ``in_place``: given the diffs of the leader's files, the reason to restart it without a switchover, or "".
+    - ``roles``: the roles that the leader's readings report.
+    - ``standby_roles``: the roles of the members that the leader relies on. While fewer members have such a role
+      than before a change, no other member is interrupted.
+    - ``switchover``: the task that moves the leadership from a member to the given host, or to any host for "".
+    - ``in_place_reason``: given the diffs of the leader's files, the reason to restart the leader without a
+      switchover; "" if there is none.
     - ``violations``: unsafe states of the group as a whole, such as two leaders.
-    - ``irreplaceable``: given the readings of all other members, the reason why a member cannot be replaced by an
-      empty one now (the quorum or the last copy of the data would be lost), or "".
-    - ``begin_term``: the command that sets, on one host, which site is in charge from now on. ``open_gate``: the
-      command that lets a host serve without consulting others, once the other site is permanently gone.
+    - ``irreplaceable_reason``: given the readings of all other members, the reason why a member cannot be replaced
+      by an empty one now (the quorum or the last copy of the data would be lost); "" if it can.
+    - ``begin_term``: the command that tells one host which site is in charge from now on.
+    - ``open_gate``: the command that lets a host serve without asking other hosts, once the other site is gone.
 
-    With two sites, ``violations`` and ``irreplaceable`` receive the members of one site.
+    With two sites, ``violations`` and ``irreplaceable_reason`` receive the members of one site.
     """
 
     roles: tuple[str, ...] = ()
@@ -87,19 +92,21 @@ class Leading:
 class Membership:
     """How members are added and removed while the others serve: `holdfast apply`, `holdfast remove`.
 
-    - ``data``: a member's data folders. They are kept when the member leaves.
-    - ``disposable``: folders that are deleted when it leaves: useless outside the group, and in the way of a rejoin.
-    - ``replicated``: members copy their data from each other. They join and leave one at a time, while all others
-      are healthy.
-    - ``archives``: the locations of the engine's history. ``history``: the data that moves to a new host among them.
+    - ``data_folders``: a member's data folders. They are kept when the member leaves.
+    - ``disposable_folders``: folders that are deleted when the member leaves, because they are useless outside the
+      group and would prevent it from joining again.
+    - ``replicated``: whether members copy their data from each other. If so, they join and leave one at a time,
+      while all others are healthy.
+    - ``archives``: the hosts and off-site storages that hold the engine's `History`: its backups, logs or metrics.
+    - ``history``: the files that are copied when that history moves to a new host.
     - ``expel(context, host)``: the idempotent command by which a member removes a host from the group.
-    - ``forget(context, host)``: the idempotent command that lifts the measures which a stopped member has left in
-      force against a removed host.
+    - ``forget(context, host)``: the idempotent command that undoes what a stopped member has done to keep out a host
+      that has since been removed, such as fencing it.
     - ``rebuild``: the idempotent command by which a non-leader quarantines its data and copies it from the others.
       The command may exit before the copy is complete, provided that the member is not reported healthy until then.
       It is empty for a member that only votes.
     - ``survive``: how the last remaining member continues alone; None if a new configuration is enough.
-    - ``leaves_first``: the member draws visitors to its host, so it stops before the other members there.
+    - ``leaves_first``: whether the member stops before the other members of its host, because it attracts visitors.
     - ``forget_sites``: the idempotent command that removes the traces of a second site from the member's data.
     """
 
@@ -120,11 +127,12 @@ class Membership:
 class Releases:
     """How a directory of the user becomes a release: `holdfast release`, `holdfast app run`.
 
-    - ``source``: the path of that directory, "" for none. ``recipe``: the build recipe, given a function that reads
-      the directory's files; None if no build is needed.
-    - ``prepared``: the query for the releases that the application's data has been prepared for.
-    - ``command``: wraps a command so that it runs as the member would run it. ``host_command``: the same for a host
-      program that works on the member's files, if the member cannot see the host's programs.
+    - ``source``: the path of that directory; "" if the layer has none.
+    - ``recipe``: the build recipe, given a function that reads the directory's files; None if no build is needed.
+    - ``prepared_query``: the query for the releases whose migrations have run on the application's data.
+    - ``command``: wraps a command so that it runs as the member would run it.
+    - ``host_command``: wraps a program of the host so that it works on the member's files. It is needed if the member
+      cannot see the host's programs, as in a container.
     - ``weaknesses``: findings in the files of the directory.
     - ``purge_cache``: the command that deletes the pages cached by the previous release; () for none.
     """
@@ -140,18 +148,18 @@ class Releases:
 
 @dataclass(frozen=True, slots=True)
 class BackupTasks:
-    """The operations of a backup engine: `holdfast backup`, `holdfast restore`. ``asked`` is the time of the request.
+    """The operations of a backup engine: `holdfast backup`, `holdfast restore`.
 
-    - ``inventory(context, thorough, folder)``: lists the repositories that a member can reach. ``thorough`` also
-      tests that new log arrives there. ``folder`` lists another site's off-site backups instead.
-    - ``back_up(contexts, asked)``: the tasks, if any, that make backups now. ``contexts`` omits hosts that were left
-      out on purpose, and begins with the leader if that is known.
-    - ``test_restore(context, asked)``: a restore test beside a database on this host.
+    - ``inventory(context, thorough, folder)``: lists the repositories that a member can reach. For the last two
+      arguments, see `listing_options`.
+    - ``back_up(contexts, requested_at)``: the tasks, if any, that make backups now. ``contexts`` omits hosts that
+      were left out on purpose, and begins with the leader if that is known.
+    - ``test_restore(context, requested_at)``: the task that runs a restore test on this host.
     - ``start_due``: the command that starts due backups ahead of their timer. It does not wait for them.
-    - ``open_copy(context, database, target, asked)``: a restored copy to inspect; ``target``: the recovery target.
-    - ``restore_part(context, database, target, part, asked)``: restores a table or database in place.
+    - ``open_copy(context, database, target, requested_at)``: a copy to inspect, restored to the recovery ``target``.
+    - ``restore_part(context, database, target, part, requested_at)``: restores a table or database in place.
     - ``dump(context, database, target, name)``: the command that prints one database of a restored copy as SQL.
-    - ``restore_files(context, layer, wanted, missing, asked)``: restores an application's files on a host.
+    - ``restore_files(context, layer, target, only_missing, requested_at)``: restores an application's files.
     - ``state_copies``: the off-site copies of the cluster's state.
     - ``storage_keys``: the folder with a member's credentials for off-site storages, in files named NUMBER.OPTION.
 
@@ -174,7 +182,8 @@ class BackupTasks:
 class Recovery:
     """Point-in-time recovery of all members: `holdfast restore`.
 
-    ``search(context, wanted)`` finds the recovery target. ``restore(contexts, readings, target)`` returns the tasks.
+    - ``search(context, target_text)``: the search for the recovery target that the operator has named.
+    - ``restore(contexts, readings, target)``: the tasks that restore the members to that target.
     """
 
     search: Callable[[Context, str], TargetSearch]
@@ -185,8 +194,9 @@ class Recovery:
 class Drills:
     """An engine's support for drills.
 
-    ``faults``: engine-specific faults, given the contexts of all members. ``watches``: roles that at most one member
-    may hold, polled several times a second. ``milestones``: the journal messages that mark the steps of a failover.
+    - ``faults``: engine-specific faults, given the contexts of all members.
+    - ``watches``: checks, made several times a second, of the roles that at most one member may hold.
+    - ``milestones``: the journal messages that mark the steps of a failover.
     """
 
     faults: Callable[[tuple[Context, ...]], tuple[Fault, ...]] = lambda _contexts: ()
@@ -198,8 +208,10 @@ class Drills:
 class Diagnostics:
     """An engine's help in explaining an outage or a slow cluster: `holdfast diagnose`, `holdfast drill load`.
 
-    ``symptoms``: the meaning of its journal lines. ``activity(context, seconds)``: samples the work of its sessions.
-    ``migration_stall(database)``: if schema changes stop all writes, a probe whose reason reports for how long.
+    - ``symptoms``: the meaning of the engine's journal lines.
+    - ``activity(context, seconds)``: the probe that samples what the engine's sessions are doing.
+    - ``migration_stall(database)``: for an engine in which a schema change stops all writes, a probe whose reading
+      says how long the writes would stop.
     """
 
     symptoms: tuple[Symptom, ...] = ()
@@ -212,8 +224,9 @@ class Monitoring:
     """The hooks of an engine that monitors other members.
 
     - ``monitor_neighbours(context, neighbours)``: additional parts, given all members on the host in start order.
-    - ``alert_commands``: list alerts and send a test alert (`holdfast alert`). ``log_search``: searches the stored
-      logs (`holdfast logs`). ``web_console``: where the engine serves the console page.
+    - ``alert_commands``: the commands that list alerts and send a test alert (`holdfast alert`).
+    - ``log_search``: how to search the stored logs (`holdfast logs`).
+    - ``web_console``: where the engine serves the console page.
     """
 
     monitor_neighbours: Callable[[Context, tuple[Neighbour, ...]], tuple[Part, ...]] | None = None
@@ -229,16 +242,21 @@ class Component:
     A component has one instance for each layer that it serves or runs beside. A component that the cluster file does
     not name has at most one instance, whose layer has no hosts and is named after the component.
 
-    - ``declare``: its offers and needs on a host. ``build``: its parts there. ``probes``: its health checks.
+    - ``build``: returns the parts of a member.
+    - ``declare``: returns the offers and needs of a member.
+    - ``place``: returns the hosts that the component runs on; by default those of the layer.
+    - ``probes``: returns the health checks of a member.
     - ``purpose``: a sentence fragment that explains the engine to people who do not know it by name.
-    - ``kind``: the kind of layer that it serves. ``default``: it is used unless the file names another engine.
-      ``allows_several_layers``: more than one layer may use it. ``options``: the keys of such a layer.
+    - ``kind``: the kind of layer that the component serves.
     - ``aliases``: other names that users may try. They are rejected, but the error suggests this engine.
-    - ``two_sites``: it may be used with two sites, because its data follows to the standby site or need not.
-    - ``beside``: it gets one instance for each layer of this kind, although another engine serves the layer.
-    - ``place``: the hosts it runs on; by default those of the layer.
-    - ``vital``: customers depend on it. A non-vital component makes a cluster degraded at worst, never down, and
-      blocks neither an apply nor a drill. ``system``: it comes before all other components on every host.
+    - ``default``: whether it serves its kind unless the cluster file names another engine.
+    - ``allows_several_layers``: whether more than one layer may use it.
+    - ``two_sites``: whether it may be used with two sites: its data is copied to the standby site, or need not be.
+    - ``options``: the model of the keys of its layer.
+    - ``beside_kind``: a kind of layer that another engine serves. The component runs beside each such layer.
+    - ``vital``: whether customers depend on it. A non-vital component makes a cluster degraded at worst, never down,
+      and blocks neither an apply nor a drill.
+    - ``system``: whether it is set up before all other components on every host.
     - ``drain(context, server)``: how it takes a server out of use during a change; None if it does not.
     - ``drain_host``: the commands to run before and after its own host is patched. Both must be idempotent.
     """

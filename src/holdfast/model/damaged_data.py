@@ -1,6 +1,6 @@
 """Quarantine of data that a power cut has damaged, so that the engine can start with the rest.
 
-Only for engines whose data also exists on another server. The program is on every host; see `components/base`.
+Use it only for engines whose data also exists on another server. `components/base` installs the program everywhere.
 """
 
 from functools import partial
@@ -14,8 +14,9 @@ PROGRAM = "/usr/local/lib/holdfast/put-aside"
 def quarantine_setting(unit: str, user: str, folder: str, error_pattern: str, *names: str, test: str = "") -> str:
     """Return the unit setting that quarantines damaged entries of ``folder`` before each start.
 
-    ``error_pattern`` matches the engine's last output if the data is damaged. The entries that this output names are
-    moved. Failing that, those for which the program ``test`` fails (it gets the path); failing that, ``names``.
+    The data counts as damaged if ``error_pattern`` matches the engine's last output. The entries that this output
+    names are then moved. If it names none, the program ``test`` is run with the path of each entry, and those for
+    which it fails are moved. If that finds none either, the entries in ``names`` are moved.
     """
     arguments = " ".join(map(systemd_word, (unit, user, folder, error_pattern, test, *names)))
     return f"ExecStartPre=-{AS_ROOT} INVOCATION_ID=${{INVOCATION_ID}} {PROGRAM} {arguments}"

@@ -1,6 +1,6 @@
 """The meaning of journal lines, and the diagnosis of an outage that is derived from them."""
 
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import IntEnum
 from typing import Any
@@ -19,7 +19,7 @@ class Rank(IntEnum):
     FOLLOWS = 3
     # An effect that customers saw.
     NOTICED = 4
-    # A member is down or degraded. These count as the cause only if nothing else does.
+    # A member is down (DOWN) or degraded (WEAK). These count as the cause only if there is no other symptom.
     DOWN = 5
     WEAK = 6
 
@@ -33,12 +33,13 @@ class Rank(IntEnum):
 class Symptom:
     """A kind of log line, and its meaning.
 
-    - ``pattern``: a regular expression for the message. Its named groups can be used in ``what``. The group ``host``
-      names the affected host, if that is not the host that wrote the line.
-    - ``what``: a description; ``{host}`` and ``{unit}`` are the line's origin. ``remedy``: advice, "" for none.
-    - ``unit``: match only lines of this systemd unit.
-    - ``is_host``: the line reports an unresponsive host. That host's own journal shows whether it was dead, frozen
-      or cut off.
+    - ``pattern``: a regular expression for the message. Its named groups can be used in ``description``. The group
+      ``host`` names the affected host, if that is not the host that wrote the line.
+    - ``description``: the meaning of the line. In it, ``{host}`` and ``{unit}`` stand for the line's origin.
+    - ``remedy``: advice for the operator; "" for none.
+    - ``unit``: if it is set, only lines of this systemd unit match.
+    - ``reports_silent_host``: whether the line says that a host does not respond. That host's own journal shows
+      whether it was dead, frozen or cut off.
     """
 
     rank: Rank
@@ -51,7 +52,7 @@ class Symptom:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Event:
-    """An event during an outage. ``line``: the first log line that reports it. ``times``: how often it was logged."""
+    """An event during an outage. ``line`` is the first of the ``count`` log lines that report it."""
 
     at: datetime
     host: str
@@ -62,12 +63,19 @@ class Event:
 
     def as_json(self) -> dict[str, Any]:
         """Return the event as stable JSON data, with its time in UTC."""
-        return asdict(self) | {"at": self.at.astimezone(UTC).isoformat(timespec="milliseconds")}
+        return {
+            "at": self.at.astimezone(UTC).isoformat(timespec="milliseconds"),
+            "host": self.host,
+            "what": self.what,
+            "remedy": self.remedy,
+            "line": self.line,
+            "times": self.times,
+        }
 
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """An outage: its first cause, other failures, consequences, and effects on customers, each in order."""
+    """The events of an outage, divided by their part in it. Each group is in the order of time."""
 
     first: Event | None
     others: tuple[Event, ...] = ()

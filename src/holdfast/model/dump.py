@@ -1,7 +1,8 @@
 """Database dumps: how an engine parses one, and the SQL script that loads it.
 
-The script is a generator that yields statements and receives their results; the caller runs them in its session. So
-an engine's dump code is pure, and an untrusted dump never reaches a client that accepts commands besides SQL.
+The script is a generator that yields statements and receives their results; the caller runs them in its session. This
+keeps an engine's dump code pure. It also keeps an untrusted dump away from command-line clients, which would execute
+commands other than SQL.
 """
 
 import re
@@ -14,7 +15,7 @@ from holdfast.model.errors import KnownError
 T = TypeVar("T")
 # The size of one batch. In a cluster that replicates whole transactions, it is also the size of a transaction.
 BATCH_BYTES = 2**20
-# Neither engine accepts a longer statement or row. Without a limit, a small compressed file could fill all memory.
+# No database accepts a longer statement or row. Without a limit, a small compressed file could fill all memory.
 STATEMENT_BYTES_MAX = 2**30
 # Appended to an application's account name, for the account and database of a trial import.
 TRIAL_SUFFIX = "-trial"
@@ -23,7 +24,7 @@ _BLANK = re.compile(rb"\s*+")
 Rows: TypeAlias = tuple[tuple[Any, ...], ...]
 # Returns whether a text fits into a column. Dumps turn strict mode off, so a longer text is silently truncated.
 Fits: TypeAlias = Callable[[bytes], bool]
-# Takes a table name, a text from one of its rows, and the column's `Fits`; returns the text to load.
+# Takes a table name, a text from one of its rows, and the column's `FitsColumn`; returns the text to load.
 Edit: TypeAlias = Callable[[str, bytes, Fits], bytes]
 
 
@@ -55,7 +56,10 @@ class Query:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """A statement of a dump, or a comment between two, with its first line number and the rows that follow it."""
+    """A statement of a dump, or a comment between two statements.
+
+    ``line`` is the number of its first line. ``rows`` is the data that follows it in the dump, as after COPY.
+    """
 
     text: bytes
     line: int
@@ -69,10 +73,13 @@ Load: TypeAlias = Callable[[Iterable[bytes], str, bool], SqlScript[SqlScript[tup
 
 @dataclass(slots=True)
 class DumpContents:
-    """A summary of a dump, filled in while it is read. ``rows``: the row count of each table.
+    """A summary of a dump, filled in while the dump is read.
 
-    ``changed``: the objects that are not loaded verbatim, by change: ``{"became InnoDB tables": {"orders": None}}``.
-    ``size_bytes``: the uncompressed size. ``views``: view names, in the same format as table names.
+    - ``rows``: the row count of each table.
+    - ``changes``: for each description of a change, the objects that are loaded with that change. The inner dict is
+      an ordered set: ``{"became InnoDB tables": {"orders": None}}``.
+    - ``size_bytes``: the uncompressed size of the dump.
+    - ``views``: the names of views, in the same format as table names.
     """
 
     rows: dict[str, int] = field(default_factory=dict)
@@ -93,25 +100,29 @@ class DumpContents:
 class Dumps:
     """An engine's functions for importing dumps.
 
-    ``load`` and ``count`` receive their session's database: the application's own, or that of a temporary account of
-    the same name (for a trial, or as named by ``load_target``). The other scripts run as the application.
+    The scripts of ``load`` and ``count`` run in the database that they get as an argument. That is the application's
+    own database, or that of a temporary account with the same name as its database. The other scripts run as the
+    application.
 
-    - ``recognizes``: recognises the engine's dumps by their first bytes. ``format_description``: the accepted format.
-    - ``export``: the command that prints a dump on the old server.
+    - ``recognizes``: returns whether the first bytes of a file are those of one of the engine's dumps.
+    - ``format_description``: describes the accepted format, for messages.
+    - ``export_command``: the command that prints a dump on the old server.
     - ``import_bytes_per_s``: how fast an uncompressed dump is imported; see "Real data sizes" in docs/measured.md.
     - ``read``: summarises a whole dump. Raises DumpError.
-    - ``portable``: converts the output of `SqlTerms.dump_command` into an export without client commands; returns
-      None if no conversion is needed. Raises DumpError.
-    - ``existing_tables``: the existing tables and views. Raises DumpError if they could not be replaced.
+    - ``make_portable``: converts the output of `SqlTerms.dump_command` into an export without client commands. It
+      returns None if no conversion is needed. Raises DumpError.
     - ``server_address``: a query for the address of the member that a session is connected to.
-    - ``load(dump, database, replace)``: loads the dump invisibly, and returns a second script that puts it in place.
-      Nothing changes before that script, which is short and should not be interrupted. It returns the optional parts
-      of the dump that the database rejected. Raises DumpError.
+    - ``existing_tables``: lists the existing tables and views. Raises DumpError if they could not be replaced.
+    - ``load(dump, database, replace)``: loads the dump where the application does not see it, and returns a second
+      script that puts it in place. That second script is short, and should not be interrupted. Its result is the
+      optional parts of the dump that the database rejected. Raises DumpError.
+    - ``count(database, tables)``: counts the loaded rows of each table before they are put in place. The count is
+      None for a missing table. Tables that ``load`` skips on purpose are omitted.
     - ``clean(database)``: removes the leftovers of an interrupted load; None if the engine leaves none.
-    - ``count(database, tables)``: the loaded rows of each table, counted before they are put in place; None for a
-      missing table. Tables that ``load`` skips on purpose are omitted.
-    - ``load_target(database)``: where a real import is loaded; None for a transaction in the application's database.
-    - ``texts(dump, table)``: the text values in a table's rows. ``load_with_edits``: a ``load`` that edits them.
+    - ``load_target(database)``: the temporary database into which a real import is loaded; None if the engine loads
+      it in a transaction in the application's database.
+    - ``texts(dump, table)``: yields the text values in a table's rows.
+    - ``load_with_edits``: returns a variant of ``load`` that edits the text values.
     """
 
     recognizes: Callable[[bytes], bool]
@@ -160,7 +171,8 @@ def _join_inserts(inserts: list[Statement], prefix: bytes, suffix: bytes) -> Sta
 class DumpBuffer:
     """A buffer over a text that arrives in pieces and is consumed from the front.
 
-    The unconsumed text starts at index ``at`` of ``buffer``, on line ``line``. Methods count offsets from there.
+    The unconsumed text starts at the index ``position`` of ``buffer``, which is on line ``line`` of the dump. The
+    offsets that methods take and return count from there.
     """
 
     def __init__(self, pieces: Iterable[bytes]) -> None:
@@ -217,7 +229,7 @@ class DumpBuffer:
         return position - self.at
 
     def skip_matches(self, pattern: re.Pattern[bytes], start: int) -> int:
-        """Return the offset after repeated matches of ``pattern`` from ``start``. Each match has a bounded length."""
+        """Return the offset after repeated matches of ``pattern`` from ``start``. It reads no more input."""
         while (match := pattern.match(self.buffer, self.at + start)) and match.end() > self.at + start:
             start = match.end() - self.at
         return start

@@ -1,4 +1,4 @@
-"""Rules for a host's outgoing connections in the cluster. They cover loopback, which applications share."""
+"""Rules for a host's outgoing connections within the cluster, including those to the host's own loopback address."""
 
 from dataclasses import dataclass
 
@@ -9,9 +9,12 @@ from holdfast.model.parts import User
 class UntrustedUser:
     """A system user that runs unreviewed code for a member, such as an application or a build.
 
-    In the cluster it may reach only public ports, the member's ports, and needed services of the kinds in ``uses``.
-    ``ids``: the first and last UID of further, unnamed users that run the same code.
-    ``layer``: the layer that the code belongs to. ``blocked_ports``: TCP ports blocked outside the cluster, too.
+    Within the cluster it may reach only public ports, the member's ports, and some services that the member needs.
+
+    - ``allowed_kinds``: the kinds of those services.
+    - ``ids``: the first and last UID of further, unnamed users that run the same code.
+    - ``layer``: the layer that the code belongs to.
+    - ``blocked_ports``: TCP ports that it may not reach outside the cluster either.
     """
 
     user: User
@@ -23,7 +26,11 @@ class UntrustedUser:
 
 @dataclass(frozen=True, slots=True)
 class AllowedPorts:
-    """The ports open to an untrusted user. ``uses``: address and port pairs. ``own``: ports it may also listen on."""
+    """The ports that an untrusted user may connect to.
+
+    ``own_ports`` are those of its own member, on which it may also listen. ``endpoints`` are the (address, port)
+    pairs of the services that it uses.
+    """
 
     untrusted: UntrustedUser
     own: tuple[int, ...]
@@ -41,7 +48,7 @@ class UnauthenticatedPort:
 
 @dataclass(frozen=True, slots=True)
 class EgressRules:
-    """The egress rules of one host. ``ports``: all ports of the cluster. ``closed``: the non-public ones."""
+    """The egress rules of one host. ``ports``: all ports of the cluster. ``private_ports``: the non-public ones."""
 
     allowed: tuple[AllowedPorts, ...]
     unauthenticated: tuple[UnauthenticatedPort, ...]

@@ -5,7 +5,7 @@ from typing import Any
 
 
 class Exit(IntEnum):
-    """Exit codes, the same for every verb."""
+    """Exit codes, the same for every command."""
 
     OK = 0
     ERROR = 1
@@ -22,13 +22,13 @@ class Exit(IntEnum):
 class KnownError(Exception):
     """An expected error. The message says what failed, where, why, and what to try.
 
-    The CLI prints the message without a traceback, and exits with the code ``exit``.
+    The CLI prints the message without a traceback, and exits with the code in the attribute ``exit``.
     """
 
     exit = Exit.ERROR
 
     def faults(self) -> list[dict[str, Any]]:
-        """Return the single errors as JSON data: ``text``, and ``file``, ``line``, ``column``, ``hint`` if known."""
+        """Return each error as JSON data with the key "text", and if known "file", "line", "column" and "hint"."""
         return [{"text": str(self)}]
 
 

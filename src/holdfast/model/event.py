@@ -6,7 +6,10 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One message with its facts. ``waiting`` marks a progress line that the next event may replace on a terminal."""
+    """One message, with ``facts`` that give its details to programs.
+
+    ``waiting`` marks a progress line, which the next event may replace on a terminal.
+    """
 
     text: str
     facts: Mapping[str, str | float] = field(default_factory=dict)

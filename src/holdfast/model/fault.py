@@ -1,8 +1,8 @@
 """Faults: ways to break a running cluster on purpose. These are plain values without side effects.
 
 A fault has a target (``leader``, ``vip_holder``, ``zone:rack1``) that is resolved to hosts when the fault is due. For
-those hosts the fault returns injections: the commands that inject it at one place, undo it, and collect evidence.
-A place is a host, reached by SSH, or HYPERVISOR: the computer that runs a lab's machines.
+those hosts the fault returns injections: the commands that inject it, undo it, and collect evidence. An injection
+runs either on a host, reached by SSH, or on the `HYPERVISOR`, which is the computer that runs a lab's machines.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,13 +12,13 @@ from typing import Protocol
 from holdfast.model.probes import Output
 
 Argv = tuple[str, ...]
-# The place of injections from outside the machines (power, cables, disks). Only a lab has one.
+# The host name in injections that act from outside the machines (power, cables, disks). Only a lab has a hypervisor.
 HYPERVISOR = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """Proof that an injection works: a command that runs at its place while it is active, and a pure parser.
+    """Proof that an injection works: a command that runs on the same host while the fault is active, and its parser.
 
     ``read`` returns a sentence with the numbers ("1,204 frames dropped"), or "" when there is no evidence.
     """
@@ -30,10 +30,11 @@ class Evidence:
 
 @dataclass(frozen=True, slots=True)
 class Injection:
-    """The commands that inject and undo a fault at one place.
+    """The commands that inject and undo a fault on one host, or on the `HYPERVISOR`.
 
-    ``heal`` must be safe to run twice, and without ``inject`` having run. All of ``evidence`` must hold.
-    A one-off injection, such as a kill, has nothing to undo: its ``heal`` is empty.
+    The commands in ``heal`` must be safe to run twice, and also if ``inject`` has not run. A one-off injection, such
+    as a kill, has nothing to undo, so its ``heal`` is empty. The injection counts as proven only if every item of
+    ``evidence`` finds its proof.
     """
 
     place: str
@@ -78,13 +79,16 @@ class Hypervisor(Protocol):
         """Suspend a whole machine, like a paused virtual machine. Its clock keeps running."""
 
     def cut(self, directions: tuple[tuple[str, str], ...]) -> Injection:
-        """Drop all frames from the first host of each pair to the second. "" stands for all others and clients.
+        """Drop all frames from the first host of each pair to the second. "" stands for all other hosts and clients.
 
         SSH from this computer always passes.
         """
 
     def lose(self, hosts: Sequence[str], percent: int) -> Injection:
-        """Drop ``percent`` of the frames to and from hosts, once per frame. SSH from this computer is exempt."""
+        """Drop ``percent`` of the frames to and from ``hosts``, except those of SSH from this computer.
+
+        A frame between two of these hosts runs that risk only once.
+        """
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         """Delay every frame to and from a host."""
@@ -103,17 +107,17 @@ class Hypervisor(Protocol):
 class Fault:
     """One way to break something.
 
-    - ``name``: short, and unique in a design once prefixed with the component (``postgres-kill``).
-    - ``title``: the action, as one sentence in the present tense with ``{hosts}``.
+    - ``name``: a short name. With the component as its prefix (``postgres-kill``) it is unique in a design.
+    - ``title``: the action, as one sentence in the present tense. ``{hosts}`` stands for the affected hosts.
     - ``target``: the default target; a drill may override it.
-    - ``promise``: what must hold despite the fault, one sentence.
-    - ``diagnosis``: the correct diagnosis afterwards, one sentence with ``{hosts}``.
+    - ``promise``: one sentence that says what must hold despite the fault.
+    - ``diagnosis``: the correct diagnosis afterwards, as one sentence with ``{hosts}``.
+    - ``injections(targets, hypervisor)``: its injections. ``hypervisor`` is None if Holdfast has SSH access only.
     - ``codes``: its entries in the catalogue of faults (``A1``).
     - ``hold_s``: how long it stays active; a drill may override this.
-    - ``injections(targets, hypervisor)``: its injections. ``hypervisor`` is None if Holdfast has SSH access only.
-    - ``needs``: the hypervisor capabilities that it uses. Without any, it is safely injected over SSH alone.
-    - ``is_drill``: it is a drill by itself, though the catalogue has no code for it. ``fast``: that drill belongs
-      to the ten-minute suite.
+    - ``needs``: the hypervisor capabilities that it uses. If there are none, it is safely injected over SSH alone.
+    - ``is_drill``: whether it is offered as a drill of its own, although the catalogue has no code for it.
+    - ``fast``: whether that drill belongs to the ten-minute suite.
     """
 
     name: str

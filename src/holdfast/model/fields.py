@@ -1,7 +1,8 @@
 """The types of values in a cluster file, with validators that all engines share.
 
-A validator returns the normalised value, or raises `FieldError` with the requirement and a hint. Only values that are
-valid nowhere are rejected here; everything else is quoted where it is used (`model/quoting.py`).
+A validator returns the normalised value, or raises `FieldError` with the requirement and a hint. It rejects a value
+only if that could never be valid. Special characters are allowed, and quoted where the value is used
+(`model/quoting.py`).
 """
 
 import re
@@ -194,7 +195,7 @@ def check_command(value: str) -> str:
 def _check_program(program: str, rest: str) -> None:
     """Reject a program that systemd would not start, or would not start as the application's user.
 
-    ``rest`` is a placeholder for the arguments in hints, because they may contain a password.
+    Hints show ``arguments_placeholder`` instead of the real arguments, which may contain a password.
     """
     example = "for example: command: python3 -m shop"
     if not re.search("[A-Za-z]", program) or program[0] == "#" or not (program.isascii() or program[0] == "/"):
@@ -225,7 +226,7 @@ def _interpreter_hint(program: str, rest: str) -> str:
 
 
 def size_validator(example: str, units: tuple[str, ...], none: str = "") -> Callable[[Any], str]:
-    """Return a validator of sizes: a positive integer with one of ``units``, or the special value ``none``."""
+    """Return a validator of sizes: a positive integer with one of ``units``, or else the text ``special_value``."""
 
     def check(value: Any) -> str:
         text = str(value)

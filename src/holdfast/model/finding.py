@@ -1,4 +1,4 @@
-"""The one type in which every check reports a problem: of the cluster file, new servers, security or go-live."""
+"""`Finding`: a problem reported by any check, whether of the cluster file, new servers, security or going live."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -23,10 +23,11 @@ class Severity(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A problem (``what``) with its location and its cheapest remedy.
+    """A problem that a check has found, with its cheapest remedy.
 
-    The location is ``where``, such as a key of the cluster file, or else the servers in ``hosts``. ``check`` names
-    the check that found the problem, and ``subject`` identifies the problem from one run of that check to the next.
+    - ``location``: where the problem is, such as a key of the cluster file. If it is empty, ``hosts`` says where.
+    - ``check``: the name of the check that found the problem.
+    - ``subject``: identifies the problem from one run of that check to the next.
     """
 
     what: str

@@ -25,7 +25,8 @@ def find_vip_error(site: Spec) -> tuple[str, str] | None:
 def _is_reachable(site: Spec) -> bool:
     """Return whether the cluster file shows a route from visitors to the floating address, if there is one.
 
-    The file does not give the size of a public block, so /24 is assumed. A larger one may need an explicit interface.
+    The file does not give the size of a block of public addresses, so /24 is assumed. With a larger block, the user
+    may have to set the option ``interface``.
     """
     entry = site.entry
     if not entry.vip or entry.moved_by_provider or entry.interface or IPv4Address(entry.vip) in site.network:

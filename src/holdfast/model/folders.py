@@ -1,7 +1,7 @@
 """Folders that all hosts of an application share: their paths and their owners.
 
 An application's option ``files`` lists the folders with its persistent files. They are stored in the layer of kind
-``files``, if there is one. Folders that are also listed in ``local`` stay on each host's own disk.
+``files``, if there is one. Folders that are also listed in the option ``local`` stay on each host's own disk.
 """
 
 import re
@@ -13,7 +13,7 @@ from holdfast.model.spec import Layer, Options, SiteOptions, Spec
 # The parent of all mount points. Only root can write to it, so no entry can be an untrusted symlink.
 ROOT = "/srv/files"
 # An application's user has the same UID on every host, because a shared folder stores numeric owners only.
-# Debian's tools allocate system UIDs from both ends of 100 to 999.
+# The range is in the middle of the system UIDs (100 to 999), because Debian's tools allocate from both ends.
 FIRST_UID, UID_COUNT = 400, 400
 _SYSTEM_PATH = re.compile(
     r"/(boot|dev|etc|proc|sys|(usr/)?s?bin|var/(backups|log|spool))(/.*)?"
@@ -39,7 +39,8 @@ def mount_point(layer_name: str) -> str:
 def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
     """Map each shared folder of an application, as written in its options, to its path under the mount point."""
     layers_by_folder = application.options.shared_files(spec) if isinstance(application.options, SiteOptions) else {}
-    # The folder that is named like the layer gets no suffix. Layer and folder names cannot contain a plus sign.
+    # The folder that is named like the layer gets no suffix. The suffixes of other folders are unambiguous, because
+    # the names of layers and folders cannot contain a plus sign.
     unsuffixed = next(
         (folder for folder, layer in layers_by_folder.items() if folder.rpartition("/")[2] == layer), ""
     )

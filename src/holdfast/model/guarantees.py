@@ -24,10 +24,11 @@ class Feature(Enum):
 class Guarantees:
     """The guarantees that one layer gets from its engine and options.
 
-    - ``engine``: the engine's display name. ``copies``: the hosts that store the data.
+    - ``engine``: the engine's display name.
+    - ``data_hosts``: the hosts that store the data.
     - ``failover_s``: the longest write outage when the leader's host dies.
-    - ``failover_advice``: advice to shorten that outage, if any.
-    - ``lacks``: for each missing feature, whole sentences that say what happens instead.
+    - ``missing_features``: for each feature that the layer lacks, whole sentences that say what happens instead.
+    - ``failover_advice``: advice on how to shorten the outage, if there is any.
     """
 
     engine: str
@@ -37,5 +38,5 @@ class Guarantees:
     failover_advice: str = ""
 
     def limits(self, *features: Feature) -> tuple[str, ...]:
-        """Return the ``lacks`` text for each of ``features`` that is missing."""
+        """Return the text in ``missing_features`` for each of ``features`` that the layer lacks."""
         return tuple(self.lacks[feature] for feature in features if feature in self.lacks)

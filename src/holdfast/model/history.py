@@ -7,13 +7,15 @@ from dataclasses import dataclass
 class History:
     """A member's history, stored in ``folder`` and owned by ``user``. File names are glob patterns in that folder.
 
-    A new member is seeded before it starts, while the old one is in use. It catches up once all writers use it.
+    A history moves in two steps. The new member is *seeded* with a copy before it starts, while the old member is
+    still in use. Once all writers use the new member, it *catches up* on what the old one has received meanwhile.
 
-    - ``files``: the files to seed. A file comes after those that it refers to.
+    - ``files``: the files that seeding copies, in order. A file must come after the files that it refers to.
     - ``immutable``: files that never change once they have their final name. Catching up copies the missing ones.
-    - ``keys``: files that define the encryption of their directory tree. Nothing is copied where they differ.
-    - ``lock``: the path to flock(2) in order to block the member's own maintenance.
-    - ``backfill``: an idempotent command for the old host that sends the data which is not in files.
+    - ``keys``: files that define how their directory tree is encrypted. If such a file differs between the two
+      hosts, nothing in its tree is copied.
+    - ``lock``: the path to lock with flock(2) in order to block the member's own maintenance.
+    - ``backfill``: an idempotent command for the old host. It sends the data that cannot be copied as files.
     - ``unit``: a service that keeps the files open. It may still run on a host that has just handed them over.
     """
 

@@ -5,20 +5,22 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 HTTPS = re.compile(r"(?i)%\{HTTPS\}")
-# The cluster controls these: sessions are in the cache, errors in the journal, and the unit confines the site.
+# PHP settings that the cluster controls: sessions are in the cache, errors go to the journal, and the systemd unit
+# confines the application.
 MANAGED_SETTINGS = ("error_log", "open_basedir", "session.save_handler", "session.save_path")
-# A line that sets one of them, here or in a `.user.ini`. PHP obeys that file, and cPanel writes its own paths to it.
+# A line that sets one of them, in a `.htaccess` or a `.user.ini`. PHP obeys a `.user.ini`, and cPanel writes the
+# paths of its own server into it.
 SETS_MANAGED_SETTING = re.compile(
     rf"(?m)^[ \t]*(?:php_value[ \t]+)?({'|'.join(map(re.escape, MANAGED_SETTINGS))})[ \t=].*\n?"
 )
 _SETTING = re.compile(r"""(?i)php_(value|flag)\s+([\w.]+)\s+(?:"([^"]*)"|'([^']*)'|(\S+))""")
-# Sections that apply wherever PHP runs. Sections for PHP 4 and 5 have had no effect for years.
+# Matches an <IfModule> section that applies wherever PHP runs. Sections for PHP 4 and 5 no longer have any effect.
 _WITH_PHP = re.compile(r"(?i)<IfModule\s+(?!!|\S*php[45])")
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A directive, the number of its first line, and its enclosing sections (``inside``)."""
+    """A directive, the number of its first line, and the ``sections`` that enclose it."""
 
     number: int
     text: str
@@ -27,7 +29,11 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """A `php_value` or `php_flag`. ``partial``: it is limited to some requests (`<Files>`), which PHP cannot do."""
+    """A `php_value` or `php_flag` directive, with the number of its line.
+
+    ``is_conditional``: whether a section such as `<Files>` limits it to some requests, which PHP's own settings
+    cannot express.
+    """
 
     number: int
     name: str

@@ -1,4 +1,7 @@
-"""Formats of the user's key files. A mismatch is a warning, because an error would block `status` or `restore`."""
+"""Formats of the user's key files.
+
+A file in the wrong format causes only a warning, because an error would also block `status` and `restore`.
+"""
 
 import re
 from collections.abc import Callable, Mapping
@@ -13,7 +16,7 @@ from holdfast.model.spec import Layer
 
 @dataclass(frozen=True, slots=True)
 class KeyFormat:
-    """A required file format: its description (``description``), a test of the text (``matches``), and a remedy."""
+    """A required file format. ``matches`` tests the text of a file, and ``remedy`` says how to correct it."""
 
     description: str
     matches: Callable[[str], object]
@@ -49,7 +52,7 @@ KNOWN_HOSTS = KeyFormat("host keys", re.compile(r"\S +(ssh|ecdsa)-\S+ AAAA").sea
 def find_malformed_files(
     layer: Layer, texts: Mapping[str, str], formats: Mapping[str, KeyFormat]
 ) -> tuple[Finding, ...]:
-    """Return a finding for each malformed file, without quoting it. Both mappings are keyed by option."""
+    """Return a finding for each malformed file, without quoting the file. Both mappings are keyed by option."""
     findings = []
     for option, key_format in formats.items():
         if option not in texts:

@@ -9,13 +9,13 @@ from typing import Any
 LEVELS = ("emergency", "alert", "critical", "error", "warning", "notice", "info", "debug")
 # Matches a URL path that may hold a login token, as a password reset link does. Only group 1 may be logged.
 SENSITIVE_PATH = (
-    # A path segment, unless it is the name of a file,
+    # The suspect path segment must not be the name of a file.
     r"^([^?]*?/)(?![^/?;]*\.[a-z0-9]{2,5}(?:\?|$))(?:"
-    # with a long word or a UUID,
+    # It either contains a long word or a UUID,
     r"[^/?]*?\b(?:\w{16}|\w{4}-\w{4}-\w{12})"
-    # or long and in mixed case, as base64 is;
+    # or it is long and in mixed case, as base64 is,
     r"|(?=[^/?]{16})(?=[^/?]*[a-z])[^/?]+[A-Z]"
-    # or one that announces a token, however short that is.
+    # or it has a word such as "reset", so that the next segment may be a token of any length.
     r"|(?i:(?=[^/?]*(?:reset|passw|recover|token)))[^/?]*/[^?])"
 )
 
@@ -24,8 +24,10 @@ SENSITIVE_PATH = (
 class LogQuery:
     """A query for the newest ``limit`` lines that meet all conditions. An empty condition matches every line.
 
-    ``words``: the line must contain all of them. ``units``: one of these systemd units wrote it. ``level``: the least
-    severe level to include. ``since`` and ``until``: timezone-aware times.
+    - ``words``: the line must contain all of these words.
+    - ``units``: one of these systemd units must have written the line.
+    - ``level``: the least severe level to include.
+    - ``since`` and ``until``: the range of time, as timezone-aware values.
     """
 
     words: tuple[str, ...] = ()

@@ -63,10 +63,13 @@ class MailService(Section):
 
 @dataclass(frozen=True, slots=True)
 class MailTerms(Terms):
-    """SMTP without a login, and ``sendmail``, for applications on the same host. Root runs `mailing.PROGRAM` there:
+    """SMTP without a login, and ``sendmail``, for applications on the same host.
 
-    ``PROGRAM list`` prints a `QueuedMail` as JSON on each line; ``PROGRAM show|retry|drop`` read IDs from standard
-    input; ``PROGRAM test ADDRESS`` fails unless the service accepts a test mail.
+    Root controls the relay on that host with `mailing.PROGRAM`:
+
+    - ``PROGRAM list`` prints one `QueuedMail` as JSON on each line.
+    - ``PROGRAM show|retry|drop`` act on the mails whose IDs are on standard input.
+    - ``PROGRAM test ADDRESS`` fails unless the mail service accepts a test mail.
     """
 
     kind: ClassVar[str] = "mail"

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
-# For each application on each host.
+# The limits of the queue. They apply to each application on each host.
 MAX_MAILS, MAX_MIB, QUEUE_RETENTION_DAYS = 5000, 500, 14
 # The application name for mail that root sends. Layer names have no capital letters, so it cannot collide.
 HOST_ITSELF = "ROOT"

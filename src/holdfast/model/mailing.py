@@ -20,7 +20,8 @@ def mail_mode_of(spec: Spec, layer: Layer) -> str:
 def sender_domains(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the domains that an application may use in From.
 
-    The default is the mail service's domains that it serves, or all of them if no other application sends mail.
+    By default these are the mail service's domains that the application serves. If no other application sends mail,
+    the default is all domains of the mail service.
     """
     options = SiteOptions.of(layer)
     if options.mail_domains or not spec.mail:
@@ -36,7 +37,8 @@ def sender_domains(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def blocked_mail_ports(spec: Spec, layer: Layer) -> tuple[int, ...]:
     """Return the ports of other machines that an application may not connect to.
 
-    Otherwise spam could go straight to its victims' servers, and a site's copy could use its SMTP plugin's account.
+    If the application sends mail, port 25 is blocked, so that a hacked application cannot deliver spam directly.
+    If its mail is caught, all SMTP ports are blocked, so that a plugin cannot send real mail with its own account.
     """
     smtp_ports = (SMTP_PORT, IMPLICIT_TLS_PORT, SUBMISSION_PORT, *_ALTERNATIVE_PORTS)
     return {"send": (SMTP_PORT,), "catch": smtp_ports}.get(mail_mode_of(spec, layer), ())

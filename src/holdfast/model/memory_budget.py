@@ -1,6 +1,6 @@
 """How the memory of one host is divided among its databases, caches and applications.
 
-The Design lists the claims; each server divides its own memory (`host/memory.py`).
+The Design lists each layer's claim. Each server then divides its own memory by those claims (`host/memory.py`).
 """
 
 from collections import Counter
@@ -12,8 +12,10 @@ CLAIMS_FILE = "/usr/local/lib/holdfast/memory.json"
 PROGRAM = "/usr/local/lib/holdfast/memory"
 # If this file exists, it caps the host's memory in MiB. Lab machines see the memory of the whole computer.
 LIMIT_FILE = "/etc/holdfast-memory-mb"
-# For the system and the small services. What the budget leaves beyond that is for sessions and the page cache.
+# SYSTEM_MB is reserved for the system and the small services. The layers share BUDGET_PERCENT of the remainder, and
+# the rest is left for sessions and the page cache.
 SYSTEM_MB, BUDGET_PERCENT = 1024, 70
+# Shares are rounded down to a multiple of this size.
 STEP_MB = 64
 
 
@@ -33,8 +35,9 @@ class MemoryOptions:
 class Claim:
     """One layer's claim on a host's memory.
 
-    ``percent``: a share of the total memory, split among the layers of one ``kind``. With 0 the layer gets exactly
-    ``least_mb``, which the cluster file has set.
+    - ``percent``: the claimed share of the total memory. The layers of one ``kind`` split it among themselves.
+    - ``least_mb``: the minimum that the layer gets. If ``percent`` is 0, the cluster file has set this size, and the
+      layer gets exactly that much.
     """
 
     kind: str
@@ -45,8 +48,8 @@ class Claim:
 def divide_memory(total_mb: int, claims: Mapping[str, Claim]) -> dict[str, int]:
     """Return each layer's share in MiB, for a host with ``total_mb``.
 
-    Explicit sizes come off the budget first. If the other claims exceed the rest, all shrink by the same factor, but
-    none below its minimum.
+    Explicit sizes are subtracted from the budget first. If the other claims exceed what is left, they all shrink by
+    the same factor, but none falls below its minimum.
     """
     explicit_mb = sum(claim.least_mb for claim in claims.values() if not claim.percent)
     budget_mb = max(0, (total_mb - SYSTEM_MB) * BUDGET_PERCENT // 100 - explicit_mb)

@@ -67,9 +67,10 @@ class Chart:
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """A resource that can run out. ``used``: a PromQL expression for the used fraction, from 0 to 1.
+    """A resource that can run out.
 
-    ``what``: the display name, in which ``{host}`` and other placeholders are filled from the result's labels.
+    - ``title``: the display name. ``{host}`` and other placeholders in it are filled from the labels of the result.
+    - ``usage_expression``: a PromQL expression for the used fraction, from 0 to 1.
     """
 
     what: str
@@ -80,9 +81,12 @@ class Limit:
 class MetricsTerms(Terms):
     """Metrics that an engine exposes over TLS to clients with a metrics certificate.
 
-    ``to_all``: the engine requires no client certificate, and would reject that one.
-    ``alerts``: alerts on these metrics. ``records``: expressions for others to use, under engine-neutral names.
-    ``charts`` and ``limits``: how the metrics are displayed. ``job``: the job name, if it is not the member's name.
+    - ``alerts``: the alerts on these metrics.
+    - ``records``: recording rules, which give expressions engine-neutral names that other components can use.
+    - ``charts`` and ``limits``: how the console displays the metrics.
+    - ``job``: the name of the scrape job, if that is not the member's name.
+    - ``no_client_certificate``: whether the scraper must not present its certificate, because the engine requires
+      none and would reject it.
     """
 
     kind: ClassVar[str] = "metrics"
@@ -109,7 +113,7 @@ def runbook_url(spec: Spec, options: MonitoringOptions) -> str:
 
 @dataclass(frozen=True, slots=True)
 class WebConsole:
-    """The port on which a host serves the console over SSH, and the secret name of each user's password."""
+    """The console's port on a host, which is reached through SSH. ``passwords`` maps each user to a secret's name."""
 
     port: int
     passwords: Mapping[str, str]

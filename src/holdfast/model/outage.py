@@ -9,7 +9,8 @@ from math import inf, isinf
 class Impact(IntEnum):
     """Which requests of an ordinary application an outage affects, from least to most severe.
 
-    An ordinary application has one address for its database, the leader's. So its reads fail with its writes.
+    An ordinary application knows only one address for its database, that of the leader. When its writes fail, its
+    reads therefore fail too.
     """
 
     NOBODY = 0
@@ -24,7 +25,8 @@ class Impact(IntEnum):
 class Loss:
     """A failure, from the point of view of one engine.
 
-    ``surviving_hosts``: the hosts whose members still work. ``missing``: needed kinds that no member offers any more.
+    - ``surviving_hosts``: the hosts whose members still work.
+    - ``missing_kinds``: the kinds of service that the engine needs, and that no member offers any more.
     """
 
     surviving_hosts: frozenset[str]
@@ -33,9 +35,11 @@ class Loss:
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """An outage. ``seconds``: its maximum duration, or `UNTIL_REPAIRED` if it lasts until a failed part is back.
+    """An outage of one engine.
 
-    ``what``: describes what is unavailable meanwhile. ``lost``: describes the data that may be lost, "" for none.
+    - ``seconds``: its maximum duration, or `UNTIL_REPAIRED` if it lasts until whatever failed is back.
+    - ``description``: says what is unavailable meanwhile.
+    - ``data_loss``: says which data may be lost; "" if none.
     """
 
     seconds: float = 0.0
@@ -54,5 +58,5 @@ NO_OUTAGE = Outage(impact=Impact.NOBODY)
 
 
 def outage_if_all_fail(what: str, impact: Impact = Impact.EVERYBODY) -> Callable[[object, Loss], Outage]:
-    """Return the outage rule of an engine that works while any member is left. ``what`` describes the outage."""
+    """Return the outage rule of an engine that works as long as any of its members is left."""
     return lambda _context, loss: NO_OUTAGE if loss.surviving_hosts else Outage(UNTIL_REPAIRED, what, impact=impact)

@@ -29,7 +29,10 @@ def suggest_spelling(text: str, candidates: Iterable[str]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Risk:
-    """Valid but harmful values. ``names``: a pattern for parameter names. ``applies``: a predicate on the value."""
+    """Parameter values that are valid but harmful.
+
+    ``name_pattern`` matches the names of the parameters, and ``applies`` returns whether a value is harmful.
+    """
 
     names: str
     applies: Callable[[str], bool]
@@ -48,7 +51,7 @@ def other_than(*values: str) -> Callable[[str], bool]:
 
 
 def below(limit: float) -> Callable[[str], bool]:
-    """Return a predicate for positive numbers under a limit; 0 and -1 switch a parameter off."""
+    """Return a predicate for positive numbers under a limit. It excludes 0 and -1, which switch a parameter off."""
     return lambda value: 0 < float(value) < limit
 
 
@@ -63,7 +66,10 @@ def outside(minimum: float, maximum: float) -> Callable[[str], bool]:
 
 
 def find_risky_parameters(layer: Layer, values: Mapping[str, str], risks: tuple[Risk, ...]) -> Iterator[Finding]:
-    """Yield a finding for each harmful parameter. ``values``: valid, in lower case, in the parameter's own unit."""
+    """Yield a finding for each harmful parameter.
+
+    The ``values`` must be valid, in lower case, and converted to each parameter's own unit.
+    """
     for name, value in values.items():
         for risk in risks:
             if re.fullmatch(risk.names, name) and risk.applies(value):

@@ -1,4 +1,8 @@
-"""Parts: the only things that the runner can inspect and change on a server."""
+"""Parts: the only things that the runner can inspect and change on a server.
+
+A file's content refers to a secret or certificate by a *mark*, ``@@NAME@@``. The mark is replaced by the *value* of
+that name when the file is sent to its server.
+"""
 
 import re
 from dataclasses import dataclass
@@ -6,19 +10,23 @@ from enum import IntEnum
 
 # The name prefix of secrets that operators have set.
 GIVEN = "given"
-# The vault key prefix for layers that an import has opened. Being in the vault, it reaches new hosts and operators.
+# The prefix of the vault keys that record which applications an import has opened to visitors. They are in the vault
+# so that new hosts and other operators get them too.
 IMPORTED = "vault/imported/"
 # The name prefix of public keys.
 PUBLIC = "public"
+
+# The following constants are the names of values that no part declares.
 # The diagram of the design, rendered on the operator's computer. This value is not secret.
 PICTURE = "picture"
 # The runbook as a web page, also rendered on the operator's computer.
 RUNBOOK = "runbook"
 # A machine's former name and the other names in its hosts file. Only the machine itself has this value.
 OWN_NAMES = "host/names"
-# The public key of this folder's lab, as a line of authorized_keys; empty without a lab.
+# The public SSH key of the cluster's lab, as a line of authorized_keys; empty without a lab.
 LAB_KEY = "ssh/lab"
-# Changes when a server is replaced or secrets are rotated; empty before. Servers then distrust keys that they shared.
+# A value that is empty at first, and changes whenever a server is replaced or secrets are rotated. After a change,
+# the servers no longer trust the keys that they have exchanged among themselves.
 GENERATION = "vault/generation"
 # The name of the mark for a literal @.
 _AT_SIGN = "="
@@ -26,7 +34,10 @@ _REFERENCE = re.compile(rf"@@({_AT_SIGN}|[a-z0-9][a-z0-9./_-]*)@@")
 
 
 class Effect(IntEnum):
-    """A change's effect on running services; a larger value interrupts more. TAKEOVER stops a foreign service."""
+    """A change's effect on running services; a larger value interrupts more.
+
+    TAKEOVER stops a service that Holdfast did not set up.
+    """
 
     NONE = 0
     RELOAD = 1
@@ -44,9 +55,9 @@ class Effect(IntEnum):
 class Package:
     """A Debian package that must be installed (any version of the release).
 
-    ``unit``: the unit that runs it, which is restarted in its turn after an update. ``masked``: the package's own
-    services are masked, because one of Holdfast's units runs the program. ``physical_only``: it is not installed in
-    virtual machines and containers.
+    - ``unit``: the unit that runs the package's program. After an update it is restarted, on one host at a time.
+    - ``masked``: whether the package's own services are masked, because one of Holdfast's units runs the program.
+    - ``physical_only``: whether the package is left out in virtual machines and containers.
     """
 
     name: str
@@ -59,7 +70,7 @@ class Package:
 class User:
     """A system user (with a group of the same name) that must exist; ``groups`` are additional ones.
 
-    ``number``: the UID to create it with, unless that is taken; 0 for any.
+    ``uid`` is the UID to create the user with, unless that is taken; 0 means any UID.
     """
 
     name: str
@@ -82,9 +93,10 @@ class Directory:
 class File:
     """A file with exactly this content.
 
-    ``content`` may contain marks (see `value`), which are filled in when the file is sent. When the content changes,
-    ``effect`` (reload or restart) is applied to ``unit``. ``early`` files are written before packages are installed
-    and before all other files. ``sensitive`` files are never shown in a diff.
+    - ``content``: may contain marks (see `value_mark`), which are filled in when the file is sent.
+    - ``unit`` and ``effect``: when the content changes, the effect (reload or restart) is applied to the unit.
+    - ``early``: whether the file is written before packages are installed, and before all other files.
+    - ``sensitive``: whether diffs must hide the content.
     """
 
     path: str
@@ -107,8 +119,9 @@ class File:
 class Archive:
     """The content of the `Source` named ``source``, unpacked once and atomically into a directory.
 
-    ``beside``: another archive, whose directories are linked into this one unless the name already exists.
-    An archive with damaged files is unpacked again; if a `Link` points to it, that restarts ``unit``.
+    - ``beside``: the path of another archive. Its directories are linked into this one, unless their name is taken.
+    - ``unit``: the unit to restart if the archive is unpacked again while a `Link` points to it. That happens when
+      its files are damaged.
     """
 
     path: str
@@ -132,9 +145,11 @@ class Link:
 class Unit:
     """A systemd unit: either enabled and running, or masked.
 
-    ``verify`` is a command that must succeed after files change, and before a link changes or a unit restarts; if it
-    fails, the files are rolled back. ``timeout_s``: the limit for a restart. ``loads_data``: the start time grows
-    with the data, so the limit counts only the time in which the unit's processes are idle.
+    - ``verify``: a command that must succeed after files change, and before a link changes or a unit restarts. If
+      it fails, the files are rolled back.
+    - ``timeout_s``: the time limit for a restart.
+    - ``loads_data``: whether the start takes longer with more data. The limit then counts only the time in which the
+      unit's processes are idle.
     """
 
     name: str
@@ -148,14 +163,14 @@ class Unit:
 class Step:
     """A command that establishes a state; ``unless`` exits 0 if the state already exists.
 
-    If ``argv`` names a file of the design, a change of that file also plans the step. A step with an interrupting
-    ``effect`` runs after the member's other changes, and only if it is still needed then.
+    If ``argv`` names a file of the design, a change of that file also puts the step into the plan. A step with an
+    interrupting ``effect`` runs after the member's other changes, and only if it is still needed then.
 
-    ``ahead``: the step needs only Debian's packages. It runs before the member's files and units, and is already
-    applied in the image of a lab's machines.
+    A step with ``needs_only_packages`` runs before the member's files are written and its units are started. It is
+    already applied in the image of a lab's machines.
 
     The output of ``argv`` is shown to the operator. Exit code 75 (EX_TEMPFAIL) means that the member must receive all
-    of its data first; the step is due again after that.
+    of its data first; the step is run again after that.
     """
 
     name: str
@@ -170,12 +185,15 @@ class Step:
 class Once:
     """A command that runs once for all members of a component, on one of them, before any of them changes.
 
-    Non-interrupting parts (archives, files that no unit reads) are already on that host. Its units keep running, and
-    it stays in use. The output of ``argv`` is forwarded while it runs; its last message is shown as the result. The
-    command continues if the operator disconnects, and is ended after ``timeout_s``.
+    When the command starts, that host already has the parts that interrupt nobody: archives, and files that no unit
+    reads. The host's units keep running, and it stays in use. The output of ``argv`` is forwarded while it runs, and
+    its last message is shown as the result. The command continues if the operator disconnects, and is ended after
+    ``timeout_s``.
 
-    ``unless`` exits 0 on a host where the run is recorded. ``mark`` records on a host that another host has run it.
-    ``reads``: paths of files that it needs although a unit reads them; that restart waits for the member's turn.
+    - ``unless``: a command that exits with 0 on a host where the run is recorded.
+    - ``mark``: a command that records on a host that another host has run ``argv``.
+    - ``required_files``: the paths of files that must be written first, although a unit reads them. That unit is
+      restarted only when its member is changed.
     """
 
     name: str
@@ -188,11 +206,12 @@ class Once:
 
 @dataclass(frozen=True, slots=True)
 class Secret:
-    """A generated password, which a design refers to by name only. With ``file``, it comes from that user file.
+    """A password or key, which a design refers to by name only. By default Holdfast generates it.
 
-    ``given``: an operator has set the value; it is quoted for systemd's ``EnvironmentFile``.
-    ``kept``: the reason why a rotation must skip this generated secret, and what an operator can do instead.
-    ``variables``: pairs of a name and a text as in a `File`; the text replaces ``@@NAME@@`` in the user's file.
+    - ``file``: the user's file from which the value is read instead.
+    - ``set_by_operator``: whether an operator has set the value. It is then quoted for systemd's ``EnvironmentFile``.
+    - ``no_rotation_reason``: why a rotation must skip this generated secret, and what an operator can do instead.
+    - ``variables``: pairs of a name and a text, which may contain marks. The text replaces ``@@NAME@@`` in ``file``.
     """
 
     name: str
@@ -215,9 +234,9 @@ class Certificate:
     Provides the values ``NAME.crt`` (with the chain) and ``NAME.key``, which exist only on that host. Files that
     refer to them are updated on renewal.
 
-    ``purpose``: the kind of offer that it grants access to; "" if it only identifies a server. Each purpose has its
-    own CA, the value ``pki/ca/PURPOSE.crt``; the CA of all other certificates is ``pki/ca.crt``.
-    ``browsers``: it is shown to browsers, whose users need time to import a new CA.
+    - ``purpose``: the kind of offer that it grants access to; "" if it only identifies a server. Each purpose has its
+      own CA, the value ``pki/ca/PURPOSE.crt``. The CA of all other certificates is ``pki/ca.crt``.
+    - ``for_browsers``: whether it is shown to browsers, whose users need time to import a new CA.
     """
 
     name: str
@@ -240,12 +259,13 @@ class Certificate:
 
 @dataclass(frozen=True, slots=True)
 class KeyPair:
-    """Keys that a host generates. The private keys never leave it; the value ``name`` holds the public keys.
+    """Keys that a host generates. The private keys never leave the host.
 
-    ``make`` generates missing keys; it may need packages and early files. ``show`` prints the public keys, separated
-    by whitespace. The value is empty until the keys exist. ``name`` begins with `PUBLIC`.
-
-    ``make`` also receives the names of the hosts that an apply leaves out, because they will not get a new key.
+    - ``name``: the name of the value that holds the public keys. It begins with `PUBLIC_KEY_PREFIX`. The value is
+      empty until the keys exist.
+    - ``generate_argv``: generates missing keys; it may need packages and early files. Its additional arguments are
+      the hosts that an apply leaves out, because those will not learn of a new key.
+    - ``show_argv``: prints the public keys, separated by whitespace.
     """
 
     name: str

@@ -17,9 +17,12 @@ class InterfaceInfo:
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """The values that identify a machine. ``instance`` differs even in clones. ``vault`` is "" before the setup.
+    """The values that identify a machine.
 
-    ``fenced``: TCP ports of other hosts, as ``address:port``, that Holdfast itself blocks for this machine.
+    - ``instance``: an ID of the running machine, which differs even between clones.
+    - ``vault``: identifies the vault with which the machine was set up; "" before the setup.
+    - ``slowness``: the factor by which time limits are extended on this machine.
+    - ``fenced_endpoints``: TCP ports of other hosts, as ``address:port``, that Holdfast blocks for this machine.
     """
 
     instance: str
@@ -42,7 +45,7 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class PathStatus:
-    """A path that Holdfast writes to, and its file system. ``free_inodes``: None where they are not counted."""
+    """A path that Holdfast writes to, and its file system. ``free_inodes`` is None if that does not count inodes."""
 
     path: str
     mount: str
@@ -69,10 +72,14 @@ class Listener:
 class Packages:
     """The state of apt and dpkg.
 
-    ``missing``: required packages that are not installed. ``asked``: there was enough free space to query the
-    sources. ``releases``: the code names of the official Debian sources that responded.
-    ``source_errors``: from ``apt-get update``; ``update_fails``: they were fatal. ``install_error`` and ``removed``:
-    results of a simulated installation. ``timed_out``: apt did not finish. ``unfinished``: dpkg's half-done work.
+    - ``missing``: the required packages that are not installed.
+    - ``queried_sources``: whether apt's sources were queried, which needs some free disk space.
+    - ``releases``: the code names of the official Debian sources that responded.
+    - ``source_errors``: the errors of ``apt-get update``. ``update_fails`` says whether they were fatal.
+    - ``install_error``: the error of a simulated installation of the missing packages.
+    - ``to_remove``: the packages that this installation would remove.
+    - ``timed_out``: whether apt did not finish in time.
+    - ``unfinished``: the installations that dpkg has left half done.
     """
 
     missing: tuple[str, ...] = ()
@@ -91,10 +98,13 @@ class Packages:
 class Alterations:
     """The differences between a server and stock Debian.
 
-    ``overrides``: unit files and drop-ins. ``environment`` and ``limits``: settings for every service or command.
-    ``damaged``: damaged package files. ``shadowing``: files that take precedence over Debian's. ``preloaded``:
-    libraries loaded into every process. ``disowned``: data folders that do not belong to their engine's user.
-    ``pinned``: addresses with a permanent ARP entry.
+    - ``overrides``: local unit files and drop-ins.
+    - ``environment`` and ``limits``: variables and resource limits that apply to every service or command.
+    - ``damaged_files``: damaged files of packages.
+    - ``shadowing_files``: files that take precedence over Debian's.
+    - ``preloaded_libraries``: libraries that are loaded into every process.
+    - ``misowned_folders``: data folders that do not belong to their engine's user.
+    - ``static_arp_addresses``: addresses with a permanent ARP entry.
     """
 
     overrides: tuple[str, ...] = ()
@@ -111,9 +121,12 @@ class Alterations:
 class Inspection:
     """The request to examine a new server.
 
-    ``time_servers``: from the cluster file. ``addresses``: to check for use by a neighbour. ``names``: to resolve.
-    ``units`` and ``ports``: those that the engines claim, with the member. ``data``: the engines' data folders.
-    ``public``: paths that service users must be able to access.
+    - ``time_servers``: the time servers of the cluster file.
+    - ``addresses``: addresses that no other machine in the network may use.
+    - ``names``: DNS names that the server must be able to resolve.
+    - ``units`` and ``ports``: the units and ports that the engines claim, each with the member that claims it.
+    - ``data_folders``: the engines' data folders.
+    - ``public_paths``: paths that the users of services must be able to access.
     """
 
     packages: tuple[str, ...]
@@ -131,12 +144,17 @@ class Inspection:
 class PreflightFacts:
     """A new server's response to an `Inspection`.
 
-    ``lacking``: capabilities that root does not have. ``mapped``: root is not the kernel's root.
-    ``time_servers``: whether each server responded. ``resolved``: the addresses of each name; None if no name server
-    responds. ``claimed``: for each address, the hardware addresses of the neighbours that answer for it.
-    ``in_the_way``: services that only ``--take-over`` stops, with their ports. ``filters``: foreign nftables tables
-    that drop packets. ``flush_s``: None if nothing could be written. ``masked``: claimed units that are masked.
-    ``in_use``: data folders that already contain files. ``modes``: the modes of the public paths that exist.
+    - ``missing_capabilities``: the capabilities that root does not have.
+    - ``in_user_namespace``: whether root is not the kernel's real root, as in an unprivileged container.
+    - ``flush_s``: how long a flush to disk takes; None if nothing could be written.
+    - ``time_servers``: for each time server, whether it responded.
+    - ``resolved_names``: the addresses of each DNS name; None if no name server responds.
+    - ``macs_by_address``: for each address, the MAC addresses of the other machines that answer for it.
+    - ``conflicting_services``: the services that only ``--take-over`` stops, with their ports.
+    - ``filters``: the nftables tables of other software that drop packets.
+    - ``masked_units``: the units that an engine claims, and that are masked.
+    - ``used_data_folders``: the data folders that already contain files.
+    - ``modes``: the modes of those public paths that exist.
     """
 
     container: bool
@@ -187,9 +205,12 @@ class Echo:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """The route to another host. ``mtu``: according to the sender. ``passes_bytes``: the largest packet that arrived.
+    """The route to another host.
 
-    ``round_trip_s``: the fastest of ``sent`` attempts, of which ``lost`` got no reply.
+    - ``mtu``: the MTU according to the sender's kernel.
+    - ``max_packet_bytes``: the size of the largest packet that really arrived.
+    - ``round_trip_s``: the time of the fastest round trip.
+    - ``sent`` and ``lost``: how many packets were sent, and how many of them got no reply.
     """
 
     host: str

@@ -9,7 +9,8 @@ from typing import Any
 from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, Warnings, by_code
 
-# The remedy for a member that only a step of its design can repair. An apply then acts instead of waiting for health.
+# The remedy for a member that only a step of its design can repair. An apply then runs that step, instead of first
+# waiting for the member to become healthy.
 APPLY = "holdfast apply"
 
 
@@ -25,7 +26,8 @@ class State(StrEnum):
 
 # From least to most severe.
 SEVERITY = (State.OK, State.STARTING, State.DEGRADED, State.UNKNOWN, State.DOWN)
-# Callers that act on a reading multiply the probe's timeout by this. `holdfast status` only displays readings.
+# Callers that act on a reading multiply the probe's timeout by this factor. `holdfast status` does not, because it
+# only displays readings.
 RETRY_TIMEOUT_FACTOR = 4
 # The timeout of a probe that makes one request to a service on the same host.
 LOCAL_REQUEST_TIMEOUT_S = 2.0
@@ -54,14 +56,17 @@ class Output:
 class Reading:
     """A probe's parsed result: the health, the role (leader, replica, holder, …; "" for none) and the reason.
 
-    ``warnings``: problems that will arise unless somebody acts. The member is still healthy, so gates ignore them.
-    ``remedy``: advice, if the parser has any; a command only if it fixes exactly this problem.
-    ``lasting``: the member is receiving a full copy of its data, which may take hours and pause for minutes.
-    ``progress``: it is doing work that grows with the data. Gates wait while that work, or a full copy, advances.
-    ``busy``: its running activities, each with the seconds that a restart waits for the activity to end.
-    ``available``: False if this host has nothing to examine. The reading is then neither waited for nor healthy.
-    ``timed_out``: a probe timed out, so a role, a fact or a job may exist although it is missing here.
-    ``minor``: failed units that no customer depends on, if nothing else is wrong. They block no security update.
+    - ``warnings``: problems that will arise unless somebody acts. The member is still healthy, so gates ignore them.
+    - ``remedy``: advice, if the parser has any. It names a command only if that fixes exactly this problem.
+    - ``is_full_copy``: whether the member is receiving a full copy of its data, which may take hours and may pause
+      for minutes.
+    - ``restart_waits_s``: for each running activity, such as a job, how long a restart waits for it to end.
+    - ``available``: False if this host has nothing to examine. Gates do not wait for such a reading, but it does not
+      count as healthy either.
+    - ``timed_out``: whether a probe timed out. A role, a fact or a job may then exist although it is missing here.
+    - ``minor_failed_units``: failed units that no customer depends on, if nothing else is wrong. They do not block
+      security updates.
+    - ``progress``: set while the member does work that grows with the data. Gates wait as long as it advances.
     """
 
     state: State
@@ -97,8 +102,8 @@ class Reading:
 class Probe:
     """A command that runs as root on the member's host, and the parser of its output (``read``).
 
-    ``units`` are the systemd units whose journal explains a bad reading. ``timeout_s`` must be the only timeout: it
-    is extended on a slow host, unlike a timeout inside the command. ``read`` is not called after a timeout.
+    ``units`` are the systemd units whose journal explains a bad reading. The command must have no timeout of its own,
+    because only ``timeout_s`` is extended on a slow host. ``read`` is not called after a timeout.
     """
 
     name: str
@@ -110,7 +115,7 @@ class Probe:
 
 @dataclass(frozen=True, slots=True)
 class WatchSample:
-    """One sample of a watch. ``here``: the member has the role now. ``mark``: which tenure ("timeline 4")."""
+    """One sample of a watch: whether the member has the role now, and in which ``tenure``, such as "timeline 4"."""
 
     here: bool
     mark: str = ""
@@ -122,9 +127,9 @@ class Watch:
 
     - ``role``: the name of the role, the same for all members that could hold it ("database leader").
     - ``activity``: what the holder does ("leads the database").
-    - ``argv``: a command that runs as root on the member's host for the whole drill, as a process per sample would
-      cost too much. It prints one line for each line on stdin, and is restarted if it exits.
-    - ``question``: the line to send.
+    - ``argv``: a command that runs as root on the member's host for the whole drill, because a new process for each
+      sample would cost too much. It prints one line for each line on stdin, and is restarted if it exits.
+    - ``question``: the line that is sent to the command for each sample.
     - ``read``: a pure parser of one response; it returns None if the response is inconclusive.
     """
 
@@ -135,7 +140,8 @@ class Watch:
     read: Callable[[str], WatchSample | None]
 
 
-# The probe programs on the servers are those of the Holdfast version that applied last.
+# The remedy for unparsable output. The probe programs on the servers come from the version of Holdfast that made the
+# last apply, which may be older than the parsers.
 _OUTDATED_PROBE_REMEDY = "after an update of Holdfast, holdfast apply brings the servers up to date"
 
 
@@ -179,7 +185,7 @@ def parse_json_object(line: str | bytes) -> dict[str, Any]:
 
 
 def read_aside(output: Output, folder: str) -> Reading:
-    """Parse the listing of the quarantine ``folder``. The service runs without those files, so they only warn."""
+    """Parse the listing of the quarantine ``folder``. Its files cause only a warning, as the service runs anyway."""
     names = output.stdout.split()
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=output.stderr.strip() or "no answer")

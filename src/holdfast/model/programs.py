@@ -19,7 +19,8 @@ from holdfast.model.templates import module_source, program_source, submodules
 LIBRARY = "/usr/local/lib/holdfast"
 PROBES = "/etc/holdfast/probes.json"
 _IMPORT = re.compile(r"^from (holdfast[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
-# Options, not variables: engines that a program starts would inherit PYTHONSAFEPATH, and some have Python scripts.
+# Python is configured by options instead of environment variables. An engine that the program starts would inherit
+# PYTHONSAFEPATH, which would break the engine's own Python scripts.
 _LAUNCHER = """#!/bin/sh
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 # shellcheck disable=SC2145  # The first argument completes the name of the module.
@@ -32,7 +33,7 @@ def package(
 ) -> tuple[Part, ...]:
     """Return the modules of a component's ``service/`` as a package that Python finds below `LIBRARY`.
 
-    ``modules``: by default all. ``unit`` and ``effect``: as in a `File`.
+    ``modules`` selects the modules; by default all are included. ``unit`` and ``effect`` are as in a `File`.
     """
     folder = f"{LIBRARY}/{name}"
     modules = modules or (
@@ -48,7 +49,8 @@ def package(
 def launcher(name: str, start: str) -> File:
     """Return the command ``name`` that starts a package.
 
-    ``start``: the package name followed by a space, or by a dot if the first argument selects the module.
+    ``start`` is the package's name followed by a space. If a dot follows instead, the command's first argument names
+    the module of the package to run.
     """
     return File(f"{LIBRARY}/{name}", _LAUNCHER.format(library=LIBRARY, start=start), mode=0o755)
 
@@ -56,7 +58,8 @@ def launcher(name: str, start: str) -> File:
 def host_library() -> tuple[Part, ...]:
     """Return `host/`, and the few modules of `model/` that it imports, for the programs of all members of a host.
 
-    The files are early, and each module follows its imports, because a timer may start a program at any moment.
+    A timer may start a program at any moment. The files are therefore written before all others, and each module is
+    written after the modules that it imports.
     """
     folders = (LIBRARY, f"{LIBRARY}/holdfast", f"{LIBRARY}/holdfast/host", f"{LIBRARY}/holdfast/model")
     return (*map(Directory, folders), *(replace(_module_file(name), early=True) for name in _library_modules()))
@@ -121,7 +124,8 @@ def _serialize_probe(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
 def digest(parts: Iterable[Part]) -> str:
     """Return a digest of the files among ``parts`` and of the Holdfast modules that they import.
 
-    A file can restart only one unit, so a service that shares its program includes this digest in its settings.
+    A changed file can restart only one unit. If several services share a program, each includes this digest in its
+    own settings file, so that a change of the program restarts them all.
     """
     texts = [part.content for part in parts if isinstance(part, File)]
     texts += map(module_source, sorted({name for text in texts for name in _imported_modules(text)}))

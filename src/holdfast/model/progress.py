@@ -6,11 +6,13 @@ from dataclasses import dataclass
 
 # An engine that is only waiting, or is in a restart loop, writes less than this.
 MIN_BYTES_PER_S = 200_000
-# A counter may reset this often, as it does in each phase of a recovery. A crash loop would reset it endlessly.
+# How often a counter may start again from zero, as it does in each phase of a recovery. Without a limit, a crash loop
+# would count as progress for ever.
 MAX_RESTARTS = 5
-# A queue of files that has grown or shrunk by this many is being worked on: copying a directory adds its entries.
+# A queue of files counts as being worked on if its length changes by this much. It may also grow, because copying a
+# directory adds the directory's entries to the queue.
 MIN_QUEUE_CHANGE = 100
-# Rates are averages over this time, and are shown once they cover `MIN_RATE_WINDOW_S`.
+# Rates are averages over `RATE_WINDOW_S`. They are shown once there are samples for `MIN_RATE_WINDOW_S`.
 RATE_WINDOW_S, MIN_RATE_WINDOW_S = 30.0, 2.0
 # A full copy may pause for a long time, for example during a checkpoint on its source.
 COPY_STALL_S = 1800.0
@@ -21,8 +23,9 @@ _UNITS = ("B", "kB", "MB", "GB", "TB")
 class Progress:
     """The progress of some work.
 
-    ``done_bytes``: a counter that rises with the work. If an engine has none, gates fill in the disk traffic of the
-    member's units. ``left``: the remaining amount, if known; in bytes, unless ``unit`` names another unit.
+    - ``done_bytes``: a counter that rises with the work. If an engine has none, gates use the disk traffic of the
+      member's units instead.
+    - ``remaining``: the amount that is still to do, if known. It counts bytes, unless ``unit`` names another unit.
     """
 
     done_bytes: int | None = None
@@ -35,24 +38,25 @@ class ProgressMeter:
 
     def __init__(self) -> None:
         self._samples = deque[tuple[float, Progress]]()
-        self._mark: tuple[float, int] | None = None
-        self._least_left = self._most_left = -1
-        self._marked_left: int | None = None
+        # The time and the value of ``done_bytes`` at the last advance.
+        self._baseline: tuple[float, int] | None = None
+        self._min_remaining = self._max_remaining = -1
+        self._baseline_queue_length: int | None = None
         self._restarts = 0
 
     def record_sample(self, progress: Progress, now_s: float) -> bool:
-        """Record a sample; return whether the work has advanced since it last did."""
+        """Record a sample, and return whether it shows that the work has advanced."""
         self._samples.append((now_s, progress))
         while len(self._samples) > 2 and now_s - self._samples[1][0] >= RATE_WINDOW_S:
             self._samples.popleft()
         has_done_more = progress.done_bytes is not None and self._has_done_more(progress.done_bytes, now_s)
         if progress.left is None:
             return has_done_more
-        has_less_left = self._has_less_left(progress.left)
+        has_less_remaining = self._has_less_remaining(progress.left)
         if not progress.unit:
-            # A replica that falls ever further behind also receives bytes.
-            return has_less_left
-        return self._has_queue_moved(progress.left) or has_done_more or has_less_left
+            # Ignore ``done_bytes`` here, because it also rises on a replica that falls ever further behind.
+            return has_less_remaining
+        return self._has_queue_moved(progress.left) or has_done_more or has_less_remaining
 
     def format_pace(self) -> str:
         """Format the recent rate, the remaining amount and the remaining time, as far as known; "" if none is."""
@@ -70,34 +74,36 @@ class ProgressMeter:
         return ", ".join(parts)
 
     def _has_done_more(self, done_bytes: int, now_s: float) -> bool:
-        if self._mark is None:
-            self._mark = now_s, done_bytes
-        marked_s, marked_bytes = self._mark
-        if done_bytes - marked_bytes > MIN_BYTES_PER_S * (now_s - marked_s):
-            self._mark = now_s, done_bytes
+        if self._baseline is None:
+            self._baseline = now_s, done_bytes
+        baseline_s, baseline_bytes = self._baseline
+        if done_bytes - baseline_bytes > MIN_BYTES_PER_S * (now_s - baseline_s):
+            self._baseline = now_s, done_bytes
             return True
-        # A small drop is only a helper process that has ended.
-        if marked_bytes - done_bytes > MIN_BYTES_PER_S * RATE_WINDOW_S and self._restarts < MAX_RESTARTS:
-            self._mark, self._restarts = (now_s, done_bytes), self._restarts + 1
-            # The new phase has its own remainder.
-            self._most_left = -1
+        # A large drop of the counter begins a new phase. A small drop only means that a helper process has ended.
+        if baseline_bytes - done_bytes > MIN_BYTES_PER_S * RATE_WINDOW_S and self._restarts < MAX_RESTARTS:
+            self._baseline, self._restarts = (now_s, done_bytes), self._restarts + 1
+            # Forget the remaining amount of the previous phase.
+            self._max_remaining = -1
         return False
 
-    def _has_less_left(self, left: int) -> bool:
-        if left > self._most_left:
-            # More work was found. Going up and down within known bounds is no progress.
-            self._least_left = self._most_left = left
-        is_less, self._least_left = left < self._least_left, min(self._least_left, left)
-        # A remainder that grows in waves also falls after each crest.
-        earlier = [sample.left for _, sample in self._samples if sample.left is not None][:-1]
-        return is_less and left < min(earlier, default=0)
+    def _has_less_remaining(self, remaining: int) -> bool:
+        """Return whether the remaining amount has reached a new minimum. Merely going up and down is no progress."""
+        if remaining > self._max_remaining:
+            # More work was found, so the minimum starts again from here.
+            self._min_remaining = self._max_remaining = remaining
+        is_new_minimum = remaining < self._min_remaining
+        self._min_remaining = min(self._min_remaining, remaining)
+        # An amount that grows in waves falls after each peak, so it must also be below all recent samples.
+        earlier_amounts = [sample.left for _, sample in self._samples if sample.left is not None][:-1]
+        return is_new_minimum and remaining < min(earlier_amounts, default=0)
 
-    def _has_queue_moved(self, left: int) -> bool:
-        if self._marked_left is None:
-            self._marked_left = left
-        has_moved = abs(left - self._marked_left) >= MIN_QUEUE_CHANGE
+    def _has_queue_moved(self, queue_length: int) -> bool:
+        if self._baseline_queue_length is None:
+            self._baseline_queue_length = queue_length
+        has_moved = abs(queue_length - self._baseline_queue_length) >= MIN_QUEUE_CHANGE
         if has_moved:
-            self._marked_left = left
+            self._baseline_queue_length = queue_length
         return has_moved
 
 
@@ -132,8 +138,8 @@ class GateClock:
     @property
     def timeout_message(self) -> str:
         """The beginning of the error message for a timeout."""
-        since = " of the last progress" if self._advanced_s > self._begun_s else ""
-        return f"not healthy within {self.limit_s:g} s{since}"
+        suffix = " of the last progress" if self._advanced_s > self._begun_s else ""
+        return f"not healthy within {self.limit_s:g} s{suffix}"
 
     def describe(self, names: Iterable[str]) -> str:
         """Format the pace of the named members, then the time without progress and its limit."""

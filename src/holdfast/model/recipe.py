@@ -15,15 +15,20 @@ BUILD_RUNTIME_DIR = "/run/holdfast-build"
 class Recipe:
     """The shell commands that build a release in a clean Debian system on one of the servers.
 
-    - ``home``: the directory of releases on servers. Installed programs have their own path built in.
+    - ``home``: the directory of releases on servers. The build needs it, because installed programs contain their
+      own path.
     - ``packages``: Debian packages that are installed for the build.
-    - ``install``: commands that install the dependencies into a separate directory. They see only ``inputs`` there
-      (file name → text), so all releases with the same inputs share the result.
-    - ``finish``: commands that run in the release directory and may add to it. ``environment``: their variables.
-    - ``secrets``: the operator-set variables that all these commands may read. Others are hidden, because installed
-      dependencies run commands of their own.
-    - ``on_server``: the commands run as root on the server itself, because they create their own clean system.
-    - ``what``: a description of what was detected in the directory.
+    - ``install``: commands that install the dependencies into a separate directory.
+    - ``inputs``: the only files that those commands see, as name → text. All releases with the same inputs therefore
+      share their dependencies.
+    - ``finish``: commands that run afterwards in the release directory, and may add files to it.
+    - ``environment``: the variables for the ``finish`` commands.
+    - ``secrets``: the operator-set variables that all these commands may read. The others are hidden, because
+      dependencies run commands of their own while they are installed.
+    - ``on_server``: whether the commands run as root on the server itself, as they create their own clean system.
+    - ``what``: a description of the kind of project that was detected in the directory.
+
+    The field names enter the name of a release, so renaming one would change the names of all built releases.
     """
 
     home: str

@@ -18,11 +18,15 @@ class NoRecoveryTargetError(KnownError):
 
 @dataclass(frozen=True, slots=True)
 class RecoveryTarget:
-    """The point to restore to. ``at``: None for the newest state. ``what``: the event at that time, "" if unknown.
+    """The point to restore to.
 
-    ``begun``: when a restore to this target started. ``note``: the engine's own data about the target.
-    ``arguments``: select the target in the engine's backup program; empty while a restore is being abandoned.
-    ``without_undo``: the restore proceeds even if the current data cannot be kept.
+    - ``at``: its time; None for the newest state.
+    - ``description``: the event at that time; "" if it is unknown.
+    - ``restore_started_at``: when a restore to this target started, if one has.
+    - ``engine_data``: the engine's own data about the target.
+    - ``arguments``: the arguments that select the target in the engine's backup program. They are empty while a
+      restore is being abandoned.
+    - ``without_undo``: whether the restore proceeds even if the current data cannot be kept for an undo.
     """
 
     at: datetime | None
@@ -35,10 +39,10 @@ class RecoveryTarget:
 
 @dataclass(frozen=True, slots=True)
 class PreparedReleasesQuery:
-    """A command, run as root on an application's host, that lists the releases which its data was prepared for.
+    """A command, run as root on an application's host, that lists the releases whose migrations have run.
 
-    ``data``: the component that stores the data; the application's own if the data is its files. ``read`` returns
-    the time of preparation by release, or None if that is unknown.
+    - ``data_component``: the component that stores the data. If the data is files, it is the application's own.
+    - ``read``: parses the output into release → time of its migrations, or returns None if that is unknown.
     """
 
     data: str
@@ -59,7 +63,7 @@ class TargetSearch:
     timeout_s: float = 120.0
 
     def targets(self, output: Output) -> tuple[RecoveryTarget, ...]:
-        """Parse the output. Raises NoRecoveryTargetError, also if the server has another version's programs."""
+        """Parse the output. Raises NoRecoveryTargetError, also if the server's programs are of another version."""
         version_errors = ("No module named", "ImportError", "main() takes")
         if output.exit_code and any(message in output.stderr for message in version_errors):
             raise NoRecoveryTargetError(

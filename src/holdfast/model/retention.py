@@ -1,7 +1,7 @@
 """Retention: how far back point-in-time recovery reaches, the same for every database and for files.
 
-`components/pgbackrest/service/backups.py` expires PostgreSQL's backups and WAL. Backups of files, and of databases
-that make their own, expire by `components/restic/service/retention.py`.
+`components/pgbackrest/service/backups.py` expires PostgreSQL's backups and WAL. The backups of files and of other
+databases are expired by `components/restic/service/retention.py`.
 """
 
 DEFAULT_RETENTION = "14d"

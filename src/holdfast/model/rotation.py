@@ -39,7 +39,10 @@ class Phase(StrEnum):
 
     @property
     def comment(self) -> str:
-        """A comment line that changes a file whenever the CAs change, for a unit that reads CAs only at startup."""
+        """A comment line for a configuration file that is present only while two CAs are trusted.
+
+        It makes the file change with the CAs, and so restarts a unit that reads them only at startup.
+        """
         return "# A rotation is under way: two CAs are trusted.\n" if self.overlaps else ""
 
 

@@ -9,15 +9,15 @@ FOLDER = "/run/holdfast-site"
 IN_CHARGE, STANDBY = f"{FOLDER}/in-charge", f"{FOLDER}/standby"
 # A `SiteView` as JSON.
 VIEW = f"{FOLDER}/view.json"
-# The term as JSON, written when a new one begins.
+# The current term as JSON. The file is written when a new term begins, and survives a reboot.
 KEPT = "/var/lib/holdfast-site/term.json"
 # Each layer that replicates between the sites writes LAYER/report.json here: a `Report` as JSON.
 REPORTS = "/run/holdfast-site-reports"
 # Information that has not been refreshed for this long is stale.
 FRESH_S = 5.0
-# site-gate DELAY_S STOP_S COMMAND… runs a command while this site is in charge.
+# `site-gate DELAY_S STOP_S COMMAND…` runs a command only while this site is in charge.
 GATE = "/usr/local/lib/holdfast/site-gate"
-# Facts in readings. `BEHIND`, `UNTIL` and `TRANSACTIONS` end with the name of a layer.
+# The keys of facts in readings. The name of a layer is appended to those that are called prefixes.
 TERM, SITE, WRITING, NOT_READY = "term", "site in charge", "layers that write", "not ready"
 AWAITED, BEHIND, UNTIL = "layers that do not write", "seconds behind of ", "complete until of "
 TRANSACTIONS = "transactions of "
@@ -25,7 +25,10 @@ TRANSACTIONS = "transactions of "
 
 @dataclass(frozen=True, slots=True, order=True)
 class Term:
-    """A period in which one site is in charge; the highest term wins. ``lost``: the other site was given up."""
+    """A period in which one site is in charge. Of two terms, the one with the higher number is in force.
+
+    ``lost``: whether the other site was given up when the term began.
+    """
 
     number: int
     site: str
@@ -36,10 +39,14 @@ class Term:
 class Report:
     """A member's report on its data, made during the term with the number ``term``.
 
-    ``fenced``: it does not write, and cannot start to by itself. ``follows``: it receives changes. ``position``:
-    higher on the member with more data. ``until``: it has everything written before this Unix time; 0 if unknown.
-    ``details``: engine-specific data. ``transactions``: a count of the applications' writing transactions, which may
-    include others; 0 if unknown.
+    - ``accepts_writes``: whether the member accepts writes.
+    - ``fenced``: whether the member neither accepts writes nor can start to by itself.
+    - ``is_following``: whether it receives changes from another member.
+    - ``position``: its replication position, which is higher on a member with more data.
+    - ``complete_until``: the member has everything that was written before this Unix time; 0 if that is unknown.
+    - ``details``: engine-specific data.
+    - ``transactions``: a count of the applications' writing transactions; 0 if unknown. It may include some
+      transactions of other clients.
     """
 
     term: int
@@ -63,7 +70,10 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class SiteView:
-    """A host's view at the time ``at``: its term and gate, and the messages of all reachable hosts and itself."""
+    """What a host knows at the Unix time ``at``: the term, whether it may serve, and the latest messages.
+
+    ``hosts`` has the message of each reachable host, including this one.
+    """
 
     at: float
     term: Term

@@ -59,7 +59,7 @@ class Options(Section, MemoryOptions):
 class EntryOptions(Options):
     """Options that every engine of the edge layer has: the floating address and the interface that carries it.
 
-    ``interface`` may stay empty: the interface that leads to the address's network, or to the internet, is used.
+    ``interface`` may be empty. The interface with a route to the address's network, or to the internet, is then used.
     """
 
     vip: Address | None = Field(default=None, description="Floating address of the cluster; one edge host holds it.")
@@ -124,7 +124,7 @@ class SiteOptions(Options):
     mail_domains: MailDomains = ()
 
     def hosts_with_files(self, spec: "Spec", hosts: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the hosts that back up files: none without files, the first two if all are shared, else all."""
+        """Return the hosts that back up files. If all folders are shared, the first two hosts are enough."""
         if len(self.shared_files(spec)) == len(self.files):
             return hosts[:2] if self.files else ()
         return hosts
@@ -153,7 +153,7 @@ class ShardedOptions(Options):
 
 
 class Durability(StrEnum):
-    """What a commit waits for, in the field's names (Oracle Data Guard's protection modes)."""
+    """What a commit waits for. The names are those of Oracle Data Guard's protection modes."""
 
     PERFORMANCE = "performance"
     AVAILABILITY = "availability"
@@ -177,9 +177,10 @@ class Site:
 class Host:
     """One server: its name, its IPv4 address, its failure domain (rack, room, power feed), and its site if any.
 
-    Engines use ``address`` only. ``public``: its internet address, "" if unknown; behind 1:1 NAT no interface of the
-    server has that address. ``ssh``: the address that the operator connects to, "" for the default. ``host_key``:
-    the fingerprint of its SSH host key, if that is pinned.
+    - ``address``: the only address that engines use.
+    - ``public``: its internet address; "" if unknown. Behind 1:1 NAT, no interface of the server has that address.
+    - ``ssh``: the address that the operator connects to; "" for the default.
+    - ``host_key``: the fingerprint of its SSH host key, if the cluster file gives one.
     """
 
     name: str
@@ -200,8 +201,7 @@ class Host:
 class Layer:
     """One layer of the stack: its name, kind, engine and hosts, and the engine's options.
 
-    ``owner``: the only application that uses it. One layer in the cluster file may be split into one for each
-    application; see `design.cache_per_app`.
+    ``owner`` is the only application that uses the layer, if `design.cache_per_app` has made the layer for it.
     """
 
     name: str
@@ -257,13 +257,14 @@ class Source:
 class Spec:
     """A whole ``cluster.yaml``. Hosts and layers are sorted by name, so the order of keys never matters.
 
-    ``sources``: directories that layers refer to. ``given``: by layer, the variables that operators have set.
-    ``rotation``: the rotation phase, from the vault. ``wireguard``: host addresses lie inside a tunnel, whose packets
-    travel between the public addresses. ``imported``: layers that an import has opened.
-
-    ``sites``: none or two, the standby last. Components get the spec of one site (see `at`), in which ``site`` is
-    that site and ``other`` the other site's spec. ``site_number``: the number of this site, or of the first one. It
-    survives the removal of the other site, so anything that outlasts an apply must use it instead of ``standby``.
+    - ``wireguard``: whether the hosts' addresses lie inside a tunnel between their public addresses.
+    - ``sources``: the directories that layers refer to.
+    - ``secret_variables``: for each layer, the names of the variables that operators have set.
+    - ``imported_layers``: the applications that an import has opened to visitors.
+    - ``sites``: either none or two; the standby is the last.
+    - ``site`` and ``other_site``: set in the spec of one site (see `at`), which is the spec that components get.
+    - ``site_number``: the number of this site, or of the first one. Unlike `Site.standby`, it stays the same when
+      the other site is removed, so anything that outlasts an apply must be named after it.
     """
 
     name: str
@@ -293,7 +294,7 @@ class Spec:
     other: "Spec | None" = None
 
     def at(self, site: str) -> "Spec":
-        """Return one site as a cluster of its own, with its hosts, network and address; the same spec for ""."""
+        """Return one site as a cluster of its own, with its hosts, network and address. "" returns this spec."""
         if not site or (self.site and self.site.name == site):
             return self
         if self.other:
@@ -338,15 +339,15 @@ class Spec:
         return tuple(sorted({host for layer in self.of_kind(kind) for host in layer.hosts}))
 
     def choose_pair(self, hosts: tuple[str, ...]) -> tuple[str, ...]:
-        """Choose two hosts, in two zones if possible; sorted. Prefers hosts without a database, then the last."""
+        """Return two of ``hosts``, sorted; in two zones if possible. Those without a database are preferred."""
         databases = self.hosts_of("database")
-        free = [host for host in hosts if host not in databases]
-        first, *others = (*free, *reversed([host for host in hosts if host in databases]))
+        spare_hosts = [host for host in hosts if host not in databases]
+        first, *others = (*spare_hosts, *reversed([host for host in hosts if host in databases]))
         zone = self.host(first).zone
         return tuple(sorted((first, *sorted(others, key=lambda host: self.host(host).zone == zone)[:1])))
 
     def spread_over_zones(self, chosen: Iterable[str], others: Iterable[str], count: int) -> tuple[str, ...]:
-        """Return ``chosen``, filled up to ``count`` hosts from ``others``, in unused zones if possible; sorted."""
+        """Add hosts of ``others`` to ``chosen`` until there are ``count``, preferring unused zones; sorted."""
         selected = set(chosen)
         candidates = set(others) - selected
         while len(selected) < count and (unselected := candidates - selected):
@@ -355,7 +356,7 @@ class Spec:
         return tuple(sorted(selected))
 
     def majority_zone(self, hosts: tuple[str, ...]) -> tuple[str, list[str]] | None:
-        """Return the zone with a majority of ``hosts``, and its hosts; None without one, or for a single host."""
+        """Return the zone with a majority of ``hosts``, and its hosts; None if there is none, or only one host."""
         zones = group_by_key((self.host(name).zone, name) for name in hosts)
         return next(((zone, names) for zone, names in zones.items() if 2 * len(names) > len(hosts) > 1), None)
 
@@ -368,11 +369,9 @@ class Spec:
     @property
     def domains(self) -> tuple[str, ...]:
         """The domains of all applications and of their staging copies, sorted."""
-        applications = (layer.options for layer in self.layers.values() if isinstance(layer.options, SiteOptions))
-        staging_domains = (staging.domain for staging in self.stagings.values())
-        return tuple(
-            sorted({*staging_domains, *(name for application in applications for name in application.domains)})
-        )
+        all_options = (layer.options for layer in self.layers.values())
+        names = {name for options in all_options if isinstance(options, SiteOptions) for name in options.domains}
+        return tuple(sorted(names | {staging.domain for staging in self.stagings.values()}))
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""The terms that a database offers to applications and routers, to log backups, and to the watcher of its leader."""
+"""The terms that a database offers to applications and routers, to WAL archivers, and to its leader's watcher."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from holdfast.model.terms import Terms
 
 @dataclass(frozen=True, slots=True)
 class HttpCheck:
-    """An HTTPS check of a server's role. A server with the role returns status 200 and a response with ``says``."""
+    """An HTTPS check of a server's role. A server with the role responds with status 200 and ``expected_text``."""
 
     port: int
     path: str
@@ -22,8 +22,9 @@ class HttpCheck:
 class SqlLogin:
     """How an application connects to its database: through its own host, as the owner of the database ``account``.
 
-    ``leader_port`` leads to the leader, ``replica_port`` to replicas. ``authority``: the CA file for both, or ""
-    without TLS. ``stand_in``: the user that logs in instead of the owner while the owner's password is rotated.
+    - ``leader_port`` and ``replica_port``: the ports that lead to the leader, and to the replicas.
+    - ``ca_file``: the file with the CA certificate for both ports; "" without TLS.
+    - ``rotation_user``: the user that logs in instead of the owner while the owner's password is rotated.
     """
 
     account: str
@@ -49,7 +50,7 @@ class SqlLogin:
 
 @dataclass(frozen=True, slots=True)
 class Migrations:
-    """The program that records and guards which release has prepared the data, and the package that it needs."""
+    """The ``program`` that runs migrations safely and records their release, and the Debian package that it needs."""
 
     program: str
     client_package: str
@@ -59,16 +60,19 @@ class Migrations:
 class SqlDialect:
     """The engine-specific SQL of drill clients. Statements use ``%s`` as the placeholder.
 
-    - ``driver``: the client library. ``settings``: session settings, such as timeouts and the tables' namespace.
+    - ``driver``: the client library.
+    - ``settings``: session settings, such as timeouts and the namespace of the drill's tables.
     - ``create`` and ``drop``: create that namespace, and drop it with all its contents if it exists.
-    - ``position``: the leader's write position. ``replayed``: whether the queried server has reached a position.
-    - ``insert``: adds a row (run, session, number) to ``ledger``; returns the number of the leadership that wrote it
-      (or NULL), and the server's address. ``keys``: returns all rows as ``run/session/number``, separated by spaces,
-      and the server's address.
-    - ``compare_and_set``: updates row ``k`` of ``register`` if it has the expected value; parameters: new value,
-      ``k``, expected value. Returns the new version, or 0 or no row if the value differed.
-    - ``begin_read``: begins a snapshot transaction. ``balances``: the balance of each ``account`` by ``id``, each
-      with the server's address.
+    - ``position``: returns the leader's write position.
+    - ``has_replayed``: returns whether the queried server has reached a given position.
+    - ``insert``: adds a row (run, session, number) to the table ``ledger``. It returns the number of the leader's
+      tenure in which the row was written (or NULL), and the server's address.
+    - ``keys``: returns all those rows as ``run/session/number``, separated by spaces, and the server's address.
+    - ``compare_and_set``: updates the row ``k`` of the table ``register`` if it has the expected value. Its
+      parameters are the new value, ``k`` and the expected value. It returns the new version; if the value differed,
+      it returns 0 or no row.
+    - ``begin_read``: begins a snapshot transaction.
+    - ``balances``: returns the balance of each row of the table ``account`` by ``id``, with the server's address.
     - ``row_key``: for an engine that requires a primary key, a last column that statements need not name.
     """
 
@@ -90,23 +94,25 @@ class SqlDialect:
 class SqlTerms(Terms):
     """An SQL server. One server leads and takes writes; the others are its replicas.
 
-    ``all_write``: several servers may report that they lead, and each client should prefer the nearest.
-
     - ``environment``: the variables that point applications to the database, including DATABASE_URL.
     - ``leader`` and ``replica``: the checks for each role.
-    - ``account``: a database and owner that always exist, for clients other than the cluster file's applications.
-      Each application has its own database and user. ``secrets``: the name prefix of the users' passwords.
-    - ``dialect``: the SQL for drills. ``dumps``: support for `holdfast app import`; None if there is none.
+    - ``account``: the name of a database, and of its owner, that always exist. It is for clients other than the
+      applications, each of which has its own database and user.
+    - ``secret_prefix``: the prefix of the names of the secrets that hold the users' passwords.
+    - ``dialect``: the SQL for drills.
+    - ``relay``: the program that adds TLS to the connections of clients that lack it; see `host/relay.py`.
+    - ``dumps``: support for `holdfast app import`; None if there is none.
     - ``dump_command``: run by root on the leader's host with a database name; prints that database as SQL.
-    - ``import_account``: run by root on a member's host. ``create NAME`` makes a temporary account, limited to the
-      database of that name, with the password from stdin; ``drop NAME`` removes it, and a trial's database.
+    - ``import_account``: a command run by root on a member's host. ``create NAME`` makes a temporary account that is
+      limited to the database of that name, with the password from stdin. ``drop NAME`` removes the account, and
+      after a trial import also the database.
+    - ``migrations``: None if the database cannot record which release has migrated it.
     - ``max_sessions``: the limit on concurrent sessions per server.
-    - ``migrations``: None if the data cannot record which release prepared it.
-    - ``relay``: the program that encrypts for clients without TLS; see `host/relay.py`.
-    - ``standalone``: the program of a staging copy's single server. ``load FOLDER ACCOUNT PASSWORD_FILE`` creates it
-      from the output of `BackupTasks.dump`; ``serve FOLDER PORT TLS`` runs it, with TLS.crt and TLS.key.
-    - ``stand_in``: for an engine with only one password per user. Returns the user that has an account's privileges
-      and its new password during a rotation.
+    - ``all_write``: whether several servers may report that they lead. Each client should then prefer the nearest.
+    - ``standalone_program``: runs the single server of a staging copy. ``load FOLDER ACCOUNT PASSWORD_FILE`` creates
+      the server from the output of `BackupTasks.dump`. ``serve FOLDER PORT TLS`` runs it, with TLS.crt and TLS.key.
+    - ``rotation_user``: for an engine with only one password per user. Given an account, it returns a second user
+      that has the account's privileges and its new password during a rotation.
     """
 
     kind: ClassVar[str] = "sql"
@@ -140,8 +146,10 @@ class SqlTerms(Terms):
 class WalTerms(Terms):
     """A database whose write-ahead log can be archived for point-in-time recovery.
 
-    ``data``: its data folder. ``socket_folder``: the folder of its local socket. ``system_user``: its files' owner.
-    ``copy``: the program that runs and queries a copy that was restored beside the database.
+    - ``data_folder``: the database's data folder.
+    - ``socket_folder``: the folder of its local socket.
+    - ``system_user``: the owner of its files.
+    - ``copy_program``: the program that runs and queries a copy that was restored beside the database.
     """
 
     kind: ClassVar[str] = "wal"
@@ -155,12 +163,16 @@ class WalTerms(Terms):
 class FailoverTerms(Terms):
     """A database whose leader holds a key in the dcs, described for a watcher on the same host.
 
-    - ``prefix``: the prefix of the keys leader, sync, config and members/. ``unit``: the database's systemd unit.
-    - ``api_port``, ``status_path``, ``wake_path``: the manager's API, with the paths that report status and wake it.
-    - ``pid_file``: the database's PID file. ``receiver``: part of the title of the process that streams from the
-      leader. ``recovering``: the same for the process that only a replica has.
-    - ``login``: a program that logs in. ``socket``: the database's socket. ``knock``: bytes, in hexadecimal, that the
-      database responds to before anything else.
+    - ``prefix``: the prefix of the dcs keys "leader", "sync", "config" and "members/".
+    - ``unit``: the database's systemd unit.
+    - ``api_port``: the port of the API of the program that manages the database's failover.
+    - ``status_path`` and ``wake_path``: the paths in that API that report the status, and that wake the program.
+    - ``pid_file``: the database's PID file.
+    - ``receiver_title``: part of the title of the process that streams from the leader.
+    - ``recovery_title``: part of the title of the process that replays the log, which runs only on a replica.
+    - ``login_program``: a program that logs in to the database.
+    - ``socket``: the database's socket.
+    - ``ping_hex``: bytes, in hexadecimal, that the database responds to even before a login.
     """
 
     kind: ClassVar[str] = "failover"

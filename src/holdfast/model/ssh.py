@@ -6,9 +6,11 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Ssh:
-    """The SSH settings. ``operators``: the public keys that may log in, by name; empty if keys are not managed.
+    """The SSH settings.
 
-    ``has_explicit_user``: the cluster file sets the user. Otherwise ``~/.ssh/config`` may override the default, root.
+    - ``operators``: the public keys that may log in, by name; empty if Holdfast does not manage the keys.
+    - ``has_explicit_user``: whether the cluster file sets the user. If not, ``~/.ssh/config`` may override the
+      default user, root.
     """
 
     user: str

@@ -36,9 +36,10 @@ def stagings_in(vault: Mapping[str, str], layers: Iterable[str]) -> dict[str, St
 
 @dataclass(frozen=True, slots=True)
 class StagingTerms(Terms):
-    """A staging copy served under ``domain``. ``secret``: the name of the visitors' password.
+    """A staging copy served under ``domain``.
 
-    ``originals``: the production domains, which links in the copy's data still contain.
+    - ``secret``: the name of the secret with the visitors' password.
+    - ``production_domains``: the domains of the original, which links in the copy's data still contain.
     """
 
     kind: ClassVar[str] = "staging"

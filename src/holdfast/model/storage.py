@@ -109,7 +109,10 @@ class BackupOptions(Options):
 
 @dataclass(frozen=True, slots=True)
 class Repository:
-    """A whole set of backups, on a host or off-site. ``number`` identifies it to the engines at its site."""
+    """A repository: a complete set of backups, either on a ``host`` or in an off-site storage.
+
+    ``number`` identifies the repository to the engines at its site.
+    """
 
     number: int
     host: str = ""
@@ -128,18 +131,19 @@ class Repository:
 
 
 def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
-    """Return all repositories in the file's order; by default two hosts, so that one is not on the leader's host.
+    """Return all repositories, in the order of the cluster file.
 
-    A site has the repositories on its own hosts, and a folder in each off-site storage: see `folder_of`.
+    By default there are two on different hosts, so that at least one is not on the leader's host. Each site has the
+    repositories on its own hosts, and a folder in each off-site storage: see `offsite_folder_of`.
     """
     locations: list[tuple[str, OffsiteStorage | None]] = []
-    for place in BackupOptions.of(layer).to:
-        locations += [(host, None) for host in place.hosts] + ([("", place.elsewhere)] if place.elsewhere else [])
+    for entry in BackupOptions.of(layer).to:
+        locations += [(host, None) for host in entry.hosts] + ([("", entry.elsewhere)] if entry.elsewhere else [])
     if site := spec.by_site[0].site:
         site_hosts = {host.name for host in spec.by_site[0].hosts}
-        locations = [(host, elsewhere) for host, elsewhere in locations if host in site_hosts or elsewhere]
+        locations = [(host, storage) for host, storage in locations if host in site_hosts or storage]
     if spec.site_number > 1:
-        # Hosts come first: they were numbered before standby sites had off-site storages.
+        # The hosts come first to keep their numbers: in earlier versions, a standby site had no off-site storage.
         hosts = [host for host, _ in locations if host] or (
             _default_hosts(spec, layer) if site and site.standby else ()
         )
@@ -157,7 +161,7 @@ def folder_of(spec: Spec | None) -> str:
     uses too, and would expire the other site's backups.
     """
     if not spec or not any(
-        place.elsewhere for layer in spec.of_kind("backup") for place in BackupOptions.of(layer).to
+        entry.elsewhere for layer in spec.of_kind("backup") for entry in BackupOptions.of(layer).to
     ):
         return ""
     return spec.name if spec.site_number == 1 else f"{spec.name}.site{spec.site_number}"
@@ -165,26 +169,27 @@ def folder_of(spec: Spec | None) -> str:
 
 def _default_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     exposed = exposed_hosts(spec)
-    safe = tuple(host for host in layer.hosts if host not in exposed)
-    if len(safe) == 1:
-        return spec.spread_over_zones(safe, layer.hosts, 2)
-    return spec.choose_pair(safe or layer.hosts)
+    safe_hosts = tuple(host for host in layer.hosts if host not in exposed)
+    if len(safe_hosts) == 1:
+        return spec.spread_over_zones(safe_hosts, layer.hosts, 2)
+    return spec.choose_pair(safe_hosts or layer.hosts)
 
 
 def exposed_hosts(spec: Spec) -> frozenset[str]:
-    """Return the hosts that visitors or applications reach, and that the file keeps apart from the databases.
+    """Return the hosts that visitors or applications reach, and that the cluster file keeps apart from the databases.
 
-    A repository would end that separation: databases trust the host that keeps their backups.
+    A repository on such a host would end that separation, because databases trust the host that keeps their backups.
     """
     databases = spec.hosts_of("database")
-    reached = (host for kind in ("edge", "app", "cache", "files") for host in spec.hosts_of(kind))
-    return frozenset(reached).difference(databases) if databases else frozenset()
+    reachable_hosts = (host for kind in ("edge", "app", "cache", "files") for host in spec.hosts_of(kind))
+    return frozenset(reachable_hosts).difference(databases) if databases else frozenset()
 
 
 def repositories_served_by(spec: Spec, layer: Layer, host: str, sources: Iterable[str]) -> tuple[Repository, ...]:
-    """Return the repositories that a host makes backups for: its own, and on one host also the off-site ones.
+    """Return the repositories into which a host writes backups.
 
-    ``sources``: the candidates for that one host if no host has a repository.
+    Each host serves its own repository. The first host with a repository also serves the off-site ones. If no host
+    has a repository, the last of ``candidate_hosts`` by name serves them.
     """
     all_repositories = repositories(spec, layer)
     first_host = next((repository.host for repository in all_repositories if repository.host), "")

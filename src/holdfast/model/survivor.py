@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-# Vault key prefixes: each host's lock-out token by host name, and a `LostHost` for each host that was given up.
+# Prefixes of vault keys. Under the first is each host's lock-out token, under the second each `LostHost`.
 TOKENS, LOST_HOSTS = "lockout/", "vault/lost/"
 
 
@@ -12,9 +12,9 @@ TOKENS, LOST_HOSTS = "lockout/", "vault/lost/"
 class Survival:
     """An engine's two commands on the survivor. Both run as root with the old configuration, and are idempotent.
 
-    - ``assess`` changes nothing. It prints what this copy may lack, and fails if the copy is unusable; () for data
-      that the cluster can do without.
-    - ``detach`` runs while all members are stopped, and makes the copy fit to start as a group of one.
+    - ``assess``: prints which data the survivor may lack, and fails if its copy is unusable. It changes nothing. It
+      is empty for data that the cluster can do without.
+    - ``detach``: runs while all members are stopped, and prepares the data for starting as a group of one.
     """
 
     assess: tuple[str, ...]
@@ -23,10 +23,13 @@ class Survival:
 
 @dataclass(frozen=True, slots=True)
 class LostHost:
-    """A host that was given up at the Unix time ``since``. ``address``: where others reach it without a tunnel.
+    """A host that was given up. The field names are keys in the vault.
 
-    Its ``tokens`` (several during a rotation) were known only to it and to the vault. Now they are public, and prove
-    to that one machine that an operator gave it up. A successor with the same name and address has another token.
+    - ``address``: where other hosts reach it without a tunnel.
+    - ``tokens``: its lock-out tokens; there are several during a rotation. Only the host and the vault knew them.
+      Now they are public, and prove to that one machine that an operator gave it up. A successor with the same name
+      and address has another token.
+    - ``since``: the Unix time at which it was given up.
     """
 
     name: str

@@ -15,13 +15,15 @@ Pending = Callable[[Mapping[Member, Reading]], Iterable[Member]]
 class Task:
     """A command that runs as root on a member's host, and continues if the operator's connection is lost.
 
-    - ``what``: the action, naming the member. ``why``: the reason for it, and for the method. ``interrupts``: the
-      effect on clients, "" for none. The operator sees all three before anything begins.
-    - ``pending``: the members of this component that have not yet reached the task's result. When none is pending,
-      the task is done: it is not run (again), and the next task may begin.
+    - ``description``: the action, naming the member.
+    - ``reason``: why the action is needed, and why it is done in this way.
+    - ``interruption``: the effect on clients; "" for none. The operator sees these three texts before the task runs.
+    - ``pending``: returns the members of this component that have not yet reached the task's result. If there are
+      none, the task is done: it is not run (again), and the next task may begin.
     - ``timeout_s``: the command is ended after this time.
-    - ``aside``: it runs at lower priority than everything that serves customers.
-    - ``forced``: it runs even if no member is pending, because an earlier step voids the result in the readings.
+    - ``low_priority``: whether it runs at lower priority than everything that serves customers.
+    - ``always_runs``: whether it runs even if no member is pending. This is needed if an earlier step undoes the
+      result that the readings show.
     """
 
     member: Member
@@ -43,7 +45,10 @@ def until_role_left(member: Member, *roles: str) -> Pending:
 
 
 def possible_leaders(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
-    """Return the members that may hold a leading role unnoticed: their probes timed out, and no member reports it."""
+    """Return the members that may be the leader unnoticed.
+
+    These are the members whose probes timed out, provided that no member reports one of the leading ``roles``.
+    """
     if not roles or any(reading.role in roles for reading in readings.values()):
         return ()
     return tuple(member for member, reading in readings.items() if reading.timed_out)

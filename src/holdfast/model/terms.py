@@ -20,8 +20,9 @@ class Terms:
 class DcsTerms(Terms):
     """A store in which servers agree on a leader. Any client can write every key, and so take over the databases.
 
-    ``protocol``: the protocol's name, as clients call it. ``client_package``: Debian's Python package for it.
-    ``gateway``: the base path of the JSON API.
+    - ``protocol``: the protocol's name, as clients call it.
+    - ``client_package``: Debian's package with the Python client for that protocol.
+    - ``gateway``: the base path of the JSON API.
     """
 
     kind: ClassVar[str] = "dcs"
@@ -33,9 +34,9 @@ class DcsTerms(Terms):
 class LockTerms(Terms):
     """A lock in the dcs for each application that `needs_dcs`, without access to anything else there.
 
-    Clients post JSON with the name of their layer as ``lock``: to ``/take`` with ``lease_s``, to ``/renew`` and
-    ``/release`` with the ``lease``, to ``/read`` and ``/write`` with the ``name`` and ``text`` of a stored value.
-    The value ``host`` names the holder.
+    Clients post JSON that has the name of their layer under "lock". ``/take`` also needs "lease_s", and ``/renew``
+    and ``/release`` need the "lease". ``/read`` and ``/write`` access a stored value by its "name" and "text". The
+    stored value "host" names the holder of the lock.
     """
 
     kind: ClassVar[str] = "lock"
@@ -86,11 +87,12 @@ class LocalCacheTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class HttpTerms(Terms):
-    """An application. ``health``: the path of its health check, requested with the host name ``health_host``.
+    """An application.
 
-    ``domains`` and ``path``: where it is served; without domains it answers to any name.
-    ``closed``: it waits for its import, and no visitor may reach it.
-    ``page_cache_s``: how long the edge may cache its pages for anonymous visitors; 0 disables caching.
+    - ``health``: the path of its health check, which is requested with the host name ``health_host``.
+    - ``domains`` and ``path``: where it is served. Without domains it answers to any name.
+    - ``awaits_import``: whether it still waits for its import, so that no visitor may reach it.
+    - ``page_cache_s``: how long the edge may cache its pages for anonymous visitors; 0 disables caching.
     """
 
     kind: ClassVar[str] = "http"
@@ -106,8 +108,8 @@ class HttpTerms(Terms):
 class BalancerTerms(Terms):
     """The load balancer on every edge host, which picks an application server for each request.
 
-    ``sockets``: where the edge on the same host connects. ``changing``: a file that exists while servers are
-    changed one by one.
+    - ``sockets``: the sockets to which the edge on the same host connects.
+    - ``changing``: the path of a file that exists while application servers are being changed one by one.
     """
 
     kind: ClassVar[str] = "balancer"
@@ -119,7 +121,7 @@ class BalancerTerms(Terms):
 class EntryTerms(Terms):
     """The edge. Its liveness check is a request for ``live_path`` on ``live_port``, with the host name ``live_name``.
 
-    ``certificate`` and ``key``: its own files, which it uses until an authority has issued a better certificate.
+    It uses the files ``certificate`` and ``key`` until a public authority has issued a certificate.
     """
 
     kind: ClassVar[str] = "entry"
@@ -133,7 +135,7 @@ class EntryTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class PublicCertificateTerms(Terms):
-    """The files of a certificate that browsers trust. ``challenges``: the folder with responses to its CA."""
+    """The files of a certificate that browsers trust. ``challenges``: the folder with ACME challenge responses."""
 
     kind: ClassVar[str] = "public-certificate"
     certificate: str
@@ -157,12 +159,15 @@ class PageTerms(Terms):
 class ArchiveTerms(Terms):
     """An archiver for the write-ahead log of a database on the same host.
 
-    ``push`` and ``fetch``: command lines for the database; ``%p`` is the path of a log segment, ``%f`` its name.
-    ``restore``: a program with three subcommands.
-    ``restore DATA_DIRECTORY latest|time|xid|lsn|immediate [TARGET] [--repo N] [--timeline N] [--from FOLDER]``
-    restores a database; ``has-backup DATA_DIRECTORY`` prints yes or no, and fails if that cannot be determined;
-    ``timelines DATA_DIRECTORY --from FOLDER`` prints the numbers of the timelines that another site has archived.
-    With ``--require-all`` the first two fail unless every repository responds.
+    ``push`` and ``fetch`` are command lines for the database, in which ``%p`` is the path of a log segment and ``%f``
+    its name. ``restore`` is a program with three subcommands:
+
+    - ``restore DATA_DIRECTORY latest|time|xid|lsn|immediate [TARGET] [--repo N] [--timeline N] [--from FOLDER]``
+      restores a database.
+    - ``has-backup DATA_DIRECTORY`` prints yes or no, and fails if that cannot be determined.
+    - ``timelines DATA_DIRECTORY --from FOLDER`` prints the numbers of the timelines that another site has archived.
+
+    With ``--require-all``, the first two fail unless every repository responds.
     """
 
     kind: ClassVar[str] = "archive"
@@ -175,8 +180,9 @@ class ArchiveTerms(Terms):
 class KeptFilesTerms(Terms):
     """Files to back up: their ``application``, their ``folders``, and the system ``user`` that owns them.
 
-    ``shared``: the folders among them that all hosts share. ``standby``: shared folders that another host normally
-    backs up; this host does so only while the other one does not.
+    - ``shared_folders``: those of the folders that all hosts share.
+    - ``fallback_folders``: shared folders that another host normally backs up. This host backs them up only while
+      the other one does not.
     """
 
     kind: ClassVar[str] = "kept-files"
@@ -195,13 +201,16 @@ class SavedFilesTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class StoreTerms(Terms):
-    """Repositories for a database on the same host that makes its own backups: full copies, and the log since.
+    """Repositories for a database on the same host that makes its own backups: full copies, and the log after them.
 
-    ``places``: the repositories' names. ``program`` is run by root:
-    ``PROGRAM keep PLACE OWNER full|log NAME [KEY=VALUE…] -- COMMAND…`` stores a command's stdout, unless it fails;
-    ``PROGRAM kept OWNER`` lists each repository's contents as JSON; ``PROGRAM bring PLACE ID NAME`` prints one item.
-    The last two take ``--from FOLDER`` for another site's off-site backups.
-    Of log files with the same name, the newest is kept. The backup layer's retention applies to all items.
+    ``repositories`` has their names. Root runs ``program`` with these subcommands:
+
+    - ``keep REPOSITORY OWNER full|log NAME [KEY=VALUE…] -- COMMAND…`` stores a command's stdout, unless it fails.
+    - ``kept OWNER`` lists the contents of each repository as JSON.
+    - ``bring REPOSITORY ID NAME`` prints one stored item.
+
+    The last two take ``--from FOLDER`` for another site's off-site backups. If several log files have the same name,
+    only the newest is kept. The backup layer's retention applies to all items.
     """
 
     kind: ClassVar[str] = "store"
@@ -211,17 +220,18 @@ class StoreTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class SharedFolderTerms(Terms):
-    """A folder shared by several hosts, for applications on the same host. ``unit``: the unit that mounts it.
+    """A folder shared by several hosts, for applications on the same host.
 
     For paths and owners, see `model/folders.py`.
 
-    ``bulk_load``: a command for root that copies many files faster than the mount does. Its arguments are a local
-    directory that only root can change, and a new name at the top of an application's folder. It prints the bytes
-    copied so far. If it fails, that name does not exist, and the caller copies through the mount.
-
-    ``local_copy``: a plain directory on this host's disk with the same files as ``mounted``, if the host has one. It
-    is much faster to walk, and only for reading. Its inodes, link counts and times differ from the mount's. If the
-    command ``is_current`` succeeds as root, the copy has every change that was acknowledged before that command.
+    - ``unit``: the unit that mounts the folder at ``mount_point``.
+    - ``bulk_load``: a command for root that copies many files faster than the mount does. Its arguments are a local
+      directory that only root can change, and a new name at the top of an application's folder. It prints the bytes
+      copied so far. If it fails, it leaves nothing under that name, and the caller copies through the mount.
+    - ``local_copy``: a plain directory on this host's disk with the same files, if the host has one. It is much
+      faster to walk, and must only be read. Its inodes, link counts and times differ from those in the mount.
+    - ``is_current_argv``: a command for root. If it succeeds, the local copy has every change that was acknowledged
+      before the command started.
     """
 
     kind: ClassVar[str] = "shared-folder"
@@ -260,7 +270,7 @@ class LogStoreTerms(Terms):
 class LogFileTerms(Terms):
     """A file with a JSON object on each line, written by a unit.
 
-    ``time``: the timestamp field. ``text``: the display format of a line, with field names in braces.
+    ``time`` is the name of the timestamp field. ``text`` is the display format of a line, with field names in braces.
     """
 
     kind: ClassVar[str] = "log-file"

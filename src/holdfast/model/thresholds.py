@@ -2,14 +2,16 @@
 
 # From this disk usage on, `holdfast status` warns and the alert DiskNearlyFull fires.
 DISK_NEARLY_FULL_PERCENT = 90
-# From here on the shared folder and the edge refuse uploads, which would fill all disks at once and stop databases.
+# From this disk usage on, the shared folder and the edge refuse uploads. Uploads are copied to every host, so they
+# would fill all disks at once and stop the databases.
 UPLOADS_REFUSED_PERCENT = 80
-# From here on a repository refuses backups, and old access logs are deleted.
+# From this disk usage on, a repository refuses backups, and old access logs are deleted.
 BACKUPS_REFUSED_PERCENT = 85
-# Automatic renewal starts 30 days before expiry and retries daily, so by now it has failed five times.
+# A certificate that expires within this many days causes a warning. Automatic renewal starts 30 days before the
+# expiry and is retried daily, so it has failed five times by then.
 CERTIFICATE_WARN_DAYS = 25
 
 
 def connection_limit(max_connections: int) -> int:
-    """Return the connection limit for one of several applications: four fifths of the database's maximum."""
+    """Return how many connections one application may have if several share a database: 80 % of the maximum."""
     return max_connections * 4 // 5

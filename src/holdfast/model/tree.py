@@ -6,9 +6,11 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Tree:
-    """A source's files. ``names``: their relative paths. ``read`` returns a file's text, or "" if it is unreadable.
+    """The files of an application's source directory.
 
-    ``links``: the symbolic links, which are not among the names.
+    - ``names``: the relative paths of the regular files.
+    - ``read``: returns the text of a file, or "" if it is unreadable.
+    - ``links``: the relative paths of the symbolic links.
     """
 
     names: tuple[str, ...]

@@ -39,10 +39,14 @@ def read_updates(lines: Iterable[str]) -> tuple[Update, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """A patch order for a host: install ``pinned`` versions, select updates itself (``scheduled``), or roll ``back``.
+    """The instruction to patch one host.
 
-    ``run``: an ID shared by all hosts that are patched together. ``timeout_s``: how long a gate waits, and how long
-    an installation may produce no output. ``despite``: applications whose health is ignored.
+    - ``run_id``: an ID shared by all hosts that are patched together.
+    - ``package_versions``: the versions to install, as ``name=version``.
+    - ``scheduled``: whether the timer gave the order. The host then selects the updates itself.
+    - ``roll_back``: whether the host returns to the versions that it had before its last turn.
+    - ``timeout_s``: how long a gate waits, and how long an installation may produce no output.
+    - ``ignored_applications``: the applications whose health is ignored.
     """
 
     run: str
@@ -67,10 +71,13 @@ class Phase(StrEnum):
 class Turn:
     """One host's part of a patch run, from its first change on. It is stored on that host's disk.
 
-    - ``back``: the ``updates`` are being rolled back. ``rebooted``: they required a reboot.
-    - ``excused``: members that were already unhealthy, for which no gate waits; ``MEMBER UNIT`` for only one unit.
-    - ``ailing``: applications that were unhealthy on some host. Any host may be degraded: a broken worker moves.
-    - ``standbys``: by component, how many members its leader could rely on before the turn.
+    - ``is_rollback``: whether the ``updates`` are being rolled back.
+    - ``rebooted``: whether the updates required a reboot.
+    - ``ignored_members``: the members that were already unhealthy, so that no gate waits for them. An entry of the
+      form ``MEMBER UNIT`` excuses only one unit of the member.
+    - ``standby_counts``: for each component, how many members its leader could rely on before the turn.
+    - ``unhealthy_applications``: the applications that were already unhealthy on some host. Gates accept them as
+      degraded on every host, because a broken worker may move from one host to another.
     """
 
     run: str = ""
@@ -93,9 +100,11 @@ class Turn:
 class Pending:
     """The work that patching would do on a host.
 
-    ``held``: packages whose update apt holds back. ``outdated``: services that run replaced files. ``reboot``: the
-    reason why a reboot is already due, or "". ``last``: the host's last turn.
-    ``absent``: packages that were requested by name and are not installed on the host.
+    - ``held_packages``: the packages whose update apt holds back.
+    - ``outdated_services``: the services that still run files which an update has replaced.
+    - ``reboot_reason``: why a reboot is already due; "" if none is.
+    - ``last_turn``: the host's last turn.
+    - ``absent_packages``: the packages that were requested by name and are not installed on the host.
     """
 
     updates: tuple[Update, ...] = ()

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from enum import Enum, unique
 
 PASSWORD_LOGIN = "SSH accepts passwords, which attackers can guess"  # noqa: S105
-# The remedy for that. sshd uses the first value that it reads, so the file's name sorts first.
+# The remedy for password logins. sshd uses the first value that it reads, so the file has a name that sorts first.
 KEYS_ONLY_REMEDY = (
     "write PasswordAuthentication no into /etc/ssh/sshd_config.d/00-keys.conf, then systemctl reload ssh"
 )
