@@ -12,7 +12,8 @@ from holdfast.model.parts import Archive, File, Link, Part, Step, Unit, User, ke
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.terms import Terms
 
-# Parts that belong to one member, unlike packages and directories. Identical users and files may be shared too.
+# Parts that only one member of a host may claim, unlike packages and directories. As an exception, several members
+# may claim a user or a file if they describe it identically.
 _EXCLUSIVE_PARTS = (Archive, File, Link, Step, Unit, User)
 
 Instances = Mapping[str, Instance]

@@ -1,8 +1,8 @@
 """Give each application its own cache, even though the cluster file has a single cache layer.
 
-An application fully trusts its cache, which holds sessions and objects that run code when they are read. No access
-control list can separate the applications' keys and still allow what frameworks need (listing all keys, flushing the
-cache), so each application gets its own servers.
+An application fully trusts its cache, which holds sessions and objects that run code when they are read. An access
+control list cannot separate the applications' keys, because frameworks need to list all keys and to flush the cache.
+Each application therefore gets its own servers.
 """
 
 from collections.abc import Iterator, Mapping
@@ -17,19 +17,21 @@ def split_caches(layers: Mapping[str, Layer]) -> dict[str, Layer]:
     The cache of the layer ``app`` keeps the original name; the others get a suffix, as in ``cache.news``. Adding or
     removing an application therefore never changes another one's cache.
     """
-    split = (part for layer in layers.values() for part in _split_layer(layer, layers))
-    return {part.name: part for part in sorted(split, key=lambda part: part.name)}
+    new_layers = (new_layer for layer in layers.values() for new_layer in _split_layer(layer, layers))
+    return {layer.name: layer for layer in sorted(new_layers, key=lambda layer: layer.name)}
 
 
 def _split_layer(layer: Layer, layers: Mapping[str, Layer]) -> Iterator[Layer]:
-    users = [] if layer.kind != "cache" or isinstance(layer.options, ShardedOptions) else _find_users(layer, layers)
-    if not users:
+    is_splittable = layer.kind == "cache" and not isinstance(layer.options, ShardedOptions)
+    applications = _find_applications_using(layer, layers) if is_splittable else []
+    if not applications:
         yield layer
-    for user in users:
-        yield replace(layer, name=layer.name if user == "app" else f"{layer.name}.{user}", owner=user)
+    for application in applications:
+        name = layer.name if application == "app" else f"{layer.name}.{application}"
+        yield replace(layer, name=name, owner=application)
 
 
-def _find_users(cache: Layer, layers: Mapping[str, Layer]) -> list[str]:
+def _find_applications_using(cache: Layer, layers: Mapping[str, Layer]) -> list[str]:
     return [
         name
         for name, layer in layers.items()

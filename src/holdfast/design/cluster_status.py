@@ -27,8 +27,9 @@ NOT_ASKED = Reading(State.UNKNOWN, reason="not asked")
 class Status:
     """The state of a cluster at one moment, compared with its design.
 
-    ``serving``: everything that customers depend on runs as designed, regardless of the other members.
-    With two sites, ``term`` names the site in charge, and ``behind_s`` is the standby site's lag for each layer.
+    - ``serving``: whether everything that customers depend on runs as designed, regardless of the other members.
+    - ``term``: with two sites, the term that says which site is in charge.
+    - ``behind_s``: with two sites, the standby site's lag for each layer.
     """
 
     cluster: str
@@ -43,7 +44,7 @@ class Status:
     behind_s: Mapping[str, float] = field(default_factory=dict)
 
     def is_good_enough_after(self, waited_s: float) -> bool:
-        """Return whether a caller may stop waiting. Non-vital members get only `NON_VITAL_WAIT_S`."""
+        """Return whether a caller may stop waiting. It waits only `NON_VITAL_WAIT_S` for non-vital members."""
         return self.health == HEALTHY or (self.serving and waited_s > NON_VITAL_WAIT_S)
 
     def as_json(self) -> dict[str, Any]:
@@ -104,13 +105,16 @@ def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
 
 
 def newest_term(readings: Mapping[Member, Reading]) -> Term:
-    """Return the highest term in any reading, or term 0 without a site if no reading has one."""
+    """Return the highest term in any reading. If no reading has a term, return term 0, which names no site."""
     term_facts = (reading.facts for reading in readings.values() if SITE in reading.facts)
     return max((Term(int(facts[TERM]), facts[SITE]) for facts in term_facts), default=Term(0, ""))
 
 
 def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
-    """Return the status of the site in charge. Problems at the standby make it degraded, violations unsafe."""
+    """Return the status of the site in charge, taking the standby site into account.
+
+    A problem at the standby site makes the cluster degraded, and a violation there makes it unsafe.
+    """
     term = newest_term(readings)
     names = sorted((site.name for site in design.spec.sites), key=lambda name: name != term.site)
     active, standby = (derive_status(design.at(name), readings) for name in names)
@@ -156,7 +160,7 @@ def _derive_health(design: Design, readings: Mapping[Member, Reading]) -> str:
     if any(_all_in_states(design, name, readings, State.DOWN, State.UNKNOWN) for name in components):
         # A member that answers too late may still be serving.
         return UNKNOWN
-    # All members may be healthy while none holds the floating address: just after a start, or through a fault.
+    # Even if all members are healthy, it may be that none holds the floating address, for example just after a start.
     vip_ok = not design.spec.entry.vip or any(reading.role == "holder" for reading in readings.values())
     return HEALTHY if vip_ok and all(reading.state is State.OK for reading in readings.values()) else DEGRADED
 

@@ -48,9 +48,10 @@ def addresses_of(document: Document) -> Addresses:
 
 
 def network_of(given: IPv4Network | None, addresses: Addresses) -> IPv4Network:
-    """Return the cluster's network: ``given`` if a host is in it, otherwise the /24 with the most hosts.
+    """Return the cluster's network: ``explicit_network`` if a host is in it, otherwise the /24 with the most hosts.
 
-    In a valid file all hosts are in that /24. In an invalid one, only the outlier is reported, not all other hosts.
+    In a valid file all hosts are in that /24. In an invalid file, this choice makes the error point to the one host
+    with a wrong address, instead of to all other hosts.
     """
     if given is not None and (not addresses or any(IPv4Address(address) in given for address in addresses.values())):
         return given

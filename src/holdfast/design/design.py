@@ -47,8 +47,10 @@ T = TypeVar("T")
 class Design:
     """The members, bindings, flows, start order and parts of a cluster. It contacts no server and holds no secret.
 
-    ``components`` maps a member name to its component. Members are named after their component, or after their layer
-    if that has a custom name. ``registry`` has all available components, used or not.
+    - ``components``: the component for each name of members. Members are named after their component, or after
+      their layer if that has a custom name.
+    - ``stages``: those names in groups, in the order in which the groups start.
+    - ``registry``: all available components, whether they are used or not.
     """
 
     spec: Spec
@@ -88,7 +90,7 @@ class Design:
         }
 
     def at(self, site: str) -> "Design":
-        """Return the part of the design that runs at one site; the same design for ""."""
+        """Return the part of the design that runs at one site. For the site "", return the whole design."""
         if not site:
             return self
         contexts = {member: context for member, context in self.contexts.items() if context.host.site == site}
@@ -126,7 +128,7 @@ class Design:
     def hook_results_by_host(
         self, get_hook: Callable[[Component], Callable[[Context], T | None] | None]
     ) -> dict[str, T]:
-        """Call an optional component hook for each member that has it; return the results by host, except None."""
+        """Call an optional hook of each member's component, and return those results that are not None, by host."""
         hooks = ((context, get_hook(self.components[member.component])) for member, context in self.contexts.items())
         results = {context.host.name: hook(context) for context, hook in hooks if hook}
         return {host: result for host, result in results.items() if result is not None}
@@ -295,5 +297,5 @@ def weaknesses(spec: Spec, components: Mapping[str, Component] | None = None) ->
         for instance in instances.values()
         for finding in instance.component.rules.weaknesses(spec, instance.layer)
     )
-    # A layer that was split for each application yields the same finding several times.
+    # Remove duplicates: a cache layer that was split for each application yields the same finding several times.
     return tuple(dict.fromkeys((*engine_findings, *unreachable_layers(spec, instances), *general)))

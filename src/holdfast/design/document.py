@@ -137,7 +137,7 @@ Zone = Annotated[str, matching(r"[\w][\w .:/-]{0,62}", "a short name such as rac
 User = Annotated[str, matching("[a-z_][a-z0-9_-]{0,31}", "the name of a user")]
 
 KeyFile = Annotated[str, matching("(~/|[^~]|$).*", "a path; ~ may only mean your own home directory")]
-# These values reach ssh's command line, and a shell through ProxyCommand.
+# The pattern is strict because these names reach ssh's command line, and through ProxyCommand also a shell.
 _SSH_NAME = r"\w[\w.-]*"
 Destination = Annotated[
     str,

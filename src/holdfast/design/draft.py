@@ -54,12 +54,12 @@ class Catalog:
     def known_keys_for_layer(self, layer: str, engine: Component) -> KeysAtPath:
         """Return a lookup of each mapping's valid keys, in which ``layer`` has the options of ``engine``."""
 
-        def known(path: Path) -> frozenset[str]:
+        def keys_at_path(path: Path) -> frozenset[str]:
             if path == ("layers", layer):
                 return frozenset({*LayerEntry.model_fields, *engine.options.model_fields})
             return self.known_keys(("layers", engine.kind, *path[2:]) if path[:2] == ("layers", layer) else path)
 
-        return known
+        return keys_at_path
 
     def find_engine(self, word: str) -> Component | None:
         """Return the engine that a word refers to, ignoring case and any version suffix."""
@@ -78,7 +78,7 @@ def make_draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> 
     """Return the draft of a document, given as plain data."""
     catalog = _make_catalog(components)
     document, field_faults = validate(Document, data, (), catalog.known_keys, _PLACEHOLDERS)
-    assert document is not None, "stand-ins make a document of anything"
+    assert document is not None, "with the placeholders, any data gives a document"
     document = with_tunnel_addresses(document)
     host_names, raw_layers = frozenset(_get_mapping(data, "hosts")), _get_mapping(data, "layers")
     parsed = {
@@ -91,7 +91,7 @@ def make_draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> 
     if document.sites and not site_errors:
         spec = with_sites(spec, document)
         site_errors = tuple(site_compatibility_faults(spec, document, components))
-    # Public addresses also share no network, but reporting that would only hide the cause.
+    # Hosts with public addresses also fail the rule of a common network. Report only the cause: the missing tunnel.
     cross_faults = tuple(unencrypted_traffic_faults(document)) or (*site_errors, *cross_field_faults(document, data))
     all_faults = drop_consequences(
         (*field_faults, *layer_faults, *tunnel_faults(document, data), *vip_in_tunnel_faults(spec), *cross_faults)
@@ -147,7 +147,8 @@ def _parse_layer(
 def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> Iterator[FieldError]:
     """Yield the faults in a layer's name and kind. The names of kinds and engines are reserved."""
     kinds = catalog.engines
-    # "staging" is not reserved: it is a common application name, and `find_obstacle` detects a clash with a copy.
+    # Components that run beside applications do not reserve their names, because "staging" is a common name for an
+    # application. `find_obstacle` detects a real clash with a staging copy.
     reserved = [component.name for component in catalog.components.values() if component.beside != "app"]
     engine = catalog.find_engine(kind)
     choice = f"engine: {engine.name}" if engine and not engine.default else ""
@@ -176,10 +177,10 @@ def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalo
         return
     hint = did_you_mean(engine, catalog.engines[kind])
     if intended := catalog.find_engine(engine):
-        elsewhere = f"that belongs in a layer of kind {intended.kind}; known here: {', '.join(catalog.engines[kind])}"
-        hint = (
-            f"the engine for that is {intended.name}: write {intended.name}" if intended.kind == kind else elsewhere
-        )
+        if intended.kind == kind:
+            hint = f"the engine for that is {intended.name}: write {intended.name}"
+        else:
+            hint = f"that belongs in a layer of kind {intended.kind}; known here: {', '.join(catalog.engines[kind])}"
     yield FieldError(("layers", layer, "engine"), f"unknown engine {quote_input(engine)} of layer {layer}", hint)
 
 
@@ -242,9 +243,10 @@ def _make_host(name: str, address: str, document: Document) -> Host:
 
 
 def _make_ssh(entry: SshEntry) -> Ssh:
-    # The list of operators protects from a lockout only if all log in as the user whose keys it manages.
-    names_user = "user" in entry.model_fields_set or bool(entry.operators)
-    return Ssh(entry.user, entry.port, entry.key, dict(sorted(entry.operators.items())), entry.jump, names_user)
+    # With a list of operators, ~/.ssh/config must not change the user. The check that prevents a lockout works only
+    # if all operators log in as the user whose keys the list manages.
+    is_explicit = "user" in entry.model_fields_set or bool(entry.operators)
+    return Ssh(entry.user, entry.port, entry.key, dict(sorted(entry.operators.items())), entry.jump, is_explicit)
 
 
 def _make_promises(entry: PromisesEntry) -> Promises:

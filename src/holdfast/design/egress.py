@@ -21,7 +21,8 @@ def egress_rules(
         offer.port for declaration in declarations.values() for offer in declaration.offers if offer.public
     }
     peers = (peer for declaration in declarations.values() for peer in declaration.peers)
-    # Exclude a tunnel's port: the kernel attributes its packets to the user whose data they carry.
+    # Exclude the tunnel's port. The kernel attributes a tunnel packet to the user whose data it carries, so blocking
+    # that port would block all traffic of the user.
     udp_ports = {peer.port for peer in peers if peer.protocol == "udp" and not peer.outside}
     host_declarations = {member: declaration for member, declaration in declarations.items() if member.host == host}
     host_bindings = [binding for binding in bindings if binding.client.host == host]

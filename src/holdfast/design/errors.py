@@ -46,7 +46,7 @@ class SpecError(KnownError):
 
 
 class SourceError(KnownError):
-    """A source that cannot be read; ``message`` is worded to follow the source's path."""
+    """An application's source that cannot be read. ``message`` continues a sentence that begins with its path."""
 
     def __init__(self, message: str, hint: str = "") -> None:
         self.message = message

@@ -24,7 +24,7 @@ from holdfast.model.spec import Promises, SitePromises, Spec
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """One setting: its path of keys, its value as JSON data, whether it is given or a default, and its meaning."""
+    """One setting: its path of keys, its value as JSON data, whether the file sets it, and its documentation."""
 
     path: tuple[str, ...]
     value: Any
@@ -51,10 +51,10 @@ def list_settings(spec: Spec, explicit_paths: frozenset[Path]) -> tuple[Setting,
     )
 
 
-def _origin_of(path: tuple[str, ...], given: frozenset[Path]) -> Literal["given", "default"]:
+def _origin_of(path: tuple[str, ...], explicit_paths: frozenset[Path]) -> Literal["given", "default"]:
     # A host may be written as just its address, without the key.
     is_address = path[0] == "hosts" and path[2] == "address"
-    return "given" if path in given or is_address else "default"
+    return "given" if path in explicit_paths or is_address else "default"
 
 
 def as_json(all_settings: Iterable[Setting]) -> list[dict[str, Any]]:
@@ -77,8 +77,8 @@ def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel
     )
     for host in spec.hosts:
         optional = {"public": host.public, "ssh": host.ssh, "host_key": host.host_key, "site": host.site}
-        given = {key: value for key, value in optional.items() if value}
-        yield ("hosts", host.name), HostEntry, {"address": host.address, "zone": host.zone, **given}
+        set_values = {key: value for key, value in optional.items() if value}
+        yield ("hosts", host.name), HostEntry, {"address": host.address, "zone": host.zone, **set_values}
     for site in spec.sites:
         values = {"standby": site.standby, "network": str(site.network), "vip": site.vip or None}
         yield ("sites", site.name), SiteEntry, values

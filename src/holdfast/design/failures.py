@@ -15,7 +15,7 @@ from holdfast.model.spec import Host, Spec
 
 @dataclass(frozen=True, slots=True, order=True)
 class Failure:
-    """Hosts, and components on all their hosts, that fail together and stay down.
+    """A set of ``hosts`` and ``components`` that fail together and stay down. A component fails on all its hosts.
 
     For a double failure, ``parts`` has the names of the two single failures.
     """
@@ -45,7 +45,10 @@ class Cost:
 
     @property
     def impact_durations_s(self) -> Mapping[Impact, float]:
-        """Seconds of each impact on visitors, worst first. Omits an impact if a worse one lasts at least as long."""
+        """The seconds of each impact on visitors, worst first.
+
+        An impact is omitted if a worse one lasts at least as long.
+        """
         durations: dict[Impact, float] = {}
         for outage in sorted(self.outages.values(), key=lambda outage: (-outage.impact, -outage.seconds)):
             if outage.impact and outage.seconds > max(durations.values(), default=0.0):
@@ -94,18 +97,18 @@ def double_failures(design: Design) -> Iterator[Failure]:
 
 def cost_of(design: Design, failure: Failure) -> Cost:
     """Return the cost of a failure. Engines are evaluated in dependency order."""
-    missing: set[str] = set()
+    lost_kinds: set[str] = set()
     outages: dict[str, Outage] = {}
     for name in (name for stage in design.stages for name in stage):
         component, members = design.components[name], design.of(name)
         hosts = frozenset(member.host for member in members)
-        surviving = hosts - failure.hosts if name not in failure.components else frozenset[str]()
-        lacking = _required_kinds(design, name) & missing if missing else frozenset[str]()
-        if surviving == hosts and not lacking:
+        surviving_hosts = hosts - failure.hosts if name not in failure.components else frozenset[str]()
+        missing_kinds = _required_kinds(design, name) & lost_kinds if lost_kinds else frozenset[str]()
+        if surviving_hosts == hosts and not missing_kinds:
             continue
-        outage = component.rules.outage(design.contexts[members[0]], Loss(surviving, lacking))
+        outage = component.rules.outage(design.contexts[members[0]], Loss(surviving_hosts, missing_kinds))
         if outage.lasts_until_repair:
-            missing |= {offer.kind for member in members for offer in design.declarations[member].offers}
+            lost_kinds |= {offer.kind for member in members for offer in design.declarations[member].offers}
         if component.vital and not component.system and outage != NO_OUTAGE:
             outages[name] = outage
     return Cost(failure, outages)
@@ -114,19 +117,24 @@ def cost_of(design: Design, failure: Failure) -> Cost:
 def failure_findings(design: Design) -> Iterator[Finding]:
     """Yield the single points of failure of one site, and failovers that take longer than promised.
 
-    Engines report causes. This uses the failure model, like the design document, so that no case is overlooked.
+    The engines' own rules report particular weaknesses. This function tries the loss of every host and zone in the
+    failure model, so that it also finds the cases for which no engine has a rule.
     """
     costs = [cost_of(design, failure) for failure in single_failures(design) if failure.hosts]
-    noticed = [(cost.failure, outage) for cost in costs for outage in cost.outages.values() if outage.impact]
-    lasting = group_by_key((failure.name, outage) for failure, outage in noticed if outage.lasts_until_repair)
-    worst = group_by_key((max(outages, key=lambda outage: outage.impact), name) for name, outages in lasting.items())
-    for outage, names in worst.items():
-        # Unshared folders may be intentional; where they are not, another warning covers them.
+    visible_outages = [(cost.failure, outage) for cost in costs for outage in cost.outages.values() if outage.impact]
+    lasting_outages = group_by_key(
+        (failure.name, outage) for failure, outage in visible_outages if outage.lasts_until_repair
+    )
+    failures_by_worst_outage = group_by_key(
+        (max(outages, key=lambda outage: outage.impact), name) for name, outages in lasting_outages.items()
+    )
+    for outage, names in failures_by_worst_outage.items():
+        # Folders that are not shared may be intentional, and otherwise cause a warning of their own.
         severity = Severity.LOW if outage.impact is Impact.UPLOADS else Severity.MEDIUM
         message = f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.what}"
         yield Finding(message, ", ".join(names), "holdfast check --failures has the details", severity)
     slowest = max(
-        (outage for _, outage in noticed if not outage.lasts_until_repair),
+        (outage for _, outage in visible_outages if not outage.lasts_until_repair),
         key=lambda outage: outage.seconds,
         default=NO_OUTAGE,
     )
@@ -162,7 +170,10 @@ def find_smallest_remedy(spec: Spec, components: Mapping[str, Component] | None 
 
 
 def _has_lasting_outage(design: Design) -> bool:
-    """Return whether losing one host or zone causes a lasting outage. Losing a whole component always does."""
+    """Return whether losing one host or zone causes an outage that lasts until the repair.
+
+    The loss of a whole component is ignored, because no design survives it.
+    """
     return any(
         cost_of(design, failure).lasts_until_repair for failure in single_failures(design) if not failure.components
     )

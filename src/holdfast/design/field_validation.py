@@ -13,7 +13,8 @@ from holdfast.design.yamltext import Path, WrittenFloat, WrittenInt
 
 Model = TypeVar("Model", bound=BaseModel)
 
-# Separate rounds convert numbers to text, remove a faulty value, then a section that requires it, then its parent.
+# Validation is repeated after each correction of the data. One round converts numbers to text, the next removes a
+# faulty value, the next a section that required this value, and so on upwards.
 _MAX_ROUNDS = 8
 
 
@@ -26,7 +27,7 @@ def validate(
 ) -> tuple[Model | None, list[FieldError]]:
     """Validate data against a model; return the model, built without any faulty parts, and the faults.
 
-    ``path_prefix`` is the data's path in the document. ``placeholders`` has placeholder values for required keys.
+    ``path_prefix`` is the data's path in the document. ``placeholders`` has values for faulty required keys.
     The model is None if too little valid data is left.
     """
     remaining = deepcopy(dict(data))

@@ -16,7 +16,7 @@ from holdfast.model.mailing import mail_mode_of
 from holdfast.model.spec import Layer, Spec
 
 HEADING = "# Written by holdfast lab copy. The next copy overwrites it.\n"
-# A lab has its own login, its computer's clock and a private network, and its mail is caught.
+# Keys that a lab does not need: it has its own login, its computer's clock and a private network, and sends no mail.
 _NOT_IN_LAB = ("ssh", "time_servers", "wireguard", "mail")
 # These keys of a host refer to the real server.
 _HOST_KEYS_NOT_IN_LAB = ("public", "ssh", "host_key")
@@ -46,14 +46,14 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     data["network"] = str(network)
     for site_entry, site_network in zip(spec.sites, networks, strict=False):
         data["sites"][site_entry.name] = (data["sites"][site_entry.name] or {}) | {"network": str(site_network)}
-    left_out = [key for key in _NOT_IN_LAB if data.pop(key, None)]
+    omitted_settings = [key for key in _NOT_IN_LAB if data.pop(key, None)]
     for host in spec.hosts:
         entry = data["hosts"][host.name]
         if isinstance(entry, dict):
-            left_out += [f"hosts.{host.name}.{key}" for key in _HOST_KEYS_NOT_IN_LAB if entry.pop(key, None)]
+            omitted_settings += [f"hosts.{host.name}.{key}" for key in _HOST_KEYS_NOT_IN_LAB if entry.pop(key, None)]
             entry["address"] = address_map[host.address]
         else:
-            # With a tunnel between the hosts, this was the public address.
+            # With WireGuard a bare address is the public one, so `_replace_values` has not replaced it.
             data["hosts"][host.name] = address_map[host.address]
     for name, options in data["layers"].items():
         if not options:
@@ -61,19 +61,19 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
         layer = spec.layers[name]
         if mail_mode_of(spec, layer):
             options["mail"] = "catch"
-        dropped = registry()[layer.engine].rules.dropped_in_lab
-        left_out += [f"layers.{name}.{key}" for key in dropped if options.pop(key, None)]
+        dropped_keys = registry()[layer.engine].rules.dropped_in_lab
+        omitted_settings += [f"layers.{name}.{key}" for key in dropped_keys if options.pop(key, None)]
         for key, path in _layer_paths(spec, layer):
             if key in options:
                 options[key] = _replace_values(options[key], {path: str(file.parent / path)})
     buffer = StringIO()
     yaml.dump(data, buffer)
-    return LabCopy(HEADING + buffer.getvalue(), tuple(left_out))
+    return LabCopy(HEADING + buffer.getvalue(), tuple(omitted_settings))
 
 
 def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
     """Map old addresses to new ones. Each keeps its host bits, so adding a host does not move the others."""
-    for real_network in (spec.network, *(address.network for address in spec.sites)):
+    for real_network in (spec.network, *(site.network for site in spec.sites)):
         if network.overlaps(real_network):
             raise UsageError(f"a lab in {network} would hide the servers in {real_network}: choose another --network")
     old_addresses = filter(None, (*(host.address for host in spec.hosts), spec.entry.vip))

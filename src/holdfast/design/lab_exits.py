@@ -1,7 +1,8 @@
 """Find the options in a cluster file that would connect a lab to services outside it.
 
-Services are found by type, so a new engine or storage is covered without being listed here: every option that is a
-`Server`, and every user file that contains a URL. Only the edge needs its own rules, for its implicit servers.
+Services are found by type, so a new engine or storage is covered without being listed here. Every option of the type
+`Server` counts as a service, and so does every user file that contains a URL. Only the edge needs rules of its own,
+because it uses servers that no option names, such as Let's Encrypt.
 """
 
 import re
@@ -24,13 +25,13 @@ _SERVER_VALIDATOR = get_args(Server)[1]
 def find_lab_exits(spec: Spec, read: Callable[[str], str], outside: str = "") -> Iterator[str]:
     """Yield a message for each option that would reach outside a lab. No message quotes a file's content.
 
-    ``read`` returns a user file's text by name. ``outside`` is the operator's address in a provider's lab.
+    ``read`` returns a user file's text by name. ``operator_address`` is set in a lab that imitates a provider.
     """
     yield from _edge_exits(spec)
-    local = {"localhost", "127.0.0.1", outside, *(host.name for host in spec.hosts)} - {""}
+    lab_hosts = {"localhost", "127.0.0.1", outside, *(host.name for host in spec.hosts)} - {""}
     for option, url in _find_services(spec, read):
         server = _host_of(url)
-        if server not in local and not _is_in_lab(spec, server):
+        if server not in lab_hosts and not _is_in_lab(spec, server):
             yield f"{option} would use a real service"
 
 
@@ -71,7 +72,7 @@ def _edge_exits(spec: Spec) -> Iterator[str]:
 def _stays_in_lab(spec: Spec, announce: Announce) -> bool:
     if not announce.command:
         return _is_in_lab(spec, announce.dns or _host_of(announce.endpoint or ""))
-    # A shell command cannot be analysed. If it gets a key, it must at least appear to call the lab.
+    # A shell command cannot be analysed. If it gets a key, which may be real, it must at least name a lab address.
     text = " ".join(filter(None, (announce.command, announce.is_here, announce.dry_run)))
     return "https://" not in text and (
         not announce.key or any(_is_in_lab(spec, address) for address in _ADDRESS.findall(text))
@@ -86,7 +87,10 @@ def _host_of(url: str) -> str:
 
 
 def _is_in_lab(spec: Spec, server: str) -> bool:
-    """Return whether a server is the lab's API or in its machines' network, which hides the real network."""
+    """Return whether a server is the lab's API, or has an address in the network of the lab's machines.
+
+    Such an address cannot reach a real server, because the lab's network hides a real network with that range.
+    """
     try:
         address = IPv4Address(server)
     except ValueError:

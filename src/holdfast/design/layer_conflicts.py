@@ -106,8 +106,8 @@ def _conflicting_options(
     if port == spec.ssh.port:
         yield ("ssh", "port"), member
     if member != other:
-        for chooser, owner in ((member, other), (other, member)):
-            layer = instances[chooser.component].layer
+        for configurable_member, port_owner in ((member, other), (other, member)):
+            layer = instances[configurable_member.component].layer
             if "port" in type(layer.options).model_fields:
-                yield ("layers", layer.name, "port"), owner
+                yield ("layers", layer.name, "port"), port_owner
                 return

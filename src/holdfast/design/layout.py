@@ -10,24 +10,25 @@ from holdfast.model.member import Member
 from holdfast.model.spec import Host
 from holdfast.model.storage import folder_of
 
-# Names of hosts or other places, by layer or by component.
+# For each layer or component, the names of its hosts or off-site storages.
 Places = Mapping[str, tuple[str, ...]]
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The hosts of a cluster, and which of them run each layer (``layers``) and component (``members``).
+    """The hosts of a cluster, and what runs on them. The field names are the keys of ``layout.json``.
 
-    ``copies`` and ``archives``: where components keep their data; see `Membership`. ``unsettled``: members that an
-    unfinished apply was adding or removing. Nothing may rely on them. ``transfers``: transfers whose target is seeded
-    and may be in use, but has not caught up.
-
-    With two sites, ``archives`` and ``site_number`` belong to the first, and ``standby`` names the second from the
-    moment that its addition begins.
-    ``removed_site``: a removed site, until an apply has turned the remaining one into an ordinary cluster.
-    ``outdated``: hosts that were left out of a change of hosts, and of every apply since.
-    ``last_folder``: the highest number of any standby or survivor, even a removed one, that had an off-site folder.
-    ``survivor``: the only host that is left, while its members are being detached from the others.
+    - ``layers`` and ``members``: the hosts of each layer, and of each component.
+    - ``copies``: for each replicated component, the hosts that have a copy of its data.
+    - ``archives``: for each component with a `History`, the hosts and off-site storages that hold it.
+    - ``unsettled``: members that an unfinished apply was adding or removing. Nothing may rely on them.
+    - ``transfers``: transfers whose target has its first copy and may be in use, but has not caught up.
+    - ``standby``: the name of the second site, from the moment that its addition begins. ``archives`` and
+      ``site_number`` then belong to the first site, ``standby_archives`` and ``standby_number`` to the second.
+    - ``removed_site``: a removed site, until an apply has turned the remaining one into an ordinary cluster.
+    - ``outdated``: hosts that were left out of a change of hosts, and of every apply since.
+    - ``last_folder``: the highest site number that a standby or survivor has ever used for an off-site folder.
+    - ``survivor``: the only host that is left, while its members are being detached from the others.
     """
 
     hosts: tuple[Host, ...]
@@ -53,16 +54,16 @@ class Layout:
         return {host.site for host in self.hosts} - {""}
 
     def at(self, site: str) -> "Layout":
-        """Return one site as a cluster of its own; the same layout for ""."""
+        """Return one site as a cluster of its own. For the site "", return the whole layout."""
         if not site:
             return self
         other_hosts, is_standby = {host.name for host in self.hosts if host.site != site}, site == self.standby
 
-        def restrict(places: Places) -> Places:
-            filtered = {
-                name: tuple(place for place in names if place not in other_hosts) for name, names in places.items()
+        def restrict(locations: Places) -> Places:
+            site_locations = {
+                key: tuple(name for name in names if name not in other_hosts) for key, names in locations.items()
             }
-            return {name: names for name, names in filtered.items() if names}
+            return {key: names for key, names in site_locations.items() if names}
 
         return Layout(
             tuple(host for host in self.hosts if host.site == site),
@@ -86,7 +87,7 @@ class Layout:
         return tuple(host for host in self.copies.get(component, ()) if Member(component, host) not in self.unsettled)
 
     def members_missing_from(self, other: "Layout") -> frozenset[Member]:
-        """Return the members that the other layout lacks, or has without a copy of the data."""
+        """Return the members that the other layout lacks, and those that lose their copy of the data in it."""
         return frozenset(
             Member(component, host)
             for placed, other_placed in ((self.members, other.members), (self.copies, other.copies))
@@ -103,21 +104,21 @@ class Layout:
 def layout_from_json(data: Mapping[str, Any]) -> Layout:
     """Build a layout from its plain data. Raises KeyError, TypeError or AttributeError if the data is malformed."""
 
-    def places(key: str) -> Places:
+    def read_locations(key: str) -> Places:
         return {name: tuple(names) for name, names in data[key].items()}
 
-    hosts = tuple(Host(**item) for item in data["hosts"])
-    unsettled = frozenset(Member(**item) for item in data["unsettled"])
-    placed = (places("layers"), places("members"), places("copies"), places("archives"))
     return Layout(
-        hosts,
-        *placed,
-        unsettled,
+        hosts=tuple(Host(**item) for item in data["hosts"]),
+        layers=read_locations("layers"),
+        members=read_locations("members"),
+        copies=read_locations("copies"),
+        archives=read_locations("archives"),
+        unsettled=frozenset(Member(**item) for item in data["unsettled"]),
         wireguard=data["wireguard"],
         transfers=tuple(Transfer(**item) for item in data["transfers"]),
         site_number=data["site_number"],
         standby=data["standby"],
-        standby_archives=places("standby_archives"),
+        standby_archives=read_locations("standby_archives"),
         removed_site=data["removed_site"],
         outdated=tuple(data["outdated"]),
         standby_number=data["standby_number"],
@@ -138,19 +139,19 @@ def layout_of(design: Design) -> Layout:
     layers = {name: layer.hosts for name, layer in spec.layers.items()}
     layout = Layout(spec.hosts, layers, members, copies, {}, wireguard=spec.wireguard, site_number=spec.site_number)
     if spec.site or not spec.sites:
-        return replace(layout, archives=_archive_places(design))
-    first, second = (_archive_places(design.at(site.name)) for site in spec.sites)
+        return replace(layout, archives=_archive_locations(design))
+    first, second = (_archive_locations(design.at(site.name)) for site in spec.sites)
     layout = replace(
         layout, standby_number=spec.standby_number, last_folder=spec.standby_number if folder_of(spec) else 0
     )
     return replace(layout, archives=first, standby=spec.sites[1].name, standby_archives=second)
 
 
-def _archive_places(design: Design) -> Places:
+def _archive_locations(design: Design) -> Places:
     return {
-        name: places
+        name: locations
         for name, engine in design.components.items()
-        if (places := engine.membership.archives(design.spec, design.contexts[design.of(name)[0]].layer))
+        if (locations := engine.membership.archives(design.spec, design.contexts[design.of(name)[0]].layer))
     }
 
 

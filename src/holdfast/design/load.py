@@ -14,6 +14,7 @@ from hashlib import file_digest, sha256
 from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
+from typing import cast
 from zoneinfo import available_timezones
 
 from holdfast.components import registry
@@ -24,15 +25,12 @@ from holdfast.design.general_weaknesses import unknown_time_zones
 from holdfast.design.parse import explicit_key_paths, locate_problems, parse
 from holdfast.design.user_files import check_user_files, login_key_findings, source_folder_findings
 from holdfast.design.validation_messages import describe_path
+from holdfast.design.vault_values import with_vault
 from holdfast.model.contract import Component
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding
-from holdfast.model.parts import GIVEN, IMPORTED
 from holdfast.model.recipe import Recipe
-from holdfast.model.rotation import PHASE, Phase
 from holdfast.model.spec import Problem, Source, Spec
-from holdfast.model.staging import stagings_in
-from holdfast.model.survivor import lost_hosts_in
 
 # None means the default registry.
 Components = Mapping[str, Component] | None
@@ -48,9 +46,9 @@ IGNORED_NAMES = frozenset(
     | {".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
 )
 LINK_MODE = stat.S_IFLNK | 0o777
-# Files are identified by device and inode, so that another name or a link cannot bypass the check.
+# Private files are identified by device and inode, so that they cannot enter a release under another name.
 FileIds = frozenset[tuple[int, int]]
-# A key in a layer's release file: the release was selected, but has never been live on all hosts.
+# A key in a layer's release file. It is set if the release was selected, but has never been live on all hosts.
 TRIED_KEY = "tried"
 
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
@@ -66,7 +64,7 @@ def load(path: Path, components: Components = None) -> Spec:
     text = cluster_text(path)
     spec = parse(text, str(path), _make_release_reader(path), components)
     sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
-    spec = _with_vault(replace(spec, sources=sources), path.parent / ".holdfast")
+    spec = with_vault(replace(spec, sources=sources), _read_vault(path.parent / ".holdfast"))
     if problems := [item for item in _check_named_files(path, spec, components) if isinstance(item, Problem)]:
         raise SpecError(locate_problems(text, str(path), problems))
     return spec
@@ -75,13 +73,13 @@ def load(path: Path, components: Components = None) -> Spec:
 def recipe_of(file: Path, spec: Spec, source: Source, components: Components = None) -> Recipe | None:
     """Return the recipe for building a release from a source directory's current contents. Raises SourceError."""
     layer, root = spec.layers[source.name], file.resolve().parent / source.path
-    known = registry() if components is None else components
+    available = registry() if components is None else components
 
     def read(name: str) -> str:
         return read_small_text(root / name) if (root / name).is_file() else ""
 
     try:
-        return known[layer.engine].releases.recipe(layer, read)
+        return available[layer.engine].releases.recipe(layer, read)
     except ValueError as error:
         raise SourceError(f"cannot be installed: {error}") from None
 
@@ -107,12 +105,12 @@ def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
 
 def private_files(file: Path, spec: Spec, components: Components = None) -> FileIds:
     """Return the files that no release may contain: the cluster file, the key files it names, and their copies."""
-    folder, known = file.resolve().parent, registry() if components is None else components
-    named = {name for layer in spec.layers.values() for name in known[layer.engine].rules.files(layer).values()}
-    named |= {secret.file for secret in spec.mail.secrets.values()} if spec.mail else set()
+    folder, engines = file.resolve().parent, registry() if components is None else components
+    names = {name for layer in spec.layers.values() for name in engines[layer.engine].rules.files(layer).values()}
+    names |= {secret.file for secret in spec.mail.secrets.values()} if spec.mail else set()
     cluster_files = {folder / name for name in (CLUSTER_FILE, file.name)}
     file_ids = set[tuple[int, int]]()
-    for path in cluster_files | {folder / Path(name).expanduser() for name in (*named, spec.ssh.key) if name}:
+    for path in cluster_files | {folder / Path(name).expanduser() for name in (*names, spec.ssh.key) if name}:
         with suppress(OSError):
             pattern = re.compile(_BACKUP_COPY_PATTERN.format(re.escape(path.name)))
             copies = (entry for entry in path.parent.iterdir() if pattern.fullmatch(entry.name))
@@ -192,8 +190,8 @@ def _resolve_releases(path: Path, text: str, spec: Spec, components: Components)
 
 
 def _check_named_files(path: Path, spec: Spec, components: Components) -> Iterator[Problem | Finding]:
-    known = registry() if components is None else components
-    yield from check_user_files(spec, known, lambda name: read_small_text(path.parent / name), datetime.now(UTC))
+    engines = registry() if components is None else components
+    yield from check_user_files(spec, engines, lambda name: read_small_text(path.parent / name), datetime.now(UTC))
     yield from _check_login_key(path, spec)
     for source in spec.sources.values():
         if _URL_MARKER not in source.path:
@@ -278,22 +276,12 @@ def _missing_file_hint(path: Path) -> str:
     )
 
 
-def _with_vault(spec: Spec, folder: Path) -> Spec:
-    """Return a spec completed from the vault: secret variables, imports, staging copies, lost hosts and rotation."""
+def _read_vault(folder: Path) -> Mapping[str, str]:
+    """Return the vault's values; none if it is unreadable. Commands that need the vault report that themselves."""
     try:
-        names = json.loads((folder / "vault.json").read_text())
+        return cast("Mapping[str, str]", json.loads((folder / "vault.json").read_text()))
     except (OSError, ValueError):
-        # Commands that need the vault report its errors themselves.
-        names = {}
-    spec = replace(spec, stagings=stagings_in(names, spec.layers), lost=lost_hosts_in(names))
-    variables: dict[str, tuple[str, ...]] = {}
-    for name in sorted(names):
-        kind, _, rest = name.partition("/")
-        layer, _, variable = rest.partition("/")
-        if kind == GIVEN:
-            variables[layer] = (*variables.get(layer, ()), variable.upper())
-    imported = tuple(name.removeprefix(IMPORTED) for name in sorted(names) if name.startswith(IMPORTED))
-    return replace(spec, given=MappingProxyType(variables), imported=imported, rotation=Phase(names.get(PHASE, "")))
+        return {}
 
 
 def release_file(folder: Path, layer: str) -> Path:
@@ -305,7 +293,7 @@ def _make_release_reader(path: Path) -> Callable[[str, str], str]:
     def read(name: str, layer: str) -> str:
         if _URL_MARKER not in name:
             _require_directory(path.parent / name)
-        return _read_pinned_release(release_file(path.parent / ".holdfast", layer)) or _PLACEHOLDER_DIGEST
+        return _read_live_release(release_file(path.parent / ".holdfast", layer)) or _PLACEHOLDER_DIGEST
 
     return read
 
@@ -321,10 +309,10 @@ def _require_directory(source: Path) -> None:
         raise SourceError(f"cannot be read: {_describe_error(error)}") from error
 
 
-def _read_pinned_release(release: Path) -> str:
-    """Return the digest of the pinned release, which overrides the source directory; "" if there is none.
+def _read_live_release(release: Path) -> str:
+    """Return the digest of the live release, which overrides the source directory; "" if there is none.
 
-    A release that was only tried is not pinned: after fixing the directory, the user wants its new contents.
+    A release that was only tried does not count: after fixing the directory, the user wants its new contents.
     """
     try:
         record = json.loads(release.read_text(encoding="utf-8"))

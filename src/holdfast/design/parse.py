@@ -16,7 +16,7 @@ from holdfast.model.contract import Component, Instance
 from holdfast.model.fields import quote_input
 from holdfast.model.spec import Layer, Problem, Source, Spec
 
-# (path relative to the cluster file, layer name) → digest.
+# Takes a source's path, relative to the cluster file, and the name of its layer. Returns the source's digest.
 ReadSource = Callable[[str, str], str]
 
 
@@ -43,7 +43,7 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     placement_faults = dict.fromkeys(
         fault for site_spec in sites for fault in _placement_faults(replace(spec_draft, spec=site_spec), available)
     )
-    # An engine sees a site's option as an option of its layer, and would report the same fault again.
+    # Engines see a site's option, such as its vip, as an option of their layer, and would report its fault again.
     reported = {fault.message for fault in spec_draft.faults}
     faults = [
         *spec_draft.faults,
@@ -123,7 +123,10 @@ def _engine_faults(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator
 
 
 def _without_damaged_layers(spec: Spec, damaged_paths: Set[Path], layer: Layer) -> Spec:
-    """Return the spec without the other layers of this kind that lost an invalid value, to avoid false conflicts."""
+    """Return the spec without those other layers of the same kind from which an invalid value was dropped.
+
+    They now have a default in its place, which could cause a false conflict with ``layer``.
+    """
     excluded = {other.name for other in spec.of_kind(layer.kind) if ("layers", other.name) in damaged_paths}
     excluded.discard(layer.name)
     return replace(spec, layers={name: other for name, other in spec.layers.items() if name not in excluded})
@@ -150,8 +153,9 @@ def _read_sources(
             try:
                 sources[name] = Source(name, path, read_source(path, name))
             except SourceError as error:
-                key = _find_option_path(data, name, path)
-                faults.append(Problem(key, f"{describe_path(key)}: {quote_input(path)} {error.message}", error.hint))
+                option_path = _find_option_path(data, name, path)
+                message = f"{describe_path(option_path)}: {quote_input(path)} {error.message}"
+                faults.append(Problem(option_path, message, error.hint))
     return sources, faults
 
 

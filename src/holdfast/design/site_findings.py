@@ -10,7 +10,7 @@ from holdfast.model.storage import repositories
 
 
 def site_findings(design: Design) -> Iterator[Finding]:
-    """Yield the weaknesses of two sites, what the loss of each costs, and the ports between them."""
+    """Yield the findings about two sites: their weaknesses, the cost of losing each, and the ports between them."""
     spec = design.spec
     if not spec.sites:
         return

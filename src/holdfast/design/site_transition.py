@@ -44,7 +44,7 @@ def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> 
 def reused_number_obstacles(former: Layout, target: Design, record: str) -> Iterator[str]:
     """Yield a message for each site of a rebuilt cluster that would reuse the off-site folder of a removed site.
 
-    ``former``: the layout before all servers were lost. ``record``: the file that it was read from.
+    ``former`` is the layout before all servers were lost, and ``layout_file`` the file that it was read from.
     """
     spec = target.spec
     removed = set(range(1, former.last_folder + 1)) - {former.site_number, former.standby_number}
@@ -95,11 +95,12 @@ def _removal_obstacles(current: Layout, target: Design, without: frozenset[str])
         yield "a file without sites must have the hosts of the site in charge, and none of the other one"
         return
     remaining_layout, desired = current.at(*remaining), layout_of(target)
-    # A change of hosts that was interrupted by the loss of a site can only finish together with that site's removal.
-    may_move = current.unsettled or current.transfers or current.removed_site
+    # If the loss of a site has interrupted a change of hosts, that change can only finish together with the removal
+    # of the site. Only then may a removal also move members.
+    may_move_members = current.unsettled or current.transfers or current.removed_site
     if remaining_layout.site_number != desired.site_number:
         yield _keep_number_message(remaining_layout)
-    elif not may_move or desired.layers.keys() - remaining_layout.layers.keys():
+    elif not may_move_members or desired.layers.keys() - remaining_layout.layers.keys():
         yield from _other_change_obstacles(remaining_layout, desired)
     for host in sorted(without & desired.host_names):
         yield f"{host} is left out, and would keep waiting for the other site. Bring it back, or remove it first"
@@ -111,8 +112,8 @@ def _other_change_obstacles(remaining_layout: Layout, desired: Layout) -> Iterat
     ):
         yield "removing a site needs its own apply: change other hosts and layers separately"
         return
-    for component, places in remaining_layout.archives.items():
-        if dropped := ", ".join(sorted(set(places).difference(desired.archives.get(component, ())))):
+    for component, locations in remaining_layout.archives.items():
+        if dropped := ", ".join(sorted(set(locations).difference(desired.archives.get(component, ())))):
             yield f"{component} has its history on {dropped}, but would move elsewhere. List that place in its layer"
 
 
@@ -125,7 +126,7 @@ def remaining_site_layout(removal: Phase) -> Layout:
 
 
 def layout_during_removal(removal: Phase, layout: Layout) -> Layout:
-    """Extend a `remaining_site_layout` layout with the data that the next apply needs to resume the removal."""
+    """Extend a result of `remaining_site_layout` with the data that the next apply needs to resume the removal."""
     remaining_site, removed_site = (site.name for site in removal.before.spec.sites)
     hosts = tuple(replace(host, site=remaining_site) for host in layout.hosts)
     removed_layers = removal.start.at(removed_site).layers

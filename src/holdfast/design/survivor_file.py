@@ -21,13 +21,14 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
     document = yaml.load(text)
     for name in set(document["hosts"]) - {survivor}:
         del document["hosts"][name]
-    # Pin the network: its default depends on the hosts and the site number, and tunnel addresses derive from it.
+    # Write the network out. Its default depends on the hosts and the site number, which change here, and the tunnel
+    # addresses are derived from it.
     document["network"] = str(spec.network)
     if folder_of(spec):
         document["site_number"] = next_site_number
         document.pop("standby_number", None)
     if spec.promises.durability is Durability.PROTECTION:
-        # Commits would wait for a second server.
+        # With this durability, commits would wait for ever for a second server.
         document["promises"]["durability"] = Durability.AVAILABILITY.value
     for name, options in document["layers"].items():
         if not options:

@@ -14,7 +14,8 @@ def plan_transfers(
 ) -> tuple[Transfer, ...]:
     """Return the transfers begun by an earlier apply, then the new ones.
 
-    ``leaving_early``: the hosts that leave before any transfer can run.
+    ``leaving_early`` has the hosts that leave before any transfer can run. ``new_names`` maps the old name of each
+    renamed host to its new one.
     """
     transfers = [
         transfer
@@ -22,11 +23,11 @@ def plan_transfers(
         if transfer.component in desired.archives and transfer.target not in leaving_early
     ]
     available = {host.name for host in current.hosts} - leaving_early
-    for component, places in current.archives.items():
+    for component, locations in current.archives.items():
         new_hosts = history_hosts(desired, component)
-        seeded = {renamed.get(place, place) for place in places} | _targets(current.transfers, component)
+        seeded = {renamed.get(name, name) for name in locations} | _targets(current.transfers, component)
         # Prefer departing hosts as sources: each may hold data that the others have missed.
-        sources = sorted((place for place in places if place in available), key=new_hosts.__contains__)
+        sources = sorted((name for name in locations if name in available), key=new_hosts.__contains__)
         targets = (host for host in new_hosts if host not in seeded)
         transfers += [Transfer(component, source, target) for source, target in zip(cycle(sources), targets)]
     return tuple(transfers)
@@ -38,7 +39,10 @@ def history_hosts(layout: Layout, component: str) -> tuple[str, ...]:
 
 
 def final_hosts(target: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield (layer, hosts that finally store its history). Given extra hosts, a layer might choose other ones."""
+    """Yield each layer that has a history, with the hosts that store it in ``target``.
+
+    Intermediate designs must name these hosts explicitly. They have extra hosts, so a layer could choose other ones.
+    """
     desired = layout_of(target)
     sites = [desired.at(site) for site in sorted(desired.sites)] or [desired]
     for component in target.components:
@@ -58,20 +62,20 @@ def layer_of(design: Design, component: str) -> str:
 
 
 def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfer, ...]) -> Layout:
-    """Return the layout ``end`` as it applies until the transfers complete, with the history in its old places."""
+    """Return the layout ``end`` as it applies until the transfers complete, with the history still where it was."""
     if end.standby:
-        moving, sites = replace(end, transfers=transfers), (*(end.sites - {end.standby}), end.standby)
+        with_transfers, sites = replace(end, transfers=transfers), (*(end.sites - {end.standby}), end.standby)
         first, second = (
-            layout_during_transfers(start.at(site), end.at(site), moving.at(site).transfers) for site in sites
+            layout_during_transfers(start.at(site), end.at(site), with_transfers.at(site).transfers) for site in sites
         )
-        begun = first.transfers + second.transfers
-        return replace(end, archives=first.archives, standby_archives=second.archives, transfers=begun)
+        begun_transfers = first.transfers + second.transfers
+        return replace(end, archives=first.archives, standby_archives=second.archives, transfers=begun_transfers)
     archives = dict(end.archives)
     for component in {transfer.component for transfer in transfers}:
         hosts, targets = history_hosts(start, component), _targets(transfers, component)
-        old_places = (place for place in start.archives[component] if place in end.host_names or place not in hosts)
+        old_locations = (name for name in start.archives[component] if name in end.host_names or name not in hosts)
         archives[component] = tuple(
-            place for place in dict.fromkeys((*old_places, *archives[component])) if place not in targets
+            name for name in dict.fromkeys((*old_locations, *archives[component])) if name not in targets
         )
     return replace(
         end, archives=archives, transfers=tuple(transfer for transfer in transfers if transfer in start.transfers)

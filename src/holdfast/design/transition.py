@@ -1,8 +1,8 @@
 """Plan the intermediate designs that a running cluster passes through when members change hosts. Pure.
 
 The cluster first grows to all old and new members, and then shrinks by a minority at a time. Only members that cannot
-wait leave before it grows: those of a dead host, and those whose name or address a new member needs. History moves
-in the first phase, while its old hosts still exist.
+wait leave before it grows: those of a dead host, and those whose name or address a new member needs. Backups, logs
+and metrics (the `History`) are copied in the first phase, while their old hosts still exist.
 
 Two sites take these steps together, but each has its own majorities, copies and archives: see `by_site`.
 """
@@ -25,9 +25,11 @@ MIN_QUORUM_GROUP = 3
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """One step between designs: ``leaving`` members stop, ``released`` hosts are cleared, ``joining`` members start.
+    """One step from the design ``before`` to the design ``after``.
 
-    ``start``: the layout at the start of the phase. ``before``: a design that has all members of that layout.
+    - ``start``: the layout at the start of the phase. ``before`` has all members of that layout.
+    - ``leaving`` and ``joining``: the members that stop, and those that start.
+    - ``released``: the hosts that leave the cluster, and are cleared of Holdfast's files.
     """
 
     start: Layout
@@ -39,7 +41,7 @@ class Phase:
     transfers: tuple[Transfer, ...] = ()
 
     def at(self, site: str) -> "Phase":
-        """Return the part of this phase that concerns one site; the whole phase for ""."""
+        """Return the part of this phase that concerns one site. For the site "", return the whole phase."""
         before, after = self.before.at(site), self.after.at(site)
         leaving, joining = self.leaving.intersection(before.members), self.joining.intersection(after.members)
         released = tuple(host for host in self.released if host.site == site)
@@ -52,7 +54,10 @@ class Phase:
         return tuple(member for member in settled if member not in self.leaving)
 
     def successors(self, target: Design) -> dict[str, tuple[str, ...]]:
-        """Return the hosts that may become leader, by component: settled members, first those that stay for good."""
+        """Return, for each regrouped component, the hosts that may become its leader during this phase.
+
+        Only members that have all the data qualify. Those that are also in ``target`` come first.
+        """
         candidates = {}
         for name in self.regrouped_components:
             final_leaders = {member.host for member in target.of(name) if target.declarations[member].offers}
@@ -73,7 +78,7 @@ class Phase:
 def plan_phases(current: Layout, target: Design, without: frozenset[str]) -> tuple[Phase, ...]:
     """Return the phases that lead from the current layout to ``target``; none if no member moves.
 
-    ``without``: hosts that are deliberately left out. Those that ``target`` also lacks are considered dead.
+    ``excluded_hosts`` are left out on purpose. Those of them that ``target`` also lacks are considered dead.
     """
     final = layout_of(target)
     if not current.unsettled and not current.transfers and has_same_placement(current, final):
@@ -164,7 +169,8 @@ def _former_hosts(
 ) -> tuple[dict[str, tuple[str, ...]], Places]:
     """Return each layer's current hosts, and the subset that it keeps while the cluster grows."""
     old_hosts, retained = {}, {}
-    # A layer may name a host on which its engine has no member. That must not retain a host that is already leaving.
+    # Keep only hosts with a settled member. A layer may also name a host on which its engine has no member, and that
+    # must not hold back a host that is already leaving.
     settled = {
         host
         for name, hosts in current.members.items()
@@ -184,7 +190,10 @@ def _former_hosts(
 
 
 def _shrink(hosts: Places, desired: Places, hosts_by_name: Mapping[str, Host]) -> dict[str, tuple[str, ...]]:
-    """Remove surplus hosts from each layer, but never a site's majority: they count for quorum until expelled."""
+    """Remove surplus hosts from each layer, but only a minority of each site at a time.
+
+    A stopped member counts for the quorum until it is expelled, so stopping a majority would stop the group.
+    """
     shrunk = {}
     for name, layer_hosts in hosts.items():
         remaining = set(layer_hosts)
@@ -204,7 +213,7 @@ def _intermediate_design(target: Design, hosts: Iterable[Host], placed: Places) 
 def _make_phase(start: Layout, before: Design, after: Design) -> Phase:
     end = layout_of(after)
     released = tuple(host for host in start.hosts if (host.name, host.address) not in _host_identities(end.hosts))
-    # With a new address a member leaves and joins under one name.
+    # The members of a host that changes its address both leave and join, under the same name.
     departing = {member for host in released for member in before.on(host.name)}
     returning = {member for host in released for member in after.on(host.name)}
     leaving = (start.members_missing_from(end) | departing).intersection(before.members)
@@ -229,61 +238,62 @@ def transition_obstacles(phases: tuple[Phase, ...], without: frozenset[str]) -> 
     reasons: list[str] = []
     for site_phases in by_site(phases).values():
         current, target = site_phases[0].start, site_phases[-1].after
-        lost = {host.name for host in dead_hosts(current, target, without)}
-        reasons += _simultaneous_absence_obstacles(displaced_hosts(current, target), lost)
-        reasons += _last_copy_obstacles(site_phases[0], lost)
-        reasons += _last_archive_obstacles(site_phases, lost)
-        reasons += _left_out_obstacles(site_phases, without - lost)
+        dead_names = {host.name for host in dead_hosts(current, target, without)}
+        reasons += _simultaneous_absence_obstacles(displaced_hosts(current, target), dead_names)
+        reasons += _last_copy_obstacles(site_phases[0], dead_names)
+        reasons += _last_archive_obstacles(site_phases, dead_names)
+        reasons += _left_out_obstacles(site_phases, without - dead_names)
     return tuple(dict.fromkeys(reasons))
 
 
-def _simultaneous_absence_obstacles(changed: Mapping[Host, Host], lost: set[str]) -> Iterator[str]:
-    away = lost | {host.name for host in changed}
-    if changed and len(away) > 1:
+def _simultaneous_absence_obstacles(displaced: Mapping[Host, Host], dead_names: set[str]) -> Iterator[str]:
+    absent = dead_names | {host.name for host in displaced}
+    if displaced and len(absent) > 1:
         yield (
-            f"{_join_names(away)} would be out of the cluster at once: a host leaves before it joins with another "
+            f"{_join_names(absent)} would be out of the cluster at once: a host leaves before it joins with another "
             "name or address. Remove dead hosts first, then change one host with each apply"
         )
 
 
-def _last_copy_obstacles(first: Phase, lost: set[str]) -> Iterator[str]:
-    for component in first.regrouped_components:
-        hosts = first.start.settled_copies(component)
-        if hosts and not first.staying_members(component):
+def _last_copy_obstacles(phase: Phase, dead_names: set[str]) -> Iterator[str]:
+    for component in phase.regrouped_components:
+        hosts = phase.start.settled_copies(component)
+        if hosts and not phase.staying_members(component):
             remedy = "Give its layer more hosts and apply, then make this change"
-            if lost.issuperset(hosts):
+            if dead_names.issuperset(hosts):
                 remedy = "Bring one of them back, or restore a backup (docs/how-to/restore.md)"
-                if first.start.sites:
+                if phase.start.sites:
                     remedy = "Remove their whole site, and then add a new one (docs/how-to/second-site.md)"
             yield f"the data of {component} is on {_join_names(hosts)} only: new members would start empty. {remedy}"
 
 
 def surviving_archives(phases: tuple[Phase, ...], component: str) -> set[str]:
-    """Return the places whose history of a component survives all phases, in place or as a copy."""
+    """Return the hosts and storages whose history of a component survives all phases, in place or as a copy."""
     first, target = phases[0], phases[-1].after
-    final, renamed = layout_of(target).archives.get(component, ()), _renamed_hosts(first.start, target)
+    final, new_names = layout_of(target).archives.get(component, ()), _renamed_hosts(first.start, target)
     copied = {
         transfer.source
         for transfer in first.transfers
         if transfer.component == component and transfer.target in final
     }
-    return copied | {place for place in first.start.archives[component] if renamed.get(place, place) in final}
+    return copied | {name for name in first.start.archives[component] if new_names.get(name, name) in final}
 
 
-def _last_archive_obstacles(phases: tuple[Phase, ...], lost: set[str]) -> Iterator[str]:
+def _last_archive_obstacles(phases: tuple[Phase, ...], dead_names: set[str]) -> Iterator[str]:
     current, target = phases[0].start, phases[-1].after
     if current.transfers and displaced_hosts(current, target):
         yield "history is being moved to new hosts. Finish that apply before a host gets another name or address"
-    for component, places in current.archives.items():
+    for component, locations in current.archives.items():
         if component not in target.components or surviving_archives(phases, component):
             continue
-        if set(places) - lost:
+        transfer_targets = {transfer.target for transfer in current.transfers if transfer.component == component}
+        if set(locations) - dead_names:
             yield (
-                f"the history of layer {layer_of(target, component)} is on {_join_names(places)} only. "
+                f"the history of layer {layer_of(target, component)} is on {_join_names(locations)} only. "
                 "It is copied only between hosts, from one that keeps its name and address. "
                 "List an old location with the new ones, and drop it when they have enough history"
             )
-        elif seeded := {transfer.target for transfer in current.transfers if transfer.component == component} - lost:
+        elif seeded := transfer_targets - dead_names:
             yield (
                 f"the last copy of the history of layer {layer_of(target, component)} is on {_join_names(seeded)}, "
                 "where an earlier apply was moving it. Finish that move first, then make this change"
@@ -340,11 +350,11 @@ def _describe_arrivals(phase: Phase) -> Iterator[str]:
         copied = _join_names(member.component for member in members if member.component in phase.regrouped_components)
         names = _join_names(member.component for member in members)
         yield f"{host} joins {names}" + (f". It gets the data of {copied} from the others" if copied else "")
-    for component, places in layout_of(phase.after).archives.items():
-        if set(former := phase.start.archives.get(component, places)) != set(places):
-            yield f"{component} writes to {_join_names(places)} instead of {_join_names(former)}"
+    for component, locations in layout_of(phase.after).archives.items():
+        if set(old_locations := phase.start.archives.get(component, locations)) != set(locations):
+            yield f"{component} writes to {_join_names(locations)} instead of {_join_names(old_locations)}"
         for transfer in phase.transfers:
-            if transfer.component == component and transfer.target in places and phase.after.on(transfer.source):
+            if transfer.component == component and transfer.target in locations and phase.after.on(transfer.source):
                 yield (
                     f"{transfer.target} gets the history of layer {layer_of(phase.after, component)} "
                     f"from {transfer.source}"

@@ -12,7 +12,8 @@ from holdfast.design.validation_messages import FieldError
 from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Spec
 
-# Docs and labs use these ranges as public addresses, and 192.0.2.0/24 as a private network.
+# These documentation ranges count as public, because our docs and labs use them for public addresses. The third such
+# range, 192.0.2.0/24, is used as a private network.
 _DOCUMENTATION_NETWORKS = (IPv4Network("198.51.100.0/24"), IPv4Network("203.0.113.0/24"))
 
 
@@ -50,12 +51,15 @@ def default_address(host: str, network: IPv4Network) -> str:
 
 
 def _site_network(document: Document, host: str) -> IPv4Network:
-    """Return the network of a host's site: as configured, else the default, unless the addresses lie outside it."""
+    """Return the tunnel network of a host's site.
+
+    Unless the file sets a network, a default is used. If all addresses lie outside that default, their /24 is used.
+    """
     name = site_of(document, host)
     site = document.sites.get(name)
     standby = bool(site and site.standby)
     configured = None if standby else document.network
-    # 10.213.0.0/16 at site 1. Large, so that two names rarely get the same address.
+    # Site 1 gets 10.213.0.0/16. The network is large, so that two host names rarely hash to the same address.
     default = IPv4Network(f"10.{212 + site_number_of(document, standby)}.0.0/16")
     addresses = {
         host_name: address

@@ -28,7 +28,8 @@ def check_user_files(
             try:
                 texts[key] = read(path)
             except SourceError as error:
-                # A nested option has a dotted key. Split only once if it ends in a file name, which may contain dots.
+                # A nested option has a dotted key. A key that ends in a file's path is split only once, because the
+                # path may contain dots.
                 steps = tuple(
                     int(step) if step.isdigit() else step for step in key.split(".", 1 if "/" in key else -1)
                 )
@@ -40,7 +41,10 @@ def check_user_files(
 
 
 def _unreadable_file_message(option: str, path: str, error: SourceError) -> tuple[str, str]:
-    """Return the message and hint for an unreadable file, omitting a path that may be the secret itself."""
+    """Return the message and hint for an unreadable file.
+
+    The path is not shown if the user may have written the secret itself in its place.
+    """
     hint = "this option takes the name of a file beside the cluster file: put the secret there"
     if option.endswith("password"):
         return f"the file with the password {error.message}", hint

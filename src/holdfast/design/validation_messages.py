@@ -57,8 +57,9 @@ KeysAtPath = Callable[[Path], frozenset[str]]
 class FieldError(Problem):
     """A Problem with the details that `drop_consequences` needs to distinguish causes from consequences.
 
-    ``is_empty_section``: a required section is empty, so its keys may be misindented next to it.
-    ``undefined_name``: a name that is undefined elsewhere; only the first error about it is reported.
+    - ``missing_key``: the key whose absence the error reports.
+    - ``is_empty_section``: whether a required section is empty. Its keys may then be beside it, wrongly indented.
+    - ``undefined_name``: a name that the file uses but does not define. Only the first error about it is reported.
     """
 
     missing_key: str = ""
@@ -87,14 +88,17 @@ def drop_consequences(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
     empty_parents = {error.path[:-1] for error in all_errors if error.is_empty_section and error.path not in bad_keys}
 
     def is_consequence(error: FieldError) -> bool:
-        inside = any(error.path[:length] in bad_keys for length in range(1, len(error.path) + (not error.on_key)))
-        misspelt = any(
+        is_below_bad_key = any(
+            error.path[:length] in bad_keys for length in range(1, len(error.path) + (not error.on_key))
+        )
+        is_misspelt = any(
             path[:-1] == error.path and closest_match(str(path[-1]), {error.missing_key}) for path in bad_keys
         )
-        # A section name among the hosts, or unknown keys next to an empty section, indicate wrong indentation.
-        misplaced = any(path[-1] == error.missing_key for path in bad_keys)
-        beside = error.path in bad_keys and error.path[:-1] in empty_parents
-        return inside or beside or bool(error.missing_key and (misspelt or misplaced))
+        # Both of these indicate wrong indentation: a missing key that appears elsewhere, and an unknown key beside an
+        # empty section.
+        is_misplaced = any(path[-1] == error.missing_key for path in bad_keys)
+        is_beside_empty = error.path in bad_keys and error.path[:-1] in empty_parents
+        return is_below_bad_key or is_beside_empty or bool(error.missing_key and (is_misspelt or is_misplaced))
 
     first_by_subject = {error.undefined_name: error for error in reversed(all_errors) if error.undefined_name}
     return tuple(
@@ -105,7 +109,7 @@ def drop_consequences(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
 
 
 def existing_path(data: Any, loc: Iterable[Any]) -> Path:
-    """Return the steps of an error's location that exist in the data, without the library's own markers."""
+    """Return the steps of an error's location that exist in the data. Pydantic adds other steps, such as "[key]"."""
     path: list[str | int] = []
     for step in loc:
         if _contains(data, step):
@@ -125,8 +129,8 @@ def describe_path(path: Path) -> str:
     if path and isinstance(path[-1], int):
         return f"item {path[-1] + 1} of {describe_path(path[:-1])}"
     if len(path) >= 2 and path[0] in {"hosts", "layers"}:
-        inside = ".".join(map(str, path[2:]))
-        return (f"{inside} of " if inside else "") + f"{str(path[0])[:-1]} {path[1]}"
+        subpath = ".".join(map(str, path[2:]))
+        return (f"{subpath} of " if subpath else "") + f"{str(path[0])[:-1]} {path[1]}"
     return ".".join(map(str, path)) or "the file"
 
 
@@ -141,7 +145,7 @@ def _unknown_key_error(path: Path, known_keys: KeysAtPath) -> FieldError:
 
 def _unknown_key_hint(key: str, parent: Path, known_keys: KeysAtPath) -> str:
     if key not in _AMBIGUOUS_KEYS and not closest_match(key, known_keys(parent)):
-        section = next((place for place in _other_sections(parent, known_keys) if key in known_keys(place)), None)
+        section = next((path for path in _other_sections(parent, known_keys) if key in known_keys(path)), None)
         if section is not None:
             return f"{key!r} belongs in {describe_path(section)}"
     return did_you_mean(key, known_keys(parent))
@@ -150,7 +154,7 @@ def _unknown_key_hint(key: str, parent: Path, known_keys: KeysAtPath) -> str:
 def _other_sections(parent: Path, known_keys: KeysAtPath) -> list[Path]:
     sections: list[Path] = [(name,) for name in sorted(known_keys(())) if name != "hosts"]
     layers: list[Path] = [("layers", name) for name in sorted(known_keys(("layers",)))]
-    return [place for place in (*sections, *layers, ()) if place != parent]
+    return [path for path in (*sections, *layers, ()) if path != parent]
 
 
 def _bad_key_error(path: Path, error: Any) -> FieldError:
@@ -160,16 +164,16 @@ def _bad_key_error(path: Path, error: Any) -> FieldError:
 
 
 def _missing_key_error(prefix: Path, path: Path, error: Any) -> FieldError:
-    place, key = (*prefix, *path), str(error["loc"][-1])
-    return FieldError(place, f"missing key {key!r} in {describe_path(place)}", missing_key=key)
+    parent, key = (*prefix, *path), str(error["loc"][-1])
+    return FieldError(parent, f"missing key {key!r} in {describe_path(parent)}", missing_key=key)
 
 
 def _value_errors(prefix: Path, located: list[tuple[Path, Any]]) -> list[FieldError]:
     ordered = sorted(located, key=lambda pair: tuple(map(str, pair[0])))
     groups = [(path, [error for _, error in group]) for path, group in groupby(ordered, key=lambda pair: pair[0])]
-    inner = {path[:length] for path, _ in groups for length in range(len(path))}
+    parents = {path[:length] for path, _ in groups for length in range(len(path))}
     # For a fault inside a value, the library also rejects the whole value. Keep only the more specific inner error.
-    return [_value_error((*prefix, *path), errors) for path, errors in groups if path not in inner]
+    return [_value_error((*prefix, *path), errors) for path, errors in groups if path not in parents]
 
 
 def _no_value_error(path: Path, expected: str) -> FieldError:

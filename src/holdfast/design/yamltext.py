@@ -81,7 +81,7 @@ class WrittenFloat(float):
     written: str
 
 
-_MISREAD = {"mapping values are not allowed", "could not find expected ':'"}
+_MESSAGES_AFTER_MISREAD_LINE = {"mapping values are not allowed", "could not find expected ':'"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,13 +125,13 @@ def read(text: str, file: str) -> tuple[Node | None, tuple[LocatedError, ...]]:
         _reject_unsafe_characters(text)
         builder = _Builder(text)
         root = builder.document()
-    except _FatalSyntaxError as stop:
-        tabs = _tab_errors(text, file)
-        if any(tab.line == stop.at.line for tab in tabs):
-            return None, tabs
-        if cause := _find_root_cause(text, stop):
+    except _FatalSyntaxError as error:
+        tab_errors = _tab_errors(text, file)
+        if any(tab_error.line == error.at.line for tab_error in tab_errors):
+            return None, tab_errors
+        if cause := _find_root_cause(text, error):
             return None, (_error_at(file, *cause),)
-        return None, (_error_at(file, stop.at, stop.message, stop.hint),)
+        return None, (_error_at(file, error.at, error.message, error.hint),)
     return root, tuple(_error_at(file, at, message, hint) for at, message, hint in builder.faults)
 
 
@@ -145,7 +145,7 @@ def to_plain_data(node: Node) -> Any:
 
 
 def locate(root: Node, path: Path, on_key: bool = False) -> Mark:
-    """Return the position of the longest existing prefix of ``path``: of its key, or of its value if scalar."""
+    """Return the position of the last step of ``path`` that exists: that of a scalar value, else that of the key."""
     node, mark = root, root.at
     for step in path:
         entry = child(node, step)
@@ -219,24 +219,20 @@ def find_missing_space(text: str) -> str:
     return "-" if re.match(r"-[^\s-]", text) else ""
 
 
-def _find_root_cause(text: str, stop: _FatalSyntaxError) -> tuple[Mark, str, str] | None:
+def _find_root_cause(text: str, error: _FatalSyntaxError) -> tuple[Mark, str, str] | None:
     """Look for the real cause of a syntax error in its line, or in the last non-blank, non-comment line before it.
 
     YAML reads a line without "key: value" as a string that continues on the next line, where the error then appears.
     """
-    at, lines = stop.at, text.splitlines()
+    at, lines = error.at, text.splitlines()
     content_lines = [number for number, line in enumerate(lines[: at.line - 1], 1) if _CONTENT_LINE.match(line)]
     for number in (*content_lines[-1:], *([at.line] if at.line <= len(lines) else [])):
         if match := _KEY_WITHOUT_SPACE.match(lines[number - 1]):
             return (Mark(number, match.end()), *_NO_SPACE)
     previous_line = lines[content_lines[-1] - 1] if content_lines else ""
-    if stop.misread and previous_line and not _ENTRY.search(previous_line):
-        column = len(previous_line) - len(previous_line.lstrip()) + 1
-        return (
-            Mark(content_lines[-1], column),
-            "this line is not 'key: value'",
-            "put a colon and a space after each key",
-        )
+    if error.misread and previous_line and not _ENTRY.search(previous_line):
+        mark = Mark(content_lines[-1], len(previous_line) - len(previous_line.lstrip()) + 1)
+        return mark, "this line is not 'key: value'", "put a colon and a space after each key"
     return None
 
 
@@ -284,8 +280,9 @@ def _translate_parser_error(error: MarkedYAMLError) -> _FatalSyntaxError:
     problem = error.problem or error.context or "not YAML"
     for fragment, message, hint in _PARSER_MESSAGES:
         if fragment in problem:
-            opened = _opening_line_note(error, at) if "closed" in message else ""
-            return _FatalSyntaxError(at, f"not valid YAML: {message}{opened}", hint, fragment in _MISREAD)
+            note = _opening_line_note(error, at) if "closed" in message else ""
+            is_misread = fragment in _MESSAGES_AFTER_MISREAD_LINE
+            return _FatalSyntaxError(at, f"not valid YAML: {message}{note}", hint, is_misread)
     return _FatalSyntaxError(at, f"not valid YAML: {' '.join(problem.split())}")
 
 

@@ -37,10 +37,10 @@ from holdfast.model.storage import repositories
 
 # A server stops about once a year. In 8 % of the years its hardware fails, too (Vishwanath and Nagappan, 2010).
 FAILURES_PER_YEAR = 1.08
-# Each month's updates cost a cluster a switchover (docs/measured.md), and a single server a reboot.
+# Monthly updates interrupt a cluster for a switchover (docs/measured.md), and a single server for a reboot.
 UPDATES_PER_YEAR, SWITCHOVER_S, REBOOT_S = 12, 0.7, 3 * MINUTE_S
-# Once a year the site loses power or network, for slightly less than an SLA of 99.95 % allows. A hyperscaler
-# promises 99.99 % for servers in several zones.
+# Once a year the site loses power or network, for slightly less time than an SLA of 99.95 % allows. The time is
+# shorter at a hyperscaler, which promises 99.99 % for servers in several zones.
 SITE_DOWNTIME_S = dict.fromkeys(Hosting, 4 * HOUR_S) | {Hosting.HYPERSCALER: 45 * MINUTE_S}
 # Time for a person to see the alert, decide, switch over, and redirect visitors.
 MANUAL_RESPONSE_S = {
@@ -50,6 +50,7 @@ MANUAL_RESPONSE_S = {
     Staff.PART_TIME: 12 * HOUR_S,
     Staff.NOBODY: DAY_S,
 }
+# The outage after a server fails: at a web host, in managed cloud hosting, and with failover by DNS.
 HOSTER_S, MANAGED_S, DNS_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
 # Time to set up a new server, and to restore each GB of its backups.
 REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
@@ -61,7 +62,7 @@ DNS_FAILOVER = "DNS failover"
 
 
 def sketch_design(answers: Answers, servers: Servers) -> Design:
-    """Return a reduced design with the failure behaviour of the planned one: one application of each kind."""
+    """Return a design that behaves like the planned one in failures, but has only one application of each kind."""
     single_apps = tuple(replace(app, count=1) for app in answers.apps)
     reduced = replace(answers, apps=single_apps, logs_s=DAY_S, page_ms=0, data_gb=0, data_growth_gb=0)
     return _design_from_text(first_file("plan", servers, reduced))
@@ -77,7 +78,7 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     main_site, *standby_sites = design.spec.by_site
     count, manual_s = len(main_site.hosts), MANUAL_RESPONSE_S[answers.staff]
     design = design.at(main_site.site.name) if main_site.site else design
-    has_failover, outage_s, loses = (
+    has_failover, outage_s, data_loss = (
         _cluster_resilience(answers, design) if count > 1 else _single_server_resilience(answers, bool(standby_sites))
     )
     sizes = size_servers(answers, prices, _host_duties(main_site), int(has_failover))
@@ -91,25 +92,25 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     costs = _monthly_costs(answers, prices, sizes, sum(len(site.hosts) > 1 for site in (main_site, *standby_sites)))
     updates_s = UPDATES_PER_YEAR * (SWITCHOVER_S if has_failover else REBOOT_S)
     downtime_s = FAILURES_PER_YEAR * (DAY_S if isinf(outage_s) else outage_s) + updates_s + site_downtime_s
-    hours = (
+    labour_hours = (
         2
         + has_failover
         + ceil(sum(size.count for size in sizes) / 2)
         + 3 * len(standby_sites)
         + answers.app_count // 3
     )
-    alternative = Alternative(name, sizes, costs, outage_s, downtime_s, loses, hours, by_holdfast=True)
+    alternative = Alternative(name, sizes, costs, outage_s, downtime_s, data_loss, labour_hours, by_holdfast=True)
     return replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
 
 
 def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, Loss | None]:
     """Return whether the cluster survives any one server's failure, and the outage and data loss that it causes."""
     spec, names = design.spec, [host.name for host in design.spec.hosts]
-    # The lab's floating address is a placeholder for the real entry point, and cluster files cannot describe DNS
-    # health checks.
-    by_dns = answers.hosting is Hosting.VPS and not (spec.entry.vip or spec.entry.is_behind_balancer)
-    external_entry = by_dns or spec.entry.vip == LAB_VIP
-    ignored_edges = {layer.engine for layer in spec.of_kind("edge") if by_dns}
+    # In two cases the design does not show how visitors fail over, so `entry_failover_s` estimates it. A cluster file
+    # cannot describe failover by DNS, and the lab's floating address is only a placeholder for the real entry point.
+    uses_dns_failover = answers.hosting is Hosting.VPS and not (spec.entry.vip or spec.entry.is_behind_balancer)
+    is_entry_estimated = uses_dns_failover or spec.entry.vip == LAB_VIP
+    ignored_edges = {layer.engine for layer in spec.of_kind("edge") if uses_dns_failover}
 
     def outage_s(*hosts: str) -> float:
         cost = cost_of(design, Failure("", frozenset(hosts)))
@@ -117,10 +118,10 @@ def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, 
             cost, outages={name: outage for name, outage in cost.outages.items() if name not in ignored_edges}
         ).longest_impact_s
 
-    longest_s = max(*map(outage_s, names), entry_failover_s(answers.hosting) if external_entry else 0)
+    longest_s = max(*map(outage_s, names), entry_failover_s(answers.hosting) if is_entry_estimated else 0)
     copies = len(spec.hosts_of("database"))
-    loses = Loss.SECONDS if spec.promises.durability is Durability.PERFORMANCE or copies == 1 else Loss.NEVER
-    return not isinf(longest_s), longest_s, loses
+    data_loss = Loss.SECONDS if spec.promises.durability is Durability.PERFORMANCE or copies == 1 else Loss.NEVER
+    return not isinf(longest_s), longest_s, data_loss
 
 
 def _single_server_resilience(answers: Answers, has_standby: bool) -> tuple[bool, float, Loss | None]:
@@ -200,7 +201,8 @@ def _monthly_costs(
 ) -> Costs:
     """Return the monthly price of each item.
 
-    ``entry_count``: the sites that need a floating address or balancer. ``managed_factor``: the management markup.
+    ``entry_count`` is the number of sites that need a floating address or a load balancer. ``managed_factor``
+    multiplies the prices of servers and disks that a provider manages.
     """
     hosting, self_hosted = answers.hosting, answers.hosting is Hosting.OWN
     provider_factor = {Hosting.HYPERSCALER: prices.hyperscaler, Hosting.DIGITALOCEAN: prices.digitalocean}.get(

@@ -126,13 +126,19 @@ class App:
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """All parsed answers. ``given`` maps question keys to the text that the user gave; other values are assumed.
+    """All parsed answers. Each field is named after the key of its question in `QUESTIONS`, followed by its unit.
 
-    ``peak``, ``growth``: the traffic on the busiest day and in a year, as multiples of today's usual traffic. Data
-    growth is per year. ``outage_s``: the longest acceptable outage after a server failure. ``downtime_s``: the
-    acceptable total per year, infinite without a goal. ``servers``: 0 for as many as needed. ``rush``: the peak, if
-    it was given as traffic. ``unused``: the parts of answers that do not affect the plan, as (key, text).
-    ``existing_size``: the hardware of the ``existing`` servers, if known. ``horizon_s``: how long disks must last.
+    - ``rush``: the peak, if the user gave it as an amount of traffic rather than as a multiple.
+    - ``peak``: the traffic on the busiest day, as a multiple of today's usual traffic.
+    - ``growth``: the traffic a year from now, as a multiple of today's.
+    - ``horizon_s``: how long the disks must last.
+    - ``data_growth_gb`` and ``uploads_growth_gb``: the growth per year.
+    - ``outage_s``: the longest acceptable outage after a server failure.
+    - ``downtime_s``: the acceptable total downtime per year; infinite if there is no goal.
+    - ``servers``: the number of servers that the user wants; 0 for as many as needed.
+    - ``existing``: the number of servers that the user already has. ``existing_size`` is their hardware, if known.
+    - ``texts``: the text that the user gave, by question key. The answers to all other questions are assumed.
+    - ``unused``: the parts of answers that do not affect the plan, as (key, text).
     """
 
     business: Business
@@ -171,7 +177,7 @@ class Answers:
         return ", ".join(f"{name} with {database}" if database.engine else name for name, database in names)
 
     def caches(self, app: App) -> list[str]:
-        """Return the layers of kind cache that an application uses. PHP keeps its sessions in one."""
+        """Return the names of the cache layers that an application uses. PHP needs a cache for its sessions."""
         layers = []
         if Extra.CACHE in self.extras or app.software.sample == "php":
             layers.append("cache")
@@ -211,7 +217,7 @@ class Answers:
 
     @property
     def uploads_share_on_disk(self) -> float:
-        """The share of uploads that is on the servers. Beside object storage, PHP sites still keep working files."""
+        """The share of uploads that is on the servers. Even with object storage, PHP keeps some files there."""
         if self.storage is Storage.FOLDERS:
             return 1
         return 0.05 if any(app.software.hosted for app in self.apps) else 0.0

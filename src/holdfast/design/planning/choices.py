@@ -8,7 +8,8 @@ from typing import Any, NamedTuple, Self
 from holdfast.design.planning.units import NEGATION, normalize_answer
 from holdfast.model.fields import FieldError, quote_input
 
-# Choice → its description. A choice is named by its `str`, and by the examples that follow a colon.
+# Maps each choice to its description. The user selects a choice by its `str`, or by one of the examples that follow
+# a colon in its description.
 Menu = Mapping[Any, str]
 # Choice → the broader choices that it overrides, so that "part-time admin" is not ambiguous.
 _NARROWS: dict[str, tuple[str, ...]] = dict.fromkeys(("part-time", "on call"), ("developer", "administrator"))
@@ -61,10 +62,10 @@ def parse_picks(text: str, menu: Menu, other: Choice | None = None) -> list[Pick
 
 
 def parse_pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
-    """Return the choice that ``text`` names, else ``other``. Raises FieldError if it is ambiguous or negated."""
-    phrase, times = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", re.sub("^(an?|our|my|the) ", "", text)), 1
+    """Return the choice that ``text`` names, else ``fallback``. Raises FieldError if it is ambiguous or negated."""
+    phrase, quantity = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", re.sub("^(an?|our|my|the) ", "", text)), 1
     if count_match := re.fullmatch(r"([1-9][0-9]{0,2})(?: ?[x×] ?| )(?!year)(.+)", phrase):
-        phrase, times = count_match[2], int(count_match[1])
+        phrase, quantity = count_match[2], int(count_match[1])
     phrase = {str(number): str(choice).lower() for number, choice in enumerate(menu, start=1)}.get(phrase, phrase)
     names, rest = find_choices(phrase, menu)
     chosen = [
@@ -74,7 +75,7 @@ def parse_pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
         name, broader_names = names[chosen[0]], [names[choice] for choice in names if choice not in chosen]
         rest = " ".join(broader_names if re.fullmatch(_FILLER, rest) else [*broader_names, rest])
         is_version = re.fullmatch("[0-9.]+", rest)
-        return Pick(chosen[0], name, times, f"{name} {rest}" if is_version else rest)
+        return Pick(chosen[0], name, quantity, f"{name} {rest}" if is_version else rest)
     if other and not names and re.search("[a-z]", phrase):
         return Pick(other, "", 1, text)
     hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *format_menu(menu)))
@@ -83,7 +84,10 @@ def parse_pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
 
 
 def find_choices(text: str, menu: Menu) -> tuple[dict[Any, str], str]:
-    """Return the choices named in ``text``, each with its longest match, and the text with … for each name."""
+    """Return the choices that ``text`` names, each with its longest matching name, and the rest of the text.
+
+    In that rest, … stands for each name that was removed.
+    """
     choice_by_name = {
         name: choice
         for choice in menu

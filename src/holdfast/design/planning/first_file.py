@@ -34,9 +34,12 @@ _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: 
 
 @dataclass(frozen=True, slots=True)
 class Servers:
-    """The servers of a new cluster: name → address for the main and standby sites, and the floating address or "".
+    """The servers of a new cluster.
 
-    ``public``: name → a server's public address. ``subnet``: the network of the main site, if the user gave one.
+    - ``hosts`` and ``standby``: the addresses by host name, at the main site and at the standby site.
+    - ``vip``: the floating address; "" for none.
+    - ``public``: the public addresses by host name.
+    - ``subnet``: the network of the main site, if the user gave one.
     """
 
     hosts: Mapping[str, str]
@@ -47,7 +50,10 @@ class Servers:
 
     @property
     def network(self) -> IPv4Network:
-        """The first host's /24, or a larger private network containing all hosts: clouds give each zone a subnet."""
+        """The network of the main site. By default it is the first host's /24.
+
+        A larger private network is chosen if that is needed to contain all hosts: clouds give each zone a subnet.
+        """
         if self.subnet:
             return IPv4Network(self.subnet)
         addresses = [IPv4Address(address) for address in self.hosts.values()]
@@ -73,16 +79,16 @@ class Servers:
 
     def check_against(self, answers: Answers) -> "Servers":
         """Return ``self``. Raises UsageError if the servers contradict the answers, or visitors cannot fail over."""
-        hosting, several = answers.hosting, len(self.hosts) > 1
+        hosting, has_several_hosts = answers.hosting, len(self.hosts) > 1
         if answers.servers not in (0, len(self.hosts)):
             raise UsageError(f"you named {len(self.hosts)} servers, and your answers say {answers.servers}")
         if bool(self.standby) != (answers.second_place is SecondPlace.STANDBY):
             raise UsageError("a second site needs both the answer second_place=standby and --standby ADDRESS")
-        if several and not self.vip and (hosting is Hosting.OWN or hosting.provider):
+        if has_several_hosts and not self.vip and (hosting is Hosting.OWN or hosting.provider):
             raise UsageError("name a floating address with --vip; or for a load balancer, add -a hosting=rented")
         if self.vip and not (hosting is Hosting.OWN or hosting.provider):
             raise UsageError("--vip needs -a hosting=own, Hetzner or DigitalOcean (docs/how-to/announce.md)")
-        if several and self.tunnelled and not self.vip and hosting is not Hosting.VPS:
+        if has_several_hosts and self.tunnelled and not self.vip and hosting is not Hosting.VPS:
             raise UsageError("give the servers' private addresses; or if they have none, add -a hosting=VPS")
         return self
 
@@ -107,9 +113,9 @@ def app_folders(answers: Answers) -> dict[str, App]:
 
 
 def first_file(name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, sizes: Sequence[Size] = ()) -> str:
-    """Return the text of a cluster file, which begins with the ``sizes`` of its servers."""
+    """Return the text of a cluster file. Its opening comment lists the ``sizes`` of the servers."""
     load, count = estimate_load(answers), len(servers.hosts)
-    # Drills measure the layer that is called database.
+    # The first database layer must be called "database", because drills measure the layer of that name.
     databases = {
         database: slugify(database.name) if index else "database" for index, database in enumerate(answers.databases)
     }
@@ -131,7 +137,7 @@ def first_file(name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, 
         logs={"days": round(answers.logs_s / DAY_S), "gb": min(load.logs_gb, 999_999)},
         standby_vip=f", vip: {_LAB_STANDBY_PREFIX}.100" if servers.in_lab and len(servers.standby) > 1 else "",
         rto_s=min(USUAL_RTO_S, answers.outage_s) if sizes else USUAL_RTO_S,
-        # Waiting for a replica costs so little that no plan does without it.
+        # Waiting for a replica costs so little that the durability "performance" is never planned.
         durability=Durability.PROTECTION if answers.loss is Loss.NEVER and count > 1 else Durability.AVAILABILITY,
     )
     return _resolve_layer_clashes(text) if answers.app_count > 1 else text
@@ -152,8 +158,8 @@ def _resolve_layer_clashes(text: str) -> str:
 def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
     """Return the `hosts` option for each kind of layer; "" means all hosts.
 
-    With more than five servers, the database gets three dedicated ones: more replicas would only load the leader.
-    Four copies tolerate no more failures than three.
+    With more than five servers, the database gets three dedicated ones, as more replicas would only load the leader.
+    With four servers it also gets three, because four copies tolerate no more failures than three.
     """
     hosts_by_kind: dict[str, list[str]] = {"app": [], "database": [], "files": [], "cache": []}
     for names in (list(servers.hosts), list(servers.standby)):
@@ -170,7 +176,10 @@ def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
 
 
 def _backup_hosts(names: list[str], has_database: bool) -> list[str]:
-    """Return the hosts that `backup: {}` chooses, so that listing them next to a bucket moves no repository."""
+    """Return the hosts that the backup layer chooses by default.
+
+    The file lists them explicitly, so that adding a bucket to that list does not move any repository.
+    """
     if not has_database:
         return sorted(names)[:2]
     database_hosts = names if len(names) == SERVERS_FOR_TWO_FAILURES else names[:MIN_SERVERS]

@@ -80,7 +80,7 @@ class Hardware:
 
 
 MAX_SERVERS = 30
-# A larger bare number is more likely a count of orders than a multiple.
+# The largest peak that may be given without a unit. A larger number is more likely a count of orders than a multiple.
 MAX_BARE_PEAK = 50
 _PERIOD = r"^(in )?an?\b|(/ ?|\ban? )(hour|day|week|month|year)|\b(per|each|every|(dai|week|month|year|annual)ly)\b"
 _COMPARISON = r"\b(as|than|like|same|more|less|fewer|faster|slower|twice|half|minus|down|drop|declin|shrink)"
@@ -103,10 +103,11 @@ _CURRENCIES |= {code.lower(): code for code in ("EUR", "USD", "GBP", "CHF")}
 def parse_quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
     """Parse the quantity in ``text`` with ``read``; return it and the surrounding text. Ranges use their upper end.
 
-    Text that could change the meaning is never left over: a number, unit, period, comparison or negation.
+    The surrounding text is ignored later, so it must not contain anything that could change the meaning: a number,
+    a unit, a period, a comparison or a negation.
     """
     text = re.sub(rf"{NUMBER}(?: ?[-–] ?| to | or )(?=[0-9])", "", text, count=1)
-    # A leading head count is less informative than the rate that follows it.
+    # In "50 users, 200 orders a day", the number of people is skipped, because the rate is more informative.
     prefix_match = re.match(rf"(?:{NUMBER} {_PEOPLE}[,;] )?([a-z ,:]+ )?(?=[$€£]?[0-9])", text)
     prefixes = [""]
     if prefix_match and not re.search(_MEANINGFUL, prefix_match[1] or ""):
@@ -123,7 +124,10 @@ def parse_quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
 
 
 def extract_hardware(text: str) -> tuple[Hardware | None, str]:
-    """Return the processors, memory and disk in ``text``, and the other text. An incomplete size becomes a remark."""
+    """Return the hardware that ``text`` describes, and the rest of the text.
+
+    If processors, memory or disk are missing, the hardware is None, and its text is put in brackets as a remark.
+    """
     pattern = (
         r"(?i)\b(\d+(?:[.,]\d+)?) ?(?:cores?|v?cpus?|processors?|([gt]b)(?: (?:of|ram|memory|disks?|ssd|nvme))*)\b"
     )
@@ -139,15 +143,15 @@ def parse_traffic(text: str) -> Traffic:
     quantity_text, period_s = split_period(
         re.sub(r" (daily|monthly)( .+)", r"\2 \1", re.sub(" ?rps$", " requests/s", text))
     )
-    for counted, pattern in _TRAFFIC_UNIT_PATTERNS.items():
+    for unit, pattern in _TRAFFIC_UNIT_PATTERNS.items():
         if match := re.fullmatch(f"({NUMBER}) ?(?:{pattern})", quantity_text):
-            period_s = 1.0 if counted is TrafficUnit.ONLINE else period_s
+            period_s = 1.0 if unit is TrafficUnit.ONLINE else period_s
             if period_s < 1:
                 raise FieldError(
                     f"{quote_input(text)} needs a period",
                     f"write {quantity_text} a day, or {quantity_text} in 10 minutes",
                 )
-            return Traffic(_check_range(parse_number(match[1], whole=True), 0.1, 1e12), counted, period_s)
+            return Traffic(_check_range(parse_number(match[1], whole=True), 0.1, 1e12), unit, period_s)
     raise unclear_error(text)
 
 
@@ -183,7 +187,7 @@ class Multiple(float):
 def parse_yearly_gb(text: str) -> float:
     """Parse data growth per period, by default a year; return GB per year, or a `Multiple`."""
     quantity_text, period_s = split_period(text)
-    # "The same" may mean no growth, or that of the previous answer.
+    # "The same" is not accepted as a multiple: it may mean no growth, or the same growth as in the previous answer.
     if not re.fullmatch(f"{NUMBER}|.*same.*", quantity_text):
         with suppress(FieldError):
             return Multiple(parse_growth(text))

@@ -13,10 +13,13 @@ Costs = tuple[tuple[str, int], ...]
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Requests per second in the busiest minutes of the busiest day, at the planning horizon.
+    """The load that the servers must carry at the end of the planning horizon.
 
-    ``factors``: the steps of the calculation from the answer to this rate, as (figure, meaning).
-    ``data_gb``, ``uploads_gb``, ``bucket_gb``: sizes at the horizon for disks. ``logs_gb``: at full retention.
+    - ``planned_per_s``: the requests per second in the busiest minutes of the busiest day.
+    - ``factors``: the steps of the calculation from the answer to this rate, as (figure, meaning).
+    - ``data_gb``, ``uploads_gb`` and ``bucket_gb``: the sizes of the databases, of the uploads on disks, and of the
+      uploads in object storage.
+    - ``logs_gb``: the size of the logs for the whole retention period.
     """
 
     planned_per_s: float
@@ -29,10 +32,12 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """A group of identical servers. ``role`` is their purpose, or "" if all servers do the same work.
+    """A group of identical servers.
 
-    ``capacity_per_s``: the requests served with one server down, if that is tolerated. ``need``: the minimum for
-    each server.
+    - ``role``: their purpose; "" if all servers do the same work.
+    - ``capacity_per_s``: the requests per second that the group serves. If the cluster tolerates a failure, this is
+      the rate with one server down.
+    - ``need``: the minimum hardware for each server.
     """
 
     count: int
@@ -51,10 +56,12 @@ class Size:
 class Alternative:
     """One way to run the application.
 
-    ``costs``: (item, monthly price). ``outage_s``: after one server fails; infinite if that server must return.
-    ``downtime_s``: in a typical year, including site outages. ``hours``: labour per month.
-    ``misses``: unmet goals, as (question key, reason).
-    ``loses``: the strictest data loss goal that is met when a server fails; None if all data is lost.
+    - ``costs``: (item, monthly price) pairs.
+    - ``outage_s``: the outage after one server fails; infinite if it lasts until that server is back.
+    - ``downtime_s``: the total downtime in a typical year, including outages of the whole site.
+    - ``data_loss``: the strictest goal for data loss that is met when a server fails; None if all data is lost.
+    - ``labour_hours``: the hours of work per month.
+    - ``missed_goals``: the goals that are not met, as (question key, reason).
     """
 
     name: str
@@ -77,7 +84,7 @@ class Alternative:
         return self.monthly + self.hours * prices.hour
 
     def has_little_margin(self, answers: Answers) -> bool:
-        """Return whether a manual repair that overran by 50 %, as is common, would miss the outage goal."""
+        """Return whether a manual repair would miss the outage goal if it took 50 % longer, as repairs often do."""
         return self.outage_s >= HOUR_S and 1.5 * self.outage_s > answers.outage_s
 
 
@@ -94,7 +101,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Remedy:
-    """A change verified by planning with it, and the resulting cluster, which meets all goals."""
+    """A change of the answers with which planning has succeeded, and the resulting cluster, which meets all goals."""
 
     change: Change
     cluster: Alternative
@@ -102,7 +109,13 @@ class Remedy:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Why Holdfast does not fit: the question's key, the reason (a clause), advice (sentences), changes to try."""
+    """A reason why Holdfast does not fit.
+
+    - ``key``: the key of the question whose answer causes the refusal.
+    - ``reason``: a clause that states the reason.
+    - ``advice``: whole sentences that say what to do instead.
+    - ``changes``: changed answers that might remove the refusal.
+    """
 
     key: str
     reason: str
@@ -114,7 +127,8 @@ class Refusal:
 class Proposal:
     """The outcome of planning. Without ``refusals`` Holdfast fits, and the ``remedies`` are ways to save money.
 
-    ``cluster``: the cluster in the cluster file, if one can be built. ``alternatives`` include it, cheapest first.
+    - ``cluster``: the cluster that the cluster file describes; None if no cluster can be built.
+    - ``alternatives``: all compared ways to run the application, including that cluster, cheapest first.
     """
 
     answers: Answers

@@ -29,7 +29,7 @@ from holdfast.model.errors import UsageError
 from holdfast.model.fields import FieldError
 
 Planner = Callable[[Answers], Proposal]
-# A saving is suggested only if it reduces the price to less than this share.
+# A cheaper plan is suggested only if it costs less than this share of the proposed price.
 MAX_SAVING_RATIO = 0.75
 
 
@@ -62,8 +62,9 @@ def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:
 
     def plan(variant: Answers) -> Proposal:
         proposal = _evaluate_design(replace(variant, servers=0), prices, design)
-        breakers = (refusal for refusal in verdict.deal_breakers(proposal.answers, prices) if refusal.key != "budget")
-        return replace(proposal, refusals=(*breakers, *verdict.mismatches(variant, design.spec), *proposal.refusals))
+        all_refusals = verdict.deal_breakers(proposal.answers, prices)
+        refusals = (refusal for refusal in all_refusals if refusal.key != "budget")
+        return replace(proposal, refusals=(*refusals, *verdict.mismatches(variant, design.spec), *proposal.refusals))
 
     return _plan_with_remedies(plan, answers)
 
@@ -72,7 +73,7 @@ def _candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers, Alt
     """Yield the clusters worth comparing, each with the smallest sufficient standby site if one is requested."""
     counts = {1, MIN_SERVERS, SERVERS_FOR_TWO_FAILURES, answers.servers or 1}
     if (needed_processors := processors_needed(answers, estimate_load(answers))) > MIN_SERVERS:
-        # A fourth server survives no more failures, but it may let all be a size smaller.
+        # Four servers survive no more failures than three, but each of them may be one size smaller.
         counts.add(MIN_SERVERS + 1)
     if needed_processors > APP_PROCESSORS:
         counts.add(max(MIN_SERVERS, MIN_SERVERS * bool(answers.databases) + app_server_count(answers)))
@@ -92,15 +93,15 @@ def _candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers, Alt
 
 
 def _choose_servers(answers: Answers, prices: Prices) -> Servers:
-    """Return the servers of the cheapest cluster that meets the goals, or else misses only the budget."""
+    """Return the servers of the cheapest cluster that meets the goals, or else of the one that misses the fewest."""
 
     def rank(candidate: tuple[Servers, Alternative]) -> tuple[float, ...]:
         servers, alternative = candidate
-        missed, single = dict(alternative.misses).keys(), len(servers.hosts) == 1
-        is_unwise_single = single and bool(missed - {"budget"} or answers.existing >= MIN_SERVERS)
-        price_over_budget = alternative.monthly if "budget" in missed else 0
+        missed_goals, is_single = dict(alternative.misses).keys(), len(servers.hosts) == 1
+        is_unwise_single = is_single and bool(missed_goals - {"budget"} or answers.existing >= MIN_SERVERS)
+        price_over_budget = alternative.monthly if "budget" in missed_goals else 0
         return (
-            len(missed - {"budget"}),
+            len(missed_goals - {"budget"}),
             is_unwise_single,
             price_over_budget,
             alternative.has_little_margin(answers),
@@ -128,43 +129,49 @@ def _evaluate_design(answers: Answers, prices: Prices, design: Design) -> Propos
 
 
 def _plan_with_remedies(plan: Planner, answers: Answers) -> Proposal:
-    """Return the proposal with the verified changes that resolve its refusal or save much; within budget first."""
+    """Return the proposal with its remedies: changed answers that resolve its first refusal, or that save much money.
+
+    Remedies that keep the budget come first.
+    """
     proposal = plan(answers)
     key, changes = next(
         ((refusal.key, refusal.changes) for refusal in proposal.refusals), ("", tuple(verdict.savings(proposal)))
     )
-    tried = {
+    remedy_by_edits = {
         frozenset(remedy.change.answers.items()): remedy
         for change in changes
         for remedy in _try_change(plan, answers, change, key)
     }
-    remedies = [remedy for edits, remedy in tried.items() if not any(other_edits < edits for other_edits in tried)]
+    # Drop a remedy if another one needs only a subset of its edits.
+    remedies = [
+        remedy for edits, remedy in remedy_by_edits.items() if not any(other < edits for other in remedy_by_edits)
+    ]
     if proposal.cluster and key in ("", "budget"):
         max_price = MAX_SAVING_RATIO * proposal.cluster.monthly
-        sufficient = [
+        budget_fixes = [
             remedy for remedy in remedies if key and (remedy.change in changes or key not in remedy.change.answers)
         ]
-        remedies = [remedy for remedy in remedies if remedy in sufficient or remedy.cluster.monthly < max_price]
+        remedies = [remedy for remedy in remedies if remedy in budget_fixes or remedy.cluster.monthly < max_price]
     return replace(proposal, remedies=tuple(sorted(remedies, key=lambda remedy: "budget" in remedy.change.answers)))
 
 
 def _try_change(
-    plan: Planner, answers: Answers, change: Change, refusal_key: str, last: bool = False
+    plan: Planner, answers: Answers, change: Change, refusal_key: str, is_final: bool = False
 ) -> Iterator[Remedy]:
     """Yield the remedies that start with ``change``, which must resolve the refusal ``refusal_key``.
 
-    Unless ``last`` is set, the change is extended by those that any remaining refusal suggests.
+    If other refusals remain, the change is extended by the changes that they suggest, unless ``is_final`` is set.
     """
     with suppress(UsageError, FieldError):
         proposal = plan(interpret_answers({**answers.given, **change.answers}))
-        missed = [refusal.key for refusal in proposal.refusals]
-        if proposal.cluster and not missed:
+        refusal_keys = [refusal.key for refusal in proposal.refusals]
+        if proposal.cluster and not refusal_keys:
             yield Remedy(change, proposal.cluster)
-        # A saving helps even if the budget must still rise.
-        elif not last and (refusal_key == "budget" or refusal_key not in missed):
-            savings = tuple(verdict.savings(proposal)) if missed == ["budget"] else ()
+        # A change that saves money is pursued even if the budget is still exceeded.
+        elif not is_final and (refusal_key == "budget" or refusal_key not in refusal_keys):
+            savings = tuple(verdict.savings(proposal)) if refusal_keys == ["budget"] else ()
             for further_change in (*savings, *proposal.refusals[0].changes[:1]):
                 if further_change.answers.keys().isdisjoint(change.answers):
                     yield from _try_change(
-                        plan, answers, change + further_change, refusal_key, last=further_change in savings
+                        plan, answers, change + further_change, refusal_key, is_final=further_change in savings
                     )

@@ -14,8 +14,8 @@ from holdfast.design.planning.software import DATABASES, SOFTWARE
 class Question:
     """A question that offers a ``menu``, parses a quantity with ``read``, or else accepts any text.
 
-    ``default``: the default answer, or "" if it is derived from others.
-    ``unit``: the suffix of its field in `Answers`.
+    - ``default``: the default answer; "" if that is derived from other answers.
+    - ``unit``: the suffix, such as "_gb", that turns the question's key into the name of its field in `Answers`.
     """
 
     text: str

@@ -144,7 +144,7 @@ def interpret_answers(given: Mapping[str, str]) -> Answers:
 
 def _reconcile(answers: Answers) -> Answers:
     """Mark as unused the answers that other answers make pointless or impossible."""
-    apps, given, unused = answers.apps, answers.given, list(answers.unused)
+    apps, texts, unused = answers.apps, answers.given, list(answers.unused)
     if answers.rush and answers.peak == 1:
         unused.append(("peak", f"{answers.rush}, which is no more than the usual traffic"))
         answers = replace(answers, rush=None)
@@ -157,7 +157,7 @@ def _reconcile(answers: Answers) -> Answers:
             answers, extras=tuple(extra for extra in answers.extras if extra != Extra.STAGING) or (Extra.NONE,)
         )
     if not answers.databases:
-        unused += [(key, given[key]) for key in ("data", "data_growth") if key in given]
+        unused += [(key, texts[key]) for key in ("data", "data_growth") if key in texts]
         answers = replace(answers, data_gb=0.0, data_growth_gb=0.0)
     return replace(answers, unused=tuple(unused))
 
@@ -185,8 +185,8 @@ def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> It
             "each application has one database", f"name one for all, or one each for {', '.join(configurable)}"
         )
     database_cycle = cycle(databases)
-    for kind, name, times, _ in app_picks:
-        yield App(name, times, kind, kind.database if kind.fixed else next(database_cycle, kind.database))
+    for kind, name, count, _ in app_picks:
+        yield App(name, count, kind, kind.database if kind.fixed else next(database_cycle, kind.database))
 
 
 def _derive_default(key: str, earlier: Mapping[str, Any]) -> Any:
@@ -208,7 +208,7 @@ def _derive_default(key: str, earlier: Mapping[str, Any]) -> Any:
         case "loss":
             return Loss.HOUR if earlier["outage_s"] > 4 * HOUR_S or earlier["servers"] == 1 else Loss.NONE
         case "page_ms":
-            # The split of traffic between applications is unknown, so give the slowest the most weight.
+            # It is unknown how the traffic is split between the applications, so the slowest gets the most weight.
             times_ms = [app_pick.choice.page_ms for app_pick in earlier["software"]]
             return round(mean((max(times_ms), mean(times_ms))))
     return []
@@ -272,23 +272,23 @@ def read_answers(text: str, file: str) -> Answers:
         raise SpecError(
             syntax_errors or [LocatedError(file, 1, 1, "this file contains no answers", "write software: PHP")]
         )
-    given = {}
+    texts = {}
     errors: list[LocatedError] = []
     # The databases must fit the applications, so they are read last.
     for key, entry in sorted(root.value.items(), key=lambda item: item[0] == "database"):
         try:
-            given[key] = validate_answer(key, _as_written(entry.node))
+            texts[key] = validate_answer(key, _as_written(entry.node))
             if key == "database" and not errors:
-                interpret_answers(given)
+                interpret_answers(texts)
         except FieldError as error:
             errors.append(LocatedError(file, entry.at.line, entry.at.column, f"{key[:60]}: {error}", error.hint))
     if errors:
         raise SpecError(errors)
-    return interpret_answers(given)
+    return interpret_answers(texts)
 
 
 def _as_written(node: yamltext.Node) -> str:
-    """Return a value as it was typed: to YAML, 40.000 is forty."""
+    """Return a value as it was typed. YAML would read 40.000 as forty, although it may mean forty thousand."""
     if isinstance(node.value, dict):
         raise FieldError("must be an answer or a list, not a mapping")
     if isinstance(node.value, tuple):

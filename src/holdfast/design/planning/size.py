@@ -12,21 +12,22 @@ from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, form
 # The kinds of layers that use the resources of one server.
 Duties = frozenset[str]
 
-# Most visitors of a shop only browse. In a rush, and in any other business, people come in order to buy.
+# Most visitors of a shop only browse, so an order takes many visits. In a rush, and in other kinds of business,
+# people come in order to buy, and the smaller number applies.
 VISITS_PER_ORDER, VISITS_PER_SURE_ORDER = 30, 5
 REQUESTS_PER_VISIT = {Business.SHOP: 8, Business.SITE: 4, Business.ASSOCIATION: 5, Business.WHOLESALE: 20}
 REQUESTS_PER_VISIT |= {Business.SERVICE: 40, Business.RECORDS: 60, Business.OTHER: 20}
-# Background jobs add to the work of requests. An idle application, worker or cache still takes memory.
+# Background jobs multiply the work of requests by JOBS_FACTOR. An idle application, worker or cache takes IDLE_GB.
 JOBS_FACTOR, IDLE_GB = 1.25, 0.25
 MAX_PLANNED_CONNECTIONS = 1000
-# The busiest hour's share of a day, and its busiest minutes as a multiple of its average.
+# The busiest hour has this share of a day's traffic. Its busiest minutes have this multiple of the hour's average.
 BUSY_HOUR, BUSY_MINUTES = 0.12, 2.0
 # Above this processor utilization, requests start to queue.
 MAX_CPU_LOAD = 0.7
 # A disk that is fuller than this should be enlarged.
 MAX_DISK_USAGE = 0.8
-# Measured (`benchmarks/price.py`, `benchmarks/idle.py`): a page's processor time on a cluster as a multiple of that
-# on one plain server, and the processors used by an idle host that runs every layer.
+# On a cluster, a page takes CLUSTER_OVERHEAD times the processor time that it takes on one plain server
+# (`benchmarks/price.py`). An idle host that runs every layer uses IDLE_PROCESSORS (`benchmarks/idle.py`).
 CLUSTER_OVERHEAD, IDLE_PROCESSORS = 1.25, 0.15
 # The database's share of the work for a request. It all falls on the leader, however many replicas there are.
 DATABASE_SHARE = 0.2
@@ -34,7 +35,8 @@ SYSTEM_MEMORY_GB, SYSTEM_DISK_GB, METRICS_GB, MIN_LOGS_GB = 2.0, 20, 8, 10
 MIN_DISK_GB, MAX_DISK_GB = 40, 30_000
 # The share of the data that should be cached in memory, and the largest useful cache.
 HOT_DATA_SHARE, MAX_HOT_GB = 0.1, 48
-# Multiples of the data size: the database with its log and index rebuilds; two weeks of compressed backups.
+# Disk space as a multiple of the data's size. A database also needs room for its log and for rebuilding indexes.
+# The other two factors are for two weeks of compressed backups.
 DATABASE_DISK_FACTOR, DATABASE_BACKUPS, UPLOAD_BACKUPS = 1.5, 1.5, 1.2
 LINES_PER_REQUEST, QUIET_LINES_PER_DAY, LINE_GB = 3, 600_000, 50e-9
 
@@ -116,14 +118,14 @@ def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], host
     """
     load, sizes = estimate_load(answers), []
     cpus = processors_needed(answers, load) * CLUSTER_OVERHEAD
-    serving = max(1, sum("app" in duties for duties in hosts) - hosts_down)
+    working_app_hosts = max(1, sum("app" in duties for duties in hosts) - hosts_down)
     has_database = any("database" in duties for duties in hosts)
     worker_gb = max(app.software.worker_gb for app in answers.apps)
     for role in dict.fromkeys(_role(duties, has_database) for duties in hosts):
         role_hosts = [duties for duties in hosts if _role(duties, has_database) == role]
         runs_app, runs_db = "app" in role_hosts[0], "database" in role_hosts[0]
-        app_share = runs_app * (1 - DATABASE_SHARE * has_database) / serving
-        busy = cpus * (app_share + runs_db * DATABASE_SHARE)
+        app_share = runs_app * (1 - DATABASE_SHARE * has_database) / working_app_hosts
+        busy_cpus = cpus * (app_share + runs_db * DATABASE_SHARE)
         memory = {
             "the system": SYSTEM_MEMORY_GB,
             "applications": runs_app * (2 * max(1, cpus * app_share) * worker_gb + IDLE_GB * (answers.app_count - 1)),
@@ -136,26 +138,26 @@ def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], host
         }
         used_gb = max(_disk_usage_gb(answers, load, duties, has_database) for duties in role_hosts)
         disk_gb = max(MIN_DISK_GB, _round_up(used_gb / MAX_DISK_USAGE, 20))
-        min_cpus = busy + IDLE_PROCESSORS
-        adequate = [
+        min_cpus = busy_cpus + IDLE_PROCESSORS
+        adequate_servers = [
             candidate
             for candidate in prices.servers
             if candidate.processors >= min_cpus and candidate.memory_gb >= sum(memory.values())
         ]
-        if not adequate or disk_gb > MAX_DISK_GB:
+        if not adequate_servers or disk_gb > MAX_DISK_GB:
             return ()
-        server = min(adequate, key=lambda candidate: candidate.price)
-        need, owned = Hardware(ceil(min_cpus), ceil(sum(memory.values())), disk_gb), answers.existing_size
+        server = min(adequate_servers, key=lambda candidate: candidate.price)
+        need, existing_size = Hardware(ceil(min_cpus), ceil(sum(memory.values())), disk_gb), answers.existing_size
         if (
-            owned
-            and owned.can_run(need)
+            existing_size
+            and existing_size.can_run(need)
             and answers.existing >= len(hosts)
             and answers.second_place != SecondPlace.STANDBY
         ):
             server = server.model_copy(
-                update={"processors": int(owned.processors), "memory_gb": int(owned.memory_gb)}
+                update={"processors": int(existing_size.processors), "memory_gb": int(existing_size.memory_gb)}
             )
-        capacity_per_s = load.planned_per_s * (server.processors - IDLE_PROCESSORS) / busy if busy else inf
+        capacity_per_s = load.planned_per_s * (server.processors - IDLE_PROCESSORS) / busy_cpus if busy_cpus else inf
         sizes.append(Size(len(role_hosts), role, server, capacity_per_s, need))
     return tuple(sizes)
 
@@ -171,7 +173,8 @@ def _role(duties: Duties, has_database: bool) -> str:
 
 
 def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: bool) -> float:
-    # Any kind of application may hold nearly all of the data. Those of one kind share it evenly.
+    # A staging copy needs room for the data of one application. In the worst case, one kind of application has nearly
+    # all the data. The applications of that kind are assumed to share it evenly.
     sharing_apps = min((app.count for app in answers.apps if app.software.sample != "static"), default=1)
     staged_share = 1 / sharing_apps if Extra.STAGING in answers.extras else 0.0
     logs_copies = 2 if load.logs_gb > MIN_LOGS_GB else 1

@@ -5,9 +5,11 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database product. ``alternative_protection``: the advice, if Holdfast has no ``engine`` for it.
+    """A database product.
 
-    ``connections``: its default connection limit.
+    - ``engine``: the engine that runs it; "" if Holdfast has none.
+    - ``connections``: its default connection limit.
+    - ``alternative_protection``: how to protect the data without Holdfast, if there is no engine.
     """
 
     name: str
@@ -42,10 +44,13 @@ CACHE_DESCRIPTION = "a cache for sessions or pages: Redis"
 
 @dataclass(frozen=True, slots=True)
 class Software:
-    """A kind of application. ``sample``: the starter application used as its placeholder. ``database``: the default.
+    """A kind of application. ``page_ms`` and ``worker_gb`` are rules of thumb.
 
-    ``page_ms``: processor time for one page with its queries. ``worker_gb``: the memory of one process. Both are
-    rules of thumb. ``unsupported_reason``: why Holdfast cannot run it; ``advice`` then gives an alternative.
+    - ``page_ms``: the processor time for one page with its queries.
+    - ``sample``: the starter application that a new cluster gets in place of the real one.
+    - ``database``: the default database.
+    - ``worker_gb``: the memory of one process.
+    - ``unsupported_reason``: why Holdfast cannot run the software, if so. ``advice`` then names an alternative.
     """
 
     name: str
@@ -63,7 +68,7 @@ class Software:
 
     @property
     def fixed(self) -> bool:
-        """Whether its requirements are fixed: the default database, and no job queue."""
+        """Whether the user has no choice: the software always uses its default database, and never a job queue."""
         return self.sample == "wordpress" or self.database is NO_DATABASE
 
     def __str__(self) -> str:

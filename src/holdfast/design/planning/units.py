@@ -61,7 +61,7 @@ def unclear_error(text: str) -> FieldError:
 
 
 def parse_number(text: str, whole: bool = False) -> float:
-    """Parse a number in English or continental notation. ``whole``: the number is a count, so 1.500 is 1500."""
+    """Parse a number in English or continental notation. With ``is_count``, 1.500 can only mean 1500."""
     match = re.fullmatch(rf"({_DIGITS}) ?({'|'.join(_MULTIPLES)})?", text)
     if not match:
         raise unclear_error(text)
@@ -108,7 +108,7 @@ def split_period(text: str) -> tuple[str, float]:
     """Split "40 orders a month" into "40 orders" and the period in seconds, which is 0 if the text names none."""
     separator = r" ?/ ?| (?:(?:in|within|over)(?: an?| the first)?|on a|an?|per|each|every) | (?=\w+ly$)"
     match = re.fullmatch(rf"(.+?)(?:{separator})({_DIGITS})? ?([a-z]+(?: day)?)", text)
-    # "/m" may be a minute or a month.
+    # "/m" is not accepted as a period, because it may mean a minute or a month.
     period_s = parse_number(match[2] or "1") * _unit_s(match[3]) if match and match[3] != "m" else 0.0
     return (match[1], period_s) if match and period_s else (text, 0.0)
 

@@ -13,7 +13,8 @@ from holdfast.design.planning.size import MAX_DISK_GB, processors_needed
 from holdfast.design.planning.units import HOUR_S, MINUTE_S, MONTH_S, format_estimate
 from holdfast.model.spec import Spec
 
-# From these sizes on, object storage and dedicated servers are much cheaper than five copies on cloud volumes.
+# A cluster keeps five copies of its uploads, counting backups. On cloud volumes that is expensive: from LARGE_DATA_GB
+# on, object storage is much cheaper, and from DEDICATED_GB on, dedicated servers are.
 LARGE_DATA_GB, DEDICATED_GB = 100, 500
 LARGE_LOGS_GB = 30
 MAX_APPS, AGENCY_HOURS, RARE_PEAK = 60, 5, 10
@@ -57,8 +58,8 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
         reason = f"even one small server costs about {prices.format_price(min_price)} a month, and your budget is "
         yield Refusal("budget", reason + prices.format_with_conversion(answers.budget), hosting_advice)
     if answers.has_uploads and all(app.software is software.CONTAINER for app in answers.apps):
-        instead = "Keep uploads in object storage, or run the application without a container."
-        yield Refusal("storage", "containers cannot share a folder of uploads", instead, (_BUCKET,))
+        advice = "Keep uploads in object storage, or run the application without a container."
+        yield Refusal("storage", "containers cannot share a folder of uploads", advice, (_BUCKET,))
     if answers.servers == 2:
         reason = "automatic failover needs three servers: two cannot tell which of them is cut off"
         add_third = Change("add a third server", {"servers": "3"})
@@ -173,10 +174,13 @@ def _format_rounded_up(length_s: float) -> str:
 
 
 def savings(proposal: Proposal) -> Iterator[Change]:
-    """Yield changes that may make the cluster cheaper. A remark "only if ..." carries a condition into the plan."""
+    """Yield changes that may make the cluster cheaper.
+
+    If a change has a condition, its answer states that as a remark "(only if ...)", which the plan then shows.
+    """
     answers, is_shop = proposal.answers, proposal.answers.business is Business.SHOP
-    doubling = answers.growth >= 2 or answers.data_growth_gb >= max(answers.data_gb, LARGE_DATA_GB)
-    horizons_months = (12, 6, 3) if doubling else (12,)
+    grows_fast = answers.growth >= 2 or answers.data_growth_gb >= max(answers.data_gb, LARGE_DATA_GB)
+    horizons_months = (12, 6, 3) if grows_fast else (12,)
     for count in horizons_months:
         if count * MONTH_S < answers.horizon_s:
             yield Change(f"buy for the next {count} months only, then plan again", {"horizon": f"{count}months"})

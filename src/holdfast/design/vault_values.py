@@ -1,0 +1,29 @@
+"""Complete a spec with the facts that commands record in the vault instead of the cluster file."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from types import MappingProxyType
+
+from holdfast.model.parts import GIVEN, IMPORTED
+from holdfast.model.rotation import PHASE, Phase
+from holdfast.model.spec import Spec
+from holdfast.model.staging import stagings_in
+from holdfast.model.survivor import lost_hosts_in
+
+
+def with_vault(spec: Spec, vault: Mapping[str, str]) -> Spec:
+    """Return the spec with the vault's secret variables, imports, staging copies, lost hosts and rotation phase."""
+    variables: dict[str, tuple[str, ...]] = {}
+    for name in sorted(vault):
+        prefix, _, rest = name.partition("/")
+        layer, _, variable = rest.partition("/")
+        if prefix == GIVEN:
+            variables[layer] = (*variables.get(layer, ()), variable.upper())
+    return replace(
+        spec,
+        given=MappingProxyType(variables),
+        imported=tuple(name.removeprefix(IMPORTED) for name in sorted(vault) if name.startswith(IMPORTED)),
+        stagings=stagings_in(vault, spec.layers),
+        lost=lost_hosts_in(vault),
+        rotation=Phase(vault.get(PHASE, "")),
+    )
