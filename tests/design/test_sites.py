@@ -1,8 +1,7 @@
 """Two sites in the file, in the design, and in what the operator is told."""
 
-import json
 import re
-from dataclasses import asdict, replace
+from dataclasses import replace
 
 import pytest
 
@@ -10,6 +9,7 @@ from holdfast.components.haproxy.build import CONFIG, SESSIONS_PROGRAM, build
 from holdfast.components.postgres.service import standby
 from holdfast.design.cluster_status import derive_status
 from holdfast.design.errors import SpecError
+from holdfast.host import records
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output, Reading, State
@@ -74,7 +74,7 @@ def seen(term: Term, writer: str, hosts: str = "abcz", lag_s: float = 1.0, count
     view = SiteView(
         100.0, term, True, {name: Message(term, True, {"database": each}) for name, each in reports.items()}
     )
-    answer = Output(0, f"100.0\n{json.dumps(asdict(view))}")
+    answer = Output(0, f"100.0\n{records.to_json(view)}")
     asked = (Member("sitekeeper", host) for host in hosts)
     return {each: design().components["sitekeeper"].probes(design().contexts[each])[0].read(answer) for each in asked}
 

@@ -85,7 +85,7 @@ def identity(host: str, *addresses: str, mtu: int = 1500, **other: Any) -> Ident
 
 def mounted(path: str, **other: Any) -> dict[str, Any]:
     places = (replace(each, mount=path, **other) if each.path == path else each for each in FIT.places)
-    return {"places": tuple(places)}
+    return {"paths": tuple(places)}
 
 
 def apt(**other: Any) -> dict[str, Any]:
@@ -105,17 +105,22 @@ def verdicts(found: Iterable[Finding]) -> list[tuple[str, bool]]:
 def test_fit_servers_pass_in_silence() -> None:
     assert judged() == ()
     assert judged(container=True, time_servers={}, **apt(missing=())) == ()
-    assert judged(**mounted("/var/lib", free_inodes=None), **apt(removed=("systemd-timesyncd",))) == ()
+    assert judged(**mounted("/var/lib", free_inodes=None), **apt(to_remove=("systemd-timesyncd",))) == ()
 
 
 @pytest.mark.parametrize(
     ("facts", "check", "refuses", "words"),
     [
-        ({"lacking": ("CAP_NET_ADMIN",), "mapped": True}, Check.CONTAINER, True, "CAP_NET_ADMIN"),
+        (
+            {"missing_capabilities": ("CAP_NET_ADMIN",), "in_user_namespace": True},
+            Check.CONTAINER,
+            True,
+            "CAP_NET_ADMIN",
+        ),
         ({"modes": {"/tmp": 0o755, "/etc/passwd": 0o644}}, Check.MOUNT, True, "mode 755"),
-        ({"masked": ("nginx.service",)}, Check.SERVICES, False, "masked nginx"),
-        ({"in_use": ("/var/lib/etcd",)}, Check.SERVICES, False, "earlier use"),
-        ({"mapped": True}, Check.CONTAINER, False, "unprivileged"),
+        ({"masked_units": ("nginx.service",)}, Check.SERVICES, False, "masked nginx"),
+        ({"used_data_folders": ("/var/lib/etcd",)}, Check.SERVICES, False, "earlier use"),
+        ({"in_user_namespace": True}, Check.CONTAINER, False, "unprivileged"),
         ({"memory_bytes": 480 * MB}, Check.MEMORY, True, "480 MB"),
         ({"memory_bytes": 980 * MB}, Check.MEMORY, False, "980 MB"),
         ({"available_bytes": 90 * MB}, Check.MEMORY, False, "90 MB"),
@@ -132,7 +137,7 @@ def test_fit_servers_pass_in_silence() -> None:
         ({"time_servers": {"x": False, "y": True}}, Check.CLOCK, False, "from x"),
         ({"time_servers": {"x": False}, "synchronised": True}, Check.CLOCK, False, "from x"),
         ({"time_servers": {"x": False}, "container": True}, Check.CLOCK, False, "from x"),
-        ({"resolved": None}, Check.DNS, False, "DNS"),
+        ({"resolved_names": None}, Check.DNS, False, "DNS"),
         ({"default_route": False}, Check.ADDRESS, False, "default route"),
         (apt(source_errors=("404",), update_fails=True), Check.PACKAGES, True, "404"),
         (apt(source_errors=("404",), update_fails=True, missing=()), Check.PACKAGES, False, "404"),
@@ -145,18 +150,21 @@ def test_fit_servers_pass_in_silence() -> None:
         (apt(releases=(*PACKAGES.releases, "sid")), Check.PACKAGES, False, "sid"),
         (apt(unfinished=("vim",)), Check.PACKAGES, False, "interrupted"),
         (apt(unfinished=("vim",), locked_by="apt"), Check.PACKAGES, False, "in use"),
-        ({"running": ("ufw.service",), "filters": ("ip filter",)}, Check.SERVICES, False, "ufw"),
+        ({"running_units": ("ufw.service",), "filters": ("ip filter",)}, Check.SERVICES, False, "ufw"),
         ({"filters": ("inet own",)}, Check.SERVICES, False, "inet own"),
-        ({"failed": ("x.service",)}, Check.SERVICES, False, "x.service"),
+        ({"failed_units": ("x.service",)}, Check.SERVICES, False, "x.service"),
         ({"listeners": (Listener("tcp", 443, "nc", "x.service"),)}, Check.PORTS, True, "443"),
         (
-            {"listeners": (Listener("tcp", 443, "nc", "x.service"),), "in_the_way": {"x.service": ("443",)}},
+            {
+                "listeners": (Listener("tcp", 443, "nc", "x.service"),),
+                "conflicting_services": {"x.service": ("443",)},
+            },
             Check.TAKEOVER,
             True,
             "443",
         ),
-        ({"claimed": {VIP: ("02:00:00:00:00:01",)}}, Check.VIP, True, "in use"),
-        ({"claimed": {ADDRESSES["b"]: ("02:00:00:00:00:01",)}}, Check.ADDRESS, False, "also answers"),
+        ({"macs_by_address": {VIP: ("02:00:00:00:00:01",)}}, Check.VIP, True, "in use"),
+        ({"macs_by_address": {ADDRESSES["b"]: ("02:00:00:00:00:01",)}}, Check.ADDRESS, False, "also answers"),
     ],
 )
 def test_a_mistake_on_a_server_is_named_once(facts: dict[str, Any], check: Check, refuses: bool, words: str) -> None:
@@ -198,7 +206,7 @@ def test_memory_is_held_against_what_the_file_gives_away(
 
 
 def test_the_floating_address_of_a_running_cluster_is_not_in_the_way() -> None:
-    assert judged(first=False, claimed={VIP: ("02:00:00:00:00:01",)}) == ()
+    assert judged(first=False, macs_by_address={VIP: ("02:00:00:00:00:01",)}) == ()
 
 
 @pytest.mark.parametrize(
@@ -288,8 +296,8 @@ def on_the_network(found: dict[str, Reach], spec: Spec | None = None) -> tuple[F
         ({"broken": Echo(error=NO_ANSWER)}, {(Check.REACH, True)}),
         ({"broken": Echo("c", "10.77.0.11")}, {(Check.ADDRESS, True)}),
         ({"broken": Echo("b", "10.77.0.1")}, {(Check.ADDRESS, True)}),
-        ({"passes_bytes": 1400}, {(Check.MTU, True)}),
-        ({"passes_bytes": 1400, "lost": 3}, {(Check.MTU, False), (Check.LOSS, False)}),
+        ({"max_packet_bytes": 1400}, {(Check.MTU, True)}),
+        ({"max_packet_bytes": 1400, "lost": 3}, {(Check.MTU, False), (Check.LOSS, False)}),
         ({"round_trip_s": 5.0}, {(Check.DELAY, False)}),
     ],
 )

@@ -132,8 +132,15 @@ def _exclude_known(findings: Iterable[Finding], known_keys: set[tuple[str, str, 
 
 
 def _finding_json(finding: Finding) -> dict[str, Any]:
-    keys = ("check", "subject", "severity", "what", "evidence", "remedy", "hosts")
-    return {key: getattr(finding, key) for key in keys} | {"severity": finding.severity.label}
+    return {
+        "check": finding.check,
+        "subject": finding.subject,
+        "severity": finding.severity.label,
+        "what": finding.what,
+        "evidence": finding.evidence,
+        "remedy": finding.remedy,
+        "hosts": finding.hosts,
+    }
 
 
 def _parse_finding(data: Mapping[str, Any]) -> Finding:

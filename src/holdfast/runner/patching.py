@@ -5,9 +5,10 @@ import json
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import replace
 
 from holdfast.design.design import Design
+from holdfast.host import records
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, parse_json_object
@@ -124,7 +125,7 @@ async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
         ctx.tell(replace(event, text=without_secrets(ctx, event.text)))
 
     try:
-        await call_patch_tool(ctx.fleet.wires[step.host], "begin", asdict(step.order))
+        await call_patch_tool(ctx.fleet.wires[step.host], "begin", records.dump(step.order))
     except HelperError as error:
         raise RunError(f"{step.host}: {error}") from error
     if failure := await follow(ctx.fleet, step.host, connect, report):

@@ -7,10 +7,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from pydantic import TypeAdapter, ValidationError
-
 from holdfast.audit.exposure import send_exposure
 from holdfast.audit.lists import VulnerabilityLists, load_newest_lists
+from holdfast.host import records
 from holdfast.lab.processes import find_running_machines
 from holdfast.model.errors import UsageError
 from holdfast.model.event import Event
@@ -102,8 +101,8 @@ async def _plan_patches(
             answer = await patching.call_patch_tool(
                 wire, "pending", {"names": names, "all": everything, "back": order.back}
             )
-            updates = TypeAdapter(Pending).validate_json(answer)
-        except ValidationError as error:
+            updates = records.parse(Pending, answer)
+        except records.MalformedError as error:
             raise HelperError("its answer cannot be read; holdfast apply brings it up to date") from error
         _warn_of_exposure(host, updates, exposure)
         return updates

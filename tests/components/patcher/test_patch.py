@@ -1,7 +1,7 @@
 """Patching: who goes when, what the gates refuse, what a rollback covers, and what status says."""
 
 import json
-from dataclasses import asdict, replace
+from dataclasses import replace
 
 import pytest
 
@@ -42,7 +42,7 @@ def test_a_simulation_of_apt_is_read() -> None:
         ("", "6.1", False),
         ("1.8", "", False),
     ]
-    assert records.parse(Turn, json.dumps(asdict(Turn(updates=found)))).updates == found
+    assert records.parse(Turn, records.to_json(Turn(updates=found))).updates == found
 
 
 def test_an_unfinished_host_goes_first_and_the_leader_last() -> None:

@@ -246,7 +246,7 @@ def test_a_link_is_moved_and_given_up_like_a_file(tmp_path: Path) -> None:
 
 def a_step(flag: Path) -> Data:
     name = flag.name
-    own = {"unless": ["test", "-e", str(flag)], "timeout_s": 5, "ahead": False}
+    own = {"unless": ["test", "-e", str(flag)], "timeout_s": 5, "needs_only_packages": False}
     return {"kind": "step", "key": f"step:{name}", "name": name, **own}
 
 

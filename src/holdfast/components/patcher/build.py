@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Iterator
-from dataclasses import asdict
 from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
@@ -122,6 +121,6 @@ def _member_record(neighbour: Neighbour) -> dict[str, Any]:
         "roles": neighbour.roles,
         "standby_roles": neighbour.standby_roles,
         "switchover": task and {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s},
-        "drain": drain and asdict(drain),
+        "drain": drain and {"out": drain.out, "back": drain.back, "settle_s": drain.settle_s},
     }
     return {key: field_value for key, field_value in record.items() if field_value}

@@ -2,8 +2,9 @@
 
 import json
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 
+from holdfast.host import records
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
 from holdfast.model.programs import LIBRARY, digest, package
@@ -154,7 +155,7 @@ def watcher_settings(context: Context) -> dict[str, object]:
             "near": near[0] if near and _is_first_watcher(context) else "",
             "far": far,
         },
-        "database": {**asdict(databases[0].offer.terms), "port": databases[0].offer.port},
+        "database": {**records.dump(databases[0].offer.terms), "port": databases[0].offer.port},
     }
 
 

@@ -71,7 +71,7 @@ def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data
     for part in parts_by_kind["certificate"]:
         install_certificate(ledger, member, part)
         emit_event(event="done", key=part["key"])
-    for part in [part for part in parts_by_kind["step"] if part["ahead"]]:
+    for part in [part for part in parts_by_kind["step"] if part["needs_only_packages"]]:
         run_step(part)
     regular_files = [part for part in parts_by_kind["file"] if not part["early"]]
     saved = {part["path"]: snapshot(Path(part["path"])) for part in regular_files}
@@ -90,7 +90,7 @@ def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data
         make_link(ledger, member, part)
     apply_units(ledger, member, parts_by_kind["unit"], [part["path"] for part in regular_files])
     write_ledger(ledger)
-    for part in [part for part in parts_by_kind["step"] if not part["ahead"]]:
+    for part in [part for part in parts_by_kind["step"] if not part["needs_only_packages"]]:
         if not run_step(part):
             # Later steps depend on the deferred one.
             return
@@ -133,8 +133,8 @@ def add_user(part: Data) -> None:
     name = part["name"]
     if inspect_user(part, {}).get("state") == "absent":
         options = ["--system", "--user-group", "--home-dir", part["home"], "--shell", "/usr/sbin/nologin"]
-        if part["number"] and is_uid_free(part["number"]):
-            options += ["--uid", str(part["number"])]
+        if part["uid"] and is_uid_free(part["uid"]):
+            options += ["--uid", str(part["uid"])]
         run_checked(["useradd", *options, name])
     elif lacks_group(user := pwd.getpwnam(name)):
         run_checked(["groupadd", "--system", "--gid", str(user.pw_gid), name])

@@ -68,6 +68,14 @@ class Preflight:
 
     def as_json(self) -> dict[str, Any]:
         """Return the result as stable JSON data (``schema_version`` 1)."""
-        keys = ("check", "hosts", "what", "remedy", "refuses")
-        obstacles = [{key: getattr(obstacle, key) for key in keys} for obstacle in self.obstacles]
+        obstacles = [
+            {
+                "check": obstacle.check,
+                "hosts": obstacle.hosts,
+                "what": obstacle.what,
+                "remedy": obstacle.remedy,
+                "refuses": obstacle.fails_preflight,
+            }
+            for obstacle in self.obstacles
+        ]
         return {"schema_version": 1, "examined": self.examined, "set_up": self.set_up, "obstacles": obstacles}
