@@ -108,7 +108,7 @@ class HttpTerms(Terms):
 class BalancerTerms(Terms):
     """The load balancer on every edge host, which picks an application server for each request.
 
-    - ``sockets``: the sockets to which the edge on the same host connects.
+    - ``sockets``: the location of the Unix sockets to which the edge on the same host connects.
     - ``changing``: the path of a file that exists while application servers are being changed one by one.
     """
 
