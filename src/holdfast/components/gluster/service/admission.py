@@ -45,7 +45,7 @@ class StaleEntry:
     """
 
     local: Entry
-    peer_entries: Mapping[Witness, Entry]
+    others: Mapping[Witness, Entry]
     sources: Mapping[Witness, PendingCounters]
 
     def is_superseded(self) -> bool:

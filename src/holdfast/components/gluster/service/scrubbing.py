@@ -58,7 +58,7 @@ class ScrubReport:
     ended_at: float
     cause: str
     healed: int
-    differing_paths: int
+    differing: int
     example: str
     full_at: float | None = None
 

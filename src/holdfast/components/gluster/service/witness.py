@@ -50,7 +50,7 @@ class Witness:
     """
 
     brick: str
-    brick_name: str
+    asker: str
     is_serving: bool = False
     pending_heals: int = 0
 
@@ -60,7 +60,7 @@ class AnswerLine:
     """One line of an answer: a changed entry, or the final reply. A line with neither is a heartbeat."""
 
     entry: Entry | None = None
-    reply: Witness | None = None
+    witness: Witness | None = None
 
 
 def ask_witness(host: str, request: WitnessRequest, on_entry: Callable[[Entry], None] = lambda _: None) -> Witness:

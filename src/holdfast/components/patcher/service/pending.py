@@ -29,7 +29,7 @@ class OpenUpdates(NamedTuple):
     fetched_s: float
     since_s: Mapping[str, float]
     holes: Vulnerabilities
-    fetch_problem: str = ""
+    unknown: str = ""
 
 
 def _load_open_updates() -> OpenUpdates:

@@ -54,7 +54,7 @@ class Listing:
     repository: int
     proven: float
     backups: list[Info] = field(default_factory=list)
-    archive_end: float = 0
+    newest: float = 0
     gaps: list[tuple[float, float]] = field(default_factory=list)
     error: str = ""
     fault: str = ""
