@@ -136,7 +136,7 @@ def victim(folder: Path) -> tuple[str, str]:
 async def measure(folder: Path, count: int, rate: float, path: str) -> dict[str, Any]:
     """Run the load, cut the power of one application host in it and give it back; return the figures."""
     design = open_design(folder / "cluster.yaml")
-    address = design.spec.entry.vip
+    address = design.spec.edge.vip
     if address is None:
         raise CommandError("the cluster has no floating address")
     host, holder = await asyncio.to_thread(victim, folder)

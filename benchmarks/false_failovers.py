@@ -112,7 +112,7 @@ class Trial:
             self.environment.hypervisor,
             (need for name in disturbance.faults for need in self.environment.faults[name].needs),
         )
-        return next((why for need in needs if hypervisor and (why := hypervisor.lacks(need))), "")
+        return next((why for need in needs if hypervisor and (why := hypervisor.unavailable_reason(need))), "")
 
     async def healthy(self) -> float:
         """Wait until all is well; return how long that took (s). Raises CommandError."""
@@ -212,7 +212,7 @@ def stop(plan: LabPlan, host: str) -> float:
 
     Not as an injection: its commands start programs, and a stop must not last half as long again as it should.
     """
-    silence, begun = partitions.silence(plan, host), time.monotonic()
+    silence, begun = partitions.drop_all_frames(plan, host), time.monotonic()
     try:
         run(silence.inject)
         freezer.run_freezer("freeze", plan.name, host)

@@ -119,7 +119,7 @@ def sizes(design: Design) -> dict[str, int]:
 
 def wanted_on(host: str, folder: Path, design: Design, values: Mapping[str, str]) -> dict[str, Any]:
     """Return what a host needs as plain data; its files lie in the folder."""
-    parts = [part for member in design.on(host) for part in design.parts[member]]
+    parts = [part for member in design.members_on(host) for part in design.parts[member]]
     files = [part for part in parts if isinstance(part, File)]
     return {
         "packages": sorted({part.name for part in parts if isinstance(part, Package)}),

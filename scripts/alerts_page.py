@@ -38,12 +38,12 @@ def written() -> dict[str, str]:
 def alerts_page() -> str:
     """Return docs/reference/alerts.md."""
     rows = (
-        f"| [{name}](#{name.lower()}) | {_urgency(each).lower()} | {_sentence(each.what)} |"
+        f"| [{name}](#{name.lower()}) | {_urgency(each).lower()} | {_sentence(each.message)} |"
         for name, each in alerts().items()
     )
     blocks = ["# Alerts", FRESH, INTRODUCTION, "\n".join(["| alert | urgency | message |", "|---|---|---|", *rows])]
     for name, each in alerts().items():
-        message = textwrap.fill(f'**{_urgency(each)}:** "{_sentence(each.what)}"', 120)
+        message = textwrap.fill(f'**{_urgency(each)}:** "{_sentence(each.message)}"', 120)
         blocks += [f"## {name}", message, written()[name]]
     return "\n\n".join(blocks) + "\n"
 

@@ -32,4 +32,4 @@ def databases_page() -> str:
 
 
 def _cell(given: Guarantees, feature: Feature) -> str:
-    return f"**No.** {given.lacks[feature]}" if feature in given.lacks else "yes"
+    return f"**No.** {given.missing_features[feature]}" if feature in given.missing_features else "yes"

@@ -13,7 +13,7 @@ from typing import Any
 from typer.core import TyperArgument
 
 from holdfast.cli.dispatch import load_command
-from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS
+from holdfast.cli.verbs import CHANGE, FIRST_STEPS, LOOK, TRY_OUT, VERBS
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.planning import questions
@@ -55,10 +55,10 @@ EXIT_MEANINGS = {
 
 # Section of verbs → what they do to servers.
 SERVERS = {
-    FIRST: "no server is asked",
+    FIRST_STEPS: "no server is asked",
     LOOK: "servers are read, nothing changes",
     CHANGE: "servers change",
-    PROVE: "machines of a lab on this computer; drills also run on your own servers, where the file allows them",
+    TRY_OUT: "machines of a lab on this computer; drills also run on your own servers, where the file allows them",
 }
 
 UNIT_FAULTS = {
@@ -225,7 +225,7 @@ def _purpose(name: str) -> str:
 
 def _meetings(component: Component) -> tuple[set[str], set[str]]:
     design = home(component.name)
-    declared = next((design.declarations[each] for each in design.of(component.name)), Declaration())
+    declared = next((design.declarations[each] for each in design.members_of(component.name)), Declaration())
     return {f"`{each.kind}`" for each in declared.offers}, {f"`{each.kind}`" for each in declared.needs}
 
 

@@ -85,7 +85,7 @@ def with_host(document: Document, spec: Spec, number: int) -> Document:
 
 
 def _free_address(spec: Spec, network: IPv4Network, number: int) -> str:
-    used_addresses = {site.entry.vip for site in spec.by_site}.union(
+    used_addresses = {site.edge.vip for site in spec.by_site}.union(
         *((host.address, host.public) for host in spec.hosts)
     )
     # The lab reserves the first and last addresses of the network.

@@ -30,7 +30,7 @@ def runtime_of(application: Layer) -> Runtime:
 def features_of(spec: Spec) -> Features:
     """Return the features of a file. The record stores their names, so a renamed feature counts as untested."""
     host_count = len(spec.by_site[0].hosts)
-    network = "provider's address" if spec.entry.moved_by_provider else "private network"
+    network = "provider's address" if spec.edge.moved_by_provider else "private network"
     return {
         "database": sorted({layer.engine for layer in spec.of_kind("database")}),
         "application": sorted({runtime_of(layer).value for layer in spec.of_kind("app")}),
@@ -46,7 +46,7 @@ def features_of(spec: Spec) -> Features:
 
 def _storage_kinds(spec: Spec) -> Iterator[str]:
     for layer in spec.of_kind("backup"):
-        off_site = ["S3" if storage.s3 else "SFTP" for storage in BackupOptions.of(layer).to if storage.elsewhere]
+        off_site = ["S3" if storage.s3 else "SFTP" for storage in BackupOptions.of(layer).to if storage.offsite]
         yield from off_site or ["backups on hosts"]
 
 

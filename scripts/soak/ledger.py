@@ -154,7 +154,9 @@ class Ledger:
         """Send a request on a new connection. The CA is read each time, because a rotation replaces it."""
 
         async def send() -> T:
-            client = HttpClient(f"https://{secrets.choice(self._addresses)}", self._authority, name=domain_of(till))
+            client = HttpClient(
+                f"https://{secrets.choice(self._addresses)}", self._authority, host_header=domain_of(till)
+            )
             try:
                 return await request(client)
             finally:

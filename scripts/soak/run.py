@@ -49,11 +49,7 @@ def set_up_cluster(operator: Operator) -> Ledger:
         operator.run("backup", "run", "-y")
     spec = operator.spec
     addresses = sorted(
-        {
-            site.entry.vip or site.host(host).external_address
-            for site in spec.by_site
-            for host in site.hosts_of("edge")
-        }
+        {site.edge.vip or site.host(host).external_address for site in spec.by_site for host in site.hosts_of("edge")}
     )
     return Ledger(
         addresses, folder / FOLDER / "ca.crt", list(cluster_file.till_databases(spec)), bool(spec.of_kind("files"))

@@ -17,7 +17,7 @@ from holdfast.lab import disk
 from holdfast.lab.lab import Lab
 from holdfast.lab.processes import machine_directory
 from holdfast.model.errors import Exit
-from holdfast.model.site_state import UNTIL
+from holdfast.model.site_state import COMPLETE_UNTIL_PREFIX
 from holdfast.model.spec import Spec
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, make_private_folder
@@ -215,7 +215,7 @@ def _lose_site(scene: Scene) -> None:
     streams += [(layer.name, uploads) for layer in spec.of_kind("files") for uploads in ledger.uploads.values()]
     for layer, receipts in streams:
         # All data must survive up to the time that the command reports.
-        until_s = max(float(member_facts.get(UNTIL + layer, 0)) for member_facts in facts)
+        until_s = max(float(member_facts.get(COMPLETE_UNTIL_PREFIX + layer, 0)) for member_facts in facts)
         if not until_s:
             raise SoakError(f"the cluster was healthy, but {standby} reports no complete copy of {layer}")
         scene.notes.append(f"the last {power_off_s - until_s:.0f} s of {layer} may be lost")

@@ -64,7 +64,7 @@ def test_a_vulnerability_is_there_until_a_version_of_its_own_release_mends_it() 
     vulnerability = LISTS.vulnerabilities["openssl"][0]
     versions = ("3.5.4-1~deb13u1", "3.5.4-1~deb13u2", "3.5.4-1~deb13u3", "3.0.18-1~deb12u1", "3.5.3-1", "3.5.5-1")
     assert [vulnerability.affects(each) for each in versions] == [True, False, False, False, True, False]
-    assert LISTS.vulnerabilities["hello"] == (Vulnerability("CVE-2026-3", "", (), remote=False, has_update=False),)
+    assert LISTS.vulnerabilities["hello"] == (Vulnerability("CVE-2026-3", "", (), is_remote=False, has_update=False),)
 
 
 @pytest.mark.parametrize("data", [b"", b"<html>", zlib.compress(b"VERSION 2\n"), zlib.compress(b"VERSION 1\n\n\n")])
@@ -80,7 +80,7 @@ def test_an_old_package_is_found_by_its_vulnerabilities() -> None:
     assert [(each.subject, each.severity) for each in found] == [("openssl", Severity.HIGH)]
     assert "CVE-2026-1, CVE-2026-2" in found[0].evidence
     used = replace(
-        LISTS, exploited=read_exploited(json.dumps({"vulnerabilities": [{"cveID": "CVE-2026-3"}]}).encode())
+        LISTS, exploited_names=read_exploited(json.dumps({"vulnerabilities": [{"cveID": "CVE-2026-3"}]}).encode())
     )
     found = list(packages.judge_packages("a", facts(), used))
     assert {each.subject: each.severity for each in found}["hello"] is Severity.CRITICAL
@@ -154,7 +154,7 @@ def test_a_port_without_a_need_is_found_from_everywhere(design: Design) -> None:
     assert ports.judge_ports(design, heard, tried(design, {})) == ()
     a, b = design.spec.host("a").address, design.spec.host("b").address
     heard["c"] = facts(listening=[{"protocol": "tcp", "port": 9999, "program": "nc"}]).listening
-    vip = str(design.spec.entry.vip)
+    vip = str(design.spec.edge.vip)
     found = ports.judge_ports(
         design, heard, tried(design, {"": {(a, 8888), (vip, 8888)}, "c": {(b, 7777), (a, 8888)}})
     )
@@ -180,7 +180,7 @@ def test_a_port_for_load_balancers_must_take_nobody_else() -> None:
 
 
 def test_the_floating_address_shows_only_what_is_for_everybody(design: Design) -> None:
-    vip = design.spec.entry.vip
+    vip = design.spec.edge.vip
     assert {port for address, port in ports.expected_targets(design, "a") if address == vip} == {22, 80, 443}
 
 
@@ -229,7 +229,7 @@ def test_an_answer_that_is_none_is_refused() -> None:
 
 def test_words_of_a_server_stay_words() -> None:
     evil = "<script>alert(1)</script> | [x](javascript:1) ![i](http://x/) \x1b[31m"
-    audit = an_audit(replace(FINDING, what=evil, evidence=evil), unknown=(IncompleteCheck("x", evil, ("a",)),))
+    audit = an_audit(replace(FINDING, message=evil, evidence=evil), unknown=(IncompleteCheck("x", evil, ("a",)),))
     for made in (audit_page(audit), markdown_to_html([audit_markdown(audit)])):
         assert "<script" not in made
         assert "<a " not in made

@@ -19,7 +19,7 @@ from holdfast.audit.result import IncompleteCheck
 from holdfast.audit.tls import EXPIRY_MARGIN, Endpoint, judge_handshakes, probe_endpoints
 from holdfast.model.finding import Severity
 from holdfast.runner.onhost import audit
-from holdfast.runner.onhost.connect import OPEN, REFUSED, tried
+from holdfast.runner.onhost.connect import OPEN, REFUSED, try_connections
 
 SOCKETS = """\
 tcp LISTEN 0      128          0.0.0.0:22        0.0.0.0:*    users:(("sshd",pid=1,fd=3),("systemd",pid=1,fd=9))
@@ -41,7 +41,7 @@ def test_a_connection_shows_what_is_open() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         here, there = server.getsockname(), closed.getsockname()
-        assert tried([here, there]) == {here: OPEN, there: REFUSED}
+        assert try_connections([here, there]) == {here: OPEN, there: REFUSED}
 
 
 def test_a_private_key_that_everybody_can_read_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

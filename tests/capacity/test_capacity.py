@@ -22,7 +22,7 @@ from holdfast.model.probes import Output
 from holdfast.runner.onhost import usage
 from holdfast.wire.http import HttpRequester, HttpResponse
 
-IDLE = HostUsage("a", processors=4, busy=0.2, stolen=0.0, waiting=0.1, disk=0.05)
+IDLE = HostUsage("a", processors=4, busy_share=0.2, stolen_share=0.0, cpu_wait_share=0.1, disk_wait_share=0.05)
 LATE = RateStep(400, kept=False, slow_s=2.0)
 
 
@@ -99,10 +99,12 @@ def test_usage_is_what_two_looks_differ_by() -> None:
     # The process with number 8 is another one now: all that it has used is new.
     now = {"7": old | {"spent_s": 51.0}, "8": {"unit": "nginx.service", "name": "nginx", "spent_s": 0.5}}
     found = usage_between("a", before | {"processes": {"7": old, "8": old}}, after | {"processes": now}, ())
-    assert (found.busy, found.stolen, found.waiting, found.disk) == pytest.approx((0.75, 0.1, 0.5, 0.1))
+    assert (found.busy_share, found.stolen_share, found.cpu_wait_share, found.disk_wait_share) == pytest.approx(
+        (0.75, 0.1, 0.5, 0.1)
+    )
     assert found.used_processors == pytest.approx(0.75)
-    assert found.units == pytest.approx({"app.service": 0.5, "nginx.service": 0.25})
-    assert found.process == ("python3", "app.service", 0.5)
+    assert found.processors_by_unit == pytest.approx({"app.service": 0.5, "nginx.service": 0.25})
+    assert found.busiest_process == ("python3", "app.service", 0.5)
 
 
 def test_sessions_are_counted_without_the_values_of_their_statements() -> None:

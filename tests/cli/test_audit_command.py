@@ -31,7 +31,7 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     async def no_internet(*_words: object, **_more: object) -> None:
         raise NotSentError("no route")
 
-    monkeypatch.setattr(ports, "tried", only_ssh)
+    monkeypatch.setattr(ports, "try_connections", only_ssh)
     monkeypatch.setattr(tls, "probe_endpoints", lambda *_: ())
     monkeypatch.setattr(HttpClient, "ask", no_internet)
     return made

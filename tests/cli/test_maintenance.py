@@ -31,7 +31,7 @@ def live(tmp_path: Path) -> Path:
     shop = tmp_path / "examples/shop"
     releases = Releases.beside(tmp_path / "cluster.yaml")
     releases.store(source_digest(shop), lambda: source_files(shop))
-    releases.pin({"app": source_digest(shop)})
+    releases.select_releases({"app": source_digest(shop)})
     releases.mark_live()
     return tmp_path / "cluster.yaml"
 
@@ -156,7 +156,9 @@ def test_it_is_undone_once_whatever_became_of_it() -> None:
         return run
 
     run = asyncio.run(drill())
-    assert run.result == MaintenanceResult("the release failed after 0.0 s: no answer", failed=True, begun=False)
+    assert run.result == MaintenanceResult(
+        "the release failed after 0.0 s: no answer", has_failed=True, has_begun=False
+    )
     assert run.under_way.is_set(), "the fault must not wait for it for ever"
     assert undone == ["x"]
 
@@ -181,7 +183,7 @@ def test_a_fault_waits_until_it_changes_something() -> None:
 
     early, result = asyncio.run(drill())
     assert not early
-    assert result.begun
+    assert result.has_begun
     assert result.text.endswith("s: done")
     assert changes == ["x"], "told once"
 

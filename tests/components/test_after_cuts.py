@@ -123,7 +123,7 @@ def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:
 
 
 def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(state, "STATE", tmp_path)
+    monkeypatch.setattr(state, "STATE_FOLDER", tmp_path)
     seen = []
 
     def attempt(*, fails: bool) -> None:

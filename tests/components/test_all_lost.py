@@ -23,7 +23,7 @@ from holdfast.components.restic.service import settings as restic_settings
 from holdfast.components.restic.service.backups import back_up
 from holdfast.host import records
 from holdfast.host.errors import HostError
-from holdfast.model.backup import STATE, STATE_FETCH_FOLDER
+from holdfast.model.backup import STATE_FETCH_FOLDER, STATE_FOLDER
 from holdfast.model.backup_status import STATE_LAG_S
 from holdfast.model.member import Member
 from holdfast.model.parts import Step, fill_values
@@ -72,10 +72,10 @@ def test_the_store_is_there_before_the_database_asks_it_and_both_before_the_appl
 
 
 def test_programs_and_design_mean_the_same_files() -> None:
-    assert tuple(map(str, (facts.SEED_WANTED, facts.SEEDED, cluster_state.STATE))) == (
+    assert tuple(map(str, (facts.SEED_WANTED, facts.SEED_MESSAGE_FILE, cluster_state.STATE))) == (
         names.SEED_WANTED,
-        names.SEEDED,
-        STATE,
+        names.SEED_MESSAGE_FILE,
+        STATE_FOLDER,
     )
 
 
@@ -134,7 +134,7 @@ def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.GaleraFacts:
     for name in ("DATA", "FORCED_BOOTSTRAP_FILE", "START_EMPTY_FILE", "SEED_WANTED", "SEED_PROGRESS_FILE"):
         monkeypatch.setattr(run, name, type(getattr(run, name))(tmp_path / name))
     monkeypatch.setattr(run, "polls", once)
-    monkeypatch.setattr(run, "states", lambda *_: {})
+    monkeypatch.setattr(run, "fetch_states", lambda *_: {})
     told = dict.fromkeys(facts.GaleraFacts.__dataclass_fields__, "")
     known: dict[str, Any] = told | {
         "host": "a",
@@ -148,7 +148,7 @@ def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.GaleraFacts:
 def waiting(member: facts.GaleraFacts) -> Reading:
     with pytest.raises(WaitsError):
         run.wait_for_turn(member, BootstrapState(READY))
-    return read_member(Output(0, Path(member.starting).read_text()))
+    return read_member(Output(0, Path(member.starting_file).read_text()))
 
 
 def test_a_member_without_data_starts_no_cluster_until_it_is_known_to_be_new(
@@ -156,7 +156,7 @@ def test_a_member_without_data_starts_no_cluster_until_it_is_known_to_be_new(
 ) -> None:
     assert waiting(alone).state is State.STARTING
     (tmp_path / "SEED_PROGRESS_FILE").write_text('{"restores": "the backup of noon"}')
-    assert waiting(alone).lasting
+    assert waiting(alone).is_full_copy
     (tmp_path / "SEED_PROGRESS_FILE").write_text('{"failed": "far does not answer"}')
     assert (waiting(alone).state, "far does not answer" in waiting(alone).reason) == (State.DOWN, True)
     (tmp_path / "SEED_WANTED").rename(tmp_path / "START_EMPTY_FILE")
@@ -167,7 +167,7 @@ def test_a_member_with_data_or_without_backups_asks_nobody(alone: facts.GaleraFa
     (tmp_path / "SEED_WANTED").touch()
     assert run.wait_for_turn(alone, BootstrapState(READY, "one", 7)) == ["--wsrep-new-cluster"]
     assert not (tmp_path / "SEED_WANTED").exists()
-    assert run.wait_for_turn(replace(alone, store=""), BootstrapState(READY)) == ["--wsrep-new-cluster"]
+    assert run.wait_for_turn(replace(alone, store_program=""), BootstrapState(READY)) == ["--wsrep-new-cluster"]
 
 
 # With the real engine, and a real storage
@@ -201,7 +201,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: Event) -> It
             monkeypatch.setattr(module, name, tmp_path / name)
         monkeypatch.setattr(restoring, "UNREACHABLE_TIMEOUT_S", 0)
         monkeypatch.setattr(restoring, "start_upkeep", lambda: None)
-        repository.restic(restic_settings.read_settings().places[0], "init")
+        repository.restic(restic_settings.read_settings().file_repositories[0], "init")
         yield text
 
 
@@ -215,7 +215,7 @@ def fetched(text: str, folder: Path) -> dict[str, str]:
     for path, content in copy.files.items():
         filled = fill_values(content, {name: (folder / file).read_text() for name, file in values.items()})
         (here / Path(path).name).write_text(
-            filled.replace(STATE_FETCH_FOLDER, str(here)).replace(STATE, f"{folder}/STATE")
+            filled.replace(STATE_FETCH_FOLDER, str(here)).replace(STATE_FOLDER, f"{folder}/STATE")
         )
         (here / Path(path).name).chmod(0o600)
     subprocess.run(["sh", str(here / "fetch")], check=True, capture_output=True)
@@ -235,10 +235,10 @@ def test_the_newest_state_comes_back_without_the_key_of_the_backups(
 
     assert fetched(server, tmp_path) == {}
     change(current="first", old="a release")
-    assert not change(current="second", new="another").why
+    assert not change(current="second", new="another").error
     assert len(list((tmp_path / "storage/backups/blog/sealed/snapshots").iterdir())) == 1
     (tmp_path / "KEY").write_text("that of a cluster which was set up without join")
-    assert change(current="knows nothing of these backups").foreign
+    assert change(current="knows nothing of these backups").is_foreign
     assert fetched(server, tmp_path) == {"current": "second", "new": "another"}
     silent.set()
     with pytest.raises(subprocess.CalledProcessError):
@@ -253,7 +253,9 @@ def test_each_empty_folder_gets_its_files_and_none_counts_as_new_while_a_place_i
     uploads, invoices = tmp_path / "uploads", tmp_path / "invoices"
     write(uploads, picture="old")
     write(invoices, first="1", second="2")
-    assert back_up("app", restic_settings.read_settings().places, lock_wait=repository.SHORT_LOCK_WAIT) == {}
+    assert (
+        back_up("app", restic_settings.read_settings().file_repositories, lock_wait=repository.SHORT_LOCK_WAIT) == {}
+    )
     write(uploads, picture="of the other hosts")
     write(invoices)
     silent.set()

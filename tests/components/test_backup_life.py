@@ -25,7 +25,7 @@ from holdfast.components.restic.service.progress import BackupProgress as FilesP
 from holdfast.components.restic.service.settings import Repository, ResticSettings
 from holdfast.host import commands, records, restore_tests, restored_copies
 from holdfast.host.errors import HostError
-from holdfast.host.restore_tests import NO_REPOSITORY, RestoreTest, run_next
+from holdfast.host.restore_tests import NO_REPOSITORY, RestoreTest, run_next_test
 from holdfast.host.restored_copies import RestoredCopy
 from holdfast.model import backup_status as status
 from holdfast.model.backup_schedule import DAY_S, HOUR_S, WEEK_S, is_backup_due, is_due, retry_at
@@ -71,23 +71,23 @@ def test_postgres_backs_off_from_the_second_failure(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(backups, "back_up", fail)
     monkeypatch.setattr(backups, "time", SimpleNamespace(time=count(NOON, 100).__next__))
     first = backups.try_backup("shop", 1, "full", backups.BackupState())
-    pause_s = first.again - (NOON + 100)
-    assert (pause_s, backups.try_backup("shop", 1, "full", first).again - (NOON + 300)) == (60, 1000)
+    pause_s = first.retry_at - (NOON + 100)
+    assert (pause_s, backups.try_backup("shop", 1, "full", first).retry_at - (NOON + 300)) == (60, 1000)
 
 
 def test_postgres_retries_after_the_pause_and_not_before(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(backups, "info", lambda *_: [])
+    monkeypatch.setattr(backups, "query_info", lambda *_: [])
     monkeypatch.setattr(backups, "back_up", fail)
-    first = backups.back_up_if_due("shop", 1, "02:30", backups.BackupState(newest=5))
-    assert (first.why, first.newest, first.again > time.time()) == ("the disk is full", 5, True)
+    first = backups.back_up_if_due("shop", 1, "02:30", backups.BackupState(newest_end=5))
+    assert (first.error, first.newest_end, first.retry_at > time.time()) == ("the disk is full", 5, True)
     assert backups.back_up_if_due("shop", 1, "02:30", first) is first
-    assert backups.back_up_if_due("shop", 1, "02:30", replace(first, again=1)).again > time.time()
+    assert backups.back_up_if_due("shop", 1, "02:30", replace(first, retry_at=1)).retry_at > time.time()
 
 
 @pytest.mark.parametrize(("was_retry", "pause_s"), [(False, 60), (True, 1000)])
 def test_mariadb_retries_after_the_pause_and_not_before(was_retry: bool, pause_s: float) -> None:
     known = ArchiveProgress(
-        places={"b": RepositoryState()}, backup=BackupRun(NOON - 100, 100, {"b": "it is full"}, was_retry)
+        repositories={"b": RepositoryState()}, last_run=BackupRun(NOON - 100, 100, {"b": "it is full"}, was_retry)
     )
     assert [archive.due_repositories(NOON + pause_s + each, "02:30", known) for each in (-1, 1)] == [[], ["b"]]
 
@@ -98,7 +98,7 @@ def mariadb(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     facts = SimpleNamespace(host="a", repositories=["b", "c"], schedule="02:30", uploads=[])
     for module in (archive, archive_progress):
         monkeypatch.setattr(module, "FOLDER", tmp_path)
-    monkeypatch.setattr(archive, "state_of", lambda *_: MemberState("runs", "replica", cluster="one"))
+    monkeypatch.setattr(archive, "fetch_state", lambda *_: MemberState("runs", "replica", cluster="one"))
     monkeypatch.setattr(archive, "local_binlogs", lambda: [archive.LocalBinlog("", "binlog.1", 0, 9, 0)])
     monkeypatch.setattr(archive, "upload", lambda _facts, repository, *_: facts.uploads.append(repository))
     return facts
@@ -108,7 +108,7 @@ def test_mariadb_backs_off_from_the_second_failure(mariadb: Any, monkeypatch: py
     monkeypatch.setattr(archive, "upload", fail)
     for was_retry in (False, True):
         archive.back_up(mariadb)
-        assert archive_progress.read_progress().backup.was_retry is was_retry
+        assert archive_progress.read_progress().last_run.was_retry is was_retry
 
 
 def test_the_scheduled_backup_of_mariadb_after_a_manual_one_does_nothing(mariadb: Any) -> None:
@@ -122,16 +122,20 @@ def test_the_scheduled_backup_of_mariadb_after_a_manual_one_does_nothing(mariadb
 def test_no_backup_is_claimed_when_the_only_one_that_was_due_fails(
     mariadb: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    archive_progress.update_progress(repositories={"b": RepositoryState(), "c": RepositoryState(backup=time.time())})
+    archive_progress.update_progress(
+        repositories={"b": RepositoryState(), "c": RepositoryState(last_backup_at=time.time())}
+    )
     monkeypatch.setattr(archive, "upload", fail)
     assert archive.back_up(mariadb, only_due=True) == {"b": "the disk is full"}
-    assert not archive_progress.read_progress().newest_backup
+    assert not archive_progress.read_progress().newest_backup_at
 
 
 def test_a_repository_that_stays_silent_is_reported(mariadb: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(archive, "read_catalog", lambda _: ((), {"c": "c does not answer"}))
-    archive_progress.update_progress(repositories={"c": RepositoryState(why="c does not answer", since=NOON)})
-    known = ArchiveProgress(places=archive.archive_binlogs(mariadb, "one"))
+    archive_progress.update_progress(
+        repositories={"c": RepositoryState(error="c does not answer", failing_since=NOON)}
+    )
+    known = ArchiveProgress(repositories=archive.archive_binlogs(mariadb, "one"))
     found = read_archive(Output(0, records.to_json({"now": NOON + status.ARCHIVE_LAG_S + 1, "note": known})))
     said = "the binlog has not reached the repository on c since 2026-12-18 12:00 UTC: c does not answer"
     assert found.warnings == {Code.ARCHIVING_FAILING: said}
@@ -141,17 +145,27 @@ def test_a_repository_that_stays_silent_is_reported(mariadb: Any, monkeypatch: p
 
 
 def test_repositories_take_turns_and_a_failure_keeps_the_last_success() -> None:
-    first = run_next(["1", "2"], {"1": RestoreTest(at=5, proven=5)}, lambda name: f"{name} was read")
-    assert (first["1"].at, first["2"].proven, first["2"].words) == (5, first["2"].at, "2 was read in 0 s")
-    second = run_next(["1", "2"], first, fail)
-    assert (second["1"].why, second["1"].proven, second["2"]) == ("the disk is full", 5, first["2"])
+    first = run_next_test(
+        ["1", "2"], {"1": RestoreTest(started_at=5, last_passed_at=5)}, lambda name: f"{name} was read"
+    )
+    assert (first["1"].started_at, first["2"].last_passed_at, first["2"].summary) == (
+        5,
+        first["2"].started_at,
+        "2 was read in 0 s",
+    )
+    second = run_next_test(["1", "2"], first, fail)
+    assert (second["1"].failure_reason, second["1"].last_passed_at, second["2"]) == (
+        "the disk is full",
+        5,
+        first["2"],
+    )
 
 
 def test_a_test_before_the_first_backup_is_no_failure_but_one_after_the_last_has_vanished_is() -> None:
-    assert run_next([], {}, fail) == {}
-    none = run_next([], {"1": RestoreTest(at=5, proven=5)}, fail)
-    assert none[NO_REPOSITORY].why
-    assert list(run_next(["1"], none, str)) == ["1"], "until one is tested"
+    assert run_next_test([], {}, fail) == {}
+    none = run_next_test([], {"1": RestoreTest(started_at=5, last_passed_at=5)}, fail)
+    assert none[NO_REPOSITORY].failure_reason
+    assert list(run_next_test(["1"], none, str)) == ["1"], "until one is tested"
 
 
 def test_an_operator_is_told_only_of_tests_that_ran_for_the_command(
@@ -160,10 +174,10 @@ def test_an_operator_is_told_only_of_tests_that_ran_for_the_command(
     monkeypatch.setattr(commands, "systemctl", lambda *_, **__: None)
     old = ("old", RestoreTest(5, "it was damaged"))
     with pytest.raises(HostError, match="no backup was tested: if there is one, see journalctl -u unit"):
-        restore_tests.run_now("unit", lambda: [("old", RestoreTest(5, proven=5))])
-    assert restore_tests.run_now("unit", lambda: [old, ("new", RestoreTest(time.time(), words="all read"))])
+        restore_tests.run_test_unit("unit", lambda: [("old", RestoreTest(5, last_passed_at=5))])
+    assert restore_tests.run_test_unit("unit", lambda: [old, ("new", RestoreTest(time.time(), summary="all read"))])
     assert capsys.readouterr().out == "new: all read\n"
-    assert not restore_tests.run_now("unit", lambda: [("new", RestoreTest(time.time(), "it is damaged"))])
+    assert not restore_tests.run_test_unit("unit", lambda: [("new", RestoreTest(time.time(), "it is damaged"))])
 
 
 # A copy beside the database
@@ -181,7 +195,7 @@ def test_a_copy_begins_empty_and_stays_only_if_it_is_meant_to(copy: RestoredCopy
     with copy.restoring(1) as folder:
         assert (list(folder.iterdir()), folder.stat().st_mode & 0o777) == ([], 0o700)
     assert folder.exists()
-    with copy.temporary(1):
+    with copy.restoring_temporarily(1):
         pass
     assert not folder.exists()
 
@@ -201,8 +215,8 @@ def test_a_failed_restore_is_removed_and_its_own_error_is_reported(copy: Restore
         if folder.exists():
             raise HostError("the server does not stop")
 
-    stuck = replace(copy, stop=stop)
-    with pytest.raises(HostError, match="full"), stuck.temporary(1):
+    stuck = replace(copy, stop_server=stop)
+    with pytest.raises(HostError, match="full"), stuck.restoring_temporarily(1):
         fail()
     assert copy.folder.exists(), "files are not removed under a server that still runs"
 
@@ -231,7 +245,7 @@ def test_an_open_copy_ends_by_itself_and_one_that_does_not_start_is_removed(
 def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
     tests = {"b": RestoreTest(NOON, "a page is damaged", 5)}
     postgres = read_backup(Output(0, f"proofs notes={records.to_json({'shop': tests})}\nclock now={NOON:.0f}"), {})
-    mariadb = read_archive(Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(proofs=tests)})))
+    mariadb = read_archive(Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(test_results=tests)})))
     said = "failed its restore test at 2026-12-18 12:00 UTC: a page is damaged"
     assert postgres.reason == f"the backup of shop {said}"
     assert mariadb.warnings == {Code.RESTORE_TEST_FAILED: f"the backup on b {said}"}
@@ -240,7 +254,7 @@ def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
 
 def test_what_never_happened_is_not_late() -> None:
     mariadb = read_archive(
-        Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(places={"b": RepositoryState()})}))
+        Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(repositories={"b": RepositoryState()})}))
     )
     files = read_files(
         Output(0, records.to_json({"now": NOON, "note": FilesProgress(), "checks": {}})), has_files=True
@@ -249,7 +263,7 @@ def test_what_never_happened_is_not_late() -> None:
 
 
 def test_a_stalled_timer_and_a_missed_backup_are_reported() -> None:
-    known = ArchiveProgress(NOON - HOUR_S, {"b": RepositoryState(backup=NOON - 2 * DAY_S)})
+    known = ArchiveProgress(NOON - HOUR_S, {"b": RepositoryState(last_backup_at=NOON - 2 * DAY_S)})
     found = read_archive(Output(0, records.to_json({"now": NOON, "note": known})))
     assert set(found.warnings) == {Code.BACKUP_TIMER_STALLED, Code.BACKUP_OVERDUE}
 
@@ -257,26 +271,30 @@ def test_a_stalled_timer_and_a_missed_backup_are_reported() -> None:
 def test_the_records_of_the_last_version_are_read() -> None:
     sample = Path(archive.__file__).parents[1] / "samples/archive-well.json"
     found = records.load(ArchiveProgress, json.loads(json.loads(sample.read_text())["stdout"])["note"])
-    assert (found.places["a"].reach, found.proofs["a"].why, found.backup.wrong) == (22, "", {})
+    assert (found.repositories["a"].last_archived, found.test_results["a"].failure_reason, found.last_run.errors) == (
+        22,
+        "",
+        {},
+    )
     old = '{"at": 7.5, "kept": {"postgres 2": {"why": "", "newest": 0, "again": 6.1}}}'
-    assert records.parse(backups.LastRun, old).kept == {"postgres 2": backups.BackupState(again=6.1)}
+    assert records.parse(backups.LastRun, old).states == {"postgres 2": backups.BackupState(retry_at=6.1)}
 
 
 def test_a_gap_in_the_binlog_is_reported() -> None:
-    known = ArchiveProgress(NOON, {"b": RepositoryState(backup=NOON, gap=True)})
+    known = ArchiveProgress(NOON, {"b": RepositoryState(last_backup_at=NOON, has_gap=True)})
     found = read_archive(Output(0, records.to_json({"now": NOON, "note": known})))
     assert "on b has a gap" in found.warnings[Code.ARCHIVING_FAILING]
 
 
 def test_a_failed_backup_stands_until_a_later_one_or_another_archivist() -> None:
     last = BackupRun(NOON, 5, {"b": "off", "c": "full"})
-    places = {"b": RepositoryState(backup=NOON + 60), "c": RepositoryState(backup=NOON - 60)}
+    places = {"b": RepositoryState(last_backup_at=NOON + 60), "c": RepositoryState(last_backup_at=NOON - 60)}
     assert unresolved_failures(last, places, is_other_responsible=False) == {"c": "full"}
     assert not unresolved_failures(last, {}, is_other_responsible=True)
-    assert unresolved_failures(last, {}, is_other_responsible=False) == last.wrong
-    assert not unresolved_failures(last, {"d": RepositoryState(backup=NOON - 60)}, is_other_responsible=False), (
-        "both have left"
-    )
+    assert unresolved_failures(last, {}, is_other_responsible=False) == last.errors
+    assert not unresolved_failures(
+        last, {"d": RepositoryState(last_backup_at=NOON - 60)}, is_other_responsible=False
+    ), "both have left"
 
 
 def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(
@@ -294,7 +312,7 @@ def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(
 
 @pytest.mark.parametrize(("in_charge_s", "is_late"), [(5, False), (HOUR_S, True)])
 def test_a_site_is_not_late_for_the_time_when_it_stood_by(in_charge_s: float, is_late: bool) -> None:
-    note = records.to_json(backups.LastRun(NOON - WEEK_S, {"shop 1": backups.BackupState(newest=NOON - WEEK_S)}))
+    note = records.to_json(backups.LastRun(NOON - WEEK_S, {"shop 1": backups.BackupState(newest_end=NOON - WEEK_S)}))
     said = f"site switched={NOON - in_charge_s:.0f}\nupkeep state=inactive\nupkeep note={note}\nclock now={NOON:.0f}"
     reason = read_backup(Output(0, said), {}).reason
     assert ("timer has not run" in reason, "the newest backup" in reason) == (is_late, is_late)
@@ -315,24 +333,26 @@ def test_only_a_check_that_fails_twice_in_a_repository_that_answers_is_damage(
 
     monkeypatch.setattr(file_backups, "CHECKS", tmp_path / "checks")
     monkeypatch.setattr(
-        file_backups, "read_settings", lambda: ResticSettings("a", 7, (Repository("b", "", kept=True),), {})
+        file_backups,
+        "read_settings",
+        lambda: ResticSettings("a", 7, (Repository("b", "", is_maintained_here=True),), {}),
     )
     monkeypatch.setattr(file_backups, "exists", lambda _: fail() if samples and goes_away else True)
     monkeypatch.setattr(file_backups, "check_data", check)
     file_backups.verify_if_due()
-    assert [bool(each.why) for each in file_backups.read_checks().values()] == damaged
+    assert [bool(each.failure_reason) for each in file_backups.read_checks().values()] == damaged
     monkeypatch.setattr(file_backups, "time", SimpleNamespace(time=lambda: time.time() + DAY_S))
     file_backups.verify_if_due()
-    assert not any(each.why for each in file_backups.read_checks().values())
+    assert not any(each.failure_reason for each in file_backups.read_checks().values())
     assert len(set(samples)) == 1
 
 
 def test_before_a_restore_the_writer_archives_what_the_archivist_may_lack(
     mariadb: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    backup = CatalogEntry("b", "1", "all", "c", 1, 2, 1, 1, True, "one", after=5)
+    backup = CatalogEntry("b", "1", "all", "c", 1, 2, 1, 1, True, "one", after_number=5)
     monkeypatch.setattr(archive, "read_catalog", lambda _: ((backup,), {}))
-    monkeypatch.setattr(archive, "state_of", lambda *_: MemberState("runs", "writer", cluster="one"))
+    monkeypatch.setattr(archive, "fetch_state", lambda *_: MemberState("runs", "writer", cluster="one"))
     monkeypatch.setattr(archive, "is_archivist", lambda *_: False)
     for thorough in (False, True):
         archive.list_repositories(mariadb, thorough=thorough)

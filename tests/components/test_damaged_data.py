@@ -11,7 +11,7 @@ from holdfast.components.base.service import put_aside
 from holdfast.components.restic.service import progress, repair
 from holdfast.host import crashes
 from holdfast.host import ledger as ledgers
-from holdfast.model.probes import Output, read_aside
+from holdfast.model.probes import Output, read_quarantine
 
 BLOCK, OTHER = "01MAM3AK2ZXZ27M36P49E0TG8P", "01MAM3AKA2TJCNRE4WRCZ97NZN"
 FAILED = "opening storage failed"
@@ -57,9 +57,9 @@ def test_when_all_blocks_are_well_the_newest_figures_are_put_aside(
 
 
 def test_what_was_put_aside_is_told() -> None:
-    found = read_aside(Output(0, f"{BLOCK}.1798118400\n"), "/var/lib/x.damaged")
+    found = read_quarantine(Output(0, f"{BLOCK}.1798118400\n"), "/var/lib/x.damaged")
     assert f"damaged data ({BLOCK}.1798118400) was moved to /var/lib/x.damaged" in found.warning
-    assert not read_aside(Output(0, ""), "/var/lib/x.damaged").warning
+    assert not read_quarantine(Output(0, ""), "/var/lib/x.damaged").warning
 
 
 # The repository of files, as the host that keeps it finds it after a power cut.
@@ -94,18 +94,18 @@ def test_damaged_files_of_a_repository_are_found(repository: Path) -> None:
 
 
 def test_without_its_config_a_repository_gets_it_back(repository: Path) -> None:
-    assert repair.sync_spare_keys(repository, repair.SPARE)
+    assert repair.sync_spare_keys(repository, repair.SPARE_KEYS)
     (repository / "config").write_text("")
     for key in (repository / "keys").iterdir():
         key.unlink()
-    assert repair.sync_spare_keys(repository, repair.SPARE)
+    assert repair.sync_spare_keys(repository, repair.SPARE_KEYS)
     assert (repository / "config").read_text() == "config"
     assert len(list((repository / "keys").iterdir())) == 1
 
 
 def test_a_repository_that_was_just_being_made_is_made_anew(repository: Path) -> None:
     (repository / "config").unlink()
-    assert not repair.sync_spare_keys(repository, repair.SPARE)
+    assert not repair.sync_spare_keys(repository, repair.SPARE_KEYS)
     assert not (repository / "keys").exists()
 
 
@@ -114,7 +114,7 @@ def test_notes_that_were_cut_off_are_forgotten(tmp_path: Path, monkeypatch: pyte
     monkeypatch.setattr(progress, "PROGRESS", path)
     progress.update_progress(newest_backup_at={"a": 1})
     progress.update_progress(errors={"b": "silent"})
-    assert progress.read_progress() == progress.BackupProgress(newest={"a": 1}, wrong={"b": "silent"})
+    assert progress.read_progress() == progress.BackupProgress(newest_backup_at={"a": 1}, errors={"b": "silent"})
     for rest in ("", '{"newest": {"a"'):
         path.write_text(rest)
         assert progress.read_progress() == progress.BackupProgress()

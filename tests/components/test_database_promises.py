@@ -22,7 +22,7 @@ BACKUP = "backup: {}"
 
 
 def weak_spots(engine: str, given: Spec) -> list[str]:
-    return [each.what for each in weaknesses_of(registry()[engine], given)]
+    return [each.message for each in weaknesses_of(registry()[engine], given)]
 
 
 def outage(design: Design, engine: str, *hosts: str) -> Outage:
@@ -60,9 +60,9 @@ def test_copies_that_one_failure_takes_are_a_weakness(engine: str) -> None:
 @pytest.mark.parametrize("durability", [Durability.PERFORMANCE, Durability.PROTECTION])
 def test_a_durability_changes_the_servers_or_is_said_to_have_no_effect(engine: str, durability: Durability) -> None:
     usual, other = parsed(engine), parsed(engine, more=f"promises: {{durability: {durability}}}")
-    one = make_design(usual).of(engine)[0]
+    one = make_design(usual).members_of(engine)[0]
     ignored = make_design(usual).parts[one] == make_design(other).parts[one]
-    assert ignored == (Feature.DURABILITY_MODES in guarantees_of(engine).lacks)
+    assert ignored == (Feature.DURABILITY_MODES in guarantees_of(engine).missing_features)
     assert ignored == any(f"durability {durability} has no effect" in each for each in weak_spots(engine, other))
 
 
@@ -70,14 +70,16 @@ def test_one_dead_host_costs_the_guaranteed_time_and_no_data_and_two_stop_the_wr
     design = make_design(parsed(engine))
     for host in "abc":
         cost = outage(design, engine, host)
-        assert (cost.seconds, cost.lost) == (guarantees_of(engine).failover_s, "")
+        assert (cost.seconds, cost.data_loss) == (guarantees_of(engine).failover_s, "")
     assert outage(design, engine, "a", "b").seconds == UNTIL_REPAIRED
 
 
 def test_what_it_says_of_migrations_is_what_it_offers(engine: str) -> None:
     design = make_design(parsed(engine, layers=APP))
-    (terms,) = {each.offer.terms.migrations for each in design.contexts[design.of("app")[0]].bound(SqlTerms)}
-    lacks = guarantees_of(engine).lacks
+    (terms,) = {
+        each.offer.terms.migrations for each in design.contexts[design.members_of("app")[0]].bindings_of(SqlTerms)
+    }
+    lacks = guarantees_of(engine).missing_features
     assert (terms is None) == (Feature.MIGRATION_GUARD in lacks) == (Feature.RELEASE_ROLLBACK in lacks)
 
 
@@ -90,16 +92,16 @@ def test_it_can_be_switched_over_restored_drilled_and_kept_at_two_sites(engine: 
 
 
 def test_a_member_is_not_replaced_while_it_may_have_the_newest_data(engine: str) -> None:
-    leading, (one, other, _) = registry()[engine].leading, make_design(parsed(engine)).of(engine)
+    leading, (one, other, _) = registry()[engine].leading, make_design(parsed(engine)).members_of(engine)
     down = Reading(State.DOWN)
-    assert "newest data" in leading.irreplaceable({one: down, other: down})
-    assert leading.irreplaceable({one: down, other: Reading(State.OK, leading.roles[0])}) == ""
+    assert "newest data" in leading.irreplaceable_reason({one: down, other: down})
+    assert leading.irreplaceable_reason({one: down, other: Reading(State.OK, leading.roles[0])}) == ""
 
 
 @pytest.mark.parametrize("stdout", ["", "not json\n", "[]\n", "null\n", "{}\n", '{"state": null'])
 def test_nonsense_is_never_taken_for_health(engine: str, stdout: str) -> None:
     design = make_design(parsed(engine, layers=BACKUP))
-    for probe in registry()[engine].probes(design.contexts[design.of(engine)[0]]):
+    for probe in registry()[engine].probes(design.contexts[design.members_of(engine)[0]]):
         reading = reading_of(probe, Output(7, stdout, "curl: (7) no"))
         assert reading.state is not State.OK
         assert reading.reason

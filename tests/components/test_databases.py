@@ -118,7 +118,7 @@ def test_what_is_unclear_is_refused(before: str, after: str, said: str) -> None:
 
 def test_a_weakness_names_the_database_that_has_it() -> None:
     found = [
-        each.what
+        each.message
         for each in weaknesses(design(TEXT.replace("{kind: database}", "{kind: database, hosts: [b]}")).spec)
     ]
     assert found[0].startswith("newsdb: the database runs on b only"), found

@@ -10,7 +10,7 @@ from holdfast.components.app.units import quote_for_systemd
 from holdfast.components.base.readings import read_host
 from holdfast.components.firewall.build import sanitize_comment
 from holdfast.components.keepalived.build import FAILED_CHECK_PENALTY, HOLDER_BONUS, priority, router_id
-from holdfast.components.keepalived.probes import violations as address_violations
+from holdfast.components.keepalived.probes import find_violations as address_violations
 from holdfast.design.design import Design, find_engine_problems, make_design
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, File, Secret, User
@@ -201,7 +201,7 @@ def test_all_edges_show_one_certificate() -> None:
             "shop.example",
             ("shop.example", "edge.holdfast.internal"),
             ("10.5.0.100", "10.5.0.1", "10.5.0.2", "10.5.0.3"),
-            browsers=True,
+            for_browsers=True,
         )
     }
 
@@ -258,7 +258,7 @@ def test_a_holder_outweighs_all_and_a_failing_one_nobody(hosts: int) -> None:
 
 
 def test_without_a_floating_address_nothing_holds_one() -> None:
-    assert not design(edge(), APP).of("keepalived")
+    assert not design(edge(), APP).members_of("keepalived")
 
 
 def test_two_holders_are_a_violation() -> None:

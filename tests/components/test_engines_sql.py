@@ -60,12 +60,12 @@ def test_early_failover_keeps_a_promise_that_the_lease_cannot() -> None:
 )
 def test_a_weakness_is_foreseen(given: Spec, words: str) -> None:
     finding, _no_backup = weaknesses_of(postgres.component, given)
-    assert words in finding.what
+    assert words in finding.message
 
 
 def test_three_hosts_in_three_zones_lack_only_a_backup() -> None:
     (finding,) = weaknesses_of(postgres.component, spec(apart("abc"), "abc"))
-    assert "has no backup" in finding.what
+    assert "has no backup" in finding.message
 
 
 # postgres: the shared configuration
@@ -313,10 +313,10 @@ def test_nobody_loses_patience_while_a_new_cluster_is_restored_but_does_when_no_
         return read_postgres(Output(0, first + "".join(f"{json.dumps(note)}\n" for note in notes)))
 
     restored = told({"restored_to": ""}, {"restored_kb": 5 * 1024})
-    assert (restored.state, restored.lasting) == (State.STARTING, True)
+    assert (restored.state, restored.is_full_copy) == (State.STARTING, True)
     assert "from the backups: 5 MiB so far" in restored.reason
     waiting = told({"waits_for_backups": "store: no answer"})
-    assert (waiting.state, waiting.lasting) == (State.DOWN, False)
+    assert (waiting.state, waiting.is_full_copy) == (State.DOWN, False)
     assert "store: no answer" in waiting.reason
 
 

@@ -30,7 +30,7 @@ def test_a_snapshot_with_a_forged_time_replaces_none() -> None:
     true = [made("new", 1), made("daily", 3.9 * DAY_S)]
     assert gone(true, [made("future", -99 * DAY_S), made("backdated", 3.1 * DAY_S)]) == []
     full = made("full", HOUR_S, application="", database="galera", kind="full")
-    forged = replace(full, id="forged", begun=NOW + 99 * DAY_S, ended=NOW - 9 * DAY_S)
+    forged = replace(full, id="forged", started_at=NOW + 99 * DAY_S, ended_at=NOW - 9 * DAY_S)
     assert gone([full], [forged], is_store=True) == []
 
 
@@ -59,8 +59,8 @@ def test_an_archive_is_closed_and_opened_with_all_its_folders(tmp_path: Path) ->
 
 
 def test_the_latest_state_is_not_one_before_a_gap() -> None:
-    base = CatalogEntry("b", "1", "all", "c", 10, 11, 0, 0, full=True, history="h", after=5)
-    later = replace(base, id="2", full=False, begun=50, after=20, upto=30)
+    base = CatalogEntry("b", "1", "all", "c", 10, 11, 0, 0, is_full=True, history="h", after_number=5)
+    later = replace(base, id="2", is_full=False, started_at=50, after_number=20, last_number=30)
     assert lacks_binlog([base, later], base, RecoveryTarget("h"), 5)
     assert not lacks_binlog([base], base, RecoveryTarget("h"), 5)
 

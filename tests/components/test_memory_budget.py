@@ -35,7 +35,7 @@ CLAIMS = {"app": Claim("app", 25, 0), "cache": Claim("cache", 6, 256), "database
 def render_files(host: str, database: str = "", cache: str = "") -> dict[str, str]:
     text = CLUSTER.replace("DATABASE", database).replace("CACHE", cache)
     design = build_design(text)
-    parts = (part for member in design.on(host) for part in design.parts[member])
+    parts = (part for member in design.members_on(host) for part in design.parts[member])
     return {part.path: part.content for part in parts if isinstance(part, File)}
 
 
@@ -87,7 +87,7 @@ def test_an_engine_computes_no_size_that_the_file_sets(options: dict[str, str], 
 def test_the_lowest_limit_counts_as_the_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     meminfo, cgroup, lab = tmp_path / "meminfo", tmp_path / "memory.max", tmp_path / "lab"
     monkeypatch.setattr(memory, "MEMINFO", meminfo)
-    monkeypatch.setattr(memory, "LIMITS", {cgroup: 1, lab: MIB})
+    monkeypatch.setattr(memory, "LIMIT_FILES", {cgroup: 1, lab: MIB})
     meminfo.write_text("MemTotal:       8388608 kB\nMemFree: 5 kB\n")
     cgroup.write_text("max\n")
     assert memory.total_mb() == 8192

@@ -60,9 +60,9 @@ def status() -> Status:
 
 
 def test_it_is_placed_and_nothing_comes_along_that_only_others_need() -> None:
-    assert DESIGN.of("quill") == tuple(Member("quill", host) for host in HOSTS)
-    assert not DESIGN.of("etcd")
-    assert not any(DESIGN.parts[member] for member in DESIGN.of("pgbackrest"))
+    assert DESIGN.members_of("quill") == tuple(Member("quill", host) for host in HOSTS)
+    assert not DESIGN.members_of("etcd")
+    assert not any(DESIGN.parts[member] for member in DESIGN.members_of("pgbackrest"))
 
 
 def test_the_router_asks_it_for_its_role_in_its_own_way() -> None:
@@ -150,20 +150,20 @@ async def no_wire(host: str) -> Wire:
 class Door(SqlConnector):
     """Leads to one file from everywhere."""
 
-    async def leader(self, host: str) -> SqlSession:
+    async def open_leader(self, host: str) -> SqlSession:
         return Session(self.ca)
 
-    async def replica(self, host: str) -> SqlSession:
+    async def open_replica(self, host: str) -> SqlSession:
         return Session(self.ca)
 
-    async def member(self, server: MemberEndpoint) -> SqlSession:
+    async def open_member(self, server: MemberEndpoint) -> SqlSession:
         return Session(self.ca)
 
 
 def test_the_clients_of_drills_speak_its_dialect(tmp_path: Path) -> None:
     places = sql_endpoints(DESIGN)
     assert places is not None
-    assert (places.dialect, places.user, places.secret) == (DIALECT, "drill", "quill/drill")
+    assert (places.dialect, places.user, places.secret_name) == (DIALECT, "drill", "quill/drill")
 
     async def play() -> tuple[Ledger, Registers, Bank]:
         pace, door = LoadPace(), Door(places, Tunnels(no_wire), tmp_path / "quill.db", "hush")
@@ -176,11 +176,11 @@ def test_the_clients_of_drills_speak_its_dialect(tmp_path: Path) -> None:
     keys, registers, accounts = asyncio.run(play())
     written = {each.key for each in keys.history.writes if each.outcome is Outcome.OK}
     assert written
-    assert {member.name for member in DESIGN.of("quill")} <= keys.history.final.keys()
-    assert all(written == set(found) for found in keys.history.final.values())
+    assert {member.name for member in DESIGN.members_of("quill")} <= keys.history.final_keys.keys()
+    assert all(written == set(found) for found in keys.history.final_keys.values())
     assert any(each.version for each in registers.history.writes)
     assert accounts.history.transfers_ok
-    assert sum(accounts.history.final) == accounts.history.total
+    assert sum(accounts.history.final_balances) == accounts.history.total
 
 
 async def played(load: SqlLoad) -> None:

@@ -110,7 +110,9 @@ def imported(text: str) -> list[set[str]]:
 def test_what_a_program_imports_is_on_its_host_and_in_its_path(text: str) -> None:
     whole = build_design(text)
     for host in whole.spec.hosts:
-        there = {p.path: p for member in whole.on(host.name) for p in whole.parts[member] if isinstance(p, File)}
+        there = {
+            p.path: p for member in whole.members_on(host.name) for p in whole.parts[member] if isinstance(p, File)
+        }
         assert there[f"{LIBRARY}/holdfast/host/files.py"].early, "a timer may start a program as soon as it is there"
         everything = "\n".join(each.content for each in there.values())
         for path, file in there.items():
@@ -126,7 +128,9 @@ def test_what_a_program_imports_is_on_its_host_and_in_its_path(text: str) -> Non
 
 def test_the_cache_has_its_new_programs_before_an_upgrade_switches_it_over() -> None:
     whole = build_design(TEXT)
-    early = {part.path for part in whole.parts[whole.of("cache.shop")[0]] if isinstance(part, File) and part.early}
+    early = {
+        part.path for part in whole.parts[whole.members_of("cache.shop")[0]] if isinstance(part, File) and part.early
+    }
     assert {f"{LIBRARY}/cache_tool/{name}.py" for name in ("handover", "cache")} <= early
 
 

@@ -14,14 +14,14 @@ import pytest
 from holdfast.components.gluster.service import comparison, scrubbing
 from holdfast.components.gluster.service.comparison import Mounts
 from holdfast.components.gluster.service.currency import is_confirmed
-from holdfast.components.gluster.service.witness import Witness
+from holdfast.components.gluster.service.witness import WitnessReply
 from holdfast.components.restic.service import backups, local_copy, placing, settings
 from holdfast.components.rsync.service import changes, copying
 from holdfast.host import commands, records
 from holdfast.model.backup_schedule import DAY_S
 from holdfast.moving.uploads import INCOMING
 
-SERVING = Witness("b", "a", is_serving=True)
+SERVING = WitnessReply("b", "a", is_serving=True)
 ODD_NAMES = ("#hash", "new\nline", "star*[", "back\\slash", "both\\*", "\\#012", "- dash", os.fsdecode(b"\xff"))
 
 
@@ -31,11 +31,13 @@ ODD_NAMES = ("#hash", "new\nline", "star*[", "back\\slash", "both\\*", "\\#012",
         ([SERVING], True),
         ([], False),
         ([replace(SERVING, is_serving=False)], False),
-        ([Witness("", "", is_serving=True)], False),
+        ([WitnessReply("", "", is_serving=True)], False),
         ([SERVING, replace(SERVING, pending_heals=1)], False),
     ],
 )
-def test_a_brick_is_current_only_if_another_in_service_says_so(witnesses: list[Witness], confirmed: bool) -> None:
+def test_a_brick_is_current_only_if_another_in_service_says_so(
+    witnesses: list[WitnessReply], confirmed: bool
+) -> None:
     assert is_confirmed(witnesses) is confirmed
 
 
@@ -53,28 +55,31 @@ def bricks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mounts:
 
 
 def test_after_an_unclean_stop_only_recent_changes_are_compared(bricks: Mounts) -> None:
-    folder = bricks.folder / "app"
+    folder = bricks.local_brick_path / "app"
     time.sleep(0.05)
-    records.write(scrubbing.TORN_SINCE, time.time() - 0.02)
+    records.write(scrubbing.TORN_SINCE_FILE, time.time() - 0.02)
     (folder / "torn").write_text("")
     # As in an import.
     os.utime(folder / "torn", (0, 0))
     (folder / "lost").unlink()
-    assert sorted(map(str, scrubbing.suspect_paths(bricks, scrubbing.UNCLEAN) or ())) == [
+    assert sorted(map(str, scrubbing.suspect_paths(bricks, scrubbing.UNCLEAN_STOP) or ())) == [
         "app",
         "app/lost",
         "app/torn",
     ]
     (bricks.bricks["b"] / "app/old").write_text("wrong")
-    assert comparison.scrub(bricks, scrubbing.suspect_paths(bricks, scrubbing.UNCLEAN))[1] == ["app/lost", "app/torn"]
+    assert comparison.scrub(bricks, scrubbing.suspect_paths(bricks, scrubbing.UNCLEAN_STOP))[1] == [
+        "app/lost",
+        "app/torn",
+    ]
     assert scrubbing.suspect_paths(bricks, scrubbing.ROUTINE) is None
 
 
 def test_a_partial_scrub_forgets_no_difference_and_postpones_no_full_one(bricks: Mounts) -> None:
     scrubbing.record_result(scrubbing.ROUTINE, 0, ["app/old"], is_full=True)
     full = scrubbing.last_report()
-    records.write(scrubbing.TORN_SINCE, time.time() + 1)
-    for cause in (scrubbing.UNCLEAN, scrubbing.RETRY):
+    records.write(scrubbing.TORN_SINCE_FILE, time.time() + 1)
+    for cause in (scrubbing.UNCLEAN_STOP, scrubbing.RETRY):
         assert list(scrubbing.suspect_paths(bricks, cause) or ()) == [Path("app/old")]
     scrubbing.record_result(scrubbing.RETRY, 1, [], is_full=False)
     partial = scrubbing.last_report()
@@ -85,12 +90,12 @@ def test_a_partial_scrub_forgets_no_difference_and_postpones_no_full_one(bricks:
 
 @pytest.mark.usefixtures("bricks")
 def test_a_repeated_request_does_not_make_a_due_scrub_younger(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(scrubbing, "facts", lambda: SimpleNamespace(servers="abc"))
+    monkeypatch.setattr(scrubbing, "read_settings", lambda: SimpleNamespace(servers="abc"))
     monkeypatch.setattr(commands, "systemctl", lambda *_, **__: None)
-    scrubbing.DUE.write_text(scrubbing.UNCLEAN)
-    os.utime(scrubbing.DUE, (0, 1000))
+    scrubbing.DUE_FILE.write_text(scrubbing.UNCLEAN_STOP)
+    os.utime(scrubbing.DUE_FILE, (0, 1000))
     scrubbing.request(scrubbing.next_cause())
-    assert scrubbing.DUE.stat().st_mtime == 1000
+    assert scrubbing.DUE_FILE.stat().st_mtime == 1000
 
 
 def test_a_full_scrub_rests_and_heals_in_batches(bricks: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -224,9 +229,9 @@ def test_a_quick_pass_copies_and_deletes_what_has_changed(transfer: copying.Tran
     assert contents(target) == contents(source)
     assert history
     assert after
-    assert after.full_at == history.full_at, "it was no full pass"
+    assert after.full_pass_ended_s == history.full_pass_ended_s, "it was no full pass"
     assert (tmp_path / "replaced/moved/deep/file").exists()
-    assert b"same" not in after.updated
+    assert b"same" not in after.updated_paths
 
 
 def test_a_change_right_after_a_copy_is_not_missed(transfer: copying.Transfer) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.pgbackrest.service.backups import BackupState, LastRun, progress_in_term
+from holdfast.components.pgbackrest.service.backups import BackupState, LastRun, states_since_switch
 from holdfast.components.postgres.service.lineage import Heartbeat, check_lineage, lineage_options
 from holdfast.components.postgres.service.recovery_target import find_other_site_timelines, find_timeline_at
 from holdfast.design.design import Design
@@ -17,7 +17,7 @@ from holdfast.design.site_transition import remaining_site_layout, removal_phase
 from holdfast.design.transition import plan_phases
 from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import OutdatedError, refuse_outdated
-from holdfast.model.backup import Backup, Backups, from_unix_time
+from holdfast.model.backup import Backup, BackupListing, from_unix_time
 from holdfast.model.parts import File
 from holdfast.model.storage import repositories
 from holdfast.runner.errors import RunError
@@ -38,7 +38,7 @@ def design(hosts: str, engine: str = "postgres", more: str = "") -> Design:
 
 
 def folders(made: Design, host: str) -> set[str]:
-    files = (part for member in made.on(host) for part in made.parts[member] if isinstance(part, File))
+    files = (part for member in made.members_on(host) for part in made.parts[member] if isinstance(part, File))
     return {name for each in files for name in re.findall(r"/box/([\w.]+)", each.content)}
 
 
@@ -52,8 +52,8 @@ def test_a_site_has_a_folder_of_its_own_and_keeps_it_when_the_other_one_is_remov
 
 def test_the_hosts_of_a_standby_keep_their_numbers_and_no_storage_gets_another_ones_key() -> None:
     north, south = (repositories(site, site.layers["backup"]) for site in design(BOTH).spec.by_site)
-    assert [each.place for each in south] == ["z", "sftp:p", "sftp:q"]
-    assert not {each.secrets for each in north} & {each.secrets for each in south}
+    assert [each.location for each in south] == ["z", "sftp:p", "sftp:q"]
+    assert not {each.secret_prefix for each in north} & {each.secret_prefix for each in south}
 
 
 @pytest.mark.parametrize(("at_s", "timeline"), [(500, 1), (990, 2), (1500, 2), (2500, 5), (2990, 5), (3001, 0)])
@@ -71,7 +71,7 @@ def test_a_site_starts_from_its_backups_only_if_they_are_known_to_be_the_newest(
 
 def test_a_removed_host_does_not_count_as_the_other_site() -> None:
     beats = [(1, "a", 10.0), (2, "z", 20.0), (3, "removed", 30.0)]
-    assert find_other_site_timelines(beats, ["z"], archived={1, 2}) == {1: 10.0}
+    assert find_other_site_timelines(beats, ["z"], archived_timelines={1, 2}) == {1: 10.0}
 
 
 @pytest.mark.parametrize("engine", ["postgres", "galera"])
@@ -105,7 +105,10 @@ def test_a_new_standby_cannot_get_the_folder_of_a_removed_one(tmp_path: Path) ->
 def test_the_numbers_of_removed_sites_outlast_the_loss_of_all_servers(tmp_path: Path) -> None:
     both, alone = design(BOTH), design("hosts: {a: 10.0.0.1}")
     plan = partial(
-        transition_to, folder=tmp_path, without=frozenset(), reach=lambda _: pytest.fail("no host is asked")
+        transition_to,
+        folder=tmp_path,
+        excluded_hosts=frozenset(),
+        connect_former_host=lambda _: pytest.fail("no host is asked"),
     )
     write_layout(tmp_path, layout_of(both))
     forget_layout(tmp_path)
@@ -146,13 +149,21 @@ def test_a_switch_starts_a_unit_that_the_new_site_has(engine: str) -> None:
 
 
 def test_a_failure_of_an_earlier_term_does_not_delay_the_first_backup() -> None:
-    last = LastRun(10, {"shop 1": BackupState("cut off", newest=5, again=70)})
-    assert (progress_in_term(last, 9), progress_in_term(last, 11)) == (last.kept, {"shop 1": BackupState(newest=5)})
+    last = LastRun(10, {"shop 1": BackupState("cut off", newest_end=5, retry_at=70)})
+    assert (states_since_switch(last, 9), states_since_switch(last, 11)) == (
+        last.states,
+        {"shop 1": BackupState(newest_end=5)},
+    )
 
 
 def test_the_soak_waits_for_a_new_backup_in_every_repository() -> None:
     old, new = (Backup("", "full", from_unix_time(at), from_unix_time(at), 1, 1) for at in (10, 30))
-    kept = (Backups("db", "a", (old, new)), Backups("db", "b", (old,)), Backups("db", "c"), Backups("files", "a"))
+    kept = (
+        BackupListing("db", "a", (old, new)),
+        BackupListing("db", "b", (old,)),
+        BackupListing("db", "c"),
+        BackupListing("files", "a"),
+    )
     listing = json.dumps({"backups": [each.as_json() for each in kept]})
     assert find_missing_backups(listing, {"db"}, 20) == ["db on b", "db on c"]
     assert find_missing_backups("", {"db"}, 20) == ["db"]

@@ -51,7 +51,7 @@ def test_a_stall_after_work_ends_a_started_command() -> None:
 
 def test_a_slow_reader_gets_all_of_its_input() -> None:
     argv = python("time.sleep(0.8); print(len(open(0, 'rb').read()))")
-    assert commands.output(argv, Stall(1.4), feed=bytes(MB)) == f"{MB}\n"
+    assert commands.output(argv, Stall(1.4), stdin_data=bytes(MB)) == f"{MB}\n"
 
 
 def test_the_work_of_a_unit_counts_for_the_command_that_waits_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -85,13 +85,13 @@ def failure_time_s(samples: Iterable[Progress], is_copying: bool = False) -> flo
 def test_a_gate_counts_from_the_last_progress() -> None:
     assert failure_time_s(Progress(50 * MB * step) for step in range(1000)) is None
     assert failure_time_s(Progress(50 * MB * min(step, 30)) for step in range(1000)) == 300 + 190
-    assert failure_time_s(Progress(left=min(300 * step, 2000 - step)) for step in range(1000)) is None
+    assert failure_time_s(Progress(remaining=min(300 * step, 2000 - step)) for step in range(1000)) is None
 
 
 def test_a_trickle_a_crash_loop_and_a_flicker_are_no_progress() -> None:
     assert failure_time_s(Progress(MB // 10 * step) for step in range(1000)) == 190
     assert failure_time_s(Progress(50 * MB * (step % 3)) for step in range(1000))
-    assert failure_time_s(Progress(left=5 + step % 2) for step in range(1000))
+    assert failure_time_s(Progress(remaining=5 + step % 2) for step in range(1000))
 
 
 def test_a_replica_that_falls_further_behind_makes_no_progress() -> None:
@@ -125,7 +125,7 @@ def test_postgres_reports_progress_only_while_it_recovers_or_is_far_behind() -> 
     def progress(state: str, lag_bytes: int) -> Progress | None:
         own = {"state": state, "role": "replica", "patroni": {"name": "b"}, "xlog": {"replayed_location": 7}}
         cluster = {"members": [{"name": "b", "lag": lag_bytes}]}
-        return read_postgres(Output(0, f"{json.dumps(own)}\n{json.dumps(cluster)}")).work
+        return read_postgres(Output(0, f"{json.dumps(own)}\n{json.dumps(cluster)}")).gate_progress
 
     assert progress("starting", 0) == Progress()
     assert progress("running", 900 * MB) == Progress(7, 900 * MB)
@@ -134,7 +134,7 @@ def test_postgres_reports_progress_only_while_it_recovers_or_is_far_behind() -> 
 
 def test_a_cache_that_loads_is_starting() -> None:
     reading = read_server(Output(0, "role:master\nloading:1\nloading_total_bytes:900\nloading_loaded_bytes:200\n"))
-    assert (reading.state, reading.role, reading.work) == (State.STARTING, "primary", Progress(200, 700))
+    assert (reading.state, reading.role, reading.gate_progress) == (State.STARTING, "primary", Progress(200, 700))
 
 
 def test_progress_travels_between_patchers() -> None:

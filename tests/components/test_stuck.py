@@ -12,7 +12,7 @@ from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import guard, run, stuck
 from holdfast.components.galera.service.roles import parse_server_status, role_of, should_claim
 from holdfast.components.galera.service.state import MemberState, dump_without_none
-from holdfast.components.galera.service.stuck import Act, StuckSigns, choose_remedy, is_spare, update_pausing
+from holdfast.components.galera.service.stuck import Remedy, StuckSigns, choose_remedy, is_dispensable, update_pausing
 from holdfast.components.galera.service.survey import describe_long_change
 from holdfast.components.postgres.service.guard import find_failover_obstacle
 from holdfast.components.postgres.service.start import remove_temporary_files
@@ -21,7 +21,7 @@ from holdfast.host.waiting import holds_within
 from holdfast.model.probes import Output, State
 from tests.support.galera import member_a
 
-WELL = MemberState("runs", "replica", state=4, members=("a", "b", "c"))
+WELL = MemberState("runs", "replica", wsrep_state=4, members=("a", "b", "c"))
 SLEEP = (sys.executable, "-c", "import time; time.sleep(30)")
 
 
@@ -55,20 +55,20 @@ def test_a_backup_is_cut_off_as_soon_as_there_is_no_room() -> None:
 @pytest.mark.parametrize(
     ("signs", "act"),
     [
-        (StuckSigns(), Act.NOTHING),
-        (StuckSigns(disk_fault="full"), Act.KILL),
-        (StuckSigns(silent_s=11), Act.NOTHING),
-        (StuckSigns(silent_s=12), Act.KILL),
-        (StuckSigns(pausing_s=2.9), Act.NOTHING),
-        (StuckSigns(pausing_s=3), Act.STAND_ASIDE),
-        (StuckSigns(pausing_s=6, aside_s=29), Act.NOTHING),
-        (StuckSigns(pausing_s=6, aside_s=30), Act.KILL),
-        (StuckSigns(aside_s=0, caught_up_s=1), Act.NOTHING),
-        (StuckSigns(aside_s=0, caught_up_s=5), Act.RETURN),
-        (StuckSigns(caught_up_s=5), Act.NOTHING),
+        (StuckSigns(), Remedy.NOTHING),
+        (StuckSigns(disk_fault="full"), Remedy.KILL),
+        (StuckSigns(silent_s=11), Remedy.NOTHING),
+        (StuckSigns(silent_s=12), Remedy.KILL),
+        (StuckSigns(pausing_s=2.9), Remedy.NOTHING),
+        (StuckSigns(pausing_s=3), Remedy.STAND_ASIDE),
+        (StuckSigns(pausing_s=6, aside_pausing_s=29), Remedy.NOTHING),
+        (StuckSigns(pausing_s=6, aside_pausing_s=30), Remedy.KILL),
+        (StuckSigns(aside_pausing_s=0, caught_up_s=1), Remedy.NOTHING),
+        (StuckSigns(aside_pausing_s=0, caught_up_s=5), Remedy.RETURN),
+        (StuckSigns(caught_up_s=5), Remedy.NOTHING),
     ],
 )
-def test_the_mildest_remedy_comes_first(signs: StuckSigns, act: Act) -> None:
+def test_the_mildest_remedy_comes_first(signs: StuckSigns, act: Remedy) -> None:
     assert choose_remedy(signs)[0] is act
 
 
@@ -81,14 +81,14 @@ def test_flow_control_counts_when_it_lasts_most_of_the_time(of_ten: int, acts: b
 
 
 def test_only_who_leaves_a_healthy_quorum_stands_aside() -> None:
-    assert is_spare("c", "abc", 0, [WELL, WELL])
-    assert is_spare("c", "abc", 1, [WELL])
-    assert not is_spare("c", "abc", 0, [WELL]), "one does not answer"
-    assert not is_spare("c", "ac", 0, [WELL]), "half is no quorum"
-    assert not is_spare("c", "c", 0, [])
-    assert not is_spare("c", "abc", 0, [WELL, replace(WELL, trouble="holds up all writes")])
-    assert not is_spare("c", "abc", 0, [WELL, replace(WELL, role="")])
-    assert not is_spare("c", "abc", 0, [replace(WELL, members=("a", "b"))] * 2), "it is out already"
+    assert is_dispensable("c", "abc", 0, [WELL, WELL])
+    assert is_dispensable("c", "abc", 1, [WELL])
+    assert not is_dispensable("c", "abc", 0, [WELL]), "one does not answer"
+    assert not is_dispensable("c", "ac", 0, [WELL]), "half is no quorum"
+    assert not is_dispensable("c", "c", 0, [])
+    assert not is_dispensable("c", "abc", 0, [WELL, replace(WELL, trouble="holds up all writes")])
+    assert not is_dispensable("c", "abc", 0, [WELL, replace(WELL, role="")])
+    assert not is_dispensable("c", "abc", 0, [replace(WELL, members=("a", "b"))] * 2), "it is out already"
 
 
 def test_a_member_that_stands_aside_neither_serves_nor_becomes_the_writer() -> None:
@@ -103,7 +103,7 @@ def test_status_says_what_all_wait_for_and_no_value() -> None:
     assert describe_long_change(["8 ALTER USER app IDENTIFIED BY 'secret'"]) == "a large change"
     assert describe_long_change([]) == ""
     applying = describe_long_change(["8 delete from visits where token = 'secret'"])
-    reading = read_member(Output(0, json.dumps(dump_without_none(replace(WELL, applying=applying))), ""))
+    reading = read_member(Output(0, json.dumps(dump_without_none(replace(WELL, slow_change=applying))), ""))
     assert (reading.state, reading.role) == (State.DEGRADED, "replica")
     assert reading.reason == "all writes wait while it applies delete from visits"
 

@@ -10,9 +10,9 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.render import render_design
 from holdfast.model.component import Declaration, Need
 from holdfast.model.member import Member
-from holdfast.model.parts import File, fill_values, value, values_in
+from holdfast.model.parts import File, fill_values, value_mark, values_in
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import EntryOptions, Layer
+from holdfast.model.spec import EdgeOptions, Layer
 from tests.support.toy_engines import STORE, TOYS, WEB, spec
 
 
@@ -100,7 +100,7 @@ def test_rendered_files_hold_names_of_secrets_only() -> None:
 
 
 def test_values_are_put_in_by_name() -> None:
-    text = f"a={value('x/y')} b={value('z.key')}"
+    text = f"a={value_mark('x/y')} b={value_mark('z.key')}"
     assert values_in(text) == {"x/y", "z.key"}
     assert fill_values(text, {"x/y": "1", "z.key": "2"}) == "a=1 b=2"
     with pytest.raises(KeyError):
@@ -146,9 +146,9 @@ def test_when_no_host_answers_nothing_is_known() -> None:
 
 
 def test_a_floating_address_that_nobody_holds_is_not_healthy() -> None:
-    edge = Layer("edge", "edge", "web", ("a",), EntryOptions(vip="10.9.0.100"))
+    edge = Layer("edge", "edge", "web", ("a",), EdgeOptions(vip="10.9.0.100"))
     floating = replace(spec(), layers={**spec().layers, "edge": edge})
-    design = make_design(floating, TOYS | {"web": replace(WEB, options=EntryOptions)})
+    design = make_design(floating, TOYS | {"web": replace(WEB, options=EdgeOptions)})
     assert derive_status(design, _readings(a="leader", b="replica", c="replica")).health == DEGRADED
     held = _readings(a="leader", b="replica", c="replica") | {Member("web", "a"): Reading(State.OK, "holder")}
     assert derive_status(design, held).health == HEALTHY

@@ -13,7 +13,7 @@ def costs(made: Design) -> dict[str, dict[str, str]]:
     """By failure and component: what does not work, and for how long."""
     every = (cost_of(made, each) for kind in (single_failures, double_failures) for each in kind(made))
     return {
-        cost.failure.name: {name: f"{each.what} {each.seconds:g}" for name, each in cost.outages.items()}
+        cost.failure.name: {name: f"{each.description} {each.seconds:g}" for name, each in cost.outages.items()}
         for cost in every
     }
 

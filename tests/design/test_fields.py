@@ -10,7 +10,7 @@ from holdfast.design.parse import parse
 from holdfast.design.render import render_design
 from holdfast.model.fields import quote_input
 from holdfast.model.member import Member
-from holdfast.model.parts import File, fill_values, literal, value, values_in
+from holdfast.model.parts import File, escape_marks, fill_values, value_mark, values_in
 from holdfast.model.spec import Spec
 
 HOSTS = "hosts: {a: 192.0.2.11, b: 192.0.2.12, c: 192.0.2.13}"
@@ -99,8 +99,8 @@ def test_a_command_that_would_not_start_or_as_root_is_refused(command: str, hint
 )
 def test_a_command_that_waits_for_a_shell_is_pointed_out(command: str, sign: str) -> None:
     (finding,) = weaknesses(read(text(app=f"command: '{command}'")))
-    assert repr(sign) in finding.what
-    assert finding.where == "layers.app.command"
+    assert repr(sign) in finding.message
+    assert finding.location == "layers.app.command"
 
 
 @pytest.mark.parametrize("command", ["sh -c 'exec server --port $PORT'", "pay --in $ --for 5$", "/opt/x/serve a&b"])
@@ -147,7 +147,7 @@ def test_a_layer_that_lacks_another_is_told_in_its_line() -> None:
 )
 def test_clients_that_would_find_no_way_in_are_thought_of(layers: str, what: str) -> None:
     findings = weaknesses(read(f"name: s\n{HOSTS}\nlayers:\n{layers}"))
-    assert [finding for finding in findings if what in finding.what]
+    assert [finding for finding in findings if what in finding.message]
 
 
 @pytest.mark.parametrize(
@@ -231,8 +231,11 @@ def test_a_variable_arrives_as_it_is_written(written: str, arrives: str) -> None
 
 def test_marks_are_never_made_of_a_text() -> None:
     hostile = "@@x@@ @ @@@@ @@=@@"
-    assert fill_values(f"{literal(hostile)}@{value('x')}@{literal(hostile)}", {"x": "1"}) == f"{hostile}@1@{hostile}"
-    assert values_in(literal(hostile)) == frozenset()
+    assert (
+        fill_values(f"{escape_marks(hostile)}@{value_mark('x')}@{escape_marks(hostile)}", {"x": "1"})
+        == f"{hostile}@1@{hostile}"
+    )
+    assert values_in(escape_marks(hostile)) == frozenset()
 
 
 def test_marks_in_a_setting_or_path_are_text() -> None:

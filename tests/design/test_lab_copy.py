@@ -40,7 +40,7 @@ def test_the_copy_needs_no_secret_and_names_nothing_of_production(desk: Desk) ->
     assert [word for word in ("192.0.2", "203.0", "ops", "bond0", " to:", ".url") if word in copy.read_text()] == []
     assert "RATE: 1.50" in copy.read_text()
     spec = load(copy)
-    assert (spec.host("b").address, spec.entry.vip) == ("10.77.0.12", "10.77.0.100")
+    assert (spec.host("b").address, spec.edge.vip) == ("10.77.0.12", "10.77.0.100")
 
 
 def test_the_copy_of_a_tunnel_leads_to_no_public_address(desk: Desk) -> None:

@@ -105,7 +105,7 @@ def warnings(file: Path) -> str:
         texts = {each: path.read_text() for each, path, _ in tree_of(file, spec, source)}
         found += registry()["app"].releases.weaknesses(spec, spec.layers[name], Tree(tuple(texts), texts.__getitem__))
     return "\n".join(
-        f"{each.where}: {each.what}; {each.remedy}" for each in found if each.severity == Severity.MEDIUM
+        f"{each.location}: {each.message}; {each.remedy}" for each in found if each.severity == Severity.MEDIUM
     )
 
 

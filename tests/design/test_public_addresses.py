@@ -91,7 +91,7 @@ def test_the_words_of_a_server_do_not_steer_the_terminal(capsys: pytest.CaptureF
 
 def test_a_lab_runs_no_command_that_moves_a_real_address() -> None:
     text = spec_on_page(Topology.NAT)
-    vip = build_spec(text).entry.vip or ""
+    vip = build_spec(text).edge.vip or ""
     real = build_spec(text.replace(vip, "192.88.99.1"))
     with pytest.raises(UsageError, match="is a real address"):
         check_topology(Path("f"), real, Topology.NAT)

@@ -25,7 +25,7 @@ def test_a_member_sees_its_own_site_as_the_cluster() -> None:
     north, south = (design().contexts[Member("etcd", host)] for host in "az")
     assert [host.name for host in north.peers] == ["a", "b", "c"]
     assert [host.name for host in south.peers] == ["z"]
-    assert (north.spec.entry.vip, south.spec.entry.vip) == ("10.91.0.100", None)
+    assert (north.spec.edge.vip, south.spec.edge.vip) == ("10.91.0.100", None)
     assert south.spec.layers["edge"].hosts == ("z",)
     assert south.spec.at("north") == north.spec
 
@@ -116,18 +116,18 @@ def test_a_lost_site_that_still_answers_is_stopped_first() -> None:
     fence, promote = to_south(seen(NORTH, "a", "abc") | seen(NORTH, "", "z"), lost=True)
     assert (fence.member.host, promote.member.host) == ("a", "z")
     assert fence.pending(seen(SOUTH, "a", "abc"))
-    assert "until 1970-01-01 00:01:39.000 UTC" in promote.why
+    assert "until 1970-01-01 00:01:39.000 UTC" in promote.reason
 
 
 def test_the_loss_is_counted_in_transactions_where_the_lost_site_still_answers() -> None:
     north, south = seen(NORTH, "a", "abc", count=2300), seen(NORTH, "", "z", count=1000)
-    assert "north has up to 1,300 more transactions in database" in to_south(north | south, lost=True)[-1].why
-    assert "transactions" not in to_south(south, lost=True)[-1].why
+    assert "north has up to 1,300 more transactions in database" in to_south(north | south, lost=True)[-1].reason
+    assert "transactions" not in to_south(south, lost=True)[-1].reason
 
 
 def test_the_archive_is_the_second_way_for_as_long_as_the_gap_shrinks() -> None:
     writer = Report(2, True, False, False, [2, 9000], 0, {"forks": {"2": ["1", "0/100"]}, "oldest": 5000})
-    own, catch_up = replace(writer, writes=False, position=[2, 1000]), standby.CatchUp()
+    own, catch_up = replace(writer, accepts_writes=False, position=[2, 1000]), standby.CatchUp()
     nearer, late_s = replace(own, position=[2, 2000]), standby.STALLED_S + 1
     assert catch_up.can_continue(own, writer, 0.0)
     assert catch_up.can_continue(nearer, writer, late_s)

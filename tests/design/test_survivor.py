@@ -22,7 +22,7 @@ from holdfast.design.load import load
 from holdfast.design.survivor_file import rewrite_for_survivor
 from holdfast.host import peers
 from holdfast.model.parts import File
-from holdfast.model.storage import folder_of, repositories
+from holdfast.model.storage import offsite_folder_of, repositories
 from holdfast.runner.errors import RunError
 from holdfast.runner.survivor import make_departure_phase, refuse_missing_copies
 from holdfast.runner.transition import refuse_layout, write_layout
@@ -57,7 +57,7 @@ def test_the_survivor_keeps_its_address_and_gets_a_backup_folder_of_its_own() ->
     text = rewrite(DEMANDING, "a")
     spec = build_design(text).spec
     assert spec.hosts == build_design(DEMANDING).spec.hosts[:1]
-    assert folder_of(spec) == "shop.site2"
+    assert offsite_folder_of(spec) == "shop.site2"
     assert [repository.host for repository in repositories(spec, spec.layers["backup"])] == ["a", ""]
     assert "# ours" in text
     assert rewrite(text, "a") == text
@@ -107,10 +107,15 @@ def test_a_published_token_locks_out_the_lost_machine_and_not_its_successor(tmp_
     file.write_text(PLAIN)
     vault = Vault.beside(file)
     lost_token = vault.values_for(build_design(PLAIN), now)["lockout/b"]
-    vault.give_up("b", "10.0.0.12", now.timestamp())
+    vault.give_up_host("b", "10.0.0.12", now.timestamp())
     vault.save()
     design = make_design(load(file))
-    files = {part.path: part for member in design.on("a") for part in design.parts[member] if isinstance(part, File)}
+    files = {
+        part.path: part
+        for member in design.members_on("a")
+        for part in design.parts[member]
+        if isinstance(part, File)
+    }
     settings = json.loads(files["/etc/holdfast/lockout.json"].content)
     assert is_locked_out(lost_token, settings["revoked"])
     assert not is_locked_out(vault.values_for(design, now)["lockout/b"], settings["revoked"])

@@ -135,13 +135,13 @@ def test_what_goes_on_meanwhile_must_come_to_its_end_only_when_nothing_strikes_i
     disturbed = Scenario("x", "x", (PlannedFault("app-kill", "app"),), during="release")
     done, failed = (
         MaintenanceResult("the release took 9.0 s"),
-        MaintenanceResult("the release failed after 2.0 s: no answer", failed=True),
+        MaintenanceResult("the release failed after 2.0 s: no answer", has_failed=True),
     )
     assert [each.verdict for each in judge_maintenance(alone, done)] == [Verdict.KEPT]
     assert [each.verdict for each in judge_maintenance(alone, failed)] == [Verdict.BROKEN]
     assert judge_maintenance(disturbed, failed) == ()
     (never,) = judge_maintenance(
-        disturbed, MaintenanceResult("the release failed after 1.0 s: no answer", failed=True, begun=False)
+        disturbed, MaintenanceResult("the release failed after 1.0 s: no answer", has_failed=True, has_begun=False)
     )
     assert never.verdict is Verdict.UNKNOWN
     (left,) = judge_maintenance(disturbed, MaintenanceResult(undo_error="the release is not undone: no answer"))

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from holdfast.components import postgres, valkey
-from holdfast.components.postgres.probes import read_leading
+from holdfast.components.postgres.probes import read_leader_sample
 from holdfast.components.valkey.probes import read_accepts_writes
 from holdfast.design.cluster_status import Status, derive_status, unreachable_readings
 from holdfast.design.design import make_design
@@ -274,7 +274,7 @@ def test_a_finding_has_a_begin_and_an_end_though_its_figures_change() -> None:
 def test_a_host_that_does_not_answer_is_one_finding() -> None:
     design = make_design(spec(), TOYS)
     readings = {each: Reading(State.OK) for each in design.members} | dict(
-        unreachable_readings(design.on("a"), "no answer")
+        unreachable_readings(design.members_on("a"), "no answer")
     )
     assert [each.text for each in sample_status(derive_status(design, readings), 1).alarms] == ["a does not answer"]
 
@@ -294,7 +294,7 @@ def test_a_host_that_does_not_answer_is_one_finding() -> None:
     ],
 )
 def test_a_database_says_whether_it_writes(answer: str, held: WatchSample | None) -> None:
-    assert read_leading(answer) == held
+    assert read_leader_sample(answer) == held
 
 
 @pytest.mark.parametrize(

@@ -55,7 +55,7 @@ def test_the_promise_for_sites_needs_sites() -> None:
 
 @pytest.mark.slow
 def test_check_names_what_each_site_lacks() -> None:
-    said = "\n".join(f"{each.where}: {each.what}" for each in site_findings(design()))
+    said = "\n".join(f"{each.location}: {each.message}" for each in site_findings(design()))
     assert "site south: without backups" in said
     assert "site south: one server" in said
     assert "site north: one server" not in said

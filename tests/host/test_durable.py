@@ -48,7 +48,7 @@ def test_a_file_is_flushed_before_it_is_seen_and_its_name_afterwards(home: Path,
 
 
 def test_a_directory_is_flushed_with_all_in_it_before_it_is_seen(home: Path, calls: list[str]) -> None:
-    with files.scratch(home) as draft:
+    with files.temporary_folder(home) as draft:
         (draft / "page").write_text("text")
         files.move(draft, home / "release")
     assert calls[:3] == ["syncfs", "rename to release", "fsync home/"]

@@ -22,7 +22,7 @@ def is_gone(pid: int) -> bool:
 
 
 def test_a_command_is_fed_and_its_output_is_text() -> None:
-    assert commands.output(("cat",), 30, feed=b"caf\xc3\xa9 \xff") == "café \ufffd"
+    assert commands.output(("cat",), 30, stdin_data=b"caf\xc3\xa9 \xff") == "café \ufffd"
     assert commands.output(("cat",), 30) == ""
 
 

@@ -14,7 +14,7 @@ TERM = Term(2, "south")
 
 
 def heard(server: peers.TlsServer, context: ssl.SSLContext, name: str = "a") -> Term:
-    with one_call(server) as address, peers.dial(address, name, context, 30) as link:
+    with one_call(server) as address, peers.open_tls_socket(address, name, context, 30) as link:
         return next(peers.receive(Term, link, 30))
 
 

@@ -195,7 +195,7 @@ def test_files_are_imported_into_a_container_without_a_shell(cluster: LabCluster
     assert cluster.inside("a", *in_container, "cat", "/var/lib/app-box/media/photo") == "imported"
     assert cluster.inside("a", *in_container, "stat", "-c%u", "/var/lib/app-box/media/photo") == "0\n"
     cluster.holdfast("export", str(tmp_path / "out"), "--app", "box")
-    assert measure_archive(tmp_path / "out/files.tar.gz").files == 1
+    assert measure_archive(tmp_path / "out/files.tar.gz").file_count == 1
 
 
 def test_a_host_that_boots_alone_serves(cluster: LabCluster) -> None:

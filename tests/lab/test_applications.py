@@ -94,7 +94,7 @@ def login_holds_on_all_hosts(cluster: LabCluster) -> None:
     form = urlencode({"csrf": token[1], "username": "admin", "password": password})
     ask(cluster, "https://news.example.org/login", *browser, "--data", "@-", stdin=form)
     cookies = "; ".join("=".join(line.split("\t")[5:7]) for line in jar.read_text().splitlines() if "\t" in line)
-    for member in cluster.design.of("news"):
+    for member in cluster.design.members_of("news"):
         port = cluster.design.declarations[member].offers[0].port
         url = f"http://{cluster.design.spec.host(member.host).address}:{port}/settings"
         assert "Settings - Miniflux" in cluster.inside(member.host, "curl", "--silent", "--cookie", cookies, url)
@@ -127,7 +127,7 @@ async def gaps_without(cluster: LabCluster, host: str) -> dict[str, float]:
     over = asyncio.Event()
 
     async def visit(name: str) -> None:
-        door = HttpClient(f"https://{cluster.vip}", cluster.authority, name=name)
+        door = HttpClient(f"https://{cluster.vip}", cluster.authority, host_header=name)
         while not over.is_set():
             with suppress(NotSentError, UnansweredError):
                 answer = await door.ask("GET", "/", timeout_s=1.0)

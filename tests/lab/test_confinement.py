@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.components.firewall.readings import RELOADED
+from holdfast.components.firewall.readings import RELOADED_MARKER
 from holdfast.host.waiting import holds_within
 from holdfast.lab.computer import run
 from holdfast.lab.plan import table_name
@@ -42,11 +42,11 @@ def test_a_flushed_firewall_is_reloaded_and_reported(cluster: LabCluster, measur
     before = rules_of(cluster, host)
 
     def is_repaired() -> bool:
-        return bool(cluster.inside(host, "ls", RELOADED, check=False)) and rules_of(cluster, host) == before
+        return bool(cluster.inside(host, "ls", RELOADED_MARKER, check=False)) and rules_of(cluster, host) == before
 
     try:
         for command in DAMAGE:
-            cluster.inside(host, "rm", "-f", RELOADED)
+            cluster.inside(host, "rm", "-f", RELOADED_MARKER)
             started_s = time.monotonic()
             cluster.inside(host, "nft", command)
             with measured.in_time():
@@ -55,7 +55,7 @@ def test_a_flushed_firewall_is_reloaded_and_reported(cluster: LabCluster, measur
         members = cluster.healthy()["members"]
         assert [member["host"] for member in members if "FIREWALL_RELOADED" in member["warnings"]] == [host]
     finally:
-        cluster.inside(host, "rm", "-f", RELOADED)
+        cluster.inside(host, "rm", "-f", RELOADED_MARKER)
 
 
 def test_hosts_tell_each_other_their_health_from_a_sandbox(cluster: LabCluster) -> None:

@@ -94,7 +94,7 @@ def assert_everywhere(database: Database, names: set[str]) -> None:
 def no_order_lost(database: Database) -> Iterator[None]:
     """Order at z while the block runs. Then every host has the earlier orders, and all that were acknowledged."""
     cluster, earlier = database.cluster, orders(database, "z")
-    door = HttpClient(f"https://{cluster.design.spec.host('z').public}", trusted_ca(cluster), name=DOMAIN)
+    door = HttpClient(f"https://{cluster.design.spec.host('z').public}", trusted_ca(cluster), host_header=DOMAIN)
     with requests({"orders": (door, place_order)}) as record:
         yield
         record.wait_until_served()

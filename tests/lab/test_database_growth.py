@@ -10,7 +10,7 @@ from uuid import uuid4
 
 import pytest
 
-from holdfast.components.gluster.build import BRICKS, PROGRAM, SCRUB
+from holdfast.components.gluster.build import BRICKS, PROGRAM, SCRUB_UNIT
 from tests.support.lab.cluster import LabCluster, spec_of
 from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from tests.support.lab.host_changes import APPLY_S, apply, customers_of, name_hosts, start_machines
@@ -123,7 +123,7 @@ def test_a_restore_that_fails_leaves_the_only_server_its_data(database: Database
 def test_a_failed_create_on_the_only_brick_fails_no_backup_and_heals(database: Database) -> None:
     with failed_create(database.cluster):
         database.cluster.holdfast("backup", "run", "-y", timeout_s=APPLY_S)
-    database.cluster.inside("c", "systemctl", "start", "--wait", SCRUB)
+    database.cluster.inside("c", "systemctl", "start", "--wait", SCRUB_UNIT)
 
 
 def test_one_server_becomes_three(database: Database, measured: Measured) -> None:

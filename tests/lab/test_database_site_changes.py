@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.components.restic.build import PROGRAM as RESTIC_FILES
 from holdfast.lab.plan import gateway
-from holdfast.model.site_state import IN_CHARGE, KEPT
+from holdfast.model.site_state import IN_CHARGE, TERM_FILE
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.engines import Database, Engine, machines_for, only
@@ -147,7 +147,7 @@ def test_a_removed_site_that_comes_back_never_serves(database: Database, storage
     """It has not even heard of the switch."""
     cluster, (question, yes) = database.cluster, database.engine.writable
     cluster.lab.power_on("b")
-    assert "north" in cluster.inside("b", "cat", KEPT)
+    assert "north" in cluster.inside("b", "cat", TERM_FILE)
     assert "Reinstall" in refusal(cluster, spec_of(database.engine, storage, number=2, south="y", north="b"))
     for _ in range(10):
         time.sleep(2)

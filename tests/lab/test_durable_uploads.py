@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.components.gluster.build import SCRUB
+from holdfast.components.gluster.build import SCRUB_UNIT
 from holdfast.components.gluster.service.comparison import HEAL_TIMEOUT_S
 from tests.support.lab.cluster import LabCluster, describe, own_cluster
 from tests.support.lab.edges import seconds_until
@@ -144,7 +144,7 @@ def test_copies_are_compared_and_healed_after_an_unclean_stop(site: LabCluster, 
     site.lab.power_on("b")
     measured("the copies were equal again after (s)", site.ready())
     assert copies(site, "damaged") == whole
-    assert "0 still differ" in site.inside("b", "journalctl", "--boot", "--unit", SCRUB)
+    assert "0 still differ" in site.inside("b", "journalctl", "--boot", "--unit", SCRUB_UNIT)
 
 
 def test_entries_whose_creation_was_cut_off_can_be_used_and_deleted(site: LabCluster) -> None:
@@ -203,10 +203,10 @@ def test_a_scrub_gives_no_file_up_while_its_own_copy_restarts(site: LabCluster) 
     whole = copies(site, "damaged")
     healer = "until pgrep -f '[b]ackground-self-heal-count'; do sleep 0.1; done; sleep 0.7"
     restart = "systemctl stop glusterd; sleep 20; systemctl start glusterd"
-    ended = f"while systemctl is-active -q {SCRUB}; do sleep 1; done"
-    script = f"{DAMAGE} truncate -s 0 late; systemctl start {SCRUB}; {healer}; {restart}; {ended}"
+    ended = f"while systemctl is-active -q {SCRUB_UNIT}; do sleep 1; done"
+    script = f"{DAMAGE} truncate -s 0 late; systemctl start {SCRUB_UNIT}; {healer}; {restart}; {ended}"
     site.inside("a", "bash", "-euc", script, timeout_s=HEAL_TIMEOUT_S + 60)
-    assert "healed: 'app/damaged/late'" in site.inside("a", "journalctl", "--unit", SCRUB)
+    assert "healed: 'app/damaged/late'" in site.inside("a", "journalctl", "--unit", SCRUB_UNIT)
     site.ready()
     assert copies(site, "damaged") == whole
     as_application(site, "rm -r damaged")
@@ -217,11 +217,11 @@ def test_status_names_a_file_of_which_no_copy_is_known_to_be_right(site: LabClus
     for host in ("b", "c"):
         site.inside(host, "bash", "-euc", f"{DAMAGE} change hopeless {host}")
     before = copies(site, "damaged")
-    site.inside("a", "systemctl", "start", "--wait", SCRUB, timeout_s=HEAL_TIMEOUT_S + 60)
+    site.inside("a", "systemctl", "start", "--wait", SCRUB_UNIT, timeout_s=HEAL_TIMEOUT_S + 60)
     assert "damaged/hopeless" in describe(site.status())
     assert copies(site, "damaged") == before, "nothing is overwritten on a guess"
     as_application(site, "rm damaged/hopeless")
-    site.inside("a", "systemctl", "start", "--wait", SCRUB)
+    site.inside("a", "systemctl", "start", "--wait", SCRUB_UNIT)
     site.ready()
 
 

@@ -50,7 +50,7 @@ def broken(cluster: LabCluster, failure: Failure) -> Iterator[None]:
 
 def parts(design: Design, component: str) -> list[Unit]:
     """The services of a component, as they are on its first host."""
-    return [part for part in design.parts[design.of(component)[0]] if isinstance(part, Unit) and part.running]
+    return [part for part in design.parts[design.members_of(component)[0]] if isinstance(part, Unit) and part.running]
 
 
 def weaknesses_of(design: Design, cost: Cost) -> tuple[bool, bool]:

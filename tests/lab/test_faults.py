@@ -23,8 +23,8 @@ from holdfast.lab.computer import PRIVATE_MOUNTS, run
 from holdfast.lab.lab import Lab
 from holdfast.lab.plan import link_name
 from holdfast.model.fault import HYPERVISOR
-from holdfast.runner.onhost.fault import STATE
-from holdfast.runner.onhost.switch import FIRED
+from holdfast.runner.onhost.fault import FAULTS_DIR
+from holdfast.runner.onhost.switch import FIRED_FILE
 from holdfast.wire.base import WireError
 from tests.support.lab.bare_machines import (
     FLOATING,
@@ -133,7 +133,7 @@ def test_a_machine_cut_off_from_all_loses_its_clients_but_not_ssh(site: Site) ->
 
 
 def test_loss_is_a_share(site: Site) -> None:
-    injection = site.hypervisor.lose(("a", "b"), 50)
+    injection = site.hypervisor.drop_frames(("a", "b"), 50)
 
     async def story(injector: Injector) -> None:
         before = int((await on(injector, "b", "sh", "-c", "wc -l </run/heard")).stdout)
@@ -224,7 +224,7 @@ def test_power_is_cut_and_given_back(site: Site) -> None:
 
 
 def test_a_full_disk_is_the_machines_own(site: Site) -> None:
-    assert site.hypervisor.lacks("full_disk") == ""
+    assert site.hypervisor.unavailable_reason("full_disk") == ""
     free_bytes = shutil.disk_usage("/var/lib/holdfast").free
 
     async def story(injector: Injector) -> None:
@@ -242,7 +242,7 @@ def test_a_full_disk_is_the_machines_own(site: Site) -> None:
 
 def test_a_slow_disk_is_slow_for_one_machine_and_until_it_is_healed(site: Site) -> None:
     injection, name = site.hypervisor.slow_disk("b", 100), site.lab.plan.name
-    if why := site.hypervisor.lacks("slow_disk"):
+    if why := site.hypervisor.unavailable_reason("slow_disk"):
         pytest.skip(why)
     before = limits()
 
@@ -299,7 +299,7 @@ async def all_fired(injector: Injector) -> bool:
 
 async def has_fired(injector: Injector, place: str, name: str) -> bool:
     """Return whether the dead man's switch of a fault has undone it."""
-    return not (await on(injector, place, "test", "-e", f"{STATE / name / FIRED}")).exit_code
+    return not (await on(injector, place, "test", "-e", f"{FAULTS_DIR / name / FIRED_FILE}")).exit_code
 
 
 def test_the_switch_on_a_machine_is_a_unit_of_its_own(site: Site) -> None:
@@ -318,7 +318,7 @@ def test_heal_removes_what_nobody_else_will(site: Site) -> None:
     hypervisor, name = site.hypervisor, site.lab.plan.name
     for injection in (
         hypervisor.cut((("a", "b"),)),
-        hypervisor.lose(("a",), 30),
+        hypervisor.drop_frames(("a",), 30),
         hypervisor.freeze("a"),
         hypervisor.delay("b", 60, 0),
     ):

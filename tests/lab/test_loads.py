@@ -101,7 +101,9 @@ def not_kept(found: tuple[CheckResult, ...]) -> list[CheckResult]:
 
 
 def same_everywhere(history: LedgerHistory, members: set[str]) -> bool:
-    return set(history.final) == members and len({tuple(sorted(keys)) for keys in history.final.values()}) == 1
+    return (
+        set(history.final_keys) == members and len({tuple(sorted(keys)) for keys in history.final_keys.values()}) == 1
+    )
 
 
 def test_what_all_clients_saw_fits_together(cluster: LabCluster, measured: Measured) -> None:
@@ -109,7 +111,7 @@ def test_what_all_clients_saw_fits_together(cluster: LabCluster, measured: Measu
     assert loads.ledger is not None
     sql = loads.ledger.history
     assert set(loads.histories) >= PATHS
-    assert same_everywhere(sql, {member.name for member in cluster.design.of("postgres")})
+    assert same_everywhere(sql, {member.name for member in cluster.design.members_of("postgres")})
     acknowledged = [each for each in sql.writes if each.timeline is not None]
     assert {each.host for each in acknowledged} == {cluster.leader("postgres")}
     assert len({each.timeline for each in acknowledged}) == 1
@@ -123,7 +125,7 @@ def test_what_all_clients_saw_fits_together(cluster: LabCluster, measured: Measu
     writes = [each for history in loads.histories.values() for each in history if each.kind is RequestKind.WRITE]
     measured("operations", sum(map(len, loads.histories.values())))
     measured("of these writes", len(writes))
-    measured("refused by the limit of sessions", sum(each.skipped for each in loads.all))
+    measured("refused by the limit of sessions", sum(each.skipped_requests for each in loads.active_loads))
 
 
 async def given_up(cluster: LabCluster) -> tuple[float, int]:
@@ -132,7 +134,7 @@ async def given_up(cluster: LabCluster) -> tuple[float, int]:
     assert loads.ledger is not None
     door = loads.ledger._connector
     try:
-        session = await door.leader(cluster.hosts[0])
+        session = await door.open_leader(cluster.hosts[0])
         begun_s = time.monotonic()
         with pytest.raises(UnansweredError):
             await session.ask("SELECT pg_sleep(5)", timeout_s=0.3)

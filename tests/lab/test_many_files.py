@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.components.gluster.build import BRICK_PROGRAM, SCRUB
-from holdfast.components.gluster.service.scrubbing import TORN_SINCE
+from holdfast.components.gluster.build import BRICK_PROGRAM, SCRUB_UNIT
+from holdfast.components.gluster.service.scrubbing import TORN_SINCE_FILE
 from holdfast.components.restic.build import MAINTENANCE_UNIT, PROGRAM, TIMER
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.edges import seconds_until
@@ -80,17 +80,17 @@ def test_a_power_cut_has_only_recent_files_compared(site: LabCluster, measured: 
     time.sleep(1)
     since = site.inside("b", "date", "+%s.%N").strip()
     as_application(site, "seq 20000 >4/torn")
-    drop_in = f"/etc/systemd/system/{SCRUB}.d"
-    override = f"[Service]\\nExecStartPre=sh -c 'test -s {TORN_SINCE} && echo {since} >{TORN_SINCE}'\\n"
+    drop_in = f"/etc/systemd/system/{SCRUB_UNIT}.d"
+    override = f"[Service]\\nExecStartPre=sh -c 'test -s {TORN_SINCE_FILE} && echo {since} >{TORN_SINCE_FILE}'\\n"
     tear = f"printf torn | dd of={COPY}/4/torn conv=notrunc status=none"
     site.inside("b", "sh", "-ec", f'mkdir {drop_in}; printf "{override}" >{drop_in}/test.conf; {tear}; sync')
     site.lab.power_off("b")
     site.lab.power_on("b")
-    seconds_until(lambda: "0 still differ" in site.inside("b", "journalctl", "--boot", "--unit", SCRUB), 120)
+    seconds_until(lambda: "0 still differ" in site.inside("b", "journalctl", "--boot", "--unit", SCRUB_UNIT), 120)
     site.inside("b", "sh", "-ec", f"rm -r {drop_in}; systemctl daemon-reload")
     assert site.inside("b", "head", "-n2", f"{COPY}/4/torn") == "1\n2\n"
     assert site.inside("b", "cat", f"{COPY}/3/1") == "bad\n"
     begun = time.monotonic()
-    site.inside("b", "systemctl", "start", "--wait", SCRUB, timeout_s=300)
+    site.inside("b", "systemctl", "start", "--wait", SCRUB_UNIT, timeout_s=300)
     measured(f"a full scrub of {COUNT} files takes (s)", time.monotonic() - begun)
     assert site.inside("b", "cat", f"{COPY}/3/1") == "3 1\n"

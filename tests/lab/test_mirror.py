@@ -134,7 +134,7 @@ def test_a_planned_switch_loses_no_upload(sites: LabCluster, measured: Measured)
 
 def test_what_only_a_lost_site_had_is_put_aside_when_it_returns(sites: LabCluster) -> None:
     sites.healthy()
-    run(partitions.cut(sites.lab.plan, (("a", "z"), ("z", "a"))).inject)
+    run(partitions.cut_links(sites.lab.plan, (("a", "z"), ("z", "a"))).inject)
     as_app(sites, "a", "echo 1 > last; sync last")
     sites.lab.power_off("a")
     sites.lab.heal()

@@ -26,7 +26,7 @@ class GoneError(Exception):
 
 @pytest.mark.long
 def test_a_long_task_goes_on_without_its_operator_and_is_found_again(cluster: LabCluster) -> None:
-    member = cluster.design.of("postgres")[0]
+    member = cluster.design.members_of("postgres")[0]
     task = Task(member, ("sh", "-c", LONG), "a long task", "to see it end", "", pending=lambda _: [member])
 
     def carry_out(when_told: str, do: Callable[[], object]) -> None:
@@ -36,7 +36,7 @@ def test_a_long_task_goes_on_without_its_operator_and_is_found_again(cluster: La
             if when_told in event.text:
                 do()
 
-        known = replace(cluster_of(cluster.file, cluster.design), tell=tell)
+        known = replace(cluster_of(cluster.file, cluster.design), on_event=tell)
         asyncio.run(known.carry_out(Operation("long task", (task,))))
 
     def go_away() -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.spec import SiteOptions
+from holdfast.model.spec import ApplicationOptions
 from tests.support.lab.cluster import CLI, LabCluster, lab_cluster, leaders
 from tests.support.project import ROOT
 
@@ -20,7 +20,7 @@ def assert_every_application_answers(cluster: LabCluster) -> None:
     way = ("--cacert", str(cluster.authority), "--connect-to", f"::{cluster.vip}:", "--noproxy", "*")
     spec = cluster.design.spec
     for layer in spec.of_kind("app"):
-        name = next(iter(SiteOptions.of(layer).domains), cluster.vip)
+        name = next(iter(ApplicationOptions.of(layer).domains), cluster.vip)
         argv = ("curl", "--silent", "--show-error", *patient, *way, f"https://{name}/")
         page = subprocess.run(argv, capture_output=True, text=True, check=False)
         expected = "wp-content" if spec.sources[layer.name].path == "wordpress" else "Hello from "

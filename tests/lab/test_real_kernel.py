@@ -16,7 +16,7 @@ import pytest
 from holdfast.host.waiting import wait_until
 from holdfast.lab.computer import find_program
 from holdfast.lab.plan import LabPlan, MachinePlan
-from holdfast.model.component import TUNNEL
+from holdfast.model.component import TUNNEL_INTERFACE
 from tests.support.lab.cluster import IGNORED, LabCluster, describe
 from tests.support.lab.emulated import KERNEL, PROGRAMS, Emulated, emulated
 from tests.support.lab.measurements import Measured
@@ -102,7 +102,7 @@ def test_apply_reboot_and_a_new_kernel(servers: LabCluster, measured: Measured) 
     servers.holdfast("apply", "-y", "--timeout", str(STEP_S), timeout_s=WHOLE_S)
     wait_for_health(servers)
     # The program for kernels without WireGuard makes a device of the kind tun.
-    assert '"info_kind":"wireguard"' in on(servers, "a", f"ip -json -details link show {TUNNEL}")
+    assert '"info_kind":"wireguard"' in on(servers, "a", f"ip -json -details link show {TUNNEL_INTERFACE}")
     assert on(servers, "a", f"ping -c 1 -w 60 {servers.design.spec.host('b').address}")
 
     reboot_all(servers)

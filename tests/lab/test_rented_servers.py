@@ -43,7 +43,7 @@ def moves(shop: RentedCluster) -> list[server.Event]:
 def providers_time_s(shop: RentedCluster, since_s: float) -> float:
     """From the new holder's first request until the address has arrived, refusals included; 0 without an API."""
     events = [each for each in server.read_events(shop.lab.plan.name) if each.at_s > since_s]
-    if not shop.design.spec.entry.moved_by_provider:
+    if not shop.design.spec.edge.moved_by_provider:
         return 0.0
     move = moves(shop)[-1]
     assert [each for each in moves(shop) if each in events] == [move], events
@@ -75,7 +75,7 @@ def test_the_host_with_leader_and_address_loses_its_power(shop: RentedCluster, m
     assert shop.leader("postgres", seen=shop.healthy()) == host
     with shop.lab.outside(), customers(shop, avoiding=host) as visitors:
         visitors.shop_calmly()
-        if shop.design.spec.entry.moved_by_provider:
+        if shop.design.spec.edge.moved_by_provider:
             # Under the customers' eyes: while the provider leads them to another host, they must be served there.
             arrived = holds_within(lambda: moves(shop)[-1].host == host, ASKED_AGAIN_WITHIN_S)
             assert arrived, server.read_events(shop.lab.plan.name)

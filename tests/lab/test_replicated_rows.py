@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.components.galera.names import STATUS_UNIT, tool_argv
 from holdfast.components.galera.service.guard import PID_FILE
-from holdfast.drills.faults.machines import ROTATING_WRITES_PER_S
+from holdfast.drills.faults.machines import HARD_DISK_WRITES_PER_S
 from holdfast.lab import slow_disk
 from tests.support.lab.cluster import LabCluster, describe
 from tests.support.lab.disk_space import disks_filled
@@ -237,7 +237,7 @@ def test_a_replica_that_cannot_keep_up_stands_aside(site: LabCluster, measured: 
     begun = site.inside(host, "date", "+@%s").strip()
     load = "BEGIN NOT ATOMIC FOR i IN 1 .. 3000 DO INSERT INTO orders VALUES (); END FOR; END"
     with Orders(site) as orders:
-        slow_disk.throttle_disk(lab, host, ROTATING_WRITES_PER_S)
+        slow_disk.throttle_disk(lab, host, HARD_DISK_WRITES_PER_S)
         try:
             begun_s = time.monotonic()
             assert sql(site, f"SET max_statement_time = 60;\nDELIMITER //\n{load}//") == ""

@@ -58,7 +58,7 @@ def test_the_other_site_is_a_round_trip_away_and_sees_who_calls(lab: Lab, measur
 
 @pytest.mark.parametrize("direction", [("a", "z"), ("z", "a"), ("", "z")])
 def test_a_cut_parts_the_sites_but_not_the_operator(lab: Lab, direction: tuple[str, str]) -> None:
-    run(partitions.cut(lab.plan, (direction,)).inject)
+    run(partitions.cut_links(lab.plan, (direction,)).inject)
     assert not visit(lab)
     assert all(machine.answers_ssh(address, 5) for address in (NEAR, FAR))
     lab.heal()

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from holdfast.components.gluster.build import MOUNT, PROGRAM, SERVER, VOLUMES
+from holdfast.components.gluster.build import MOUNT_UNIT, PROGRAM, SERVER_UNIT, VOLUMES
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.host_changes import apply, name_hosts, start_machines
 from tests.support.lab.measurements import Measured
@@ -86,16 +86,16 @@ def test_every_client_learns_who_replaces_a_dead_server(tmp_path_factory: pytest
     spec = SPEC.replace("13}", "13, d: 10.86.2.14, e: 10.86.2.15}").replace("files}", "files, hosts: [a, b, c]}")
     with own_cluster(tmp_path_factory, "folder", spec, "well") as site:
         site.holdfast("apply", "-y", timeout_s=400)
-        clients = {host: site.inside(host, "systemctl", "show", "-p", "MainPID", MOUNT) for host in "abde"}
+        clients = {host: site.inside(host, "systemctl", "show", "-p", "MainPID", MOUNT_UNIT) for host in "abde"}
         for host in "abc":
-            site.inside(host, "systemctl", "reload", SERVER)
+            site.inside(host, "systemctl", "reload", SERVER_UNIT)
         site.power("off", "c")
         name_hosts(site, a=11, b=12, d=14, e=15)
         site.file.write_text(site.file.read_text().replace("[a, b, c]", "[a, b, d]"))
         apply(site, "--without", "c")
         for host, client in clients.items():
             assert json.loads(site.inside(host, PROGRAM, "status"))["copies"] == dict.fromkeys("abd", True), host
-            assert site.inside(host, "systemctl", "show", "-p", "MainPID", MOUNT) == client
+            assert site.inside(host, "systemctl", "show", "-p", "MainPID", MOUNT_UNIT) == client
 
 
 def test_apply_restarts_a_client_that_hangs(tmp_path_factory: pytest.TempPathFactory) -> None:
@@ -103,7 +103,7 @@ def test_apply_restarts_a_client_that_hangs(tmp_path_factory: pytest.TempPathFac
     with own_cluster(tmp_path_factory, "folder", SPEC, "well") as site:
         site.holdfast("apply", "-y", timeout_s=400)
         site.inside("b", "runuser", "-u", "app", "--", "python3", "-c", UPLOAD, "b", "1")
-        site.inside("a", "sh", "-c", f"systemctl kill --signal STOP {MOUNT}; sleep 2")
+        site.inside("a", "sh", "-c", f"systemctl kill --signal STOP {MOUNT_UNIT}; sleep 2")
         assert "a: step mount the shared folder" in site.holdfast("apply", "-y", timeout_s=400).stderr
         assert site.inside("a", "ls", f"{FOLDER}/") == "b-0\n"
 
@@ -134,7 +134,7 @@ def test_crashes_of_the_engine_cost_no_copy(tmp_path_factory: pytest.TempPathFac
         assert "Commit failed on c" in site.holdfast("apply", "-y", expect=1, timeout_s=400).stderr
         assert "restart glusterd` on a, b, d" in site.holdfast("apply", "-y", expect=1, timeout_s=400).stderr
         for host in "abd":
-            site.inside(host, "sh", "-c", f"systemctl restart {SERVER}; sleep 10")
+            site.inside(host, "sh", "-c", f"systemctl restart {SERVER_UNIT}; sleep 10")
         # The worst moment: it has deleted its note of the copy, and still has that on its list.
         crash_on("remove-brick", deleted=f"{VOLUMES}/uploads/bricks/a:*")
         apply(site)

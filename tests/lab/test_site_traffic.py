@@ -60,7 +60,7 @@ def test_a_lost_site_comes_back_and_neither_serves_nor_draws_customers(sites: La
     sites.holdfast("site", "switch", "south", "--lost", "north", "-y")
     seconds_until(lambda: in_dns() == SOUTH, 10)
     assert visit(sites, SOUTH).get("server") == "z"
-    run(partitions.cut(sites.lab.plan, (("a", "z"), ("z", "a"))).inject)
+    run(partitions.cut_links(sites.lab.plan, (("a", "z"), ("z", "a"))).inject)
     sites.lab.power_on("a")
     seconds_until(lambda: "error: 503" in visit(sites, NORTH)["error"])
     sites.inside("a", "systemctl", "start", "holdfast-announce")

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from holdfast.components.gluster.build import PROGRAM, SCRUB, SERVER
+from holdfast.components.gluster.build import PROGRAM, SCRUB_UNIT, SERVER_UNIT
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.shared_folders import COPY, FOLDER, SPEC
@@ -70,7 +70,7 @@ def assert_healed(site: LabCluster, folder: str, expected: str) -> None:
 def test_a_server_that_is_reverted_after_a_clean_stop_serves_nothing_stale(site: LabCluster) -> None:
     """No scrub follows a clean stop. Uploads go on while the server is away, so the engine has marks of its own."""
     change(site, "clean", BEFORE)
-    site.inside("a", "systemctl", "stop", SERVER)
+    site.inside("a", "systemctl", "stop", SERVER_UNIT)
     site.lab.snapshot("a")
     site.lab.power_on("a")
     site.ready()
@@ -87,10 +87,10 @@ def test_a_server_that_is_reverted_after_a_clean_stop_serves_nothing_stale(site:
 
 def test_a_reverted_server_waits_for_another_one_and_gives_way_to_it(site: LabCluster) -> None:
     """The snapshot also says that b lacks all these files, which is no longer true."""
-    site.inside("b", "systemctl", "stop", SERVER)
+    site.inside("b", "systemctl", "stop", SERVER_UNIT)
     change(site, "cut", BEFORE)
     site.lab.snapshot("a")
-    site.inside("b", "systemctl", "start", SERVER)
+    site.inside("b", "systemctl", "start", SERVER_UNIT)
     site.lab.power_on("a")
     site.ready()
     expected = change(site, "cut", AFTER)
@@ -112,11 +112,11 @@ def test_a_reverted_server_waits_for_another_one_and_gives_way_to_it(site: LabCl
 
 def test_an_ordinary_restart_replaces_nothing(site: LabCluster) -> None:
     change(site, "restart", BEFORE)
-    site.inside("b", "systemctl", "stop", SERVER)
+    site.inside("b", "systemctl", "stop", SERVER_UNIT)
     expected = change(site, "restart", "echo new >added; echo new >shorter; rm deleted")
-    site.inside("b", "systemctl", "start", SERVER)
+    site.inside("b", "systemctl", "start", SERVER_UNIT)
     assert_healed(site, "restart", expected)
-    journal = site.inside("b", "journalctl", "--boot", "--unit", SERVER)
+    journal = site.inside("b", "journalctl", "--boot", "--unit", SERVER_UNIT)
     assert journal.rpartition("the brick was compared with ")[2].startswith("a and c: 0 entries")
 
 
@@ -129,7 +129,7 @@ def test_a_scrub_sides_with_the_two_bricks_that_agree(site: LabCluster) -> None:
     }
     for host, script in damage.items():
         site.inside(host, "sh", "-euc", f"cd {COPY}/scrub; {script}")
-    site.inside("a", "systemctl", "start", "--wait", SCRUB)
+    site.inside("a", "systemctl", "start", "--wait", SCRUB_UNIT)
     assert_healed(site, "scrub", expected)
     assert {"junk-a", "junk-b", "extra-a", "extra-b", f"rot {FOLDER}/scrub/equal"} <= set(quarantined(site, "a"))
 
@@ -141,5 +141,5 @@ def test_one_command_rebuilds_a_brick(site: LabCluster) -> None:
     site.holdfast("replace", "a", "--layer", "uploads", "-y")
     assert listing(site, "a", COPY) == expected
     assert "ruined" in quarantined(site, "a")
-    site.inside("a", "systemctl", "restart", SERVER)
+    site.inside("a", "systemctl", "restart", SERVER_UNIT)
     assert_healed(site, "", expected)

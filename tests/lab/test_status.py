@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.runner.vault import Vault
-from holdfast.views.runbook import sections
+from holdfast.views.runbook import read_sections
 from tests.support.lab.cluster import KEPT_LAB, LabCluster
 from tests.support.lab.measurements import Measured
 from tests.support.runbook import commands
@@ -55,7 +55,7 @@ def test_the_commands_with_which_the_runbook_investigates_work(cluster: LabClust
         "tc qdisc'",
         "nft list tables",
     ):
-        (line,) = (each for each in commands("\n".join(sections().values())) if words in each)
+        (line,) = (each for each in commands("\n".join(read_sections().values())) if words in each)
         assert cluster.holdfast(*shlex.split(line)[1:]).stdout
 
 

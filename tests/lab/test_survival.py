@@ -113,7 +113,7 @@ def assert_told(cluster: LabCluster, dark: str) -> None:
     status = cluster.data("status", expect=3)
     assert status["health"] == "degraded", describe(status)
     down = {each["name"]: each["reason"] for each in status["members"] if each["state"] == "down"}
-    assert set(down) == {member.name for member in cluster.design.on(dark)}
+    assert set(down) == {member.name for member in cluster.design.members_on(dark)}
     assert all("unreachable" in reason for reason in down.values())
     assert cluster.data("lab", "status")["machines"][cluster.hosts.index(dark)]["power"] == "off"
     refused = cluster.holdfast("apply", "-y", expect=3).stderr

@@ -55,7 +55,7 @@ exec chroot root /bin/sh /check
 def written(design: Design, file: Path, folder: Path) -> None:
     """Write all files of host a as they reach the server, and a script that has each engine check its own."""
     values = Vault.beside(file).values_for(design, authority.now())
-    parts = [part for member in design.on("a") for part in design.parts[member]]
+    parts = [part for member in design.members_on("a") for part in design.parts[member]]
     users = [part.name for part in parts if isinstance(part, User)]
     checks = [f"id {name} || useradd --system --user-group {name}" for name in users]
     checks.append("systemd-analyze verify --man=no /etc/systemd/system/app.service")

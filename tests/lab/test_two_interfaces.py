@@ -7,9 +7,9 @@ from functools import cache
 
 import pytest
 
-from holdfast.components.keepalived.service.gateway import UPLINK_S
+from holdfast.components.keepalived.service.gateway import UPLINK_SETTLE_S
 from holdfast.lab import topology
-from holdfast.lab.api.cloud import MOVE_S
+from holdfast.lab.api.cloud import MOVE_DURATION_S
 from holdfast.lab.computer import run_unchecked
 from holdfast.lab.plan import Topology, find_machine
 from tests.support.lab.edges import seconds_until
@@ -69,7 +69,7 @@ def settled_holder(shop: RentedCluster) -> str:
     holder: str = shop.healthy()["vip_holder"]
     seconds_until(lambda: reached(shop) == holder)
     # So long a gateway must have answered before its host counts as the better one.
-    time.sleep(UPLINK_S)
+    time.sleep(UPLINK_SETTLE_S)
     return holder
 
 
@@ -79,7 +79,9 @@ def test_the_address_lies_on_the_public_interface(shop: RentedCluster) -> None:
     assert shown.split()[1] == card(shop, holder, PUBLIC)
 
 
-@pytest.mark.parametrize(("which", "noticed_s"), [(PUBLIC, UPLINK_S), (PRIVATE, 1.0)], ids=["public", "private"])
+@pytest.mark.parametrize(
+    ("which", "noticed_s"), [(PUBLIC, UPLINK_SETTLE_S), (PRIVATE, 1.0)], ids=["public", "private"]
+)
 def test_a_holder_with_a_silent_interface_gives_way(
     shop: RentedCluster, measured: Measured, which: int, noticed_s: float
 ) -> None:
@@ -91,7 +93,7 @@ def test_a_holder_with_a_silent_interface_gives_way(
         assert not shop.inside(holder, "ip", "address", "show", "to", shop.vip)
         assert reached(shop) not in ("", holder)
     with measured.in_time():
-        assert took_s < noticed_s + MOVE_S + ROOM_S
+        assert took_s < noticed_s + MOVE_DURATION_S + ROOM_S
 
 
 def test_a_standby_that_is_cut_off_does_not_keep_the_address(shop: RentedCluster) -> None:

@@ -6,9 +6,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from holdfast.components.wireguard.build import KEYS, PORT, PROGRAM, UNIT
+from holdfast.components.wireguard.build import KEYS_FOLDER, PORT, PROGRAM, UNIT
 from holdfast.lab.plan import Topology
-from holdfast.model.component import TUNNEL
+from holdfast.model.component import TUNNEL_INTERFACE
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.credentials import rotate_until
 from tests.support.lab.customers import Customers
@@ -109,7 +109,7 @@ def shopping(cluster: LabCluster) -> Iterator[Customers]:
 
 
 def private_keys(cluster: LabCluster) -> set[str]:
-    return {cluster.inside(host, "cat", f"{KEYS}/key").strip() for host in cluster.hosts}
+    return {cluster.inside(host, "cat", f"{KEYS_FOLDER}/key").strip() for host in cluster.hosts}
 
 
 def test_no_private_key_leaves_its_host(cluster: LabCluster) -> None:
@@ -161,7 +161,9 @@ def test_a_rotation_that_is_killed_goes_on_and_replaces_all_keys(cluster: LabClu
         cluster.holdfast("rotate", "-y", timeout_s=2 * APPLY_S)
         customers.shop_calmly()
     assert before.isdisjoint(private_keys(cluster))
-    known = {key for host in cluster.hosts for key in cluster.inside(host, "wg", "show", TUNNEL, "peers").split()}
+    known = {
+        key for host in cluster.hosts for key in cluster.inside(host, "wg", "show", TUNNEL_INTERFACE, "peers").split()
+    }
     assert known == {cluster.inside(host, PROGRAM, "show").strip() for host in cluster.hosts}
     cluster.holdfast("plan", "--exit-code")
     measured("rotation: orders, none lost", customers.assert_nothing_lost())
@@ -171,5 +173,5 @@ def test_a_rotation_that_is_killed_goes_on_and_replaces_all_keys(cluster: LabClu
 def test_remove_leaves_neither_interface_nor_key(cluster: LabCluster) -> None:
     cluster.holdfast("remove", "-y", timeout_s=APPLY_S)
     for host in cluster.hosts:
-        assert TUNNEL not in cluster.inside(host, "ip", "link")
-        cluster.inside(host, "test", "!", "-e", KEYS)
+        assert TUNNEL_INTERFACE not in cluster.inside(host, "ip", "link")
+        cluster.inside(host, "test", "!", "-e", KEYS_FOLDER)

@@ -75,8 +75,8 @@ def test_the_same_cut_has_the_same_table_and_another_cut_another() -> None:
     assert one.heal == same.heal
     others = [
         HYPERVISOR_OF_LAB.cut((("a", "b"),)),
-        HYPERVISOR_OF_LAB.lose(("a",), 30),
-        HYPERVISOR_OF_LAB.lose(("b",), 30),
+        HYPERVISOR_OF_LAB.drop_frames(("a",), 30),
+        HYPERVISOR_OF_LAB.drop_frames(("b",), 30),
     ]
     tables = {injection.heal for injection in (one, *others)}
     assert len(tables) == 4
@@ -93,7 +93,7 @@ def test_a_table_is_put_in_force_as_a_whole_and_removed_whether_it_is_there_or_n
 
 
 def test_loss_goes_both_ways() -> None:
-    lossy = rules(HYPERVISOR_OF_LAB.lose(("a",), 30))
+    lossy = rules(HYPERVISOR_OF_LAB.drop_frames(("a",), 30))
     share = "numgen random mod 100 < 30 counter drop"
     assert lossy["forward"] == [f"iifname {A} {share}", f"iifname != {A} oifname {A} {share}"]
     assert lossy["input"][-1] == f"iifname {A} numgen random mod 100 < 30 counter drop"
@@ -101,7 +101,7 @@ def test_loss_goes_both_ways() -> None:
 
 def test_between_two_machines_that_share_a_loss_a_frame_is_lost_once() -> None:
     both = "{ " + ", ".join(each.strip("{ }") for each in (A, B)) + " }"
-    lossy = rules(HYPERVISOR_OF_LAB.lose(("a", "b"), 30))
+    lossy = rules(HYPERVISOR_OF_LAB.drop_frames(("a", "b"), 30))
     assert [rule.partition(" numgen")[0] for rule in lossy["forward"]] == [
         f"iifname {both}",
         f"iifname != {both} oifname {both}",
@@ -112,7 +112,7 @@ def test_between_two_machines_that_share_a_loss_a_frame_is_lost_once() -> None:
 def test_what_makes_no_sense_is_refused() -> None:
     for percent in (0, 101):
         with pytest.raises(LabError, match="from 1 to 100"):
-            HYPERVISOR_OF_LAB.lose(("a",), percent)
+            HYPERVISOR_OF_LAB.drop_frames(("a",), percent)
     with pytest.raises(LabError, match="there are: a, b, c"):
         HYPERVISOR_OF_LAB.cut((("a", "x"),))
     for ask in (
@@ -186,14 +186,14 @@ def test_limits_are_taken_off_all_devices_that_ever_had_one(tmp_path: Path, monk
 
 
 def test_blows_fall_underneath_and_can_be_undone() -> None:
-    lines = (HYPERVISOR_OF_LAB.delay("a", 50, 10), HYPERVISOR_OF_LAB.lose(("a",), 10))
+    lines = (HYPERVISOR_OF_LAB.delay("a", 50, 10), HYPERVISOR_OF_LAB.drop_frames(("a",), 10))
     injections = (
         HYPERVISOR_OF_LAB.power_off("a"),
         HYPERVISOR_OF_LAB.freeze("a"),
         HYPERVISOR_OF_LAB.slow_disk("a", 100),
         *lines,
     )
-    assert {injection.place for injection in injections} == {HYPERVISOR}
+    assert {injection.host for injection in injections} == {HYPERVISOR}
     assert not any(injection.is_one_off for injection in injections)
 
 
@@ -221,7 +221,7 @@ def test_commands_name_modules_that_can_be_run() -> None:
 
 
 def test_what_the_lab_cannot_do_is_said() -> None:
-    assert LabHypervisor(PLAN).lacks("teleport")
+    assert LabHypervisor(PLAN).unavailable_reason("teleport")
 
 
 def test_fault_tables_of_this_lab_are_found_among_others() -> None:
@@ -232,7 +232,7 @@ def test_fault_tables_of_this_lab_are_found_among_others() -> None:
 
 
 def test_a_cut_that_is_only_tried_is_never_listed() -> None:
-    tried = partitions.lose(PLAN, ("a",), 50).check_argv
+    tried = partitions.drop_random_frames(PLAN, ("a",), 50).check_argv
     assert tried[:2] == ("nft", "--check")
     assert "delete" not in tried[2]
 

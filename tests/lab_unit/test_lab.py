@@ -151,7 +151,7 @@ def test_machines_get_no_resolver_that_only_this_computer_can_reach() -> None:
 def test_process_status_is_read() -> None:
     text = "Name:\tsystemd\nState:\tS (sleeping)\nPPid:\t4711\nNSpid:\t4712\t1\n"
     assert processes.parse_status(text) == processes.ProcessStatus(
-        parent=4711, zombie=False, inner_pid=1, has_program=False
+        parent_pid=4711, is_zombie=False, inner_pid=1, has_program=False
     )
     ended = processes.parse_status("Name:\tsh\nState:\tZ (zombie)\nPPid:\t1\nNSpid:\t9\n")
     assert ended == processes.ProcessStatus(1, True, 0, False)
@@ -159,7 +159,7 @@ def test_process_status_is_read() -> None:
 
 
 def test_the_process_table_knows_this_process() -> None:
-    assert processes.read_process_table()[os.getpid()].parent == os.getppid()
+    assert processes.read_process_table()[os.getpid()].parent_pid == os.getppid()
 
 
 def test_a_process_that_becomes_another_program_keeps_its_arguments() -> None:

@@ -12,7 +12,7 @@ from holdfast.cli.lab import lab_up
 from holdfast.drills.clients.endpoints import applications
 from holdfast.lab import guest, owner, partitions, provider_rules, topology
 from holdfast.lab.api import digitalocean, generic, hetzner
-from holdfast.lab.api.cloud import MOVE_S, REQUEST_QUOTA, Cloud, Move, Request, resource_id
+from holdfast.lab.api.cloud import MOVE_DURATION_S, REQUEST_QUOTA, Cloud, Move, Request, resource_id
 from holdfast.lab.plan import LabError, LabPlan, Topology, layout, parse_plan, refuse_change, serialize_plan
 from holdfast.model.errors import UsageError
 from holdfast.runner.authority import new_authority
@@ -41,7 +41,7 @@ def test_a_plain_lab_has_nothing_of_a_provider(tmp_path: Path) -> None:
     cluster = furnished(tmp_path, spec_on_page(Topology.ROUTED))
     plan = cluster.lab.plan
     assert (plan.packages, plan.machines[0].public) == (cluster.design.packages(), "")
-    assert partitions.cut(plan, [("a", "b")]).inject[0] == "nft"
+    assert partitions.cut_links(plan, [("a", "b")]).inject[0] == "nft"
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,9 @@ def test_a_lab_keeps_its_topology() -> None:
 def test_only_the_outside_reaches_a_provider(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(owner, "LABS", tmp_path)
     (tmp_path / "shop").mkdir()
-    (tmp_path / "shop/lab.json").write_text(json.dumps(layout(a_plan(Topology.NAT)) | {owner.FOLDER: str(tmp_path)}))
+    (tmp_path / "shop/lab.json").write_text(
+        json.dumps(layout(a_plan(Topology.NAT)) | {owner.FOLDER_KEY: str(tmp_path)})
+    )
     assert not owner.uses_public_addresses(tmp_path / "another")
     with pytest.raises(LabError, match="holdfast lab outside"):
         owner.uses_public_addresses(tmp_path)
@@ -141,7 +143,7 @@ def test_hetzner_moves_an_address_after_it_has_answered() -> None:
     status, body = project.ask("POST", assign, server=server)
     assert (status, body["action"]["status"], project.led) == (201, "running", [])
     assert project.ask("POST", assign, server=server)[1]["error"]["code"] == "locked"
-    project.wait(MOVE_S)
+    project.wait(MOVE_DURATION_S)
     assert project.ask("GET", f"/v1/actions/{body['action']['id']}")[1]["action"]["status"] == "success"
     assert project.ask("GET", f"/v1/floating_ips/{address['id']}")[1]["floating_ip"]["server"] == server
     assert [move.machine for move in project.led] == [B]
@@ -152,7 +154,7 @@ def test_digitalocean_locks_an_address_while_it_moves() -> None:
     assert project.ask("POST", f"{path}/actions", type="assign", droplet_id=7)[0] == 422
     action = project.ask("POST", f"{path}/actions", type="assign", droplet_id=resource_id("b"))[1]["action"]
     assert project.ask("GET", path)[1]["reserved_ip"]["locked"]
-    project.wait(MOVE_S)
+    project.wait(MOVE_DURATION_S)
     assert project.ask("GET", f"{path}/actions/{action['id']}")[1]["action"]["status"] == "completed"
     assert project.ask("GET", "/metadata/v1/reserved_ip/ipv4/ip_address", token="") == (200, VIP)
     assert project.ask("GET", "/metadata/v1/interfaces/public/0/anchor_ipv4/address", token="") == (200, "10.19.2.12")
@@ -162,7 +164,7 @@ def test_some_orders_are_refused() -> None:
     project, statuses = Project(Topology.NAT), []
     for host in "abbaa":
         statuses.append(project.ask("PUT", f"/addresses/{VIP}/{host}")[0])
-        project.wait(MOVE_S)
+        project.wait(MOVE_DURATION_S)
     assert statuses == [202, 503, 202, 202, 200]
 
 

@@ -17,7 +17,7 @@ from holdfast.components.postgres.dump_rules import DumpTranslator as PostgresTr
 from holdfast.model.dump import Answer, DumpContents, DumpError, Query, Refusal, SqlScript
 from holdfast.model.errors import Exit
 from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import Size, examine, open_uploads
+from holdfast.moving.uploads import Size, examine_uploads, open_uploads
 from tests.support.cli import Desk
 from tests.support.project import ROOT
 
@@ -143,7 +143,7 @@ ALTER TABLE `a`\n  MODIFY `id` int(11) NOT NULL AUTO_INCREMENT, AUTO_INCREMENT=3
     assert "ALTER TABLE `a` DROP COLUMN `holdfast_row`, ADD PRIMARY KEY (`id`)" in found
     assert "ALTER TABLE `a` MODIFY `id` int(11) NOT NULL AUTO_INCREMENT, AUTO_INCREMENT=3" in found
     assert translation.contents.rows == {"a": 2, "b": 0}
-    assert [*translation.contents.changed.values()] == [{"b": None}]
+    assert [*translation.contents.changes.values()] == [{"b": None}]
 
 
 def test_sorting_that_mariadb_lacks_is_translated() -> None:
@@ -234,14 +234,14 @@ CREATE SCHEMA shop AUTHORIZATION joe;
 """
     translation = PostgresTranslation()
     assert run_of(translation, text + DONE) == ["CREATE SCHEMA IF NOT EXISTS shop"]
-    assert {"joe": None, "Joe": None} in translation.contents.changed.values()
+    assert {"joe": None, "Joe": None} in translation.contents.changes.values()
 
 
 def test_unlogged_tables_become_logged_and_settings_of_the_database_are_named() -> None:
     text = b"ALTER DATABASE old SET search_path TO shop;\nCREATE UNLOGGED TABLE public.a (n int);\n"
     translation = PostgresTranslation()
     assert run_of(translation, text + DONE) == ["CREATE TABLE public.a (n int)"]
-    assert [*translation.contents.changed.values()] == [{"search_path": None}, {"public.a": None}]
+    assert [*translation.contents.changes.values()] == [{"search_path": None}, {"public.a": None}]
     assert translation.contents.rows == {"public.a": 0}
 
 
@@ -366,31 +366,33 @@ def test_uploads_have_the_same_names_from_a_folder_and_an_archive(tmp_path: Path
     (folder / "link").symlink_to("/etc/passwd")
     archive = tar(tmp_path / "a.tgz", ["./wp-content/uploads/2024/a.png"])
     for path in (folder, archive):
-        old = examine(path, "uploads")
+        old = examine_uploads(path, "uploads")
         with open_uploads(old) as every:
             assert [each.name for each in every] == ["2024/a.png"]
-        assert (old.size, len(old.links)) == (Size(1, 3), 1)
+        assert (old.size, len(old.skipped_names)) == (Size(1, 3), 1)
 
 
 @pytest.mark.parametrize("prefix", ["", "uploads/", "wp-content/uploads/"])
 def test_a_plugins_own_folder_of_uploads_keeps_its_name(tmp_path: Path, prefix: str) -> None:
     names = ["formidable/uploads/cv.pdf", "cv.pdf"]
-    with open_uploads(examine(tar(tmp_path / "a.tgz", [prefix + name for name in names]), "uploads")) as every:
+    with open_uploads(
+        examine_uploads(tar(tmp_path / "a.tgz", [prefix + name for name in names]), "uploads")
+    ) as every:
         assert [each.name for each in every] == names
 
 
 def test_an_archive_of_nothing_but_a_link_is_refused(tmp_path: Path) -> None:
     with pytest.raises(DumpError, match="no file, only links such as uploads/link"):
-        examine(tar(tmp_path / "a.tgz", []), "uploads")
+        examine_uploads(tar(tmp_path / "a.tgz", []), "uploads")
 
 
 def test_an_archive_that_leads_out_of_the_folder_is_refused(tmp_path: Path) -> None:
     with pytest.raises(DumpError, match="outside"):
-        examine(tar(tmp_path / "a.tar", ["../../etc/x"]), "uploads")
+        examine_uploads(tar(tmp_path / "a.tar", ["../../etc/x"]), "uploads")
 
 
 def test_sentences_of_a_dump_name_each_thing_once() -> None:
     contents = DumpContents()
     for _ in range(2):
         contents.record_change("became InnoDB", "a")
-    assert contents.changed == {"became InnoDB": {"a": None}}
+    assert contents.changes == {"became InnoDB": {"a": None}}

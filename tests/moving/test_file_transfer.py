@@ -12,8 +12,8 @@ import pytest
 
 from holdfast.model.member import Member
 from holdfast.moving import transfer
-from holdfast.moving.inventory import count
-from holdfast.moving.uploads import INCOMING, FileTree, LocalCopy, UploadFolder, examine, open_file_tree
+from holdfast.moving.inventory import measure_folder
+from holdfast.moving.uploads import INCOMING, FileTree, LocalCopy, UploadFolder, examine_uploads, open_file_tree
 from holdfast.wire.base import WireError
 from holdfast.wire.local import LocalWire
 
@@ -48,7 +48,7 @@ def import_files(old: Path, live: Path, *, publishes: bool = True) -> list[str]:
             assert await transfer.publish(wire, place, tree, changed) == tree.size
         return list(changed.sizes)
 
-    with open_file_tree(examine(old, live.name), live.parent / "scratch") as tree:
+    with open_file_tree(examine_uploads(old, live.name), live.parent / "scratch") as tree:
         return asyncio.run(run(tree))
 
 
@@ -145,4 +145,4 @@ def test_a_failed_copy_is_reported(old: Path, live: Path) -> None:
 def test_a_local_copy_is_listed_only_while_it_is_current(old: Path, live: Path) -> None:
     for is_current, files in (("true", 200), ("false", 0)):
         folder = replace(local_folder(live), local_copy=LocalCopy(str(old), (is_current,)))
-        assert asyncio.run(count(LocalWire(), folder)).files == files
+        assert asyncio.run(measure_folder(LocalWire(), folder)).file_count == files

@@ -115,7 +115,7 @@ if (!defined('DB_PASSWORD'))
 defined('WP_HOME') || @define('WP_HOME', 'http://old.example');
 define('AUTH_KEY', 'define("DB_HOST", 1); // kept');
 """
-    head, _, rest = wp_config.rewrite_config(old).partition(wp_config.MARK)
+    head, _, rest = wp_config.rewrite_config(old).partition(wp_config.REWRITTEN_MARKER)
     assert head == "<?php\ndeclare(strict_types=1);\n"
     assert rest.endswith("""
 /* define('DB_NAME', 'older'); it's over */
@@ -143,7 +143,7 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
 def doings(desk: Desk) -> set[str]:
     """Return which of these the servers would do: let visitors in, and run WordPress's cron."""
     design = open_design(desk.folder / "cluster.yaml")
-    parts = (part for member in design.on("a") for part in design.parts[member])
+    parts = (part for member in design.members_on("a") for part in design.parts[member])
     texts = {Path(each.path).name: each.content for each in parts if isinstance(each, File)}
     is_open = "if ($application = app)" not in texts["nginx.conf"]
     assert is_open != is_closed(design, "app")
@@ -283,7 +283,7 @@ def test_a_rule_that_keeps_visitors_out_stays(rule: str) -> None:
 def test_backups_of_the_old_site_are_not_published_again() -> None:
     code, download = ("wp-config.php", "wp-content/plugins/backup/install.sql"), "wp-content/uploads/export.zip"
     site = wordpress.OldSite(Path(), (*code, download, "site.zip", "old/dump.sql.gz"), (), "", {})
-    assert (site.code, site.backups) == (code, ("site.zip", "old/dump.sql.gz"))
+    assert (site.code_files, site.backups) == (code, ("site.zip", "old/dump.sql.gz"))
 
 
 def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:
@@ -298,7 +298,10 @@ def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:
         "a/.husky/pre-commit",
     )
     site = wordpress.OldSite(Path(), (*kept, *tools), (), "", {})
-    assert (site.code, site.tools) == (kept, (".git", ".mise.toml", ".vscode", "a/.GIT", "a/.husky", "b/HEAD"))
+    assert (site.code_files, site.tool_files) == (
+        kept,
+        (".git", ".mise.toml", ".vscode", "a/.GIT", "a/.husky", "b/HEAD"),
+    )
 
 
 @pytest.mark.slow

@@ -46,7 +46,7 @@ ENGINES = pytest.mark.parametrize("engine", ["galera", "postgres"])
 
 
 def spec_of(text: str) -> Spec:
-    return replace(build_spec(text), given={"app": ("STRIPE_KEY",)})
+    return replace(build_spec(text), secret_variables={"app": ("STRIPE_KEY",)})
 
 
 @cache
@@ -63,12 +63,12 @@ def test_a_copy_has_no_secret_of_production_and_no_way_to_its_data(engine: str) 
     assert {name for text in files.values() for name in values_in(text)}.isdisjoint(
         each.name for each in before.secrets()
     )
-    (reach,) = (each for each in after.contexts[COPY].outgoing.allowed if "staging" in each.untrusted.user.name)
-    assert (reach.uses, 587 in reach.untrusted.blocked_ports) == ((("127.0.0.1", 25),), True)
+    (reach,) = (each for each in after.contexts[COPY].egress.allowed if "staging" in each.untrusted.user.name)
+    assert (reach.endpoints, 587 in reach.untrusted.blocked_ports) == ((("127.0.0.1", 25),), True)
     relay = after.parts[Member("exim", "b")]
     assert any("queue=catch.staging_app" in each.content for each in relay if isinstance(each, File))
     environment = files["/etc/holdfast/app-staging_app.env"]
-    assert f"@127.0.0.1:{reach.own[1]}/app?" in environment
+    assert f"@127.0.0.1:{reach.own_ports[1]}/app?" in environment
     assert 'URL="https://staging.example.org/"' in environment
     assert "staging" not in environment.partition("OWNER=")[2].partition("\n")[0]
     assert not [path for path in files if "cron" in path]
@@ -126,13 +126,13 @@ async def lines_of(*texts: str) -> AsyncIterator[str]:
 )
 def test_a_dangerous_name_is_left_out(name: str) -> None:
     (found,) = promotion.list_changes(Listing({}, {name: (digest("x"), 1)}))
-    assert found.left_out
+    assert found.exclusion_reason
     assert change_lines([found])[0].isprintable()
 
 
 @pytest.mark.parametrize("entry", [("link to /etc/passwd", 0), ("other", 0), ("../x", 1), (digest("x"), 2**40)])
 def test_only_a_plain_file_of_a_sane_size_is_taken(entry: tuple[str, int]) -> None:
-    assert promotion.list_changes(Listing({}, {"a.php": entry}))[0].left_out
+    assert promotion.list_changes(Listing({}, {"a.php": entry}))[0].exclusion_reason
 
 
 def test_changes_are_told_by_plugin_and_litter_is_not() -> None:
@@ -195,7 +195,7 @@ def test_the_server_lists_links_and_pipes_without_reading_them(tmp_path: Path) -
     (tmp_path / "settings").write_text(settings.replace('"app-staging_app"', '"root"'))
     tool = (sys.executable, "-m", "holdfast.components.staging.service.tool", str(tmp_path / "settings"), "list")
     listing = promotion.read_listing(subprocess.run(tool, capture_output=True, text=True, check=True).stdout)
-    assert listing.now == {"a.php": (digest("1"), 1), "etc": ("link to /etc", 0), "pipe": ("other", 0)}
+    assert listing.current == {"a.php": (digest("1"), 1), "etc": ("link to /etc", 0), "pipe": ("other", 0)}
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="code is told from uploads by belonging to root")

@@ -107,7 +107,7 @@ def test_an_export_in_which_a_client_could_find_a_command_is_refused(text: bytes
 
 def test_an_export_that_leaves_the_commands_of_psql_on_is_refused() -> None:
     with pytest.raises(DumpError, match="psql commands"):
-        POSTGRES.portable([re.sub(rb"\\restrict .*", b"", SHOP)])
+        POSTGRES.make_portable([re.sub(rb"\\restrict .*", b"", SHOP)])
 
 
 def make_zip(content: bytes, method: int = zipfile.ZIP_STORED) -> bytes:
@@ -123,7 +123,7 @@ def test_an_archive_of_uploads_is_refused_wherever_it_is_cut(tmp_path: Path) -> 
             header = tarfile.TarInfo(name)
             header.size = len(inner)
             archive.addfile(header, io.BytesIO(inner))
-    assert measure_archive(path).files == 2
+    assert measure_archive(path).file_count == 2
     whole = path.read_bytes()
     cuts = [whole[:length] for length in range(0, 5 * tarfile.BLOCKSIZE, 256)]
     for damaged in (*cuts, *map(gzip.compress, cuts), gzip.compress(whole)[:-4], make_zip(inner)[:-30]):
@@ -135,4 +135,4 @@ def test_an_archive_of_uploads_is_refused_wherever_it_is_cut(tmp_path: Path) -> 
 def test_a_zip_archive_that_python_would_unpack_without_a_limit_is_refused(tmp_path: Path) -> None:
     (path := tmp_path / "a.zip").write_bytes(make_zip(REAL, zipfile.ZIP_BZIP2))
     with pytest.raises(DumpError, match="unpack it first"):
-        InputFile(path).begin()
+        InputFile(path).first_piece()

@@ -13,7 +13,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File, Part, Step
 from holdfast.model.probes import Reading, State
 from holdfast.runner import gate
-from holdfast.runner.cluster import StaleError
+from holdfast.runner.cluster import StalePlanError
 from holdfast.runner.context import RunContext
 from holdfast.runner.converge import split_by_interruption
 from holdfast.runner.errors import GateError, RunError
@@ -32,7 +32,7 @@ def lab(tmp_path: Path) -> Lab:
 def test_a_second_run_changes_nothing(lab: Lab) -> None:
     assert len(lab.plan().changes) == 3 * 6 + 2
     lab.apply()
-    assert lab.plan().empty
+    assert lab.plan().is_empty
     assert [run.result for run in past_runs(lab.file)] == ["done"]
 
 
@@ -83,7 +83,7 @@ def test_a_running_cluster_is_changed_one_by_one_with_the_leader_last(lab: Lab) 
     assert lab.machines["a"].files["/etc/store.conf"].splitlines()[1] == "size = 10"
     lab.roles(a="replica", b="leader")
     lab.apply(spec(size=11))
-    assert lab.plan(spec(size=11)).empty
+    assert lab.plan(spec(size=11)).is_empty
 
 
 def test_clients_are_drained_around_a_restart(lab: Lab) -> None:
@@ -110,7 +110,7 @@ def test_a_sick_member_that_no_customer_needs_holds_nobody_up(lab: Lab) -> None:
     lab.toys = TOYS | {"store": replace(TOYS["store"], vital=False)}
     lab.machines["b"].probes["store@b/role"] = {"exit_code": 1, "stdout": "", "stderr": "no disk"}
     lab.apply()
-    assert lab.plan().empty
+    assert lab.plan().is_empty
     assert "continuing without store@b (no disk): no customer depends on it" in lab.told
 
 
@@ -122,7 +122,7 @@ def test_an_interrupted_apply_goes_on_where_it_stopped(lab: Lab) -> None:
     left = {change.key for change in lab.plan().changes if change.member.name == "store@b"}
     assert left == {"unit:store.service", "step:seed"}
     lab.apply()
-    assert lab.plan().empty
+    assert lab.plan().is_empty
 
 
 def test_an_owed_restart_is_made_good(lab: Lab) -> None:
@@ -130,7 +130,7 @@ def test_an_owed_restart_is_made_good(lab: Lab) -> None:
     lab.machines["a"].ledger["owed"]["store.service"] = "restart"
     (change,) = lab.plan().changes
     assert (change.key, change.effect) == ("unit:store.service", Effect.RESTART)
-    assert "left over from an interrupted apply" in change.what
+    assert "left over from an interrupted apply" in change.description
 
 
 def test_drift_is_told_from_design_changes(lab: Lab) -> None:
@@ -148,7 +148,7 @@ def test_what_the_design_gave_up_is_removed(lab: Lab) -> None:
     lab.apply(spec(edge=("a",)))
     assert "/etc/web.conf" not in lab.machines["b"].files
     assert "web.service" not in lab.machines["b"].running
-    assert lab.plan(spec(edge=("a",))).empty
+    assert lab.plan(spec(edge=("a",))).is_empty
 
 
 def test_a_given_up_file_that_was_changed_by_hand_is_left_alone(lab: Lab) -> None:
@@ -164,7 +164,7 @@ def test_a_given_up_file_that_was_changed_by_hand_is_left_alone(lab: Lab) -> Non
 def test_a_stale_plan_is_refused_with_what_changed(lab: Lab) -> None:
     old = parse_saved_plan(json.loads(json.dumps(lab.plan().as_json())))
     lab.machines["c"].packages.add("store")
-    with pytest.raises(StaleError, match=r"no longer needed: \+ store@c package store"):
+    with pytest.raises(StalePlanError, match=r"no longer needed: \+ store@c package store"):
         lab.apply(plan=old)
     assert not lab.machines["a"].files
 
@@ -188,7 +188,7 @@ def test_a_machine_that_is_down_is_named_and_nothing_is_changed(lab: Lab) -> Non
 def test_harmless_things_are_done_together_and_the_leader_is_touched_last(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
     design = make_design(spec(), TOYS)
-    a, b, c = members = design.of("store")
+    a, b, c = members = design.members_of("store")
     fresh = {member: tuple(each for each in lab.plan().changes if each.member == member) for member in members}
     nothing = {member: Reading(State.UNKNOWN) for member in members}
     assert split_by_interruption(design, members, fresh, nothing) == ((a, b, c), ())
@@ -209,7 +209,7 @@ def test_a_change_that_brings_another_about_is_followed_to_its_end(lab: Lab) -> 
     lab.apply()
     order = [text for text in lab.told if text.startswith("changing")]
     assert order == ["changing store@a, store@b, store@c", "changing store@a", "changing store@b", "changing store@c"]
-    assert lab.plan().empty
+    assert lab.plan().is_empty
 
 
 def test_a_member_that_was_done_along_with_another_is_not_interrupted(lab: Lab) -> None:
@@ -223,7 +223,7 @@ def test_a_member_that_was_done_along_with_another_is_not_interrupted(lab: Lab) 
     lab.apply()
     assert [text for text in lab.told if text.startswith("changing")] == ["changing store@b"]
     assert "switch " not in lab.machines["a"].done
-    assert lab.plan().empty
+    assert lab.plan().is_empty
 
 
 def test_a_sick_member_keeps_the_others_from_being_interrupted(lab: Lab) -> None:
@@ -276,14 +276,14 @@ def with_steps(lab: Lab) -> Lab:
 
 def test_a_step_that_reads_a_changed_file_is_planned_with_its_own_effect(lab: Lab) -> None:
     with_steps(lab).roles(b="leader")
-    assert lab.plan().empty
+    assert lab.plan().is_empty
     changes = [change for change in lab.plan(spec(size=11)).changes if change.key.startswith("step:")]
     found = {(change.member.host, change.key): change.effect for change in changes}
     assert found == {
         **{(host, "step:share"): Effect.NONE for host in "abc"},
         **{(host, "step:restart"): Effect.FAILOVER if host == "b" else Effect.RESTART for host in "abc"},
     }
-    assert all("its input /etc/store.conf changes" in change.what for change in changes)
+    assert all("its input /etc/store.conf changes" in change.description for change in changes)
 
 
 def test_a_restart_never_overtakes_the_step_before_it_and_may_need_no_more(lab: Lab) -> None:
@@ -333,8 +333,8 @@ def test_a_probe_that_only_timed_out_is_no_licence_to_change_members_together(la
 
 
 def test_members_of_a_host_that_is_left_out_are_unknown_and_not_missing(lab: Lab) -> None:
-    cluster = replace(lab.cluster(), without=frozenset("c"))
-    members = cluster.design.of("store")
+    cluster = replace(lab.cluster(), excluded_hosts=frozenset("c"))
+    members = cluster.design.members_of("store")
     seen = asyncio.run(cluster.observe(members))
     assert {member.host: reading.state for member, reading in seen.items()}["c"] is State.UNKNOWN
     assert set(seen) == set(members)
@@ -345,15 +345,15 @@ def test_a_gate_is_patient_while_a_member_gets_all_of_its_data(
     lab: Lab, lasting: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     member = Member("store", "a")
-    copying = [Reading(State.STARTING, reason="it is copied", lasting=lasting)] * 6
+    copying = [Reading(State.STARTING, reason="it is copied", is_full_copy=lasting)] * 6
     answers = iter([*copying, Reading(State.OK)])
 
     async def observed(*_: object) -> dict[Member, Reading]:
         return {member: next(answers)}
 
-    monkeypatch.setattr(gate, "observe_only", observed)
+    monkeypatch.setattr(gate, "observe_members", observed)
     monkeypatch.setattr(gate, "PAUSE_S", 0.05)
-    ctx = RunContext(make_design(spec(), TOYS), Fleet({}, {}), {}, "", Path, lab.cluster().tell, 0.15)
+    ctx = RunContext(make_design(spec(), TOYS), Fleet({}, {}), {}, "", Path, lab.cluster().on_event, 0.15)
     if lasting:
         assert asyncio.run(gate.wait_for(ctx, [member]))[member].state is State.OK
     else:

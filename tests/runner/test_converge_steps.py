@@ -5,7 +5,7 @@ from pathlib import Path
 
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, Part, Step
-from holdfast.model.probes import APPLY, Output, Probe, Reading, State
+from holdfast.model.probes import APPLY_REMEDY, Output, Probe, Reading, State
 from tests.support.fake_cluster import Lab
 from tests.support.toy_engines import TOYS, spec
 
@@ -16,7 +16,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def read(output: Output) -> Reading:
-    return Reading(State.DEGRADED, reason=output.stdout, remedy=APPLY) if output.stdout else Reading(State.OK)
+    return Reading(State.DEGRADED, reason=output.stdout, remedy=APPLY_REMEDY) if output.stdout else Reading(State.OK)
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:

@@ -131,4 +131,4 @@ def test_apply_mends_a_live_release_host_by_host_and_out_of_use(tmp_path: Path) 
     lab.apply()
     drains = [number for number, each in enumerate(a.done) if "drain" in each]
     assert drains[0] < a.done.index(key) < drains[-1]
-    assert lab.plan().empty
+    assert lab.plan().is_empty

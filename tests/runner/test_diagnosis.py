@@ -88,19 +88,21 @@ FROZEN = lines(
     ],
 )
 def test_an_outage_is_told_by_where_it_began(found: list[LogLine], first: str) -> None:
-    told = told_by(found).first
+    told = told_by(found).first_cause
     assert told
-    assert told.what.startswith(first)
+    assert told.description.startswith(first)
 
 
 def test_what_followed_and_what_customers_noticed_is_told_apart() -> None:
     told = told_by(POWER_CUT)
-    assert told.others == ()
-    assert [each.what for each in told.followed] == [
+    assert told.other_failures == ()
+    assert [each.description for each in told.consequences] == [
         "applications on b reached no database that takes writes",
         "c leads the database",
     ]
-    assert [(each.what, each.times) for each in told.noticed] == [("requests that failed with 503", 2)]
+    assert [(each.description, each.count) for each in told.customer_effects] == [
+        ("requests that failed with 503", 2)
+    ]
 
 
 def test_a_full_disk_is_blamed_only_on_its_own_host() -> None:
@@ -113,8 +115,10 @@ def test_a_full_disk_is_blamed_only_on_its_own_host() -> None:
             "3 c holdfast-patch waiting for base@b: the disk of / is full: 1 MB left",
         )
     )
-    events = (diagnosis.first, *diagnosis.others)
-    assert [event.what for event in events if event and "is full" in event.what] == ["the disk of b is full"]
+    events = (diagnosis.first_cause, *diagnosis.other_failures)
+    assert [event.description for event in events if event and "is full" in event.description] == [
+        "the disk of b is full"
+    ]
 
 
 def test_nothing_is_told_of_a_cluster_that_is_well() -> None:
@@ -125,20 +129,20 @@ def test_nothing_is_told_of_a_cluster_that_is_well() -> None:
         "3 c systemd-journald Journal stopped",
         "3.2 c systemd-journald Journal started",
     )
-    assert told_by(well).first is None
+    assert told_by(well).first_cause is None
 
 
 def test_of_several_outages_the_nearest_is_told() -> None:
     earlier = lines("-600 b app app.service: Main process exited, code=killed, status=9/KILL")
     for near, host in ((BEGUN, "c"), (BEGUN - timedelta(seconds=500), "b")):
-        told = told_by([*earlier, *CUT_OFF], near).first
+        told = told_by([*earlier, *CUT_OFF], near).first_cause
         assert told
         assert told.host == host
 
 
 def test_the_first_boot_of_a_server_is_no_outage() -> None:
     first = lines("0 a systemd-journald Journal started", "30 a app INFO fine")
-    assert told_by(first).first is None
+    assert told_by(first).first_cause is None
 
 
 def test_a_second_failure_soon_after_the_first_is_one_of_its_own() -> None:
@@ -146,5 +150,5 @@ def test_a_second_failure_soon_after_the_first_is_one_of_its_own() -> None:
     both = lines(f"0 a app {killed}", "2 a haproxy backend here_app has no server available!", f"25 c app {killed}")
     for near_s, host in ((1, "a"), (24, "c")):
         told = told_by(both, BEGUN + timedelta(seconds=near_s))
-        assert told.first
-        assert (told.first.host, told.others) == (host, ())
+        assert told.first_cause
+        assert (told.first_cause.host, told.other_failures) == (host, ())

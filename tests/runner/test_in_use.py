@@ -48,14 +48,14 @@ def test_what_runs_already_is_named_first_and_only_ended_when_that_is_agreed_to(
     lab.machines["b"].foreign, lab.machines["b"].running = [BOOKS], {SQL}
     plan = parse_saved_plan(json.loads(json.dumps(lab.plan().as_json())))
     assert plan.changes[0].effect is Effect.TAKEOVER
-    assert "its data stays in /var/lib/postgresql/17/main" in plan.changes[0].what
+    assert "its data stays in /var/lib/postgresql/17/main" in plan.changes[0].description
     with pytest.raises(RunError, match=r"b: postgresql@17-main\.service .* on port 5432 .*\n.*--take-over"):
         lab.apply()
     assert not lab.machines["a"].done
     asyncio.run(lab.cluster().apply(plan, take_over=True))
     assert SQL not in lab.machines["b"].running
     assert "store.service" in lab.machines["b"].running
-    assert lab.plan().empty
+    assert lab.plan().is_empty
 
 
 def test_what_is_no_service_cannot_be_taken_over(tmp_path: Path) -> None:

@@ -83,7 +83,7 @@ def test_only_what_changed_travels(site: Path, monkeypatch: pytest.MonkeyPatch) 
     assert (first / "d3/3.php").read_bytes() != b"new"
     # What no release of the line has any more is gone here, too.
     store = Releases(site.parent / "store")
-    store.pin({"app": source_digest(site)})
+    store.select_releases({"app": source_digest(site)})
     kept = pieces_of(store.archive_path(source_digest(site)))
     assert store.stored_digests() == {source_digest(site), *kept}
 
@@ -102,7 +102,7 @@ def test_a_link_in_the_former_release_does_not_become_part_of_the_next(tmp_path:
     (former / "page").symlink_to(outside)
     (own := tmp_path / "own").write_text("ours")
     with tarfile.open(fileobj=io.BytesIO(pack_to_bytes([("page", own, 0o644)]))) as bundle:
-        extract_here(bundle, tmp_path / "next", unpacked={bundle: former})
+        extract_here(bundle, tmp_path / "next", unpacked_dirs={bundle: former})
     assert (tmp_path / "next/page").read_text() == "ours"
 
 
@@ -134,7 +134,7 @@ def test_a_server_that_builds_gets_the_source_in_pieces(site: Path, tmp_path: Pa
     for piece, file in parts.pieces.items():
         unpack.store_piece(kept / piece, io.BytesIO(pack_to_bytes([file])))
     (own := tmp_path / "own").mkdir()
-    build.unpack_source(io.BytesIO(pack_to_bytes(parts.rest)), dict(parts.names), kept, own)
+    build.unpack_source(io.BytesIO(pack_to_bytes(parts.other_files)), dict(parts.names), kept, own)
     assert source_digest(own) == source_digest(site)
     assert (own / "media/film").stat().st_nlink == 1, "the build may change its files, and not those of the next"
     assert {path.name for path in kept.iterdir()} == set(parts.pieces)

@@ -25,7 +25,9 @@ def migrating(lab: Lab, release: str, reads: tuple[str, ...] = ()) -> None:
     """Have the store's members share a migration for each release."""
 
     def build(context: Context) -> tuple[Part, ...]:
-        once = Once(release, ("migrate", release), unless=("known", release), mark=("mark", release), reads=reads)
+        once = Once(
+            release, ("migrate", release), unless=("known", release), mark=("mark", release), required_files=reads
+        )
         return (*TOYS["store"].build(context), once, File(f"/etc/{release}", "what it needs"))
 
     lab.toys = TOYS | {"store": replace(TOYS["store"], build=build)}
@@ -50,7 +52,7 @@ def lab(tmp_path: Path) -> Lab:
 def test_only_the_first_member_does_it_and_the_others_follow(lab: Lab) -> None:
     lab.apply()
     assert done(lab) == ["a migrate first", "b mark", "c mark"]
-    assert lab.plan().empty
+    assert lab.plan().is_empty
     # A running cluster is changed one by one, and the first of them does it.
     migrating(lab, "second")
     for machine in lab.machines.values():
@@ -112,7 +114,7 @@ def fitted(lab: Lab, known: tuple[str, ...], back_to: Callable[[str], Design | N
     """Have the store fit its data, which know some releases, the newest last."""
     at = {release: datetime(2026, 12, number, tzinfo=UTC) for number, release in enumerate(known, 1)}
     ask = PreparedReleasesQuery("store", ("list",), lambda _: at)
-    lab.toys = lab.toys | {"store": replace(lab.toys["store"], releases=Releases(prepared=lambda _: ask))}
+    lab.toys = lab.toys | {"store": replace(lab.toys["store"], releases=Releases(prepared_query=lambda _: ask))}
     step = MatchRelease("store", "second", back_to, "the store fits its data")
     asyncio.run(lab.cluster().carry_out(Operation("restore", (step,))))
 
@@ -132,4 +134,4 @@ def test_data_that_went_back_are_prepared_again_or_the_release_that_fits_returns
     assert {machine.files["/etc/store.conf"].splitlines()[1] for machine in lab.machines.values()} == {"size = 9"}
     fitted(lab, ("first",), lambda _: None)
     assert done(lab) == ["a migrate second", "b mark", "c mark"]
-    assert lab.plan().empty
+    assert lab.plan().is_empty

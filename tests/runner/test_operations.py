@@ -26,7 +26,7 @@ def lab(tmp_path: Path) -> Lab:
 def switchover(lab: Lab, to_host: str = "") -> Operation:
     """The switchover as it would be shown now."""
     cluster = lab.cluster()
-    return asyncio.run(plan_switchover(cluster, cluster.design.of("store"), to_host))
+    return asyncio.run(plan_switchover(cluster, cluster.design.members_of("store"), to_host))
 
 
 def carry_out(lab: Lab, operation: Operation) -> None:
@@ -56,7 +56,7 @@ def test_a_task_that_is_done_is_not_run(lab: Lab) -> None:
 def test_a_forced_task_is_run_although_it_seems_done(lab: Lab) -> None:
     (task,) = switchover(lab, "b").steps
     assert isinstance(task, Task)
-    carry_out(lab, Operation("switchover", (replace(task, pending=lambda _: (), forced=True),)))
+    carry_out(lab, Operation("switchover", (replace(task, pending=lambda _: (), always_runs=True),)))
     assert lab.machines["a"].done
 
 

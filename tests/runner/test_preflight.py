@@ -15,14 +15,14 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.model.finding import Finding
 from holdfast.model.preflight import (
+    Connectivity,
     Echo,
     Identity,
     InterfaceInfo,
     Listener,
-    Packages,
+    PackageState,
     PathStatus,
     PreflightFacts,
-    Reach,
     Route,
     Target,
 )
@@ -48,25 +48,27 @@ DEBIAN = (
     "python3=yes\nip=yes\napt-get=yes\npython=True\n"
 )
 UBUNTU = DEBIAN.replace("debian", "ubuntu").replace("Debian GNU/Linux 13 (trixie)", "Ubuntu 22.04.5 LTS")
-PACKAGES = Packages(missing=("curl",), asked=True, releases=("trixie", "trixie-security", "trixie-updates"))
+PACKAGES = PackageState(
+    missing=("curl",), queried_sources=True, releases=("trixie", "trixie-security", "trixie-updates")
+)
 FIT = PreflightFacts(
     container=False,
-    lacking=(),
-    mapped=False,
+    missing_capabilities=(),
+    in_user_namespace=False,
     memory_bytes=1990 * MB,
     available_bytes=1700 * MB,
-    places=tuple(PathStatus(path, "/", "ext4", 20 * GB, 18 * GB, 10**6) for path in machine.REQUIRED_FREE),
+    paths=tuple(PathStatus(path, "/", "ext4", 20 * GB, 18 * GB, 10**6) for path in machine.REQUIRED_FREE),
     flush_s=0.001,
     packages=PACKAGES,
     synchronised=False,
     time_servers={"time.example.org": True},
-    resolved={},
+    resolved_names={},
     default_route=True,
-    claimed={},
+    macs_by_address={},
     listeners=(Listener("tcp", 22, "sshd", "ssh.service"),),
-    in_the_way={},
-    running=("ssh.service",),
-    failed=(),
+    conflicting_services={},
+    running_units=("ssh.service",),
+    failed_units=(),
     filters=(),
     needs_reboot=False,
     forwards_ports=True,
@@ -84,7 +86,7 @@ def identity(host: str, *addresses: str, mtu: int = 1500, **other: Any) -> Ident
 
 
 def mounted(path: str, **other: Any) -> dict[str, Any]:
-    places = (replace(each, mount=path, **other) if each.path == path else each for each in FIT.places)
+    places = (replace(each, mount=path, **other) if each.path == path else each for each in FIT.paths)
     return {"paths": tuple(places)}
 
 
@@ -170,7 +172,7 @@ def test_fit_servers_pass_in_silence() -> None:
 def test_a_mistake_on_a_server_is_named_once(facts: dict[str, Any], check: Check, refuses: bool, words: str) -> None:
     (found,) = judged(**facts)
     assert (found.check, found.fails_preflight, found.hosts) == (check, refuses, ("b",))
-    assert words in found.what
+    assert words in found.message
 
 
 @pytest.mark.parametrize(
@@ -225,7 +227,7 @@ def test_a_system_that_cannot_be_used_is_refused(output: Output, words: str) -> 
     found = system.check_usable("a", system.SystemInfo(output, 0, 0))
     assert found is not None
     assert found.fails_preflight
-    assert words in found.what
+    assert words in found.message
 
 
 def test_a_look_that_fails_on_another_system_says_so() -> None:
@@ -267,22 +269,24 @@ def test_with_wireguard_only_the_tunnel_is_tried_at_the_public_addresses(tmp_pat
     ]
 
 
-def reaches(broken: Echo | None = None, protocol: str = "", **route: Any) -> dict[str, Reach]:
+def reaches(broken: Echo | None = None, protocol: str = "", **route: Any) -> dict[str, Connectivity]:
     """Return what hosts find on a sound network, but for the ways to b."""
 
-    def one(source: str) -> Reach:
+    def one(source: str) -> Connectivity:
         own = [target for each, target in network.list_required_paths(shop(), "abc", "abc") if each == source]
         hit = [each for each in own if each.host == "b" and protocol in ("", each.protocol)]
         echoes = [(each, broken if broken and each in hit else Echo(each.host, ADDRESSES[source])) for each in own]
         sound = (
             Route(host, 1500, 1500, 0.0003, 30, 0) for host in sorted({e.host for e, echo in echoes if echo.host})
         )
-        return Reach(tuple(echoes), tuple(replace(e, **route) if "b" in (source, e.host) else e for e in sound))
+        return Connectivity(
+            tuple(echoes), tuple(replace(e, **route) if "b" in (source, e.host) else e for e in sound)
+        )
 
     return {source: one(source) for source in ADDRESSES}
 
 
-def on_the_network(found: dict[str, Reach], spec: Spec | None = None) -> tuple[Finding, ...]:
+def on_the_network(found: dict[str, Connectivity], spec: Spec | None = None) -> tuple[Finding, ...]:
     return merge_obstacles(judge_network(spec or shop().spec, {}, found, ()))
 
 
@@ -307,7 +311,7 @@ def test_a_mistake_in_the_network(found: dict[str, Any], expected: set[tuple[str
 
 def test_hosts_that_fail_alike_are_named_together() -> None:
     (found,) = on_the_network(reaches(Echo(error=NO_ANSWER), "udp"))
-    assert found.what.startswith("a, c cannot reach it at 10.77.0.12 on UDP ")
+    assert found.message.startswith("a, c cannot reach it at 10.77.0.12 on UDP ")
 
 
 def test_a_network_that_drops_the_floating_address() -> None:
@@ -337,7 +341,7 @@ def test_a_host_echoes_to_the_preflight_alone_until_it_is_told_to_stop(protocol:
     with socket.create_server(("127.0.0.1", 0)) as free:
         target = Target("a", "127.0.0.1", protocol, free.getsockname()[1])
 
-    async def tried() -> tuple[Reach, Echo, Echo]:
+    async def tried() -> tuple[Connectivity, Echo, Echo]:
         over, prober = asyncio.Event(), Prober(b"token", 20.0)
 
         async def talk() -> Any:
@@ -349,14 +353,14 @@ def test_a_host_echoes_to_the_preflight_alone_until_it_is_told_to_stop(protocol:
         await anext(events)
         with pytest.raises(TimeoutError if protocol == "tcp" else ConnectionRefusedError):
             socket.create_connection((target.address, target.port), 0.2)
-        found, (stranger, _) = await prober.reach([target]), await Prober(b"other", 0.2).exchange(target)
+        found, (stranger, _) = await prober.test_paths([target]), await Prober(b"other", 0.2).exchange(target)
         over.set()
         assert [event["event"] async for event in events] == ["answer"]
         return found, stranger, await prober.exchange_with_retries(target)
 
     found, stranger, afterwards = asyncio.run(tried())
     assert found.echoes == ((target, Echo("a", "127.0.0.1")),)
-    assert [(each.passes_bytes == each.mtu, each.lost) for each in found.routes] == [(True, 0)]
+    assert [(each.max_packet_bytes == each.mtu, each.lost) for each in found.routes] == [(True, 0)]
     assert (stranger.error, afterwards.error) == (NO_ANSWER, "connection refused")
 
 

@@ -13,7 +13,7 @@ from holdfast.design.errors import SpecError
 from holdfast.design.load import load, recipe_of, release_of
 from holdfast.model.probes import Output
 from holdfast.model.recipe import BUILD_RUNTIME_DIR, Recipe, release_directories, release_name, split_release_name
-from holdfast.runner.builds import Build, build
+from holdfast.runner.builds import BuildInputs, build
 from holdfast.runner.errors import RunError
 from holdfast.runner.onhost import build as onhost_build
 from holdfast.runner.onhost.build import SECRETS_FILE
@@ -175,7 +175,7 @@ def sent(folder: Path, *parts: tuple[str, bytes]) -> Releases:
     events = [{"event": "data", "part": name, "data": base64.b64encode(data).decode()} for name, data in parts]
     text = "".join(json.dumps(each) + "\n" for each in (*events, {"event": "answer", "answer": {}}))
     wire, releases = FakeWire("a", lambda *_: Output(0, text)), Releases(folder)
-    what = Build(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {}, releases.pieces("app"))
+    what = BuildInputs(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {}, releases.pieces("app"))
     asyncio.run(build("a", wire, what, releases, lambda _: None))
     return releases
 
@@ -183,7 +183,10 @@ def sent(folder: Path, *parts: tuple[str, bytes]) -> Releases:
 def test_what_a_build_prints_shows_no_secret(tmp_path: Path) -> None:
     events = ({"event": "note", "text": "token s3cret"}, {"event": "answer", "answer": {}})
     wire = FakeWire("a", lambda *_: Output(0, "".join(json.dumps(each) + "\n" for each in events)))
-    what, told = Build(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {"TOKEN": "s3cret"}), list[object]()
+    what, told = (
+        BuildInputs(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {"TOKEN": "s3cret"}),
+        list[object](),
+    )
     asyncio.run(build("a", wire, what, Releases(tmp_path), told.append))
     assert "a: token" in repr(told)
     assert "s3cret" not in repr(told)
@@ -196,7 +199,7 @@ def test_a_long_line_of_a_build_shows_no_part_of_a_secret(tmp_path: Path, monkey
     with subprocess.Popen(("echo", token, "x" * 200), stdout=subprocess.PIPE) as process:
         onhost_build.report_progress(process)
     lines = "".join(json.dumps(each) + "\n" for each in (*events, {"event": "answer", "answer": {}}))
-    what = Build(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {"TOKEN": token})
+    what = BuildInputs(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {"TOKEN": token})
     asyncio.run(build("a", FakeWire("a", lambda *_: Output(0, lines)), what, Releases(tmp_path), told.append))
     assert "s3cret" not in repr(told)
     assert "x" * 50 in repr(told)
@@ -236,7 +239,7 @@ def test_a_server_that_builds_neither_gets_nor_changes_another_application(tmp_p
     for digest, data in ((inputs, with_film), (film, archive(tmp_path, film, "film"))):
         with releases.open_new_archive(digest) as file:
             file.write(data)
-    releases.pin({"wiki": inputs})
+    releases.select_releases({"wiki": inputs})
     releases.mark_live()
     (tmp_path / "next").write_text("next inputs")
     coming = sha256(b"next inputs").hexdigest()
@@ -250,7 +253,7 @@ def test_a_server_that_builds_neither_gets_nor_changes_another_application(tmp_p
             sent(releases.folder, strange)
         assert releases.stored_digests() == {inputs, film}
         assert releases.archive_path(inputs).read_bytes() == with_film
-    releases.pin({"app": inputs})
+    releases.select_releases({"app": inputs})
     releases.mark_live()
     assert "a" * 64 in sent(releases.folder, ("release", with_film)).stored_digests(), (
         "its own pieces need not come again"
@@ -264,8 +267,8 @@ def test_first_releases_of_two_applications_are_chosen_together(tmp_path: Path) 
     )
     releases.store("c" * 64, lambda: [("page", tmp_path / "file", 0o644)])
     # An apply has none to choose, as a rule. What a rollback left stays then.
-    releases.pin({})
-    releases.pin({"app": "c" * 64, "news": release_name("a" * 64, "b" * 64)})
+    releases.select_releases({})
+    releases.select_releases({"app": "c" * 64, "news": release_name("a" * 64, "b" * 64)})
     assert releases.stored_digests() == {"a" * 64, "b" * 64, "c" * 64}
 
 

@@ -70,7 +70,7 @@ def test_a_host_of_a_standby_site_is_replaced(design: Design) -> None:
 def test_a_replacement_goes_on_while_its_brick_is_healed(reached: str, is_refused: bool) -> None:
     said = {"mounted": True, "copies": {host: host in reached for host in "abc"}, "waiting": 9, "paused": True}
     others = {Member("gluster", "a"): read_folder(Output(0, json.dumps(said)), "a")}
-    assert bool(gluster.leading.irreplaceable(others)) is is_refused
+    assert bool(gluster.leading.irreplaceable_reason(others)) is is_refused
 
 
 def rebuild_steps(design: Design, host: str, corrupt: str, down: tuple[str, ...] = ()) -> list[str]:
@@ -79,7 +79,7 @@ def rebuild_steps(design: Design, host: str, corrupt: str, down: tuple[str, ...]
     for member in (Member("postgres", name) for name in corrupt):
         current[member] = Reading(State.DEGRADED, current[member].role, warnings={Code.DATA_CORRUPT: "a bad page"})
     operation = plan_rebuild(design, find_member(design, "database", host), current)
-    return [step.what.split()[0] for step in operation.steps if isinstance(step, Task)]
+    return [step.description.split()[0] for step in operation.steps if isinstance(step, Task)]
 
 
 def test_only_a_leader_switches_over_before_it_is_rebuilt(design: Design) -> None:
@@ -106,7 +106,7 @@ def test_no_gate_waits_for_a_corrupt_member_that_cannot_be_rebuilt(is_alone: boo
 
     writer = json.loads(read_sample("galera", "member-writer")) | {"corrupt": "a bad page"}
     for reading in (
-        read_postgres(Output(0, read_sample("postgres", "postgres-corrupt")), is_alone=is_alone),
+        read_postgres(Output(0, read_sample("postgres", "postgres-corrupt")), is_only_member=is_alone),
         read_member(Output(0, json.dumps(writer)), is_alone=is_alone),
     ):
         assert reading.state is state
@@ -118,7 +118,7 @@ OLD, NEW = HostKey("ssh-ed25519 AAAAold", "SHA256:old"), HostKey("ssh-ed25519 AA
 
 def test_a_new_host_key_is_believed_only_when_it_was_given(tmp_path: Path) -> None:
     where = Address("c", "10.0.0.3", 22, "root", None, tmp_path / "known_hosts.json")
-    known = KnownKeys(where.known_keys)
+    known = KnownKeys(where.known_keys_file)
     assert known.accepts(where.address, OLD.line)
     with pytest.raises(RunError, match="add --host-key SHA256:new"):
         accept_host_key(where, NEW, [], yes=True)

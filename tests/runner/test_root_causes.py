@@ -19,9 +19,9 @@ from holdfast.runner.log_excerpts import JournalLine, failure_reason, was_stoppe
 from holdfast.runner.onhost import evidence, users
 from holdfast.runner.root_causes import (
     BlockedConnection,
-    blocked_connections,
     causes_of,
     describe_blocked_connections,
+    find_connection_causes,
     prepend_causes,
     unit_cause,
     units_of,
@@ -151,7 +151,7 @@ def test_a_unit_that_does_not_run_says_why(
 ) -> None:
     found = unit_cause("b", "x.service", {"InactiveEnterTimestamp": f"@{NOW_S:.0f}"} | facts, words)
     at = f"{datetime.fromtimestamp(NOW_S).astimezone():%H:%M:%S}"
-    assert (found and found.what) == (what and what.format(at=at))
+    assert (found and found.message) == (what and what.format(at=at))
 
 
 def test_a_unit_that_was_started_again_was_not_stopped() -> None:
@@ -200,27 +200,27 @@ SHOP = make_design(load(project.ROOT / "cluster.yaml"))
 
 def test_a_closed_port_explains_who_listens_there_and_who_lives_by_it() -> None:
     well = dict.fromkeys(SHOP.members, Reading(State.OK))
-    dcs = next(each for each in SHOP.of("etcd") if each.host == "b")
+    dcs = next(each for each in SHOP.members_of("etcd") if each.host == "b")
     (port, *_) = sorted(SHOP.declarations[dcs].listening_ports)
     closed = frozenset(BlockedConnection(source, "b", port) for source in "ac")
-    (found,) = blocked_connections(SHOP, dcs, closed, well)
-    assert found.what == f"b cannot be reached at {port} by a and c"
+    (found,) = find_connection_causes(SHOP, dcs, closed, well)
+    assert found.message == f"b cannot be reached at {port} by a and c"
     assert "nft list ruleset on b" in found.remedy
-    others = [each for each in SHOP.of("etcd") if each.host == "a"]
-    assert [blocked_connections(SHOP, each, closed, well)[0].what for each in others] == [
+    others = [each for each in SHOP.members_of("etcd") if each.host == "a"]
+    assert [find_connection_causes(SHOP, each, closed, well)[0].message for each in others] == [
         f"b cannot be reached at {port} by a"
     ]
-    stranger = next(each for each in SHOP.of("valkey") if each.host == "b")
-    assert blocked_connections(SHOP, stranger, closed, well) == ()
+    stranger = next(each for each in SHOP.members_of("valkey") if each.host == "b")
+    assert find_connection_causes(SHOP, stranger, closed, well) == ()
 
 
 def test_a_port_that_refuses_is_closed_only_while_its_service_runs() -> None:
     well = dict.fromkeys(SHOP.members, Reading(State.OK))
-    cache = next(each for each in SHOP.of("valkey") if each.host == "b")
+    cache = next(each for each in SHOP.members_of("valkey") if each.host == "b")
     (port, *_) = sorted(SHOP.declarations[cache].listening_ports)
     closed = [BlockedConnection("a", "b", port, refused=True)]
-    assert blocked_connections(SHOP, cache, closed, well)
-    assert blocked_connections(SHOP, cache, closed, well | {cache: Reading(State.DOWN)}) == ()
+    assert find_connection_causes(SHOP, cache, closed, well)
+    assert find_connection_causes(SHOP, cache, closed, well | {cache: Reading(State.DOWN)}) == ()
 
 
 def told(member: Member, **more: Any) -> dict[str, Any]:
@@ -237,19 +237,19 @@ def told(member: Member, **more: Any) -> dict[str, Any]:
 
 
 def test_disks_and_owners_are_told() -> None:
-    member = next(each for each in SHOP.of("valkey") if each.host == "b")
+    member = next(each for each in SHOP.members_of("valkey") if each.host == "b")
     unit, data = units_of(SHOP, member)[0], "/var/lib/data"
     homes, strange = {unit: [data]}, {data: {"wrong_owner": [f"{data}/dump", "root", "cache"]}}
     assert causes_of(SHOP, member, {}, told(member, folders=strange, data_folders=homes)) == ()
     denied = {unit: [{"at_s": NOW_S, "program": "engine", "text": "dump: Permission denied"}]}
     (found,) = causes_of(SHOP, member, {}, told(member, folders=strange, data_folders=homes, journals=denied))
-    assert found.what == f"{data}/dump belongs to root, not to cache"
+    assert found.message == f"{data}/dump belongs to root, not to cache"
     (full,) = causes_of(SHOP, member, {}, told(member, folders={data: {"full": 4096}}, data_folders=homes))
-    assert full.what == f"the disk of {data} is full"
+    assert full.message == f"the disk of {data} is full"
 
 
 def test_what_somebody_changed_is_told_and_what_is_only_planned_is_not() -> None:
-    member = next(each for each in SHOP.of("valkey") if each.host == "b")
+    member = next(each for each in SHOP.members_of("valkey") if each.host == "b")
     own = [part for part in SHOP.parts[member] if isinstance(part, (Directory, File, Package, User))]
     file = next(part for part in own if isinstance(part, File))
     same: dict[str, dict[str, str]] = {key_of(part): {"state": "same"} for part in own}
@@ -259,7 +259,7 @@ def test_what_somebody_changed_is_told_and_what_is_only_planned_is_not() -> None
         ledger = {"design": SHOP.digest, "files": {file.path: {"sha256": written}}}
         return causes_of(SHOP, member, {"ledger": ledger, "states": other}, told(member))
 
-    assert [each.what for each in seen("a")] == [f"{file.path} was changed by hand"]
+    assert [each.message for each in seen("a")] == [f"{file.path} was changed by hand"]
     assert seen("b") == ()
 
 
@@ -267,8 +267,8 @@ def test_what_somebody_changed_is_told_and_what_is_only_planned_is_not() -> None
 def test_a_probe_names_only_units_that_its_host_has(component: str) -> None:
     """`status` would give a missing one as the cause of whatever is wrong."""
     made = home(component)
-    for member in made.of(component):
-        parts = [part for each in made.on(member.host) for part in made.parts[each]]
+    for member in made.members_of(component):
+        parts = [part for each in made.members_on(member.host) for part in made.parts[each]]
         there = {part.name for part in parts if isinstance(part, Unit)}
         there |= {Path(part.path).name for part in parts if isinstance(part, File)}
         asked = registry()[component].probes(made.contexts[member])

@@ -35,9 +35,9 @@ def phases(tmp_path_factory: pytest.TempPathFactory) -> list[Values]:
     for _ in range(len(Phase) + 1):
         design = open_design(file)
         values = vault.values_for(design, now())
-        files = (part for each in design.on("a") for part in design.parts[each] if isinstance(part, File))
+        files = (part for each in design.members_on("a") for part in design.parts[each] if isinstance(part, File))
         found.append(values | {each.path: render_content(each, values) for each in files})
-        vault.advance(design, now())
+        vault.advance_rotation(design, now())
         vault.save()
     return found
 

@@ -21,7 +21,7 @@ from holdfast.design.site_transition import (
 )
 from holdfast.design.transfers import layout_during_transfers
 from holdfast.design.transition import describe_transition, plan_phases, transition_obstacles
-from holdfast.model.site_state import KEPT
+from holdfast.model.site_state import TERM_FILE
 from holdfast.runner.context import RunContext
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.site_transition import transition_to
@@ -134,7 +134,7 @@ def nobody(_host: object) -> NoReturn:
 def test_only_the_key_of_a_host_that_has_left_is_forgotten(tmp_path: Path) -> None:
     known, before = KnownKeys(tmp_path / "known_hosts.json"), layout_of(design("abcz"))
     for host in before.hosts:
-        known.learn(host.address, "old")
+        known.store(host.address, "old")
     for layout in (before, layout_of(design("az"))):
         write_layout(tmp_path, layout)
     assert [host.name for host in before.hosts if known.accepts(host.address, "new")] == ["b", "c"]
@@ -144,7 +144,7 @@ def test_a_host_that_missed_a_change_is_outdated_until_an_apply_reaches_it(tmp_p
     write_layout(tmp_path, layout_of(design("abcz")))
     end = layout_of(design("az"))
     for without, outdated in (("z", "z"), ("z", "z"), ("", ""), ("z", "")):
-        transition_to(design("az"), tmp_path, frozenset(without), nobody).record(end)
+        transition_to(design("az"), tmp_path, frozenset(without), nobody).record_layout(end)
         assert read_layout(tmp_path) == replace(end, outdated=tuple(outdated))
 
 
@@ -160,8 +160,8 @@ def test_a_host_that_leaves_along_with_the_other_site_forgets_the_term(tmp_path:
     write_layout(tmp_path, replace(layout_of(first.after), unsettled=first.joining))
     removal = transition_to(design("y", SECOND), tmp_path, frozenset("ab"), nobody)
     ctx = RunContext(removal.phases[-1].before, Fleet({"z": Leaving("z").wire()}, {}), {}, "", Path, print, 1.0)
-    asyncio.run(removal.release(ctx, "z"))
-    assert str(Path(KEPT).parent) in discarded
+    asyncio.run(removal.release_host(ctx, "z"))
+    assert str(Path(TERM_FILE).parent) in discarded
 
 
 def test_a_site_that_is_lost_during_a_change_of_hosts_can_be_removed() -> None:

@@ -9,7 +9,7 @@ import pytest
 from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.host.errors import HostError
-from holdfast.model.backup import STATE
+from holdfast.model.backup import STATE_FOLDER
 from holdfast.model.errors import Exit
 from holdfast.model.parts import Directory
 from holdfast.runner.onhost import state, storage
@@ -209,8 +209,8 @@ def test_only_root_and_who_backs_it_up_may_read_the_state_on_a_server(desk: Desk
     file.write_text(file.read_text().replace("promises:", "  backup: {to: [{hosts: [c]}]}\npromises:"))
     design = make_design(load(file))
     folders = [(member.host, part) for member, parts in design.parts.items() for part in parts]
-    modes = {host: part.mode for host, part in folders if isinstance(part, Directory) and part.path == STATE}
-    assert (modes, state.FOLDER) == ({"c": 0o750}, Path(STATE))
+    modes = {host: part.mode for host, part in folders if isinstance(part, Directory) and part.path == STATE_FOLDER}
+    assert (modes, state.FOLDER) == ({"c": 0o750}, Path(STATE_FOLDER))
     for machine in desk.machines.values():
         machine.private = False
     assert desk.holdfast("restart", "-y")[0] == Exit.OK

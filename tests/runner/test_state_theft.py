@@ -188,7 +188,7 @@ def test_pinned_host_keys_keep_a_new_folder_from_whoever_poses_as_the_servers(de
     pinned = {host.address: "ssh-ed25519 server" for host in load(bob.folder / "cluster.yaml").hosts}
 
     async def connect(where: Address) -> Wire:
-        if not KnownKeys(where.known_keys).accepts(where.address, shown):
+        if not KnownKeys(where.known_keys_file).accepts(where.address, shown):
             raise WireError("another host key")
         return bob.machines[where.host].wire()
 

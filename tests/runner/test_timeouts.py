@@ -38,7 +38,7 @@ A, B = Member("store", "a"), Member("store", "b")
 
 
 def slowed(monkeypatch: pytest.MonkeyPatch, times: float) -> None:
-    monkeypatch.setattr(commands, "slowness", lambda: times)
+    monkeypatch.setattr(commands, "measure_slowness", lambda: times)
 
 
 def late_once(mark: Path, then: str) -> list[str]:
@@ -67,7 +67,10 @@ def test_a_slow_server_stretches_a_limit(monkeypatch: pytest.MonkeyPatch) -> Non
 def test_a_program_that_can_wait_stretches_the_limits_of_its_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     slowed(monkeypatch, 20)
     slow = [Probe("p", ("sleep", "0.7"), lambda _: SILENT, timeout_s=0.1)]
-    assert (probing.execute_probes(slow), probing.execute_probes(slow, stretch=True)) == ([Output(124)], [Output(0)])
+    assert (probing.execute_probes(slow), probing.execute_probes(slow, scale_timeout=True)) == (
+        [Output(124)],
+        [Output(0)],
+    )
 
 
 @pytest.mark.parametrize(("times", "aside", "limit_s"), [(1, False, 0.2), (3, False, 0.6), (20, True, 0.2)])
@@ -84,12 +87,12 @@ def test_slowness_is_how_long_a_program_takes_to_start(
     python.write_text(f"#!/bin/sh\nexec sleep {start_s}\n")
     python.chmod(0o755)
     monkeypatch.setattr(sys, "executable", str(python))
-    assert least <= commands.slowness() <= most
+    assert least <= commands.measure_slowness() <= most
 
 
 def test_a_quick_server_shortens_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(commands, "USUAL_START_S", 60.0)
-    assert commands.slowness() == 1
+    assert commands.measure_slowness() == 1
 
 
 def test_what_a_probe_has_started_ends_with_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -144,12 +147,12 @@ def test_a_unit_of_which_systemd_says_nothing_is_not_stopped(monkeypatch: pytest
 
 def test_a_check_of_new_files_that_timed_out_has_not_refused_them() -> None:
     with pytest.raises(HostError, match="timed out checking its new configuration"):
-        act.verify([{"name": "x.service", "verify": ["sh", "-c", "exit 124"]}])
+        act.verify_configurations([{"name": "x.service", "verify": ["sh", "-c", "exit 124"]}])
 
 
 def test_a_port_that_answered_while_we_did_not_run_is_not_silent() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
-        assert list(connect.tried([server.getsockname()], wait_s=0).values()) == [connect.OPEN]
+        assert list(connect.try_connections([server.getsockname()], wait_s=0).values()) == [connect.OPEN]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="once there is a lab, only root can look for a ledger")

@@ -21,7 +21,14 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.onhost.transfer import abandon_seeding, begin_seeding, receive_files
-from holdfast.runner.transfers import Store, add_missing, is_lost, mirror, seed, warn_of_dead_targets
+from holdfast.runner.transfers import (
+    HistoryStore,
+    copy_missing_files,
+    has_lost_copy,
+    mirror,
+    seed,
+    warn_of_dead_targets,
+)
 from holdfast.runner.transition import Transition
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
@@ -78,12 +85,12 @@ def test_the_seeded_copy_of_a_dead_host_is_not_given_up(then: str, refusals: int
     assert ["layer logs is on d," in each for each in found] == [True] * refusals
 
 
-def store(folder: Path, **contents: str) -> Store:
+def store(folder: Path, **contents: str) -> HistoryStore:
     (folder / "repo").mkdir(parents=True, exist_ok=True)
     for name, text in contents.items():
         (folder / "repo" / name).write_text(text)
     history = History(str(folder), getpass.getuser(), ("repo", "repo/*"), ("repo/wal*",), ("repo/key",))
-    return Store(folder.name, LocalWire(), history)
+    return HistoryStore(folder.name, LocalWire(), history)
 
 
 def contents_of(folder: Path) -> dict[str, str]:
@@ -102,9 +109,9 @@ def test_a_copy_is_seeded_and_catches_up(tmp_path: Path) -> None:
     asyncio.run(mirror(UNUSED, store(old, info="2"), target))
     assert (contents_of(new), contents_of(Path(aside))) == (contents_of(old), {"wal0": "ancient"})
     assert (new / "repo/wal2").stat().st_mtime == 5
-    asyncio.run(add_missing(UNUSED, store(old, wal3="late"), store(new, info="own", wal4="own")))
+    asyncio.run(copy_missing_files(UNUSED, store(old, wal3="late"), store(new, info="own", wal4="own")))
     assert contents_of(new) == contents_of(old) | {"info": "own", "wal4": "own"}
-    assert asyncio.run(add_missing(UNUSED, store(old, key="another", wal5=""), target)) == ("repo/",)
+    assert asyncio.run(copy_missing_files(UNUSED, store(old, key="another", wal5=""), target)) == ("repo/",)
     assert "wal5" not in contents_of(new)
 
 
@@ -125,12 +132,12 @@ def test_a_reinstalled_host_is_seeded_again(
     for host in filled:
         (tmp_path / host / "archive").mkdir(parents=True)
 
-    def local(host: str, wire: LocalWire, history: History) -> Store:
-        return Store(host, wire, replace(history, folder=str(tmp_path / host), user=getpass.getuser()))
+    def local(host: str, wire: LocalWire, history: History) -> HistoryStore:
+        return HistoryStore(host, wire, replace(history, folder=str(tmp_path / host), user=getpass.getuser()))
 
-    monkeypatch.setattr("holdfast.runner.transfers.Store", local)
+    monkeypatch.setattr("holdfast.runner.transfers.HistoryStore", local)
     ctx = SimpleNamespace(design=design("acd", LAYERS), fleet=Fleet(dict.fromkeys("bd", LocalWire()), {}))
-    assert asyncio.run(is_lost(cast(RunContext, ctx), Transfer("pgbackrest", "b", "d"))) is lost
+    assert asyncio.run(has_lost_copy(cast(RunContext, ctx), Transfer("pgbackrest", "b", "d"))) is lost
 
 
 @pytest.mark.parametrize(("name", "why"), [("cut", "only a part"), ("../out", "not within"), ("/out", "not within")])

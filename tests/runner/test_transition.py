@@ -16,7 +16,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Effect, Unit, key_of
 from holdfast.model.spec import Host, Spec
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.membership import forget_commands, non_interrupting_parts
+from holdfast.runner.membership import list_forget_commands, non_interrupting_parts
 from holdfast.runner.plan import Change, parse_saved_plan
 from holdfast.runner.transition import read_layout
 from tests.support.fake_cluster import Lab
@@ -148,12 +148,12 @@ def test_a_cut_apply_goes_on_or_back(tmp_path: Path, cut: str, then: str) -> Non
 
     plan = parse_saved_plan(lab.plan(on("cde")).as_json())
     with pytest.raises(InterruptedError):
-        asyncio.run(replace(lab.cluster(on("cde")), tell=tell).apply(plan))
+        asyncio.run(replace(lab.cluster(on("cde")), on_event=tell).apply(plan))
     lab.apply(on(then))
     assert stores(lab) == "".join(name for name, machine in lab.machines.items() if machine.files) == then
     expelled = {each[-1] for machine in lab.machines.values() for each in machine.done if each.startswith("expel")}
     assert expelled >= set("abcde") - set(then)
-    assert lab.plan(on(then)).empty
+    assert lab.plan(on(then)).is_empty
 
 
 @pytest.mark.slow
@@ -162,7 +162,7 @@ def test_a_silent_host_is_dead_only_when_the_operator_says_so(tmp_path: Path) ->
     lab.down = {"a"}
     with pytest.raises(UnreachableError, match="--without a"):
         lab.plan(on("bcd"))
-    cluster = replace(lab.cluster(on("bcd")), without=frozenset("a"))
+    cluster = replace(lab.cluster(on("bcd")), excluded_hosts=frozenset("a"))
     asyncio.run(cluster.apply(asyncio.run(cluster.plan())))
     assert "expel a" in lab.machines["b"].done
     lab.down = set()
@@ -189,13 +189,13 @@ def test_a_cluster_is_removed_clients_first_and_the_leader_last(tmp_path: Path) 
 def test_the_last_watchers_lift_their_fences_against_the_host_that_has_left() -> None:
     three, two = design("abcd", "database: {hosts: [a, b, c]}"), design("bcd", "database: {hosts: [b, c]}")
     (phase,) = plan_phases(layout_of(three), two, frozenset("a"))
-    assert [(host, *argv[-2:]) for host, argv in forget_commands(phase)] == [
+    assert [(host, *argv[-2:]) for host, argv in list_forget_commands(phase)] == [
         (host, "holdfast_fence", "10.0.0.97") for host in "abc"
     ]
 
 
 def test_a_promise_to_fence_a_host_that_has_left_is_taken_back() -> None:
-    view = Snapshot(promises={"b": WatcherKey(about="a", leader_revision=7, revision=8)})
+    view = Snapshot(promises={"b": WatcherKey(leader_name="a", leader_revision=7, revision=8)})
     assert decide(HostIdentity("b", ("a", "b", "c"), True), view, None, Observations()).action == "fence"
     assert decide(HostIdentity("b", ("b", "c", "d"), True), view, None, Observations()).action == "retract"
 

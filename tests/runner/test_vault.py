@@ -23,7 +23,7 @@ def test_values_stay_the_same_once_saved(tmp_path: Path) -> None:
     kept = again.values_for(DESIGN, now())
     # A certificate is made for the server that needs one, and kept there.
     assert {name for name in values if kept[name] != values[name]} == {f"pki/{host}.pem" for host in "abc"}
-    assert not again.changed
+    assert not again.has_unsaved_changes
     assert again.id == vault.id
     assert len(values["store/admin"]) == 32
     assert values["store/admin"].isalnum()

@@ -15,13 +15,13 @@ def possible_set(history: LedgerHistory) -> bool:
 
     Tries every operation that may come next, in every state; a state is the set of operations that happened.
     """
-    answers = [each.keys for each in history.reads] + list(history.final.values())
+    answers = [each.keys for each in history.reads] + list(history.final_keys.values())
     if any(len(set(keys)) < len(keys) for keys in answers):
         return False
     operations: list[Request] = [
         (each.started_s, each.ended_s, True, True, frozenset(each.keys)) for each in history.reads
     ]
-    operations += [(math.inf, math.inf, True, True, frozenset(keys)) for keys in history.final.values()]
+    operations += [(math.inf, math.inf, True, True, frozenset(keys)) for keys in history.final_keys.values()]
     for each in history.writes:
         sure = each.outcome is Outcome.OK
         if each.outcome is not Outcome.FAIL:
@@ -79,13 +79,13 @@ def _keeps_time(order: tuple[RegisterWrite | RegisterRead, ...]) -> bool:
 
 
 def _ends_right(history: RegisterHistory, order: tuple[RegisterWrite | RegisterRead, ...]) -> bool:
-    ((key, (value, version)),) = history.initial.items()
+    ((key, (value, version)),) = history.initial_states.items()
     for each in order:
         if isinstance(each, RegisterRead):
             if (each.value, each.version) != (value, version):
                 return False
             continue
-        if each.expected != value or each.version not in (None, version + 1):
+        if each.expected_value != value or each.version not in (None, version + 1):
             return False
         value, version = each.value, version + 1
-    return history.final.get(key, (value, version)) == (value, version)
+    return history.final_states.get(key, (value, version)) == (value, version)

@@ -122,9 +122,9 @@ class Keys(Dcs):
     def change(self, put: Mapping[str, str], delete: Iterable[str] = ()) -> None:
         self.keys = {name: text for name, text in self.all().items() if name not in delete} | dict(put)
 
-    def swap(self, name: str, before: str, after: str) -> bool:
-        if same := self.all().get(name, "") == before:
-            self.change({name: after})
+    def swap(self, name: str, old_value: str, new_value: str) -> bool:
+        if same := self.all().get(name, "") == old_value:
+            self.change({name: new_value})
         return same
 
 

@@ -10,7 +10,7 @@ from holdfast.model.component import Declaration, Need, Offer, Peer
 from holdfast.model.contract import Component, Leading
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Durability, EntryOptions, Host, Layer, Promises, Spec
+from holdfast.model.spec import Durability, EdgeOptions, Host, Layer, Promises, Spec
 from holdfast.model.ssh import Ssh
 from holdfast.model.terms import Terms
 
@@ -31,10 +31,10 @@ class Lock(Terms):
     kind = "lock"
 
 
-DOOR = Declaration((Offer(Entry(), 443, public=True),), (Need("http", first=False),))
-WEB = Declaration((Offer(Web(), 8000),), (Need("sql"), Need("lock", flow=False)))
+DOOR = Declaration((Offer(Entry(), 443, public=True),), (Need("http", starts_first=False),))
+WEB = Declaration((Offer(Web(), 8000),), (Need("sql"), Need("lock", connects=False)))
 STORE = Declaration((Offer(Sql(), 5432),), (Need("lock"),), (Peer(5432, "replication"),))
-LOCK = Declaration((Offer(Lock(), 2379),), (Need("http", scope="here", first=False),))
+LOCK = Declaration((Offer(Lock(), 2379),), (Need("http", scope="here", starts_first=False),))
 
 
 def toy(name: str, declaration: Declaration = Declaration(), kind: str = "", system: bool = False) -> Component:
@@ -65,7 +65,7 @@ def make(names: Sequence[str] = "abc", zones: int = 3, vip: str | None = "10.0.0
     hosts = tuple(Host(name, f"10.0.0.{11 + i}", f"rack{i % zones + 1}") for i, name in enumerate(names))
     every = tuple(host.name for host in hosts)
     layers = {
-        each.kind: Layer(each.kind, each.kind, each.name, every, EntryOptions(vip=vip))
+        each.kind: Layer(each.kind, each.kind, each.name, every, EdgeOptions(vip=vip))
         for each in TOYS.values()
         if each.kind
     }
@@ -86,4 +86,4 @@ def status_of(design: Design, ill: Mapping[Member, Reading] | None = None) -> St
 
 
 def host_down(design: Design, host: str) -> dict[Member, Reading]:
-    return {each: Reading(State.DOWN, reason="host unreachable: timed out") for each in design.on(host)}
+    return {each: Reading(State.DOWN, reason="host unreachable: timed out") for each in design.members_on(host)}

@@ -18,13 +18,13 @@ from holdfast.components.galera.service.state import MemberState
 from holdfast.host.errors import HostError
 
 ORDER = ("a", "b", "c")
-WRITER = MemberState(RUNS, "writer", state=4, members=("a", "b", "c"))
+WRITER = MemberState(RUNS, "writer", wsrep_state=4, members=("a", "b", "c"))
 REPLICA = replace(WRITER, role="replica")
 CLUSTER = "11111111-2222-3333-4444-555555555555"
 
 
 def ready(position: int, without: tuple[str, ...] = ()) -> BootstrapState:
-    return BootstrapState(READY, CLUSTER, position, without=frozenset(without))
+    return BootstrapState(READY, CLUSTER, position, lost_members=frozenset(without))
 
 
 def starters(answers: Mapping[str, BootstrapState]) -> list[str]:

@@ -183,8 +183,8 @@ def spoiled(dice: random.Random, history: LedgerHistory) -> LedgerHistory:
 def spoiled_once(dice: random.Random, history: LedgerHistory) -> LedgerHistory:
     target = dice.randint(0, len(history.reads))
     if target == len(history.reads):
-        final = {member: other(dice, history, keys) for member, keys in history.final.items()}
-        return replace(history, final=final)
+        final = {member: other(dice, history, keys) for member, keys in history.final_keys.items()}
+        return replace(history, final_keys=final)
     reads = list(history.reads)
     reads[target] = replace(reads[target], keys=other(dice, history, reads[target].keys))
     return replace(history, reads=tuple(reads))
@@ -280,8 +280,8 @@ def register_run(seed: int, keys: int = 3, sessions: int = 5, each: int = 40) ->
     return RegisterHistory(
         tuple(write for one in runs for write in one.writes),
         tuple(read for one in runs for read in one.reads),
-        {key: value for one in runs for key, value in one.initial.items()},
-        {key: value for one in runs for key, value in one.final.items()},
+        {key: value for one in runs for key, value in one.initial_states.items()},
+        {key: value for one in runs for key, value in one.final_states.items()},
     )
 
 
@@ -293,14 +293,14 @@ def small_register(dice: random.Random) -> RegisterHistory:
     ]
     history = cell_run(dice, "k", plan, dice.random() < 0.5)
     if dice.random() < 0.25:
-        history = replace(history, final={})
+        history = replace(history, final_states={})
     for _ in range(dice.choice((0, 1, 1, 2))):
         history = spoiled_register(dice, history)
     return history
 
 
 def spoiled_register(dice: random.Random, history: RegisterHistory) -> RegisterHistory:
-    writes, reads, final = list(history.writes), list(history.reads), dict(history.final)
+    writes, reads, final = list(history.writes), list(history.reads), dict(history.final_states)
     acked = [place for place, each in enumerate(writes) if each.version is not None]
     kind = dice.randint(0, 4)
     if kind == 0 and acked:
@@ -319,5 +319,5 @@ def spoiled_register(dice: random.Random, history: RegisterHistory) -> RegisterH
         )
     elif kind == 4 and acked:
         place = dice.choice(acked)
-        writes[place] = replace(writes[place], expected=f"v{dice.randint(0, 3)}")
-    return replace(history, writes=tuple(writes), reads=tuple(reads), final=final)
+        writes[place] = replace(writes[place], expected_value=f"v{dice.randint(0, 3)}")
+    return replace(history, writes=tuple(writes), reads=tuple(reads), final_states=final)

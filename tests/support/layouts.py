@@ -75,10 +75,10 @@ def home(component: str) -> Design:
         data["layers"][kind] = {"engine": component}
         if registry()[component].backups.back_up:
             data["layers"]["backup"] = {}
-    elif registry()[component].leading.begin_term or registry()[component].beside == "files":
+    elif registry()[component].leading.begin_term or registry()[component].beside_kind == "files":
         data["sites"] = {"north": {}, "south": {"standby": True}}
         data["hosts"]["z"] = {"address": "10.78.0.11", "site": "south"}
-        if beside := registry()[component].beside:
+        if beside := registry()[component].beside_kind:
             data["layers"][beside] = {}
             data["layers"]["app"]["files"] = [beside]
     elif component == "wireguard":

@@ -10,7 +10,7 @@ from holdfast.components.injections import expect_output
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.contract import Component, Drills, Leading
 from holdfast.model.fault import Evidence, Fault, Injection
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, User, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, User, value_mark
 from holdfast.model.probes import Output, Probe, Reading, State
 from holdfast.model.spec import Host, Layer, Options, Spec
 from holdfast.model.sql import HttpCheck, SqlDialect, SqlLogin, SqlTerms
@@ -32,7 +32,7 @@ def environment(login: SqlLogin) -> Mapping[str, str]:
     """Applications of this engine want its address in one word, or in several."""
     url = f"quill://{login.account}:{login.password}@{login.host}:{login.leader_port}/{login.account}"
     return {
-        "DATABASE_URL": f"{url}?ssl_ca={login.authority}",
+        "DATABASE_URL": f"{url}?ssl_ca={login.ca_file}",
         "DB_HOST": login.host,
         "DB_PORT": str(login.leader_port),
         "DB_PASSWORD": login.password,
@@ -45,7 +45,7 @@ DIALECT = SqlDialect(
     create=(),
     drop=tuple(f"DROP TABLE IF EXISTS {table}" for table in ("ledger", "register", "account")),
     position="SELECT count(*) FROM ledger",
-    replayed="SELECT count(*) >= CAST(%s AS INTEGER) FROM ledger",
+    has_replayed="SELECT count(*) >= CAST(%s AS INTEGER) FROM ledger",
     insert="INSERT INTO ledger VALUES (%s, %s, %s) RETURNING NULL, '10.5.0.1'",
     keys="SELECT coalesce(group_concat(run || '/' || session || '/' || seq, ' '), ''), '10.5.0.1' FROM ledger",
     compare_and_set="UPDATE register SET v = %s, ver = ver + 1 WHERE k = %s AND v = %s RETURNING ver",
@@ -54,10 +54,10 @@ DIALECT = SqlDialect(
 )
 SQL = SqlTerms(
     environment=environment,
-    leader=HttpCheck(STATUS_PORT, "/role", says="primary"),
-    replica=HttpCheck(STATUS_PORT, "/role", says="secondary"),
+    leader=HttpCheck(STATUS_PORT, "/role", expected_text="primary"),
+    replica=HttpCheck(STATUS_PORT, "/role", expected_text="secondary"),
     account="drill",
-    secrets="quill",
+    secret_prefix="quill",
     dialect=DIALECT,
     relay="",
 )
@@ -72,7 +72,7 @@ def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     users = ("drill", *context.accounts)
-    text = "".join(f"user {name} {value(SQL.secret(name))}\n" for name in users)
+    text = "".join(f"user {name} {value_mark(SQL.secret(name))}\n" for name in users)
     return (
         Package("quill"),
         User("quill"),

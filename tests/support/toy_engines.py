@@ -6,13 +6,13 @@ from ipaddress import IPv4Network
 from holdfast.model.component import Context, Declaration, Drain, Need, Offer, Peer
 from holdfast.model.contract import Component, Leading
 from holdfast.model.member import Member
-from holdfast.model.parts import Certificate, Effect, File, Package, Part, Secret, Step, Unit, value
+from holdfast.model.parts import Certificate, Effect, File, Package, Part, Secret, Step, Unit, value_mark
 from holdfast.model.probes import Output, Probe, Reading, State
 from holdfast.model.spec import Durability, Host, Layer, Options, Promises, Spec
 from holdfast.model.sql import HttpCheck, SqlDialect, SqlTerms
 from holdfast.model.ssh import Ssh
 from holdfast.model.task import Task, until_role_left
-from holdfast.model.terms import EntryTerms
+from holdfast.model.terms import EdgeTerms
 
 
 class StoreOptions(Options):
@@ -24,13 +24,13 @@ class StoreOptions(Options):
 def _store_parts(context: Context) -> tuple[Part, ...]:
     options = context.options
     assert isinstance(options, StoreOptions)
-    text = f"# the store\nsize = {options.size}\npassword = {value('store/admin')}\n"
+    text = f"# the store\nsize = {options.size}\npassword = {value_mark('store/admin')}\n"
     return (
         Package("store"),
         Secret("store/admin"),
         Certificate(f"pki/{context.host.name}", context.host.name, (context.host.name,), (context.host.address,)),
         File("/etc/store.conf", text, unit="store.service", effect=Effect.RESTART),
-        File("/etc/store.key", value(f"pki/{context.host.name}.key"), mode=0o600, sensitive=True),
+        File("/etc/store.key", value_mark(f"pki/{context.host.name}.key"), mode=0o600, sensitive=True),
         Unit("store.service"),
         Step("seed", ("seed",), ("seeded",)),
     )
@@ -41,7 +41,7 @@ def read_store(output: Output) -> Reading:
     if output.exit_code:
         return Reading(State.DOWN, reason=output.stderr)
     role, _, busy = output.stdout.partition(" busy ")
-    return Reading(State.OK, role=role, busy={"job bill": float(busy)} if busy else {})
+    return Reading(State.OK, role=role, restart_waits_s={"job bill": float(busy)} if busy else {})
 
 
 def _two_leaders(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
@@ -55,7 +55,7 @@ DIALECT = SqlDialect(
     create=("CREATE TOY",),
     drop=("DROP TOY",),
     position="SELECT toy_position()",
-    replayed="SELECT toy_position() >= %s",
+    has_replayed="SELECT toy_position() >= %s",
     insert="INSERT INTO ledger VALUES (%s, %s, %s) RETURNING NULL, toy_address()",
     keys="SELECT toy_join(run, session, seq), toy_address() FROM ledger",
     compare_and_set="SELECT toy_set(%s, %s, %s)",
@@ -67,7 +67,7 @@ SQL = SqlTerms(
     leader=HttpCheck(8008, "/leader"),
     replica=HttpCheck(8008, "/replica"),
     account="app",
-    secrets="store",
+    secret_prefix="store",
     dialect=DIALECT,
     relay="",
 )
@@ -96,12 +96,12 @@ WEB = Component(
     name="web",
     kind="edge",
     declare=lambda _spec, _layer, _host: Declaration(
-        offers=(Offer(EntryTerms("toy", "/live", 80, "web.service", "", ""), 443, public=True),), needs=(Need("sql"),)
+        offers=(Offer(EdgeTerms("toy", "/live", 80, "web.service", "", ""), 443, public=True),), needs=(Need("sql"),)
     ),
     build=lambda context: (
         File(
             "/etc/web.conf",
-            "".join(f"server {binding.host.address}\n" for binding in context.bound(SqlTerms)),
+            "".join(f"server {binding.host.address}\n" for binding in context.bindings_of(SqlTerms)),
             unit="web.service",
             effect=Effect.RELOAD,
         ),

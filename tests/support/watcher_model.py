@@ -300,7 +300,7 @@ def _asking(voter: Voter, decision: Decision) -> Voter:
     if decision.action != "promise" or decision.txn is None or voter.fence is None:
         return voter
     asked = next(each.revision for each in decision.txn.guards if each.key.startswith("our:promise/"))
-    fence = Fence(voter.fence.target, voter.fence.leader_revision, max(voter.fence.asked, asked))
+    fence = Fence(voter.fence.target, voter.fence.leader_revision, max(voter.fence.promise_revision, asked))
     return voter._replace(fence=fence)
 
 
@@ -359,7 +359,9 @@ Seen = tuple[LeaderKey | None, SyncKey, tuple[WatcherKey, ...], int, bool]
 def _decided(bounds: Bounds, name: str, seen: Seen, fence: Fence | None, secured: bool, silent: bool) -> Decision:
     me = HostIdentity(name, (LEADER, *bounds.voters))
     gone = frozenset({LEADER}) if silent else frozenset()
-    observed = Observations(gone, gone, waited=True, expired=not silent, secured=secured)
+    observed = Observations(
+        gone, gone, is_answer_overdue=True, is_fence_expired=not silent, is_fence_verified=secured
+    )
     return bounds.decider(me, _view(bounds, name, seen), fence, observed)
 
 

@@ -144,7 +144,7 @@ def test_a_standby_site_needs_a_person_and_may_lose_data() -> None:
 
 def test_the_weaknesses_of_two_sites_are_in_the_document() -> None:
     text = document("sites with files", "staff: an agency")
-    assert all(each.what[1:] in text for each in site_weaknesses(subject("sites with files").design.spec))
+    assert all(each.message[1:] in text for each in site_weaknesses(subject("sites with files").design.spec))
 
 
 def test_the_address_of_a_lab_does_not_meet_a_goal_for_a_provider() -> None:
@@ -190,7 +190,7 @@ def test_the_move_names_the_tools_of_its_database_and_what_shortens_it() -> None
 
 
 def test_many_small_files_take_longer_than_their_size_suggests() -> None:
-    move = estimate_move("app", (), None, uploads=Size(files=1_000_000, size_bytes=10**9))
+    move = estimate_move("app", (), None, uploads=Size(file_count=1_000_000, size_bytes=10**9))
     assert move.files.import_s > 10 * estimate_move("app", (), None, uploads=Size(1, 10**9)).files.import_s
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.audit.tls import Endpoint, Handshake
 from holdfast.design.cluster_status import Status, derive_status
-from holdfast.model.backup import Backup, Backups
+from holdfast.model.backup import Backup, BackupListing
 from holdfast.model.canary import Canary, Verdict
 from holdfast.model.errors import Exit
 from holdfast.model.finding import Finding, Severity
@@ -45,7 +45,7 @@ layers:
 """.replace("KEY", KEY)
 PLACE = "s3:shop"
 BACKUP = Backup("1", "full", NOW, NOW, 1, 1)
-STORED = Backups("database", PLACE, (BACKUP,), NOW, proven=NOW)
+STORED = BackupListing("database", PLACE, (BACKUP,), NOW, tested_at=NOW)
 EDGE = Endpoint("a", "10.5.0.1", 443, "shop.example.org")
 CLEAN: dict[str, Any] = {"findings": [{"severity": "low", "what": "little"}], "unknown": []}
 designed = cache(design)
@@ -71,10 +71,10 @@ def ready() -> ChecklistFacts:
         NOW,
         status=lambda: status(Reading(State.OK)),
         plan=lambda: Plan("shop", "", ()),
-        backups=lambda: [STORED, Backups("files of an application that has left", PLACE)],
+        backups=lambda: [STORED, BackupListing("files of an application that has left", PLACE)],
         expected_backups=lambda: expected_backups(designed(TEXT), frozenset()),
         canaries=lambda: [Canary(PLACE, "a", Verdict.PROTECTED, "")],
-        handshakes=lambda: [Handshake(EDGE, expires=NOW + timedelta(days=60))],
+        handshakes=lambda: [Handshake(EDGE, expires_at=NOW + timedelta(days=60))],
     )
 
 
@@ -99,11 +99,11 @@ def test_a_cluster_can_be_ready() -> None:
         ("plan", Plan("shop", "", (), moves=("d joins",)), "applied open"),
         ("plan", Plan("shop", "", (), unfinished=True), "applied open"),
         ("plan", Plan("shop", "", (), unreachable={"c": "timed out"}), "applied unknown"),
-        ("backups", [replace(STORED, place="c")], "backup unknown, restore unknown"),
-        ("backups", [replace(STORED, is_cut=True)], "backup open"),
+        ("backups", [replace(STORED, location="c")], "backup unknown, restore unknown"),
+        ("backups", [replace(STORED, ends_at_gap=True)], "backup open"),
         ("backups", [replace(STORED, backups=(replace(BACKUP, ended=OLD),))], "backup open"),
-        ("backups", [replace(STORED, proven=OLD)], "restore open"),
-        ("backups", [replace(STORED, proven=None), replace(STORED, place="c")], "restore open"),
+        ("backups", [replace(STORED, tested_at=OLD)], "restore open"),
+        ("backups", [replace(STORED, tested_at=None), replace(STORED, location="c")], "restore open"),
         ("expected_backups", {"database", "files of app on a"}, "backup unknown, restore unknown"),
         ("expected_backups", set(), "backup open, restore open"),
         ("canaries", [], "ransomware unknown"),
@@ -196,7 +196,7 @@ def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
 @pytest.mark.slow
 def test_a_test_alert_and_a_test_mail_are_remembered(desk: Desk) -> None:
     assert only(desk, "alerts", "mail") == (Exit.DEGRADED, {"open"})
-    desk.monkeypatch.setattr(Cluster, "try_alerts", AsyncMock(return_value="a"))
+    desk.monkeypatch.setattr(Cluster, "send_test_alert", AsyncMock(return_value="a"))
     desk.monkeypatch.setattr("holdfast.cli.mail.ask_relays", lambda *_: {"a": ""})
     desk.holdfast("alert", "test")
     desk.holdfast("mail", "test", "me@example.org")

@@ -17,9 +17,9 @@ from rich.console import Console, RenderableType
 
 from holdfast.drills.record import CheckResult, DrillRecord, Proof, Verdict
 from holdfast.drills.record_json import as_json
-from holdfast.views.report.html import html
-from holdfast.views.report.junit import junit
-from holdfast.views.report.markdown import markdown
+from holdfast.views.report.html import render_html
+from holdfast.views.report.junit import render_junit
+from holdfast.views.report.markdown import render_markdown
 from holdfast.views.report.outcomes import (
     describe_loss,
     format_duration,
@@ -42,9 +42,9 @@ def printed(what: RenderableType, width: int = 100) -> str:
 def every_form(whole: Proof) -> dict[str, str]:
     terminal = [printed(drill_summary_lines(each)) for each in whole.drills] + [printed(proof_table_lines(whole))]
     return {
-        "html": html(whole),
-        "markdown": markdown(whole),
-        "junit": junit(whole),
+        "html": render_html(whole),
+        "markdown": render_markdown(whole),
+        "junit": render_junit(whole),
         "terminal": "".join(terminal),
     }
 
@@ -106,7 +106,7 @@ def test_loss_is_told_with_its_path_and_never_guessed() -> None:
 
 def test_the_worst_of_each_promise() -> None:
     back, lost, whole = worst_promises(proof().drills)
-    assert (back.promise.measured, back.drill, back.drills) == ("38.1 s", split().title, 4)
+    assert (back.promise.measured, back.drill_title, back.drill_count) == ("38.1 s", split().title, 4)
     assert (lost.promise.measured, lost.promise.verdict) == ("3 lost of 14,125", Verdict.BROKEN)
     assert whole.promise.verdict is Verdict.KEPT
     assert worst_promises((failed_vip(), power_off()))[0].promise.measured == "21.4 s"
@@ -162,7 +162,7 @@ def tables(text: str) -> list[list[str]]:
 
 @pytest.mark.parametrize("name", ["mixed", "nasty"])
 def test_tables_of_markdown_are_aligned(name: str) -> None:
-    found = tables(markdown(PROOFS[name]))
+    found = tables(render_markdown(PROOFS[name]))
     assert len(found) > 6
     for table in found:
         assert len({len(line) for line in table}) == 1
@@ -172,7 +172,7 @@ def test_tables_of_markdown_are_aligned(name: str) -> None:
 
 
 def test_hostile_words_stay_words_in_markdown() -> None:
-    prose = re.sub(r"^(`{3,})sh\n.*\n\1$", "", markdown(nasty()), flags=re.MULTILINE)
+    prose = re.sub(r"^(`{3,})sh\n.*\n\1$", "", render_markdown(nasty()), flags=re.MULTILINE)
     assert not re.search(r"(?<!\\)<", prose)
     assert not re.search(r"(?<!\\)\[", prose)
     assert "\x1b" not in prose
@@ -182,7 +182,7 @@ def test_hostile_words_stay_words_in_markdown() -> None:
 
 
 def test_junit_has_a_case_for_every_drill() -> None:
-    root = ElementTree.fromstring(junit(proof()))
+    root = ElementTree.fromstring(render_junit(proof()))
     suite = root[0]
     assert {key: suite.get(key) for key in ("tests", "failures", "errors", "skipped")} == {
         "tests": "6",
@@ -208,7 +208,7 @@ def test_junit_has_a_case_for_every_drill() -> None:
 
 @pytest.mark.parametrize("name", PROOFS)
 def test_junit_is_well_formed(name: str) -> None:
-    root = ElementTree.fromstring(junit(PROOFS[name]).encode())
+    root = ElementTree.fromstring(render_junit(PROOFS[name]).encode())
     assert len(list(root.iter("testcase"))) == len(PROOFS[name].drills) + len(PROOFS[name].unsupported)
 
 

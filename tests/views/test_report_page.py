@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from holdfast.drills.record import LatencyPoint, Moment
 from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, nice_step
-from holdfast.views.report.html import html
+from holdfast.views.report.html import render_html
 from holdfast.views.report.latency import downsample, scale_for, time_slices
 from holdfast.views.report.style import css
 from holdfast.views.report.timeline import find_visible_gaps, place_moments
@@ -52,7 +52,7 @@ class Reader(HTMLParser):
 
 @pytest.mark.parametrize("name", PROOFS)
 def test_the_page_is_well_formed_and_fetches_nothing(name: str) -> None:
-    page = html(PROOFS[name])
+    page = render_html(PROOFS[name])
     read = Reader(page)
     assert (read.wrong, read.open) == ([], [])
     assert all(each.startswith(("#", "data:")) for each in read.values("href") + read.values("src"))
@@ -64,7 +64,7 @@ def test_the_page_is_well_formed_and_fetches_nothing(name: str) -> None:
 
 @pytest.mark.parametrize("name", PROOFS)
 def test_ids_are_unique_and_links_lead_somewhere(name: str) -> None:
-    read = Reader(html(PROOFS[name]))
+    read = Reader(render_html(PROOFS[name]))
     ids = read.values("id")
     assert len(ids) == len(set(ids))
     assert {each[1:] for each in read.values("href") if each.startswith("#")} <= set(ids)
@@ -72,7 +72,7 @@ def test_ids_are_unique_and_links_lead_somewhere(name: str) -> None:
 
 
 def test_hostile_words_stay_words_on_the_page() -> None:
-    page = html(nasty())
+    page = render_html(nasty())
     assert Reader(page).tags.count("script") == 1
     assert "alert(1)</script>" not in page
     assert "\x1b" not in page
@@ -81,26 +81,26 @@ def test_hostile_words_stay_words_on_the_page() -> None:
 
 def test_markdown_in_a_server_s_words_is_not_rendered() -> None:
     words = "Ran __init__ of `x` with *all* [a](b) and a_b_c"
-    assert f"<p>{words}.</p>" in html(replace(proof(), drills=(replace(power_off(), reason=words),)))
+    assert f"<p>{words}.</p>" in render_html(replace(proof(), drills=(replace(power_off(), reason=words),)))
 
 
 def test_every_picture_is_described_and_has_a_table() -> None:
-    read = Reader(html(proof()))
+    read = Reader(render_html(proof()))
     plots = read.values("aria-labelledby")
     assert len(plots) == 2 * len(proof().drills)
-    assert html(proof()).count("as a table</summary>") == len(plots)
+    assert render_html(proof()).count("as a table</summary>") == len(plots)
     assert read.tags.count("desc") == len(plots)
 
 
 def test_broken_and_unknown_drills_are_open_at_first() -> None:
-    page = html(replace(proof(), drills=(power_off(), failed_vip(), split(), vacuous())))
+    page = render_html(replace(proof(), drills=(power_off(), failed_vip(), split(), vacuous())))
     starts = re.findall(r'<details class="drill (\w+)" id="drill-\d"( open)?>', page)
     assert starts == [("kept", " open"), ("kept", ""), ("broken", " open"), ("unknown", " open")]
 
 
 @pytest.mark.slow
 def test_a_full_suite_is_a_page_that_opens_on_a_phone() -> None:
-    page = html(many(40))
+    page = render_html(many(40))
     assert len(page.encode()) < 1_500_000
     assert page.count('class="dot ok"') == 40 + 40  # a plot and a legend each
 

@@ -15,7 +15,7 @@ from holdfast.design.cluster_status import derive_status
 from holdfast.model.parts import RUNBOOK
 from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
-from holdfast.views.runbook import DOCS, PAGES, runbook_page, sections
+from holdfast.views.runbook import DOCS, PAGES, read_sections, runbook_page
 from holdfast.views.status import problem_report
 from holdfast.workflows.clusters import cluster_of
 from scripts import alerts_page
@@ -51,7 +51,7 @@ def test_every_warning_has_a_section_with_its_meaning_and_a_remedy() -> None:
     headings = re.findall(r"^## (.+)", (DOCS / "reference/warnings.md").read_text(), re.MULTILINE)
     assert headings == [code.name for code in Code]
     for code in Code:
-        text = " ".join(sections()[code.name.lower()].split())
+        text = " ".join(read_sections()[code.name.lower()].split())
         assert f"{code.value}. ".lower() in text.lower()
         assert DEDICATED_ALERTS.get(code, "") in text
 

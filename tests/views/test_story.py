@@ -59,8 +59,8 @@ def test_the_story_of_a_good_failover() -> None:
     assert 3.0 <= result.gap_s(RequestKind.WRITE) <= 3.1
     assert result.gap_s(RequestKind.READ) < 0.2
     assert result.healthy_after_s == pytest.approx(9.0), "from power on, the start of the machine included"
-    assert result.broken == ()
-    assert result.kept is True
+    assert result.broken_checks == ()
+    assert result.promises_kept is True
     assert json.loads(json.dumps(result.as_json()))["schema_version"] == 1
     text = "\n".join(describe_demo(result))
     assert "a, the machine that led the database, lost its power; b leads now." in text
@@ -71,7 +71,7 @@ def test_the_story_of_a_good_failover() -> None:
 def test_a_lost_order_breaks_the_promise_and_is_named() -> None:
     result = told(lost=1)
     assert result.writes.lost == 1
-    assert result.kept is False
+    assert result.promises_kept is False
     assert (
         f"lost: 1 of {result.writes.acknowledged} acknowledged writes are missing from the final read. {WRITE}-1"
         in "\n".join(describe_demo(result))
@@ -82,7 +82,7 @@ def test_a_lost_order_breaks_the_promise_and_is_named() -> None:
 def test_a_machine_that_does_not_come_back_breaks_the_promise() -> None:
     result = told(whole_after_s=None)
     assert result.healthy_after_s is None
-    assert result.kept is False
+    assert result.promises_kept is False
     assert "did not become a healthy member" in "\n".join(describe_demo(result))
 
 
@@ -90,13 +90,13 @@ def test_orders_that_come_back_with_the_machine_only_are_no_failover() -> None:
     result = told(back_s=OFF_S + 2.0)
     assert result.gap_s(RequestKind.WRITE) < result.promised_rto_s
     assert not result.writes_came_back
-    assert result.kept is False
+    assert result.promises_kept is False
 
 
 def test_nothing_shown_is_unknown_not_kept() -> None:
     result = told(back_s=END_S)
     nothing = DemoResult(**{name: getattr(result, name) for name in result.__slots__} | {"history": ()})
-    assert nothing.kept is None
+    assert nothing.promises_kept is None
     assert "unknown" in describe_verdict(nothing)
 
 

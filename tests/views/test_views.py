@@ -69,7 +69,7 @@ def test_a_warning_is_told_once_and_makes_nobody_ill() -> None:
     design = make()
     old = {
         each: Reading(State.OK, warnings={Code.CERTIFICATE_EXPIRING: "your certificate ends in 12 days"})
-        for each in design.of("web")
+        for each in design.members_of("web")
     }
     page = shown(StatusView(status_of(design, old)))
     assert page.startswith("● HEALTHY")
@@ -86,7 +86,7 @@ def test_status_of_thirty_hosts_is_one_line_for_each_component() -> None:
 
 def test_a_missing_holder_of_the_floating_address_is_said() -> None:
     design = make()
-    ill = {each: Reading(State.OK, "standby") for each in design.of("door")}
+    ill = {each: Reading(State.OK, "standby") for each in design.members_of("door")}
     assert "10.0.0.100 on no host" in shown(StatusView(status_of(design, ill)))
 
 

@@ -118,7 +118,7 @@ def test_a_site_can_be_asked_for_by_name_where_only_an_address_is_known() -> Non
 
     async def visit() -> None:
         async with server(listen) as url:
-            door = HttpClient(url, name="shop.example.org")
+            door = HttpClient(url, host_header="shop.example.org")
             assert (await door.ask("GET", "/", timeout_s=2)).status == 200
             await door.close()
 

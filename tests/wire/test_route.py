@@ -95,7 +95,7 @@ def test_nothing_leads_from_a_lab_to_a_real_server(tmp_path: Path, heading: str)
     )
     assert (find_route(where), where.host_key) == (Route("10.0.0.2", 22, "root"), "")
     assert ssh.format_ssh_command(where, ()).startswith("ssh -t -F none ")
-    assert where.key == tmp_path / ".holdfast/ssh/id_ed25519"
+    assert where.key_file == tmp_path / ".holdfast/ssh/id_ed25519"
 
 
 @pytest.mark.parametrize(
@@ -144,7 +144,7 @@ async def log_in(folder: Path, config: str, host: str = "", login: str = "") -> 
 @pytest.mark.parametrize("config", ["", f"ProxyCommand {sys.executable} ~/relay.py %h %p"], ids=["direct", "proxy"])
 def test_a_pinned_key_outranks_the_one_seen_before(tmp_path: Path, config: str) -> None:
     known = KnownKeys(tmp_path / ".holdfast/known_hosts.json")
-    known.learn("10.0.0.2", "ssh-ed25519 former")
+    known.store("10.0.0.2", "ssh-ed25519 former")
     with pytest.raises(WireError, match="not the one seen before"):
         asyncio.run(log_in(tmp_path, config))
     asyncio.run(log_in(tmp_path, config, f"host_key: '{PIN}'"))
@@ -171,7 +171,7 @@ def test_a_lab_sends_no_visitors_to_real_servers(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_an_rsa_key_that_was_seen_before_is_still_good(tmp_path: Path) -> None:
     known = KnownKeys(tmp_path / ".holdfast/known_hosts.json")
-    known.learn("10.0.0.2", RSA.export_public_key().decode().strip())
+    known.store("10.0.0.2", RSA.export_public_key().decode().strip())
     asyncio.run(log_in(tmp_path, ""))
 
 

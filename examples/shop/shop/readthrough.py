@@ -36,7 +36,7 @@ class ReadThrough(Generic[T]):
     """Asks the sources in turn, for all waiting requests at once, and remembers the last answer.
 
     Somebody who waits longer than `patience_s` gets the last answer, marked stale, while the search goes on;
-    for `rest_s` after a search in vain everybody gets it at once.
+    for `takeover_memory_s` after a search in vain everybody gets it at once.
     """
 
     def __init__(

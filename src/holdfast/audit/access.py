@@ -20,7 +20,7 @@ def secret_files(design: Design, host: str) -> dict[str, File]:
     names = {secret.name for secret in design.secrets()}
     return {
         part.path: part
-        for member in design.on(host)
+        for member in design.members_on(host)
         for part in design.parts[member]
         if isinstance(part, File)
         and (part.sensitive or any(name in names or name.endswith(".key") for name in values_in(part.content)))

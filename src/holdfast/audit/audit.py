@@ -9,7 +9,7 @@ from holdfast import __version__
 from holdfast.audit import access, packages, ports, tls
 from holdfast.audit.facts import AuditFacts, read_facts
 from holdfast.audit.lists import VulnerabilityLists
-from holdfast.audit.result import SERVERS, Audit, Check, IncompleteCheck, merge_unknown, rank_findings
+from holdfast.audit.result import SERVERS, Audit, Check, IncompleteCheck, merge_incomplete_checks, rank_findings
 from holdfast.design.design import Design
 from holdfast.model.finding import Finding
 from holdfast.runner import agent
@@ -62,7 +62,7 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, aut
         findings=rank_findings(
             [*_judge_hosts(design, facts, lists), *port_findings, *tls.judge_handshakes(handshake_results, now)]
         ),
-        unknown=merge_unknown(incomplete_checks),
+        unknown=merge_incomplete_checks(incomplete_checks),
         logins=access.list_logins(facts),
     )
 

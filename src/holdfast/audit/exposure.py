@@ -26,9 +26,9 @@ def build_exposure_report(installed: InstalledSoftware, lists: VulnerabilityList
         source: {
             "version": installed.kernel if source == "linux" else version,
             "exploited": sorted(
-                vulnerability.name for vulnerability in vulnerabilities if vulnerability.name in lists.exploited
+                vulnerability.name for vulnerability in vulnerabilities if vulnerability.name in lists.exploited_names
             ),
-            "remote": sorted(vulnerability.name for vulnerability in vulnerabilities if vulnerability.remote),
+            "remote": sorted(vulnerability.name for vulnerability in vulnerabilities if vulnerability.is_remote),
             "as_of": f"{min(lists.dates.values()):%Y-%m-%d}",
         }
         for source, version, vulnerabilities in urgent_vulnerabilities(installed.packages, installed.kernel, lists)

@@ -32,7 +32,7 @@ class VulnerabilityLists:
     """
 
     vulnerabilities: Mapping[str, tuple[Vulnerability, ...]] = field(default_factory=dict)
-    exploited: frozenset[str] = frozenset()
+    exploited_names: frozenset[str] = frozenset()
     dates: Mapping[str, datetime] = field(default_factory=dict)
     errors: Mapping[str, str] = field(default_factory=dict)
 

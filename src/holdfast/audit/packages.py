@@ -27,7 +27,7 @@ def judge_packages(host: str, facts: AuditFacts, lists: VulnerabilityLists) -> I
         yield _vulnerability_finding(host, source, version, vulnerabilities, lists)
     other_updates = []
     for update in updates:
-        if not update.security:
+        if not update.is_security_update:
             other_updates.append(update.name)
         elif source_of.get(update.name) not in reported_sources:
             summary = f"{update.name} is missing a security update"
@@ -51,7 +51,7 @@ def urgent_vulnerabilities(
     for source, version in source_versions(packages, kernel).items():
         vulnerabilities = [entry for entry in lists.vulnerabilities.get(source, ()) if entry.affects(version)]
         if urgent_entries := [
-            entry for entry in vulnerabilities if entry.has_update or entry.name in lists.exploited
+            entry for entry in vulnerabilities if entry.has_update or entry.name in lists.exploited_names
         ]:
             yield source, version, urgent_entries
 
@@ -59,15 +59,15 @@ def urgent_vulnerabilities(
 def _vulnerability_finding(
     host: str, source: str, version: str, urgent_entries: list[Vulnerability], lists: VulnerabilityLists
 ) -> Finding:
-    exploited_entries = [entry for entry in urgent_entries if entry.name in lists.exploited]
+    exploited_entries = [entry for entry in urgent_entries if entry.name in lists.exploited_names]
     if exploited_entries:
         severity, summary = Severity.CRITICAL, "has vulnerabilities that are known to be exploited"
-    elif any(entry.remote for entry in urgent_entries):
+    elif any(entry.is_remote for entry in urgent_entries):
         severity, summary = Severity.HIGH, "has remotely exploitable vulnerabilities"
     else:
         severity, summary = Severity.MEDIUM, "has known vulnerabilities"
     worst_first = sorted(
-        urgent_entries, key=lambda entry: (entry not in exploited_entries, not entry.remote, entry.name)
+        urgent_entries, key=lambda entry: (entry not in exploited_entries, not entry.is_remote, entry.name)
     )
     evidence = f"version {version}: {join_limited(entry.name for entry in worst_first)}"
     remedy = (
@@ -107,7 +107,7 @@ def summarize_checks(
         for source, version in source_versions(host_facts.packages, host_facts.kernel).items()
         for vulnerability in lists.vulnerabilities.get(source, ())
         if not vulnerability.has_update
-        and vulnerability.name not in lists.exploited
+        and vulnerability.name not in lists.exploited_names
         and vulnerability.affects(version)
     }
     unfixed_remark = (

@@ -14,7 +14,7 @@ from holdfast.model.component import Flow
 from holdfast.model.finding import Finding, Severity
 from holdfast.runner import agent
 from holdfast.runner.fleet import Fleet, run_on_hosts
-from holdfast.runner.onhost.connect import OPEN, tried
+from holdfast.runner.onhost.connect import OPEN, try_connections
 from holdfast.wire.base import Wire
 
 CHECK_NAME = "open ports"
@@ -72,7 +72,7 @@ def expected_targets(design: Design, source: str, client_addresses: Collection[s
         for flow in flows
         if not flow.source and flow.target in public_addresses
     }
-    if vip := design.spec.entry.vip:
+    if vip := design.spec.edge.vip:
         # The floating address is on one of the edge hosts.
         edge_hosts = design.spec.hosts_of("edge")
         targets |= {(vip, flow.port) for flow in flows if not flow.source and flow.target in edge_hosts}
@@ -82,7 +82,7 @@ def expected_targets(design: Design, source: str, client_addresses: Collection[s
 def scan_targets(design: Design, listening_ports: Mapping[str, Iterable[int]]) -> Mapping[str, tuple[Target, ...]]:
     """Return the targets to scan, by source host ("" for outside). ``listening_ports`` is keyed by host."""
     private_addresses = {host.name: host.address for host in design.spec.hosts}
-    vip = (design.spec.entry.vip,) if design.spec.entry.vip else ()
+    vip = (design.spec.edge.vip,) if design.spec.edge.vip else ()
     public_addresses = _public_addresses(design)
     host_addresses = (*private_addresses.items(), *public_addresses.items())
     # Skip ports that are open only during a transfer between members: the listener would take the scan for a member.
@@ -128,7 +128,7 @@ async def scan_ports(
         # Ports with a known listener get the full timeout, so that a lost packet cannot hide them.
         listening_targets = [target for target in targets[""] if target[1] in known_ports]
         other_targets = [target for target in targets[""] if target[1] not in known_ports]
-        outcomes = tried(listening_targets) | tried(other_targets, CONNECT_TIMEOUT_S)
+        outcomes = try_connections(listening_targets) | try_connections(other_targets, CONNECT_TIMEOUT_S)
         return frozenset(target for target, outcome in outcomes.items() if outcome == OPEN)
 
     outside_scan = asyncio.create_task(asyncio.to_thread(scan_from_outside))

@@ -90,10 +90,10 @@ def rank_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     )
 
 
-def merge_unknown(unknown: Iterable[IncompleteCheck]) -> tuple[IncompleteCheck, ...]:
+def merge_incomplete_checks(incomplete_checks: Iterable[IncompleteCheck]) -> tuple[IncompleteCheck, ...]:
     """Merge entries that differ only in their hosts."""
     hosts: dict[IncompleteCheck, list[str]] = {}
-    for entry in unknown:
+    for entry in incomplete_checks:
         hosts.setdefault(replace(entry, hosts=()), []).extend(entry.hosts)
     return tuple(replace(entry, hosts=tuple(host_names)) for entry, host_names in hosts.items())
 
@@ -145,7 +145,7 @@ def _finding_json(finding: Finding) -> dict[str, Any]:
         "check": finding.check,
         "subject": finding.subject,
         "severity": finding.severity.label,
-        "what": finding.what,
+        "what": finding.message,
         "evidence": finding.evidence,
         "remedy": finding.remedy,
         "hosts": finding.hosts,

@@ -15,7 +15,7 @@ from holdfast.audit.result import Check, IncompleteCheck, make_finding
 from holdfast.design.design import Design
 from holdfast.model.domains import requestable_names
 from holdfast.model.finding import Finding, Severity
-from holdfast.model.terms import EntryTerms
+from holdfast.model.terms import EdgeTerms
 
 CHECK_NAME = "TLS"
 TIMEOUT_S = 5.0
@@ -47,7 +47,7 @@ class Handshake:
 
     endpoint: Endpoint
     error: str = ""
-    expires: datetime | None = None
+    expires_at: datetime | None = None
     trust_error: str = ""
     signed_by_cluster: bool = False
     deprecated_versions: tuple[str, ...] = ()
@@ -55,13 +55,13 @@ class Handshake:
 
 def public_endpoints(design: Design) -> tuple[Endpoint, ...]:
     """Return an endpoint for each combination of public TLS port and application name."""
-    names = requestable_names(design.spec.domains) or ((design.spec.entry.vip,) if design.spec.entry.vip else ())
+    names = requestable_names(design.spec.domains) or ((design.spec.edge.vip,) if design.spec.edge.vip else ())
     public_ports = {
         (member.host, offer.port)
         for member, declared in design.declarations.items()
         for offer in declared.offers
         # The entry has a second port without TLS, which redirects to the first.
-        if offer.public and not (isinstance(offer.terms, EntryTerms) and offer.port == offer.terms.live_port)
+        if offer.public and not (isinstance(offer.terms, EdgeTerms) and offer.port == offer.terms.live_port)
     }
     hosts = {host.name: host.external_address for host in design.spec.hosts}
     return tuple(
@@ -139,14 +139,14 @@ def judge_handshakes(handshakes: Iterable[Handshake], now: datetime) -> tuple[Fi
 
 def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
     endpoint, hosts = f"{handshake.endpoint.name}:{handshake.endpoint.port}", (handshake.endpoint.host,)
-    if handshake.expires and handshake.expires < now + EXPIRY_MARGIN:
-        is_expired = handshake.expires < now
+    if handshake.expires_at and handshake.expires_at < now + EXPIRY_MARGIN:
+        is_expired = handshake.expires_at < now
         yield make_finding(
             CHECK_NAME,
             f"end of the certificate of {endpoint}",
             Severity.HIGH if is_expired else Severity.MEDIUM,
             f"the certificate of {endpoint} {'has is_expired' if is_expired else 'expires soon and was not renewed'}",
-            f"valid until {handshake.expires.astimezone(UTC):%Y-%m-%d %H:%M} UTC",
+            f"valid until {handshake.expires_at.astimezone(UTC):%Y-%m-%d %H:%M} UTC",
             "holdfast status names the reason; for your own certificate, replace its file and run holdfast apply",
             hosts,
         )

@@ -27,7 +27,7 @@ class Vulnerability:
     name: str
     fixed_version: str
     other_fixed_versions: tuple[str, ...]
-    remote: bool
+    is_remote: bool
     has_update: bool
 
     def affects(self, version: str) -> bool:

@@ -53,9 +53,11 @@ def _find_causes(step: RateStep, usages: Sequence[HostUsage]) -> Iterator[Bottle
 
 
 def _disk_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
-    slowest = max(usages, key=lambda usage: usage.disk, default=None)
-    if slowest and slowest.disk >= DISK_WAIT_LIMIT:
-        evidence = (f"on {usage.host} processes wait for the disk {usage.disk:.0%} of the time" for usage in usages)
+    slowest = max(usages, key=lambda usage: usage.disk_wait_share, default=None)
+    if slowest and slowest.disk_wait_share >= DISK_WAIT_LIMIT:
+        evidence = (
+            f"on {usage.host} processes wait for the disk {usage.disk_wait_share:.0%} of the time" for usage in usages
+        )
         remedy = "a faster disk, or fewer writes to it"
         yield Bottleneck(f"the disk of {slowest.host}", tuple(evidence), remedy)
 
@@ -81,22 +83,26 @@ def _main_activity(usages: Sequence[HostUsage]) -> Activity | None:
 
 def _cpu_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     saturated_hosts = [
-        usage for usage in usages if usage.busy + usage.stolen >= CPU_BUSY_LIMIT or usage.waiting >= CPU_WAIT_LIMIT
+        usage
+        for usage in usages
+        if usage.busy_share + usage.stolen_share >= CPU_BUSY_LIMIT or usage.cpu_wait_share >= CPU_WAIT_LIMIT
     ]
     if not saturated_hosts:
         return
     cpu_by_unit: Counter[str] = Counter()
     for usage in saturated_hosts:
-        cpu_by_unit.update(usage.units)
+        cpu_by_unit.update(usage.processors_by_unit)
     top_units = ", ".join(f"{name} {amount:.1f}" for name, amount in cpu_by_unit.most_common(3))
     evidence = [
         *(
-            f"{usage.host}: {usage.busy:.0%} busy, processes wait {usage.waiting:.0%} of the time"
+            f"{usage.host}: {usage.busy_share:.0%} busy, processes wait {usage.cpu_wait_share:.0%} of the time"
             for usage in saturated_hosts
         ),
         f"busiest units, with the processors that each uses: {top_units}",
     ]
-    if steal_times := [f"{usage.host} {usage.stolen:.0%}" for usage in saturated_hosts if usage.stolen >= 0.1]:
+    if steal_times := [
+        f"{usage.host} {usage.stolen_share:.0%}" for usage in saturated_hosts if usage.stolen_share >= 0.1
+    ]:
         evidence.append(f"the hypervisor steals processor time: {', '.join(steal_times)}")
     activity = _main_activity(saturated_hosts)
     if activity and not activity.waits_for:
@@ -108,7 +114,7 @@ def _cpu_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
 
 def _single_process_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     for usage in usages:
-        name, unit, used_processors = usage.process
+        name, unit, used_processors = usage.busiest_process
         if used_processors >= SINGLE_PROCESS_LIMIT:
             yield Bottleneck(
                 f"{unit or name} on {usage.host}: one process uses a whole processor, and cannot use a second",

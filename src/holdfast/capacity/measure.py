@@ -67,11 +67,11 @@ class CapacityTest:
         """Close all connections."""
         await asyncio.gather(*(wire.close() for wire in self._wires.values()), return_exceptions=True)
 
-    async def find(self) -> Capacity:
+    async def find_capacity(self) -> Capacity:
         """Raise the rate until visitors wait too long, then narrow down the limit."""
         return await self._find("", INITIAL_RATE_PER_S)
 
-    async def find_without(self, host: str, first_per_s: float) -> Capacity:
+    async def find_capacity_without(self, host: str, first_per_s: float) -> Capacity:
         """Find the capacity with the services of ``host`` stopped. Then restart them and wait for the recovery."""
         async with self._out_of_service(host):
             return await self._find(host, first_per_s)
@@ -112,7 +112,7 @@ class CapacityTest:
         design = self._environment.design
         samplers = (
             (design.contexts[member], design.components[member.component].diagnostics.activity)
-            for member in design.on(host)
+            for member in design.members_on(host)
         )
         probes = [make_probe(context, SAMPLE_S) for context, make_probe in samplers if make_probe]
         outputs = await asyncio.gather(*(wire.run(probe.argv, timeout_s=SAMPLE_TIMEOUT_S) for probe in probes))
@@ -153,7 +153,7 @@ def stop_services_injection(design: Design, host: str) -> Injection:
     """Return an injection that cleanly stops a host's vital services, and starts them again when undone."""
     units = [
         part.name
-        for member in design.on(host)
+        for member in design.members_on(host)
         if design.components[member.component].vital and not design.components[member.component].system
         for part in design.parts[member]
         if isinstance(part, Unit) and part.running

@@ -24,13 +24,13 @@ class HostUsage:
 
     host: str
     processors: int
-    busy: float
-    stolen: float
-    waiting: float
-    disk: float
+    busy_share: float
+    stolen_share: float
+    cpu_wait_share: float
+    disk_wait_share: float
     used_processors: float = 0.0
-    units: Mapping[str, float] = field(default_factory=dict)
-    process: tuple[str, str, float] = ("", "", 0.0)
+    processors_by_unit: Mapping[str, float] = field(default_factory=dict)
+    busiest_process: tuple[str, str, float] = ("", "", 0.0)
     activities: tuple[Activity, ...] = ()
 
 
@@ -53,12 +53,12 @@ def usage_between(
     return HostUsage(
         host=host,
         processors=after["processors"],
-        busy=(after["busy_s"] - before["busy_s"]) / available_cpu_s,
-        stolen=(after["steal_s"] - before["steal_s"]) / available_cpu_s,
-        waiting=(after["waited_s"] - before["waited_s"]) / interval_s,
-        disk=(after["disk_waited_s"] - before["disk_waited_s"]) / interval_s,
-        units=dict(units.most_common(5)),
-        process=(busiest_process["name"], busiest_process["unit"], busiest_processors),
+        busy_share=(after["busy_s"] - before["busy_s"]) / available_cpu_s,
+        stolen_share=(after["steal_s"] - before["steal_s"]) / available_cpu_s,
+        cpu_wait_share=(after["waited_s"] - before["waited_s"]) / interval_s,
+        disk_wait_share=(after["disk_waited_s"] - before["disk_waited_s"]) / interval_s,
+        processors_by_unit=dict(units.most_common(5)),
+        busiest_process=(busiest_process["name"], busiest_process["unit"], busiest_processors),
         used_processors=units.total(),
         activities=activities,
     )

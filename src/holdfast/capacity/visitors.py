@@ -41,7 +41,7 @@ class Visitors:
     async def detect_workload(self) -> str:
         """Detect the sample shop, try each page, and describe the workload. Raises LoadError if a page fails."""
         if self._pages == ("/",):
-            orders, _ = await shop.orders_page(self._client, 0, limit=1)
+            orders, _ = await shop.read_orders_page(self._client, 0, limit=1)
             self._places_orders = orders is not None
         if self._places_orders:
             self._pages = PAGES
@@ -95,10 +95,10 @@ class Visitors:
         if self._places_orders and number % ORDER_EVERY == 0:
             # Vary the product, or all orders would wait for the lock on the same row.
             product = 1 + number // ORDER_EVERY % PRODUCTS
-            result = await shop.order(self._client, f"load-{uuid4().hex}", timeout_s, product)
+            result = await shop.place_order(self._client, f"load-{uuid4().hex}", timeout_s, product)
         else:
             page = self._pages[number % len(self._pages)]
-            read_page = shop.read if self._places_orders else shop.visit
+            read_page = shop.read_page if self._places_orders else shop.visit
             result = await read_page(self._client, page, timeout_s)
         took_s = time.monotonic() - due_s if result.outcome is Outcome.OK else None
         self._visits.append(Visit(due_s, took_s, result.reason))

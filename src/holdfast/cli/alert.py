@@ -24,5 +24,5 @@ def alert_test(file: FileOption = CLUSTER_FILE, without: WithoutOption = None) -
     """Send a test alert to all receivers. It resolves after a minute."""
     cluster = open_cluster(file, without=without)
     with record_run(file, "alert test", cluster.design.digest):
-        host = asyncio.run(cluster.try_alerts())
+        host = asyncio.run(cluster.send_test_alert())
     say(f"all receivers accepted the test alert from {host}; it resolves within a minute")

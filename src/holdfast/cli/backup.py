@@ -8,7 +8,7 @@ import typer
 
 from holdfast.cli.common import FileOption, FromOption, TimeoutOption, WithoutOption
 from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
-from holdfast.model.backup import Backups
+from holdfast.model.backup import BackupListing
 from holdfast.model.errors import Exit
 from holdfast.runner import gate
 from holdfast.runner.canary import try_canaries
@@ -42,15 +42,19 @@ def backup_check(
     cluster = without_standby(open_cluster(file, without=without))
     backups = asyncio.run(cluster.backups(thorough=True))
     canaries = asyncio.run(try_canaries(cluster))
-    unlisted_names = find_unlisted_backups(cluster.design, cluster.without, backups)
+    unlisted_names = find_unlisted_backups(cluster.design, cluster.excluded_hosts, backups)
     check_results = {"unlisted": unlisted_names, "canaries": [asdict(canary) for canary in canaries]}
     emit(output, _as_json(cluster, backups) | check_results, backups_lines(backups, canaries))
     faults = [
-        f"{entry.database} on {entry.place}: {entry.unrestorable_reason}"
+        f"{entry.database} on {entry.location}: {entry.unrestorable_reason}"
         for entry in backups
         if entry.unrestorable_reason
     ]
-    faults += [f"{entry.database} on {entry.place}: {entry.fault}" for entry in backups if entry.fault]
+    faults += [
+        f"{entry.database} on {entry.location}: {entry.newest_backup_problem}"
+        for entry in backups
+        if entry.newest_backup_problem
+    ]
     if unlisted_names:
         faults.append(f"no repository lists a backup of: {', '.join(unlisted_names)}. Next: holdfast backup run")
     if faults or not backups:
@@ -58,7 +62,7 @@ def backup_check(
         raise typer.Exit(Exit.DEGRADED)
 
 
-def _as_json(cluster: Cluster, backups: Sequence[Backups]) -> dict[str, object]:
+def _as_json(cluster: Cluster, backups: Sequence[BackupListing]) -> dict[str, object]:
     return {
         "schema_version": 1,
         "cluster": cluster.design.spec.name,

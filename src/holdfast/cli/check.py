@@ -60,8 +60,8 @@ def _finding_json(finding: Finding) -> dict[str, str]:
     severity = "info" if finding.severity is Severity.LOW else "warning"
     return {
         "kind": "finding",
-        "what": finding.what,
-        "where": finding.where,
+        "what": finding.message,
+        "where": finding.location,
         "remedy": finding.remedy,
         "severity": severity,
     }

@@ -22,4 +22,4 @@ def check_servers(
     """
     result = asyncio.run(examine_servers(open_cluster(file, without=without)))
     emit(output, result.as_json(), preflight_lines(result))
-    raise typer.Exit(Exit.UNFIT if result.refuses else Exit.OK)
+    raise typer.Exit(Exit.UNFIT if result.blocks_apply else Exit.OK)

@@ -13,7 +13,13 @@ from holdfast.views.report.terminal import drill_summary_lines
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 from holdfast.workflows.drill_environment import environment_of
-from holdfast.workflows.drill_suite import choose_seed, confirm_by_name, exit_code, find_scenario, run_single_drill
+from holdfast.workflows.drill_suite import (
+    choose_seed,
+    confirm_by_name,
+    exit_code_for,
+    find_scenario,
+    run_single_drill,
+)
 
 
 def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
@@ -48,4 +54,4 @@ def drill_run(
     record, folder = run_single_drill(file, environment, scenario, choose_seed(seed))
     emit(output, as_json(record), drill_summary_lines(record))
     say(f"full results: {folder}")
-    raise typer.Exit(exit_code(record.verdict))
+    raise typer.Exit(exit_code_for(record.verdict))

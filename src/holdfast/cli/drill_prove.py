@@ -13,7 +13,7 @@ from holdfast.views.report.terminal import proof_table_lines
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 from holdfast.workflows.drill_environment import environment_of
-from holdfast.workflows.drill_suite import choose_seed, confirm_by_name, exit_code, find_scenario, run_suite
+from holdfast.workflows.drill_suite import choose_seed, confirm_by_name, exit_code_for, find_scenario, run_suite
 
 
 def drill_prove(
@@ -35,4 +35,4 @@ def drill_prove(
     proof, folder = run_suite(file, environment, name, selected, choose_seed(seed), output is Format.TEXT)
     emit(output, as_json(proof), proof_table_lines(proof))
     say(f"the report: {folder}/report.html (also report.md, junit.xml, proof.json)")
-    raise typer.Exit(exit_code(worst(record.verdict for record in proof.drills)))
+    raise typer.Exit(exit_code_for(worst(record.verdict for record in proof.drills)))

@@ -38,6 +38,6 @@ def host_exec(
         ]
         emit(output, {"schema_version": 1, "hosts": data}, "")
     for result in results:
-        if result.why:
-            print_error(result.why)
+        if result.error:
+            print_error(result.error)
     raise typer.Exit(max(Exit.DEGRADED if result.exit_code is None else result.exit_code for result in results))

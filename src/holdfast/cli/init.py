@@ -49,7 +49,7 @@ def init(
     given_servers = _with_network(parse_servers(servers or (), vip, standby or ()), public or (), subnet)
     needs, prices = _read_answers(file, answers, answer or ()), load_prices(file)
     if ask or (not (needs or given_servers or file.exists()) and sys.stdin.isatty()):
-        needs = interview(dict(needs.given) if needs else {}, prices)
+        needs = interview(dict(needs.texts) if needs else {}, prices)
     if not plan_first_file(file, needs, prices, given_servers):
         raise typer.Exit(Exit.UNFIT)
 
@@ -57,7 +57,7 @@ def init(
 def _read_answers(file: Path, answers_file: Path | None, options: Sequence[str]) -> Answers | None:
     """Return the answers from a file, overridden by the --answer options; None if there are neither."""
     saved_answers = load_answers(file, answers_file)
-    answer_texts = dict(saved_answers.given) if saved_answers else {}
+    answer_texts = dict(saved_answers.texts) if saved_answers else {}
     for option in options:
         key, separator, text = option.partition("=")
         if not separator:

@@ -35,7 +35,7 @@ def interview(earlier_answers: dict[str, str], prices: Prices) -> Answers:
         index, answers = index + 1, new_answers
         meaning = answers if key == "database" and answers.databases else format_answer(answers, key)
         unused_note = "".join(f"\n  Not used: {phrase}" for unused_key, phrase in answers.unused if unused_key == key)
-        say(f"  {'Understood' if key in answers.given else 'Assumed'}: {meaning}{unused_note}")
+        say(f"  {'Understood' if key in answers.texts else 'Assumed'}: {meaning}{unused_note}")
         if any(deal_breaker.key == key for deal_breaker in deal_breakers(answers, prices)):
             break
     say("")
@@ -54,7 +54,7 @@ def _ask_question(answers: Answers, key: str) -> Answers | None:
 
 def _with_answer(answers: Answers, key: str, text: str) -> Answers:
     """Replace one answer. Changing the software drops the database answer, which depends on it."""
-    answer_texts = {**answers.given, key: text}
+    answer_texts = {**answers.texts, key: text}
     if (
         key == "software"
         and "database" in answer_texts

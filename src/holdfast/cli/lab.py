@@ -64,7 +64,9 @@ def lab_copy(
         raise UsageError(f"{folder} is not empty, and holds no earlier copy: name a new folder")
     folder.mkdir(parents=True, exist_ok=True)
     target.write_text(rewritten_file.text)
-    omissions_note = f", without {', '.join(rewritten_file.left_out)}" if rewritten_file.left_out else ""
+    omissions_note = (
+        f", without {', '.join(rewritten_file.omitted_settings)}" if rewritten_file.omitted_settings else ""
+    )
     say(f"wrote {target}{omissions_note}. Next, in {folder}: sudo holdfast lab up")
 
 

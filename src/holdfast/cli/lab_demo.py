@@ -36,9 +36,9 @@ def lab_demo(
     emit(output, result.as_json(), "\n" + "\n".join(describe_demo(result)) + "\n")
     for line in _closing_lines(file, design):
         say(line)
-    if result.kept is None:
+    if result.promises_kept is None:
         raise typer.Exit(Exit.UNKNOWN)
-    raise typer.Exit(Exit.OK if result.kept else Exit.UNSAFE)
+    raise typer.Exit(Exit.OK if result.promises_kept else Exit.UNSAFE)
 
 
 def _closing_lines(file: Path, design: Design) -> tuple[str, ...]:
@@ -58,7 +58,7 @@ def _closing_lines(file: Path, design: Design) -> tuple[str, ...]:
     }
     width = max(map(len, suggestions))
     return (
-        f"Everything is left running. The shop: https://{design.spec.entry.vip}/",
+        f"Everything is left running. The shop: https://{design.spec.edge.vip}/",
         f"  (its certificate is signed by this cluster's own CA: {authority_file(file)})",
         "Next:",
         *(f"  {command:<{width}}   {purpose}" for command, purpose in suggestions.items()),

@@ -37,7 +37,7 @@ def mail_test(
     if not cluster.design.spec.mail:
         raise UsageError(f"{file} names no mail service: add mail with server and sender at its top, and apply")
     with record_run(file, "mail test", cluster.design.digest):
-        _report_test(address, ask_relays(cluster, lambda relays: relays.test(address)))
+        _report_test(address, ask_relays(cluster, lambda relays: relays.send_test_mail(address)))
 
 
 def _report_test(address: str, results: Mapping[str, str]) -> None:
@@ -92,7 +92,7 @@ def mail_retry(
     Held mail may be spam, so it is sent only with --held or by its ID. Caught mail is never sent.
     """
     cluster = open_cluster(file, without=without)
-    mails = select_for_retry(find_mails(cluster, file, ids or (), app, held), named=bool(ids) or held)
+    mails = select_for_retry(find_mails(cluster, file, ids or (), app, held), include_held=bool(ids) or held)
     act_on_mails(cluster, "retry", mails)
     say(f"{counted(len(mails), 'mail')} will be tried within a minute" if mails else "there is no such mail to send")
 

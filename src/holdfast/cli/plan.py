@@ -47,5 +47,5 @@ def plan(
     if save is not None:
         save.write_text(json.dumps(cluster_plan.as_json(), indent=1) + "\n")
         say(f"saved; holdfast apply {save} makes exactly these changes or refuses")
-    if exit_code and not cluster_plan.empty:
+    if exit_code and not cluster_plan.is_empty:
         raise typer.Exit(Exit.DRIFT)

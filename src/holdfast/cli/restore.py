@@ -86,10 +86,10 @@ def restore(
         layer=layer,
         target_spec=target_spec,
         target_args=target_args,
-        beside=beside,
+        as_copy=beside,
         database=database,
         table=table,
-        missing=missing,
+        missing_only=missing,
         keep_release=keep_release,
         without_undo=without_undo,
     )

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from holdfast.model.errors import UsageError
-from holdfast.views.runbook import anchor, runbook_page, section_text, sections
+from holdfast.views.runbook import heading_anchor, read_sections, runbook_page, section_text
 
 DEFAULT_SECTIONS = ("first-steps", "what-not-to-do")
 
@@ -29,10 +29,10 @@ def runbook(
 
 def _find_sections(topic: str) -> tuple[str, ...]:
     """Return the section named ``topic``, or else all sections with its words in their heading. Raises UsageError."""
-    slug = anchor(topic)
-    if slug in sections():
+    slug = heading_anchor(topic)
+    if slug in read_sections():
         return (slug,)
-    if matches := tuple(name for name in sections() if all(word in name for word in slug.split("-"))):
+    if matches := tuple(name for name in read_sections() if all(word in name for word in slug.split("-"))):
         return matches
-    suggestion = "".join(f"did you mean {name}? " for name in get_close_matches(slug, sections(), 1, cutoff=0.8))
+    suggestion = "".join(f"did you mean {name}? " for name in get_close_matches(slug, read_sections(), 1, cutoff=0.8))
     raise UsageError(f"the runbook has no section on {topic!r}: {suggestion}holdfast runbook lists the symptoms")

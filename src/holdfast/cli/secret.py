@@ -11,7 +11,7 @@ import typer
 from holdfast.cli.common import AppOption, FileOption
 from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.model.errors import UsageError
-from holdfast.model.parts import given
+from holdfast.model.parts import operator_secret
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design, resolve_application
 
@@ -35,7 +35,7 @@ def secret_remove(name: NameArgument, app: AppOption = "", file: FileOption = CL
     """Remove a variable that was set with `secret set`."""
     design = open_design(file)
     layer = resolve_application(file, design.spec, app)
-    if name not in design.spec.given.get(layer, ()):
+    if name not in design.spec.secret_variables.get(layer, ()):
         raise UsageError(f"{layer} has no secret {name}: see holdfast secret list")
     _store_secret(file, app, name, "")
     say(f"{layer} loses {name}: {APPLY_HINT}")
@@ -43,7 +43,7 @@ def secret_remove(name: NameArgument, app: AppOption = "", file: FileOption = CL
 
 def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
     """Print the names of the variables that were given, by application; never a value."""
-    names_by_layer = open_design(file).spec.given
+    names_by_layer = open_design(file).spec.secret_variables
     lines = [f"{layer}  {name}" for layer, names in names_by_layer.items() for name in names]
     data = {"schema_version": 1, "secrets": {layer: list(names) for layer, names in names_by_layer.items()}}
     emit(output, data, "\n".join(lines) or "no secrets are set")
@@ -58,6 +58,6 @@ def _store_secret(file: Path, app: str, name: str, value: str) -> str:
             f"{name!r} is not a valid variable name: use capital letters, digits and _, as in STRIPE_KEY"
         )
     vault = cluster_of(file, design).vault
-    vault.set_operator_secret(given(layer, name).name, value)
+    vault.set_operator_secret(operator_secret(layer, name).name, value)
     vault.save()
     return layer

@@ -13,7 +13,7 @@ def secret_recovery_key(file: FileOption = CLUSTER_FILE) -> None:
         raise RunError(f"{vault.path} does not exist: the first apply creates the key")
     recovery_key = vault.recovery_key
     stdout_console.print(recovery_key, markup=False, highlight=False)
-    if vault.changed:
+    if vault.has_unsaved_changes:
         # The key was just generated, because an older version set this cluster up.
         vault.save()
         say("the servers' state is not encrypted with this key yet: run holdfast apply")

@@ -46,7 +46,7 @@ def staging_create(
 def staging_login(app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
     """Print the address of the copy, and the user and password that its visitors need."""
     cluster, layer, staging = open_staging(file, app)
-    password = cluster.vault.values_for(cluster.design, datetime.now(UTC))[StagingNames(layer).password]
+    password = cluster.vault.values_for(cluster.design, datetime.now(UTC))[StagingNames(layer).password_secret]
     show(f"https://{staging.domain}/  user {VISITOR_USER}, password {password}")
 
 
@@ -58,17 +58,19 @@ def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output:
     created_s = float(asyncio.run(cluster.observe((member,)))[member].facts.get("made", 0))
     created_at, changes = datetime.fromtimestamp(created_s, UTC), promotion.list_changes(listing)
     data = {"schema_version": 1, "domain": staging.domain, "host": staging.host, "made": created_at.isoformat()}
-    change_data = [{"name": change.name, "kind": change.kind, "left_out": change.left_out} for change in changes]
+    change_data = [
+        {"name": change.name, "kind": change.kind, "left_out": change.exclusion_reason} for change in changes
+    ]
     heading = (
         f"https://{staging.domain}/ on {staging.host}, with the data of {created_at.astimezone():%Y-%m-%d %H:%M %Z}"
     )
-    stop_notice = [f"it is stopped: {listing.why}"] if listing.why else []
+    stop_notice = [f"it is stopped: {listing.obstacle}"] if listing.obstacle else []
     lines = (
         heading,
         *stop_notice,
         *(change_lines(changes) or ["its code has not changed since it was made or promoted"]),
     )
-    emit(output, data | {"stopped": listing.why, "changes": change_data}, "\n".join(lines))
+    emit(output, data | {"stopped": listing.obstacle, "changes": change_data}, "\n".join(lines))
 
 
 def staging_update(

@@ -3,14 +3,14 @@
 from dataclasses import dataclass
 
 # The sections of the command list in the help.
-FIRST, LOOK, CHANGE, PROVE = "First steps", "Look", "Change", "Try it out"
+FIRST_STEPS, LOOK, CHANGE, TRY_OUT = "First steps", "Look", "Change", "Try it out"
 # The message after Ctrl-C for the commands of each section. It must be true whenever the command is interrupted.
 # A command can give a more specific message with `on_interrupt`.
 AFTER_CTRL_C = {
-    FIRST: "nothing was changed on any server",
+    FIRST_STEPS: "nothing was changed on any server",
     LOOK: "nothing was changed",
     CHANGE: "holdfast status shows the cluster's state",
-    PROVE: "holdfast lab status shows which machines are on, holdfast lab heal undoes injected faults",
+    TRY_OUT: "holdfast lab status shows which machines are on, holdfast lab heal undoes injected faults",
 }
 
 
@@ -25,7 +25,7 @@ class Verb:
 
 VERBS = {
     "init": Verb(
-        FIRST,
+        FIRST_STEPS,
         "Plan a cluster, and write its first file.",
         (
             "holdfast init",
@@ -36,7 +36,7 @@ VERBS = {
         ),
     ),
     "check": Verb(
-        FIRST,
+        FIRST_STEPS,
         "Check the cluster file; also servers, drift, security and go-live.",
         (
             "holdfast check",
@@ -103,7 +103,7 @@ VERBS = {
     ),
     "show": Verb(LOOK, "The design document, topology, configuration, history and web console."),
     "show design": Verb(
-        FIRST,
+        FIRST_STEPS,
         "Write the design document: servers, price, failures.",
         ("holdfast show design cluster.html", "holdfast show design | less"),
     ),
@@ -117,7 +117,7 @@ VERBS = {
         ),
     ),
     "show config": Verb(
-        FIRST,
+        FIRST_STEPS,
         "Write every configuration file of the design in plain form.",
         ("holdfast show config /tmp/files",),
     ),
@@ -126,11 +126,11 @@ VERBS = {
     ),
     "show console": Verb(LOOK, "Open the web console.", ("holdfast show console",)),
     "show schema": Verb(
-        FIRST,
+        FIRST_STEPS,
         "The JSON Schema of cluster.yaml, for editors.",
         ("holdfast show schema >cluster.schema.json",),
     ),
-    "show version": Verb(FIRST, "The version.", ("holdfast show version", "holdfast --version")),
+    "show version": Verb(FIRST_STEPS, "The version.", ("holdfast show version", "holdfast --version")),
     "alert": Verb(LOOK, "List the firing alerts, or send a test alert."),
     "alert list": Verb(
         LOOK,
@@ -317,9 +317,9 @@ VERBS = {
         ("holdfast join", "HOLDFAST_RECOVERY_KEY=… holdfast join && holdfast apply -y    # in a CI job"),
     ),
     "remove": Verb(CHANGE, "Take the cluster off its servers; the data stays.", ("holdfast remove",)),
-    "lab": Verb(PROVE, "A real machine for every host of the file, on this computer."),
+    "lab": Verb(TRY_OUT, "A real machine for every host of the file, on this computer."),
     "lab up": Verb(
-        PROVE,
+        TRY_OUT,
         "Make and start the machines.",
         (
             "sudo holdfast lab up",
@@ -327,38 +327,38 @@ VERBS = {
             "sudo holdfast lab up --network routed    # the network of a cloud, with you outside",
         ),
     ),
-    "lab copy": Verb(PROVE, "Copy the cluster file for a lab beside production.", ("holdfast lab copy ../trial",)),
-    "lab down": Verb(PROVE, "Remove the machines and every trace of them.", ("sudo holdfast lab down",)),
-    "lab status": Verb(PROVE, "Which machines are on.", ("sudo holdfast lab status",)),
+    "lab copy": Verb(TRY_OUT, "Copy the cluster file for a lab beside production.", ("holdfast lab copy ../trial",)),
+    "lab down": Verb(TRY_OUT, "Remove the machines and every trace of them.", ("sudo holdfast lab down",)),
+    "lab status": Verb(TRY_OUT, "Which machines are on.", ("sudo holdfast lab status",)),
     "lab shell": Verb(
-        PROVE,
+        TRY_OUT,
         "Enter a machine as root, without SSH.",
         ("sudo holdfast lab shell a", "sudo holdfast lab shell a -- journalctl -b"),
     ),
     "lab outside": Verb(
-        PROVE,
+        TRY_OUT,
         "Open a shell on the outside network of a lab that simulates a provider.",
         ("sudo holdfast lab outside", "sudo holdfast lab outside -- holdfast apply"),
     ),
-    "lab heal": Verb(PROVE, "Undo every fault that a drill left active.", ("sudo holdfast lab heal",)),
-    "lab power": Verb(PROVE, "The power switch of each machine."),
-    "lab power off": Verb(PROVE, "Cut the power of machines.", ("sudo holdfast lab power off a b",)),
-    "lab power on": Verb(PROVE, "Switch machines on again.", ("sudo holdfast lab power on a b",)),
-    "lab demo": Verb(PROVE, "A lab, the cluster, a power cut, and what clients saw.", ("holdfast lab demo",)),
+    "lab heal": Verb(TRY_OUT, "Undo every fault that a drill left active.", ("sudo holdfast lab heal",)),
+    "lab power": Verb(TRY_OUT, "The power switch of each machine."),
+    "lab power off": Verb(TRY_OUT, "Cut the power of machines.", ("sudo holdfast lab power off a b",)),
+    "lab power on": Verb(TRY_OUT, "Switch machines on again.", ("sudo holdfast lab power on a b",)),
+    "lab demo": Verb(TRY_OUT, "A lab, the cluster, a power cut, and what clients saw.", ("holdfast lab demo",)),
     "lab soak": Verb(
-        PROVE,
+        TRY_OUT,
         "Moved: the soak test is now a script for developers.",
         ("holdfast lab soak",),
     ),
-    "drill": Verb(PROVE, "Put the cluster through failures or load, and count what clients lose."),
-    "drill list": Verb(PROVE, "The drills this cluster allows.", ("holdfast drill list",)),
+    "drill": Verb(TRY_OUT, "Put the cluster through failures or load, and count what clients lose."),
+    "drill list": Verb(TRY_OUT, "The drills this cluster allows.", ("holdfast drill list",)),
     "drill run": Verb(
-        PROVE,
+        TRY_OUT,
         "Run one drill.",
         ("holdfast drill run leader-crash", "holdfast drill run leader-crash --seed 1 -o json"),
     ),
     "drill prove": Verb(
-        PROVE,
+        TRY_OUT,
         "Run a suite of drills and write the report.",
         (
             "holdfast drill prove",
@@ -367,7 +367,7 @@ VERBS = {
         ),
     ),
     "drill load": Verb(
-        PROVE,
+        TRY_OUT,
         "How many visitors the cluster can serve, and where the bottleneck is.",
         (
             "holdfast drill load",

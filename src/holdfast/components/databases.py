@@ -26,7 +26,7 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
             message = "the database has no backup: deleted data are lost on all of its servers"
             findings += (Finding(message, f"layers.{layer.name}", "add backup: {} under layers"),)
         prefix = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
-        return tuple(replace(finding, what=prefix + finding.what) for finding in findings)
+        return tuple(replace(finding, message=prefix + finding.message) for finding in findings)
 
     def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         provided = guarantees(spec, layer)
@@ -42,18 +42,18 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
 
 def _check_rto(spec: Spec, provided: Guarantees) -> Iterator[Problem]:
     failover_s, promised_s = provided.failover_s, spec.promises.rto_s
-    if len(provided.copies) > 1 and promised_s < failover_s:
+    if len(provided.data_hosts) > 1 and promised_s < failover_s:
         message = f"rto is {promised_s:g} s, but writes stop for up to {failover_s:g} s when the leader's host dies"
         yield Problem(("promises", "rto"), message, f"promise {failover_s:g}s or more{provided.failover_advice}")
 
 
 def _check_migration_guard(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Problem]:
     """Yield a problem for each application that sets ``longest_lock`` although the engine cannot enforce it."""
-    if Feature.MIGRATION_GUARD not in engine_guarantees.lacks:
+    if Feature.MIGRATION_GUARD not in engine_guarantees.missing_features:
         return
     for layer in _applications_using(spec, database):
         if "longest_lock" in layer.options.model_fields_set:
-            message = f"longest_lock has no effect. {engine_guarantees.lacks[Feature.MIGRATION_GUARD]}".removesuffix(
+            message = f"longest_lock has no effect. {engine_guarantees.missing_features[Feature.MIGRATION_GUARD]}".removesuffix(
                 "."
             )
             yield Problem(("layers", layer.name, "longest_lock"), message, "remove it", on_key=True)
@@ -66,7 +66,7 @@ def _applications_using(spec: Spec, database: Layer) -> list[Layer]:
 def _describe_missing_isolation(spec: Spec, database: Layer, provided: Guarantees) -> str:
     """Return a message naming the applications that share a database without isolation, or "" if none do."""
     names = [app.name for app in _applications_using(spec, database)]
-    reason = provided.lacks.get(Feature.ISOLATION)
+    reason = provided.missing_features.get(Feature.ISOLATION)
     if not reason or len(names) < 2:
         return ""
     subject = f"{len(names)} applications" if len(names) > 3 else " and ".join(names)
@@ -86,16 +86,19 @@ def _find_isolation_weaknesses(spec: Spec, database: Layer, provided: Guarantees
 
 
 def _find_durability_weaknesses(spec: Spec, provided: Guarantees) -> Iterator[Finding]:
-    zones = {spec.host(name).zone for name in provided.copies}
-    if len(provided.copies) == 1:
-        (host,) = provided.copies
+    zones = {spec.host(name).zone for name in provided.data_hosts}
+    if len(provided.data_hosts) == 1:
+        (host,) = provided.data_hosts
         message = f"the database runs on {host} only: losing it stops all reads and writes and may lose the data"
         yield Finding(message, host, "give the database three hosts")
     elif len(zones) == 1:
         zone = zones.pop()
         yield Finding(f"all copies of the database are in zone {zone}", zone, "move a database host to another zone")
-    if spec.promises.durability is not Durability.AVAILABILITY and Feature.DURABILITY_MODES in provided.lacks:
-        message = f"durability {spec.promises.durability} has no effect. {provided.lacks[Feature.DURABILITY_MODES]}"
+    if (
+        spec.promises.durability is not Durability.AVAILABILITY
+        and Feature.DURABILITY_MODES in provided.missing_features
+    ):
+        message = f"durability {spec.promises.durability} has no effect. {provided.missing_features[Feature.DURABILITY_MODES]}"
         yield Finding(message.removesuffix("."), "promises", "choose durability availability, or another engine")
 
 

@@ -104,7 +104,9 @@ def run_transient_unit(host: str, unit: str, options: tuple[str, ...], argv: Arg
     return Injection(host, (start,), (shell_argv(_STOP_TRANSIENT, unit),), (evidence,))
 
 
-def fill_disk(host: str, percent: float, argv: Argv, marker: str, sentence: str, *after: Argv) -> Injection:
+def fill_disk(
+    host: str, percent: float, argv: Argv, marker: str, description: str, *after_healing: Argv
+) -> Injection:
     """Fill a host's disk to ``percent``, and run ``argv``, a program that tries to fill the rest.
 
     The fault has worked once the program prints ``marker``; the drill then reports ``description``.
@@ -112,14 +114,16 @@ def fill_disk(host: str, percent: float, argv: Argv, marker: str, sentence: str,
     """
 
     def read(output: Output) -> str:
-        return "" if output.exit_code else f"{sentence}, and the disk of {host} is {int(output.stdout)} % full"
+        return "" if output.exit_code else f"{description}, and the disk of {host} is {int(output.stdout)} % full"
 
     options = (f"--property=StandardOutput=truncate:{_FLOOD_OUTPUT}", "--property=Nice=10")
     flood = run_transient_unit(
         host, _FLOOD_UNIT, options, argv, Evidence(shell_argv(_CHECK_FLOOD, _FLOOD_OUTPUT, marker), read)
     )
     inject = (shell_argv(_ADD_BALLAST, _BALLAST, str(percent)), *flood.inject)
-    return Injection(host, inject, (*flood.heal, ("rm", "--force", _BALLAST, _FLOOD_OUTPUT), *after), flood.evidence)
+    return Injection(
+        host, inject, (*flood.heal, ("rm", "--force", _BALLAST, _FLOOD_OUTPUT), *after_healing), flood.evidence
+    )
 
 
 def reload_unit(unit: str) -> Argv:
@@ -128,24 +132,29 @@ def reload_unit(unit: str) -> Argv:
 
 
 def swap_file(
-    host: str, path: str, change: tuple[Argv, ...], after: tuple[Argv, ...], evidence: Evidence
+    host: str, path: str, change_commands: tuple[Argv, ...], after_healing: tuple[Argv, ...], evidence: Evidence
 ) -> Injection:
     """Save a file as ``PATH.before-drill``, and then run ``change_commands``.
 
     Healing restores the file, and then runs the commands ``after_healing``.
     """
     return Injection(
-        host, (shell_argv(_SAVE_FILE, path), *change), (shell_argv(_RESTORE_FILE, path), *after), (evidence,)
+        host,
+        (shell_argv(_SAVE_FILE, path), *change_commands),
+        (shell_argv(_RESTORE_FILE, path), *after_healing),
+        (evidence,),
     )
 
 
-def expire_certificate(host: str, path: str, key: str, reload: tuple[Argv, ...], *served: str) -> Injection:
+def expire_certificate(
+    host: str, path: str, key: str, reload_commands: tuple[Argv, ...], *client_args: str
+) -> Injection:
     """Replace a certificate with an expired one, and run ``reload_commands``.
 
     ``client_args`` are the address at which the certificate is served, followed by options for ``openssl s_client``.
     """
-    evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *served), _expect_expired(served[0]))
-    return swap_file(host, path, (shell_argv(_EXPIRE, path, key), *reload), reload, evidence)
+    evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *client_args), _expect_expired(client_args[0]))
+    return swap_file(host, path, (shell_argv(_EXPIRE, path, key), *reload_commands), reload_commands, evidence)
 
 
 def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple[str, ...]) -> Injection:
@@ -163,7 +172,7 @@ def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple
 
 def dropped_packets_evidence(table: str, family: str = "inet") -> Evidence:
     """Return the evidence that an nft table has dropped packets."""
-    return Evidence(("nft", "--json", "list", "table", family, table), read_dropped)
+    return Evidence(("nft", "--json", "list", "table", family, table), read_dropped_packets)
 
 
 def _format_chain(hook: str, rules: tuple[str, ...]) -> str:
@@ -175,7 +184,7 @@ def _delete_table_script(table: str) -> str:
     return f"add table inet {table}; delete table inet {table}"
 
 
-def read_dropped(output: Output) -> str:
+def read_dropped_packets(output: Output) -> str:
     """Report the total of the packet counters in ``nft --json list table``; "" if there is none."""
     if output.exit_code:
         return ""
@@ -184,9 +193,9 @@ def read_dropped(output: Output) -> str:
     return f"{dropped:,} packets dropped" if dropped else ""
 
 
-def expect_output(marker: str, sentence: str) -> Callable[[Output], str]:
+def expect_output(marker: str, description: str) -> Callable[[Output], str]:
     """Return an evidence reader that reports ``description`` if the command succeeded and printed ``marker``."""
-    return lambda output: sentence if output.exit_code == 0 and marker in output.stdout else ""
+    return lambda output: description if output.exit_code == 0 and marker in output.stdout else ""
 
 
 def _journal_evidence(unit: str, marker: str, description: str) -> Evidence:

@@ -48,8 +48,8 @@ def merge_instances(sites: Iterable[Instances]) -> Instances:
 
 
 def _served_layers(spec: Spec, component: Component) -> tuple[Layer, ...]:
-    if component.beside:
-        return spec.of_kind(component.beside)
+    if component.beside_kind:
+        return spec.of_kind(component.beside_kind)
     if component.kind and spec.of_kind(component.kind):
         return tuple(layer for layer in spec.of_kind(component.kind) if layer.engine == component.name)
     # Skip validation: required options have no value in a layer that the user did not write.
@@ -57,7 +57,7 @@ def _served_layers(spec: Spec, component: Component) -> tuple[Layer, ...]:
 
 
 def _instance_name(component: Component, layer: Layer) -> str:
-    if not component.beside:
+    if not component.beside_kind:
         return member_name_of(layer)
     return component.name if layer.name == layer.kind else f"{component.name}-{layer.name}"
 
@@ -151,7 +151,7 @@ def _public_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
 
 def _bound_flows(bindings: Iterable[Binding[Terms]]) -> Iterable[Flow]:
     for binding in bindings:
-        if binding.need.flow and binding.client.host != binding.server.host and not binding.offer.public:
+        if binding.need.connects and binding.client.host != binding.server.host and not binding.offer.public:
             reason = f"{binding.client.component} uses {binding.offer.kind} of {binding.server.component}"
             for port in binding.offer.ports:
                 yield Flow(binding.client.host, binding.server.host, "tcp", port, reason)
@@ -177,7 +177,7 @@ def start_stages(instances: Instances, bindings: Iterable[Binding[Terms]]) -> tu
     system = {name for name, instance in instances.items() if instance.component.system}
     dependencies: dict[str, set[str]] = {name: set() if name in system else set(system) for name in instances}
     for binding in bindings:
-        if binding.need.first and binding.client.component != binding.server.component:
+        if binding.need.starts_first and binding.client.component != binding.server.component:
             dependencies[binding.client.component].add(binding.server.component)
     try:
         return tuple(topological_groups(dependencies))

@@ -8,7 +8,7 @@ Each application therefore gets its own servers.
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from holdfast.model.spec import Layer, ShardedOptions, SiteOptions
+from holdfast.model.spec import ApplicationOptions, Layer, ShardedOptions
 
 
 def split_caches(layers: Mapping[str, Layer]) -> dict[str, Layer]:
@@ -35,5 +35,5 @@ def _find_applications_using(cache: Layer, layers: Mapping[str, Layer]) -> list[
     return [
         name
         for name, layer in layers.items()
-        if isinstance(layer.options, SiteOptions) and layer.options.uses(cache.name)
+        if isinstance(layer.options, ApplicationOptions) and layer.options.uses_cache(cache.name)
     ]

@@ -7,7 +7,7 @@ from typing import Any
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.model.site_state import BEHIND, NOT_READY, SITE, TERM, WRITING, Term
+from holdfast.model.site_state import BEHIND_PREFIX, NOT_READY_FACT, SITE_FACT, TERM_FACT, WRITING_FACT, Term
 from holdfast.model.warnings import DATA_AT_RISK_CODES, Code, by_code
 
 HEALTHY = "healthy"
@@ -84,7 +84,9 @@ def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
     violations = tuple(
         violation
         for name, component in design.components.items()
-        for violation in component.leading.violations({member: all_readings[member] for member in design.of(name)})
+        for violation in component.leading.violations(
+            {member: all_readings[member] for member in design.members_of(name)}
+        )
     )
     vital = {member: reading for member, reading in all_readings.items() if design.components[member.component].vital}
     health = UNSAFE if violations else _derive_health(design, vital)
@@ -97,7 +99,7 @@ def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
         digest=design.digest,
         health=DEGRADED if health == HEALTHY and not all_ok else health,
         serving=health == HEALTHY,
-        vip=design.spec.entry.vip or "",
+        vip=design.spec.edge.vip or "",
         vip_holder=next((member.host for member, reading in all_readings.items() if reading.role == "holder"), ""),
         members=tuple(all_readings.items()),
         violations=violations,
@@ -106,8 +108,8 @@ def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
 
 def newest_term(readings: Mapping[Member, Reading]) -> Term:
     """Return the highest term in any reading. If no reading has a term, return term 0, which names no site."""
-    term_facts = (reading.facts for reading in readings.values() if SITE in reading.facts)
-    return max((Term(int(facts[TERM]), facts[SITE]) for facts in term_facts), default=Term(0, ""))
+    term_facts = (reading.facts for reading in readings.values() if SITE_FACT in reading.facts)
+    return max((Term(int(facts[TERM_FACT]), facts[SITE_FACT]) for facts in term_facts), default=Term(0, ""))
 
 
 def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
@@ -119,12 +121,12 @@ def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) 
     names = sorted((site.name for site in design.spec.sites), key=lambda name: name != term.site)
     active, standby = (derive_status(design.at(name), readings) for name in names)
     active_writes, standby_writes = (
-        {layer for _, reading in status.members for layer in reading.facts.get(WRITING, "").split(", ") if layer}
+        {layer for _, reading in status.members for layer in reading.facts.get(WRITING_FACT, "").split(", ") if layer}
         for status in (active, standby)
     )
     double_writes = (f"both sites write to {layer}" for layer in sorted(active_writes & standby_writes))
     violations = (*active.violations, *standby.violations, *double_writes)
-    ready = standby.health == HEALTHY and not any(reading.facts.get(NOT_READY) for reading in readings.values())
+    ready = standby.health == HEALTHY and not any(reading.facts.get(NOT_READY_FACT) for reading in readings.values())
     health = DEGRADED if active.health == HEALTHY and not ready else active.health
     facts = (fact for _, reading in standby.members for fact in reading.facts.items())
     return replace(
@@ -135,16 +137,18 @@ def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) 
         members=tuple(readings.items()),
         violations=violations,
         term=term if term.site else None,
-        behind_s={name.removeprefix(BEHIND): float(text) for name, text in facts if name.startswith(BEHIND)},
+        behind_s={
+            name.removeprefix(BEHIND_PREFIX): float(text) for name, text in facts if name.startswith(BEHIND_PREFIX)
+        },
     )
 
 
 def replacement_obstacles(design: Design, host: str, readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     """Return why an empty machine cannot replace a host now: one sentence for each engine that objects."""
     reasons, design = [], design.at(design.spec.host(host).site)
-    for member in design.on(host):
-        others = {peer: readings[peer] for peer in design.of(member.component) if peer != member}
-        if reason := design.components[member.component].leading.irreplaceable(others):
+    for member in design.members_on(host):
+        others = {peer: readings[peer] for peer in design.members_of(member.component) if peer != member}
+        if reason := design.components[member.component].leading.irreplaceable_reason(others):
             reasons.append(f"{member.name}: {reason}")
     return tuple(reasons)
 
@@ -161,12 +165,12 @@ def _derive_health(design: Design, readings: Mapping[Member, Reading]) -> str:
         # A member that answers too late may still be serving.
         return UNKNOWN
     # Even if all members are healthy, it may be that none holds the floating address, for example just after a start.
-    vip_ok = not design.spec.entry.vip or any(reading.role == "holder" for reading in readings.values())
+    vip_ok = not design.spec.edge.vip or any(reading.role == "holder" for reading in readings.values())
     return HEALTHY if vip_ok and all(reading.state is State.OK for reading in readings.values()) else DEGRADED
 
 
 def _all_in_states(design: Design, component: str, readings: Mapping[Member, Reading], *states: State) -> bool:
-    return all(readings[member].state in states for member in design.of(component))
+    return all(readings[member].state in states for member in design.members_of(component))
 
 
 def summarize_problems(status: Status | None) -> str:

@@ -47,14 +47,16 @@ def addresses_of(document: Document) -> Addresses:
     return {name: address for name, address in addresses.items() if address}
 
 
-def network_of(given: IPv4Network | None, addresses: Addresses) -> IPv4Network:
+def network_of(explicit_network: IPv4Network | None, addresses: Addresses) -> IPv4Network:
     """Return the cluster's network: ``explicit_network`` if a host is in it, otherwise the /24 with the most hosts.
 
     In a valid file all hosts are in that /24. In an invalid file, this choice makes the error point to the one host
     with a wrong address, instead of to all other hosts.
     """
-    if given is not None and (not addresses or any(IPv4Address(address) in given for address in addresses.values())):
-        return given
+    if explicit_network is not None and (
+        not addresses or any(IPv4Address(address) in explicit_network for address in addresses.values())
+    ):
+        return explicit_network
     subnet_counts = Counter(IPv4Network(f"{addresses[name]}/24", strict=False) for name in sorted(addresses))
     return subnet_counts.most_common(1)[0][0] if subnet_counts else IPv4Network("192.0.2.0/24")
 

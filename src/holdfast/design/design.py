@@ -110,13 +110,13 @@ class Design:
             parts={member: self.parts[member] for member in contexts},
         )
 
-    def on(self, host: str) -> tuple[Member, ...]:
+    def members_on(self, host: str) -> tuple[Member, ...]:
         """Return the members of a host in the order they start."""
         order = {name: index for index, stage in enumerate(self.stages) for name in stage}
         members = (member for member in self.members if member.host == host)
         return tuple(sorted(members, key=lambda member: (order[member.component], member)))
 
-    def of(self, component: str) -> tuple[Member, ...]:
+    def members_of(self, component: str) -> tuple[Member, ...]:
         """Return the members of a component, sorted by host."""
         return tuple(member for member in self.members if member.component == component)
 
@@ -149,7 +149,12 @@ class Design:
 
     def package_only_commands(self) -> tuple[tuple[str, ...], ...]:
         """Return the commands of steps that need nothing but Debian's packages, each once, sorted."""
-        steps = {part for parts in self.parts.values() for part in parts if isinstance(part, Step) and part.ahead}
+        steps = {
+            part
+            for parts in self.parts.values()
+            for part in parts
+            if isinstance(part, Step) and part.needs_only_packages
+        }
         return tuple(sorted(step.argv for step in steps))
 
     def secrets(self) -> tuple[Secret, ...]:
@@ -207,7 +212,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             bindings=tuple(by_client.get(member, ())),
             accounts=tuple(sorted(set(accounts.get(member, ())))),
             flows=tuple(flow for flow in flows if flow.target == member.host),
-            outgoing=rules[member.host],
+            egress=rules[member.host],
             identities=bind.host_identities(declarations, member.host),
         )
         for member in declarations

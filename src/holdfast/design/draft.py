@@ -149,7 +149,7 @@ def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> It
     kinds = catalog.engines
     # Components that run beside applications do not reserve their names, because "staging" is a common name for an
     # application. `find_obstacle` detects a real clash with a staging copy.
-    reserved = [component.name for component in catalog.components.values() if component.beside != "app"]
+    reserved = [component.name for component in catalog.components.values() if component.beside_kind != "app"]
     engine = catalog.find_engine(kind)
     choice = f"engine: {engine.name}" if engine and not engine.default else ""
     if kind not in kinds and is_explicit:

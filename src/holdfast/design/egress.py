@@ -29,7 +29,7 @@ def egress_rules(
     allowed_by_user = {
         untrusted.user.name: _allowed_ports(member, untrusted, host_declarations[member], host_bindings)
         for member in host_declarations
-        for untrusted in host_declarations[member].untrusted
+        for untrusted in host_declarations[member].untrusted_users
     }
     return EgressRules(
         tuple(allowed_by_user[name] for name in sorted(allowed_by_user)),
@@ -42,14 +42,18 @@ def egress_rules(
 def _allowed_ports(
     member: Member, untrusted: UntrustedUser, declaration: Declaration, bindings: Sequence[Binding[Terms]]
 ) -> AllowedPorts:
-    used = [binding for binding in bindings if binding.client == member and binding.offer.kind in untrusted.uses]
+    used = [
+        binding for binding in bindings if binding.client == member and binding.offer.kind in untrusted.allowed_kinds
+    ]
     endpoints = {
         (LOCAL if binding.need.scope == "here" else binding.host.address, port)
         for binding in used
         for port in binding.offer.ports
     }
     return AllowedPorts(
-        untrusted, tuple(sorted(declaration.listening_ports)) if untrusted.uses else (), tuple(sorted(endpoints))
+        untrusted,
+        tuple(sorted(declaration.listening_ports)) if untrusted.allowed_kinds else (),
+        tuple(sorted(endpoints)),
     )
 
 
@@ -64,7 +68,7 @@ def _unauthenticated_ports(
         if offer.unauthenticated
     }
     for binding in bindings:
-        if binding.offer.unauthenticated and binding.need.flow:
+        if binding.offer.unauthenticated and binding.need.connects:
             users[binding.server, binding.offer.port].add(declarations[binding.client].user)
     ports = (
         UnauthenticatedPort(spec.host(member.host).address, port, tuple(sorted(port_users - {""})))

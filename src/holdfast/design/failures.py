@@ -65,8 +65,8 @@ class Cost:
         outages = {
             name: {
                 "seconds": None if outage.lasts_until_repair else outage.seconds,
-                "what": outage.what,
-                "lost": outage.lost,
+                "what": outage.description,
+                "lost": outage.data_loss,
                 "impact": outage.impact.name.lower(),
             }
             for name, outage in self.outages.items()
@@ -100,7 +100,7 @@ def cost_of(design: Design, failure: Failure) -> Cost:
     lost_kinds: set[str] = set()
     outages: dict[str, Outage] = {}
     for name in (name for stage in design.stages for name in stage):
-        component, members = design.components[name], design.of(name)
+        component, members = design.components[name], design.members_of(name)
         hosts = frozenset(member.host for member in members)
         surviving_hosts = hosts - failure.hosts if name not in failure.components else frozenset[str]()
         missing_kinds = _required_kinds(design, name) & lost_kinds if lost_kinds else frozenset[str]()
@@ -131,7 +131,9 @@ def failure_findings(design: Design) -> Iterator[Finding]:
     for outage, names in failures_by_worst_outage.items():
         # Folders that are not shared may be intentional, and otherwise cause a warning of their own.
         severity = Severity.LOW if outage.impact is Impact.UPLOADS else Severity.MEDIUM
-        message = f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.what}"
+        message = (
+            f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.description}"
+        )
         yield Finding(message, ", ".join(names), "holdfast check --failures has the details", severity)
     slowest = max(
         (outage for _, outage in visible_outages if not outage.lasts_until_repair),
@@ -139,7 +141,9 @@ def failure_findings(design: Design) -> Iterator[Finding]:
         default=NO_OUTAGE,
     )
     if slowest.seconds > (promised_s := design.spec.promises.rto_s):
-        message = f"rto is {promised_s:g} s, but when a host dies, {slowest.what} for up to {slowest.seconds:g} s"
+        message = (
+            f"rto is {promised_s:g} s, but when a host dies, {slowest.description} for up to {slowest.seconds:g} s"
+        )
         yield Finding(message, "promises.rto", f"promise {slowest.seconds:g}s or more")
 
 
@@ -157,7 +161,7 @@ def find_smallest_remedy(spec: Spec, components: Mapping[str, Component] | None 
     # With two sites, the first must survive alone: the other one takes over only on command.
     first = spec.by_site[0]
     spec = replace(
-        first, hosts=tuple(replace(host, site="") for host in first.hosts), sites=(), site=None, other=None
+        first, hosts=tuple(replace(host, site="") for host in first.hosts), sites=(), site=None, other_site=None
     )
     if not _has_lasting_outage(make_design(spec, components)):
         return ""

@@ -136,12 +136,12 @@ def _check_package(name: str, location: str, components: Mapping[str, Component]
         if engine.kind in ("database", "cache") and server in (engine.name, *engine.aliases):
             message = f"{name} is a server: installed as a package, it has no failover and no backup"
             yield Finding(message, location, f"remove it, and use the layer {engine.kind}: {{engine: {engine.name}}}")
-        elif name == engine.name and "edge" in (engine.kind, engine.beside):
+        elif name == engine.name and "edge" in (engine.kind, engine.beside_kind):
             yield Finding(f"{name} is part of the edge, which Holdfast sets up itself", location, "remove it")
 
 
 def _check_floating_address(site: Spec) -> Iterator[Finding]:
-    entry = site.entry
+    entry = site.edge
     if not entry.vip:
         return
     edge, vip = site.of_kind("edge")[0], IPv4Address(entry.vip)
@@ -232,7 +232,7 @@ def _check_limits(spec: Spec) -> Iterator[Finding]:
     if spec.sites and spec.site_promises.rpo_s < 1:
         message = "commits do not wait for the other site: any short delay between the two breaks this promise"
         yield Finding(message, "promises.site.rpo", "promise 5s or more")
-    announce = spec.entry.announce
+    announce = spec.edge.announce
     if spec.sites and announce and not announce.dns and announce.takes_s > spec.site_promises.rto_s:
         message = f"the provider alone takes up to {announce.takes} to redirect visitors"
         yield Finding(message, "promises.site.rto", f"promise {announce.takes_s + SWITCH_S:g}s or more")

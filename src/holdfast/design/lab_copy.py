@@ -27,7 +27,7 @@ class LabCopy:
     """The text of the copy, and the settings that it leaves out (``layers.backup.to``)."""
 
     text: str
-    left_out: tuple[str, ...]
+    omitted_settings: tuple[str, ...]
 
 
 def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
@@ -76,7 +76,7 @@ def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
     for real_network in (spec.network, *(site.network for site in spec.sites)):
         if network.overlaps(real_network):
             raise UsageError(f"a lab in {network} would hide the servers in {real_network}: choose another --network")
-    old_addresses = filter(None, (*(host.address for host in spec.hosts), spec.entry.vip))
+    old_addresses = filter(None, (*(host.address for host in spec.hosts), spec.edge.vip))
     address_map = {
         address: str(network[int(IPv4Address(address)) % network.num_addresses]) for address in old_addresses
     }

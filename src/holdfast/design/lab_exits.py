@@ -22,13 +22,13 @@ _ADDRESS = re.compile(r"\d+(?:\.\d+){3}")
 _SERVER_VALIDATOR = get_args(Server)[1]
 
 
-def find_lab_exits(spec: Spec, read: Callable[[str], str], outside: str = "") -> Iterator[str]:
+def find_lab_exits(spec: Spec, read: Callable[[str], str], operator_address: str = "") -> Iterator[str]:
     """Yield a message for each option that would reach outside a lab. No message quotes a file's content.
 
     ``read`` returns a user file's text by name. ``operator_address`` is set in a lab that imitates a provider.
     """
     yield from _edge_exits(spec)
-    lab_hosts = {"localhost", "127.0.0.1", outside, *(host.name for host in spec.hosts)} - {""}
+    lab_hosts = {"localhost", "127.0.0.1", operator_address, *(host.name for host in spec.hosts)} - {""}
     for option, url in _find_services(spec, read):
         server = _host_of(url)
         if server not in lab_hosts and not _is_in_lab(spec, server):
@@ -60,7 +60,7 @@ def _find_servers(option: str, value: object) -> Iterator[tuple[str, str]]:
 
 
 def _edge_exits(spec: Spec) -> Iterator[str]:
-    entry = spec.entry
+    entry = spec.edge
     if entry.acme and not _is_in_lab(spec, _host_of(entry.acme_server)):
         yield "acme would order real certificates"
     if entry.acme_dns and not _is_in_lab(spec, entry.acme_dns.server or ""):
@@ -95,6 +95,6 @@ def _is_in_lab(spec: Spec, server: str) -> bool:
         address = IPv4Address(server)
     except ValueError:
         return False
-    vips = (site.entry.vip for site in spec.by_site)
+    vips = (site.edge.vip for site in spec.by_site)
     is_on_lab_network = any(address in site.network for site in spec.by_site) and server not in vips
     return is_on_lab_network or server == _host_of(LAB_ENDPOINT)

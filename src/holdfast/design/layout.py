@@ -8,10 +8,10 @@ from holdfast.design.design import Design
 from holdfast.model.history import Transfer
 from holdfast.model.member import Member
 from holdfast.model.spec import Host
-from holdfast.model.storage import folder_of
+from holdfast.model.storage import offsite_folder_of
 
 # For each layer or component, the names of its hosts or off-site storages.
-Places = Mapping[str, tuple[str, ...]]
+Locations = Mapping[str, tuple[str, ...]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,16 +32,16 @@ class Layout:
     """
 
     hosts: tuple[Host, ...]
-    layers: Places
-    members: Places
-    copies: Places
-    archives: Places
+    layers: Locations
+    members: Locations
+    copies: Locations
+    archives: Locations
     unsettled: frozenset[Member] = frozenset()
     wireguard: bool = False
     transfers: tuple[Transfer, ...] = ()
     site_number: int = 1
     standby: str = ""
-    standby_archives: Places = field(default_factory=dict)
+    standby_archives: Locations = field(default_factory=dict)
     removed_site: str = ""
     outdated: tuple[str, ...] = ()
     standby_number: int = 0
@@ -59,7 +59,7 @@ class Layout:
             return self
         other_hosts, is_standby = {host.name for host in self.hosts if host.site != site}, site == self.standby
 
-        def restrict(locations: Places) -> Places:
+        def restrict(locations: Locations) -> Locations:
             site_locations = {
                 key: tuple(name for name in names if name not in other_hosts) for key, names in locations.items()
             }
@@ -104,7 +104,7 @@ class Layout:
 def layout_from_json(data: Mapping[str, Any]) -> Layout:
     """Build a layout from its plain data. Raises KeyError, TypeError or AttributeError if the data is malformed."""
 
-    def read_locations(key: str) -> Places:
+    def read_locations(key: str) -> Locations:
         return {name: tuple(names) for name, names in data[key].items()}
 
     return Layout(
@@ -132,7 +132,7 @@ def layout_of(design: Design) -> Layout:
     """Return the layout of a cluster that matches a design."""
     spec, members, copies = design.spec, {}, {}
     for name, engine in design.components.items():
-        engine_members = design.of(name)
+        engine_members = design.members_of(name)
         members[name] = tuple(member.host for member in engine_members)
         if engine.membership.replicated:
             copies[name] = tuple(member.host for member in engine_members if data_folders_of(design, member))
@@ -142,19 +142,19 @@ def layout_of(design: Design) -> Layout:
         return replace(layout, archives=_archive_locations(design))
     first, second = (_archive_locations(design.at(site.name)) for site in spec.sites)
     layout = replace(
-        layout, standby_number=spec.standby_number, last_folder=spec.standby_number if folder_of(spec) else 0
+        layout, standby_number=spec.standby_number, last_folder=spec.standby_number if offsite_folder_of(spec) else 0
     )
     return replace(layout, archives=first, standby=spec.sites[1].name, standby_archives=second)
 
 
-def _archive_locations(design: Design) -> Places:
+def _archive_locations(design: Design) -> Locations:
     return {
         name: locations
         for name, engine in design.components.items()
-        if (locations := engine.membership.archives(design.spec, design.contexts[design.of(name)[0]].layer))
+        if (locations := engine.membership.archives(design.spec, design.contexts[design.members_of(name)[0]].layer))
     }
 
 
 def data_folders_of(design: Design, member: Member) -> tuple[str, ...]:
     """Return the folders in which a member keeps data."""
-    return design.components[member.component].membership.data(design.contexts[member])
+    return design.components[member.component].membership.data_folders(design.contexts[member])

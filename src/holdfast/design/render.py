@@ -26,7 +26,7 @@ def render_design(design: Design) -> dict[str, str]:
     files: dict[str, str] = {}
     for host in design.spec.hosts:
         lines: list[str] = []
-        for member in design.on(host.name):
+        for member in design.members_on(host.name):
             parts = design.parts[member]
             files |= {
                 f"{host.name}{part.path}": unescape_content(part.content) for part in parts if isinstance(part, File)

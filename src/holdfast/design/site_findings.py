@@ -28,7 +28,7 @@ def site_weaknesses(spec: Spec) -> Iterator[Finding]:
     for name, other in permutations((site.name for site in spec.sites), 2):
         yield from _missing_backup_findings(spec.at(name), name, other)
         yield from _single_server_findings(spec.at(name), name)
-    if spec.sites and spec.of_kind("edge") and not spec.entry.announce:
+    if spec.sites and spec.of_kind("edge") and not spec.edge.announce:
         message = "when a site is lost, customers keep going to its address until you redirect them"
         yield Finding(message, "sites", "set announce in the edge layer")
 
@@ -36,7 +36,7 @@ def site_weaknesses(spec: Spec) -> Iterator[Finding]:
 def _missing_backup_findings(site: Spec, name: str, other: str) -> Iterator[Finding]:
     site_repositories = (repository for layer in site.of_kind("backup") for repository in repositories(site, layer))
     if site.of_kind("database") and not any(
-        repository.elsewhere or site.host(repository.host).site == name for repository in site_repositories
+        repository.offsite or site.host(repository.host).site == name for repository in site_repositories
     ):
         message = f"without backups of its own, {name} cannot replace {other}: a dropped table is gone at both sites"
         yield Finding(message, f"site {name}", f"add a backup layer with a host at {name}")

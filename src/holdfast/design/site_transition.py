@@ -8,15 +8,15 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.layout import Layout, layout_of
 from holdfast.design.transition import Phase, has_same_placement
 from holdfast.model.spec import Site
-from holdfast.model.storage import folder_of
+from holdfast.model.storage import offsite_folder_of
 
 _UNFINISHED = "an earlier change of hosts is not finished. Apply the previous file first"
 
 
-def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> Iterator[str]:
+def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> Iterator[str]:
     """Yield the reasons why the current sites cannot become those of ``target``, each with a safe alternative."""
     if current.sites and not target.spec.sites:
-        yield from _removal_obstacles(current, target, without)
+        yield from _removal_obstacles(current, target, excluded_hosts)
     elif current.standby and not target.spec.sites:
         yield (
             f"site {current.standby} is half added. Apply the file that has it, with --without for hosts that are "
@@ -41,19 +41,19 @@ def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> 
             )
 
 
-def reused_number_obstacles(former: Layout, target: Design, record: str) -> Iterator[str]:
+def reused_number_obstacles(former: Layout, target: Design, layout_file: str) -> Iterator[str]:
     """Yield a message for each site of a rebuilt cluster that would reuse the off-site folder of a removed site.
 
     ``former`` is the layout before all servers were lost, and ``layout_file`` the file that it was read from.
     """
     spec = target.spec
     removed = set(range(1, former.last_folder + 1)) - {former.site_number, former.standby_number}
-    if not folder_of(spec):
+    if not offsite_folder_of(spec):
         return
     if spec.site_number in removed:
         yield (
             f"site number {spec.site_number} was removed, so its backups are outdated. Write `site_number: "
-            f"{former.site_number}` at the top of the file. To start from those backups anyway, delete {record}"
+            f"{former.site_number}` at the top of the file. To start from those backups anyway, delete {layout_file}"
         )
     if spec.sites and spec.standby_number in removed:
         yield (
@@ -89,7 +89,7 @@ def _remaining_sites(current: Layout, target: Design) -> set[str]:
     return {host.site for host in current.hosts if host.name in names}
 
 
-def _removal_obstacles(current: Layout, target: Design, without: frozenset[str]) -> Iterator[str]:
+def _removal_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> Iterator[str]:
     remaining = _remaining_sites(current, target)
     if len(remaining) != 1 or current.removed_site in remaining:
         yield "a file without sites must have the hosts of the site in charge, and none of the other one"
@@ -102,7 +102,7 @@ def _removal_obstacles(current: Layout, target: Design, without: frozenset[str])
         yield _keep_number_message(remaining_layout)
     elif not may_move_members or desired.layers.keys() - remaining_layout.layers.keys():
         yield from _other_change_obstacles(remaining_layout, desired)
-    for host in sorted(without & desired.host_names):
+    for host in sorted(excluded_hosts & desired.host_names):
         yield f"{host} is left out, and would keep waiting for the other site. Bring it back, or remove it first"
 
 
@@ -145,7 +145,7 @@ def removal_phase(current: Layout, target: Design) -> Phase:
     removed_hosts = tuple(host for host in current.hosts if host.site != remaining_site)
     network = network_of(None, {host.name: host.address for host in removed_hosts})
     sites = (
-        Site(remaining_site, spec.network, spec.entry.vip or "", False),
+        Site(remaining_site, spec.network, spec.edge.vip or "", False),
         Site(removed_hosts[0].site, network, "", True),
     )
     layers = {name: replace(layer, hosts=current.layers[name]) for name, layer in spec.layers.items()}
@@ -155,17 +155,17 @@ def removal_phase(current: Layout, target: Design) -> Phase:
     )
 
 
-def describe_removal(phase: Phase, without: frozenset[str]) -> Iterator[str]:
+def describe_removal(phase: Phase, excluded_hosts: frozenset[str]) -> Iterator[str]:
     """Yield a sentence for each step of a site's removal, in order."""
     remaining_site, removed_site = (site.name for site in phase.before.spec.sites)
     if not phase.start.removed_site:
         yield (
             f"site {removed_site} leaves with its local backups. Visitors who still come to its address get no answer"
         )
-        if folder_of(phase.after.spec):
+        if offsite_folder_of(phase.after.spec):
             yield f"its off-site backups stay: holdfast backup list --from {phase.start.at(removed_site).site_number}"
         for host in phase.released:
-            if host.name in without:
+            if host.name in excluded_hosts:
                 yield f"{host.name} is dead. Make sure that it is off; it keeps its data and keys"
             else:
                 yield f"{host.name} is cleared of Holdfast's services, files and keys. Its data stays on its disk"

@@ -48,7 +48,7 @@ def with_sites(spec: Spec, document: Document) -> Spec:
     hosts = tuple(replace(host, site=site_of(document, host.name)) for host in spec.hosts)
     sites = []
     for name, entry in sorted(document.sites.items(), key=lambda item: item[1].standby):
-        network, vip = (None, None) if entry.standby else (document.network, spec.entry.vip)
+        network, vip = (None, None) if entry.standby else (document.network, spec.edge.vip)
         addresses = {host.name: host.address for host in hosts if host.site == name}
         site_network = entry.network or network_of(network, addresses)
         sites.append(Site(name, site_network, entry.vip or vip or "", entry.standby))

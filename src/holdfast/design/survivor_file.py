@@ -7,7 +7,7 @@ from ruamel.yaml import YAML
 
 from holdfast.components import registry
 from holdfast.model.spec import Durability, Spec
-from holdfast.model.storage import folder_of
+from holdfast.model.storage import offsite_folder_of
 
 
 def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number: int) -> str:
@@ -24,7 +24,7 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
     # Write the network out. Its default depends on the hosts and the site number, which change here, and the tunnel
     # addresses are derived from it.
     document["network"] = str(spec.network)
-    if folder_of(spec):
+    if offsite_folder_of(spec):
         document["site_number"] = next_site_number
         document.pop("standby_number", None)
     if spec.promises.durability is Durability.PROTECTION:

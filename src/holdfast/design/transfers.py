@@ -10,7 +10,7 @@ from holdfast.model.history import Transfer
 
 
 def plan_transfers(
-    current: Layout, desired: Layout, leaving_early: set[str], renamed: Mapping[str, str]
+    current: Layout, desired: Layout, leaving_early: set[str], new_names: Mapping[str, str]
 ) -> tuple[Transfer, ...]:
     """Return the transfers begun by an earlier apply, then the new ones.
 
@@ -25,7 +25,7 @@ def plan_transfers(
     available = {host.name for host in current.hosts} - leaving_early
     for component, locations in current.archives.items():
         new_hosts = history_hosts(desired, component)
-        seeded = {renamed.get(name, name) for name in locations} | _targets(current.transfers, component)
+        seeded = {new_names.get(name, name) for name in locations} | _targets(current.transfers, component)
         # Prefer departing hosts as sources: each may hold data that the others have missed.
         sources = sorted((name for name in locations if name in available), key=new_hosts.__contains__)
         targets = (host for host in new_hosts if host not in seeded)
@@ -58,7 +58,7 @@ def final_hosts(target: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
 
 def layer_of(design: Design, component: str) -> str:
     """Return the name of the layer that a component belongs to."""
-    return design.contexts[design.of(component)[0]].layer.name
+    return design.contexts[design.members_of(component)[0]].layer.name
 
 
 def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfer, ...]) -> Layout:

@@ -4,7 +4,7 @@ The cluster first grows to all old and new members, and then shrinks by a minori
 wait leave before it grows: those of a dead host, and those whose name or address a new member needs. Backups, logs
 and metrics (the `History`) are copied in the first phase, while their old hosts still exist.
 
-Two sites take these steps together, but each has its own majorities, copies and archives: see `by_site`.
+Two sites take these steps together, but each has its own majorities, copies and archives: see `phases_by_site`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 
 from holdfast.design.bind import member_name_of
 from holdfast.design.design import Design, make_design
-from holdfast.design.layout import Layout, Places, data_folders_of, layout_of
+from holdfast.design.layout import Layout, Locations, data_folders_of, layout_of
 from holdfast.design.transfers import final_hosts, layer_of, plan_transfers
 from holdfast.model.grouping import group_by_key
 from holdfast.model.history import Transfer
@@ -45,7 +45,7 @@ class Phase:
         before, after = self.before.at(site), self.after.at(site)
         leaving, joining = self.leaving.intersection(before.members), self.joining.intersection(after.members)
         released = tuple(host for host in self.released if host.site == site)
-        transfers = tuple(transfer for transfer in self.transfers if after.on(transfer.target))
+        transfers = tuple(transfer for transfer in self.transfers if after.members_on(transfer.target))
         return Phase(self.start.at(site), before, after, leaving, released, joining, transfers) if site else self
 
     def staying_members(self, component: str) -> tuple[Member, ...]:
@@ -60,7 +60,7 @@ class Phase:
         """
         candidates = {}
         for name in self.regrouped_components:
-            final_leaders = {member.host for member in target.of(name) if target.declarations[member].offers}
+            final_leaders = {member.host for member in target.members_of(name) if target.declarations[member].offers}
             # A member that offers nothing only votes.
             eligible = (
                 member.host for member in self.staying_members(name) if self.after.declarations[member].offers
@@ -75,7 +75,7 @@ class Phase:
         return tuple(sorted(moved & self.start.copies.keys()))
 
 
-def plan_phases(current: Layout, target: Design, without: frozenset[str]) -> tuple[Phase, ...]:
+def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> tuple[Phase, ...]:
     """Return the phases that lead from the current layout to ``target``; none if no member moves.
 
     ``excluded_hosts`` are left out on purpose. Those of them that ``target`` also lacks are considered dead.
@@ -83,7 +83,9 @@ def plan_phases(current: Layout, target: Design, without: frozenset[str]) -> tup
     final = layout_of(target)
     if not current.unsettled and not current.transfers and has_same_placement(current, final):
         return ()
-    leaving_early = {host.name for host in (*displaced_hosts(current, target), *dead_hosts(current, target, without))}
+    leaving_early = {
+        host.name for host in (*displaced_hosts(current, target), *dead_hosts(current, target, excluded_hosts))
+    }
     transfers = tuple(
         transfer
         for site in sorted(current.sites) or [""]
@@ -111,7 +113,7 @@ def plan_phases(current: Layout, target: Design, without: frozenset[str]) -> tup
     return (*phases, _make_phase(current, before, target))
 
 
-def by_site(phases: tuple[Phase, ...]) -> dict[str, tuple[Phase, ...]]:
+def phases_by_site(phases: tuple[Phase, ...]) -> dict[str, tuple[Phase, ...]]:
     """Return the phases of each site; a cluster without sites has the key ""."""
     return {site: tuple(phase.at(site) for phase in phases) for site in sorted(phases[0].start.sites) or [""]}
 
@@ -147,10 +149,12 @@ def _renamed_hosts(current: Layout, target: Design) -> dict[str, str]:
     return {old.name: new.name for old, new in displaced_hosts(current, target).items()}
 
 
-def dead_hosts(current: Layout, target: Design, without: frozenset[str]) -> tuple[Host, ...]:
+def dead_hosts(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> tuple[Host, ...]:
     """Return the hosts that are both left out and removed from the design, and so leave without being contacted."""
     return tuple(
-        host for host in current.hosts if host.name in without - {declared.name for declared in target.spec.hosts}
+        host
+        for host in current.hosts
+        if host.name in excluded_hosts - {declared.name for declared in target.spec.hosts}
     )
 
 
@@ -158,7 +162,7 @@ def _layers(design: Design) -> dict[str, Layer]:
     """Return the layers of a design, plus one for each replicated component that chose its own hosts."""
     layers = dict(design.spec.layers)
     for component, hosts in layout_of(design).copies.items():
-        layer = design.contexts[design.of(component)[0]].layer
+        layer = design.contexts[design.members_of(component)[0]].layer
         if layer.name not in layers:
             layers[layer.kind] = replace(layer, name=layer.kind, hosts=hosts)
     return dict(sorted(layers.items()))
@@ -166,7 +170,7 @@ def _layers(design: Design) -> dict[str, Layer]:
 
 def _former_hosts(
     current: Layout, target: Design, leaving_early: set[str]
-) -> tuple[dict[str, tuple[str, ...]], Places]:
+) -> tuple[dict[str, tuple[str, ...]], Locations]:
     """Return each layer's current hosts, and the subset that it keeps while the cluster grows."""
     old_hosts, retained = {}, {}
     # Keep only hosts with a settled member. A layer may also name a host on which its engine has no member, and that
@@ -189,7 +193,7 @@ def _former_hosts(
     return old_hosts, retained
 
 
-def _shrink(hosts: Places, desired: Places, hosts_by_name: Mapping[str, Host]) -> dict[str, tuple[str, ...]]:
+def _shrink(hosts: Locations, desired: Locations, hosts_by_name: Mapping[str, Host]) -> dict[str, tuple[str, ...]]:
     """Remove surplus hosts from each layer, but only a minority of each site at a time.
 
     A stopped member counts for the quorum until it is expelled, so stopping a majority would stop the group.
@@ -204,7 +208,7 @@ def _shrink(hosts: Places, desired: Places, hosts_by_name: Mapping[str, Host]) -
     return shrunk
 
 
-def _intermediate_design(target: Design, hosts: Iterable[Host], placed: Places) -> Design:
+def _intermediate_design(target: Design, hosts: Iterable[Host], placed: Locations) -> Design:
     layers = {name: replace(layer, hosts=placed[name]) for name, layer in _layers(target).items()}
     spec = replace(target.spec, hosts=tuple(sorted(hosts, key=lambda host: host.name)), layers=layers)
     return make_design(spec, target.registry)
@@ -214,8 +218,8 @@ def _make_phase(start: Layout, before: Design, after: Design) -> Phase:
     end = layout_of(after)
     released = tuple(host for host in start.hosts if (host.name, host.address) not in _host_identities(end.hosts))
     # The members of a host that changes its address both leave and join, under the same name.
-    departing = {member for host in released for member in before.on(host.name)}
-    returning = {member for host in released for member in after.on(host.name)}
+    departing = {member for host in released for member in before.members_on(host.name)}
+    returning = {member for host in released for member in after.members_on(host.name)}
     leaving = (start.members_missing_from(end) | departing).intersection(before.members)
     joining = end.members_missing_from(start) | returning | (start.unsettled - leaving).intersection(after.members)
     return Phase(start, before, after, leaving, released, joining)
@@ -233,16 +237,16 @@ def _with_transfers(phase: Phase, transfers: tuple[Transfer, ...]) -> Phase:
     )
 
 
-def transition_obstacles(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, ...]:
+def transition_obstacles(phases: tuple[Phase, ...], excluded_hosts: frozenset[str]) -> tuple[str, ...]:
     """Return the reasons why a transition is unsafe even on a healthy cluster, each with a safe alternative."""
     reasons: list[str] = []
-    for site_phases in by_site(phases).values():
+    for site_phases in phases_by_site(phases).values():
         current, target = site_phases[0].start, site_phases[-1].after
-        dead_names = {host.name for host in dead_hosts(current, target, without)}
+        dead_names = {host.name for host in dead_hosts(current, target, excluded_hosts)}
         reasons += _simultaneous_absence_obstacles(displaced_hosts(current, target), dead_names)
         reasons += _last_copy_obstacles(site_phases[0], dead_names)
         reasons += _last_archive_obstacles(site_phases, dead_names)
-        reasons += _left_out_obstacles(site_phases, without - dead_names)
+        reasons += _left_out_obstacles(site_phases, excluded_hosts - dead_names)
     return tuple(dict.fromkeys(reasons))
 
 
@@ -302,7 +306,7 @@ def _last_archive_obstacles(phases: tuple[Phase, ...], dead_names: set[str]) -> 
 
 def _left_out_obstacles(phases: tuple[Phase, ...], absent: frozenset[str]) -> Iterator[str]:
     for phase in phases:
-        voters = (member for component in phase.regrouped_components for member in phase.after.of(component))
+        voters = (member for component in phase.regrouped_components for member in phase.after.members_of(component))
         needed = {member.host for member in (*voters, *phase.leaving, *phase.joining)}
         for transfer in phase.transfers:
             needed |= {transfer.source, transfer.target}
@@ -310,20 +314,20 @@ def _left_out_obstacles(phases: tuple[Phase, ...], absent: frozenset[str]) -> It
             yield f"{host} is left out, but this change needs it. Bring it back, or remove it from the file too"
 
 
-def describe_transition(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, ...]:
+def describe_transition(phases: tuple[Phase, ...], excluded_hosts: frozenset[str]) -> tuple[str, ...]:
     """Return a sentence for each step of the transition, in order."""
     lines: list[str] = []
-    for site_phases in zip(*by_site(phases).values(), strict=True):
-        lines += (sentence for phase in site_phases for sentence in _describe_departures(phase, without))
+    for site_phases in zip(*phases_by_site(phases).values(), strict=True):
+        lines += (sentence for phase in site_phases for sentence in _describe_departures(phase, excluded_hosts))
         lines += dict.fromkeys(sentence for phase in site_phases for sentence in _describe_arrivals(phase))
     return tuple(lines) or ("finish the change of hosts that an earlier apply began",)
 
 
-def _describe_departures(phase: Phase, without: frozenset[str]) -> Iterator[str]:
+def _describe_departures(phase: Phase, excluded_hosts: frozenset[str]) -> Iterator[str]:
     engines, changed = phase.before.components, displaced_hosts(phase.start, phase.after)
     for host, members in _group_by_host(phase.before, phase.leaving).items():
         names = _join_names(member.component for member in members)
-        if host in without:
+        if host in excluded_hosts:
             yield f"{host} is dead and leaves {names}. Never start it again in this network"
             continue
         leads = any(engines[member.component].leading.roles for member in members)
@@ -336,12 +340,12 @@ def _describe_departures(phase: Phase, without: frozenset[str]) -> Iterator[str]
     for old in phase.released:
         if new := changed.get(old):
             yield f"{old.name} ({old.address}) becomes {new.name} ({new.address}); until then, one host is missing"
-        elif old.name not in without:
+        elif old.name not in excluded_hosts:
             yield f"{old.name} ({old.address}) is cleared of Holdfast's services, files and keys"
 
 
 def _retained_data_folders(design: Design, member: Member) -> set[str]:
-    deleted = design.components[member.component].membership.disposable(design.contexts[member])
+    deleted = design.components[member.component].membership.disposable_folders(design.contexts[member])
     return set(data_folders_of(design, member)).difference(deleted)
 
 
@@ -354,7 +358,11 @@ def _describe_arrivals(phase: Phase) -> Iterator[str]:
         if set(old_locations := phase.start.archives.get(component, locations)) != set(locations):
             yield f"{component} writes to {_join_names(locations)} instead of {_join_names(old_locations)}"
         for transfer in phase.transfers:
-            if transfer.component == component and transfer.target in locations and phase.after.on(transfer.source):
+            if (
+                transfer.component == component
+                and transfer.target in locations
+                and phase.after.members_on(transfer.source)
+            ):
                 yield (
                     f"{transfer.target} gets the history of layer {layer_of(phase.after, component)} "
                     f"from {transfer.source}"

@@ -100,7 +100,7 @@ def vip_in_tunnel_faults(spec: Spec) -> Iterator[FieldError]:
     if not spec.wireguard:
         return
     for site in spec.by_site:
-        if (vip := site.entry.vip) and IPv4Address(vip) in site.network:
+        if (vip := site.edge.vip) and IPv4Address(vip) in site.network:
             standby = site.site if site.site and site.site.standby else None
             parent_path = ("sites", standby.name) if standby else ("layers", site.of_kind("edge")[0].name)
             message = f"vip {vip} lies inside the tunnel, where visitors cannot reach it"

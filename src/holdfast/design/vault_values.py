@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from types import MappingProxyType
 
-from holdfast.model.parts import GIVEN, IMPORTED
-from holdfast.model.rotation import PHASE, Phase
+from holdfast.model.parts import IMPORTED_PREFIX, OPERATOR_SECRET_PREFIX
+from holdfast.model.rotation import PHASE_KEY, Phase
 from holdfast.model.spec import Spec
 from holdfast.model.staging import stagings_in
 from holdfast.model.survivor import lost_hosts_in
@@ -17,13 +17,15 @@ def with_vault(spec: Spec, vault: Mapping[str, str]) -> Spec:
     for name in sorted(vault):
         prefix, _, rest = name.partition("/")
         layer, _, variable = rest.partition("/")
-        if prefix == GIVEN:
+        if prefix == OPERATOR_SECRET_PREFIX:
             variables[layer] = (*variables.get(layer, ()), variable.upper())
     return replace(
         spec,
-        given=MappingProxyType(variables),
-        imported=tuple(name.removeprefix(IMPORTED) for name in sorted(vault) if name.startswith(IMPORTED)),
+        secret_variables=MappingProxyType(variables),
+        imported_layers=tuple(
+            name.removeprefix(IMPORTED_PREFIX) for name in sorted(vault) if name.startswith(IMPORTED_PREFIX)
+        ),
         stagings=stagings_in(vault, spec.layers),
-        lost=lost_hosts_in(vault),
-        rotation=Phase(vault.get(PHASE, "")),
+        lost_hosts=lost_hosts_in(vault),
+        rotation=Phase(vault.get(PHASE_KEY, "")),
     )

@@ -352,7 +352,7 @@ class _Drill:
 
     async def clean_up(self) -> None:
         """Undo all active faults and the maintenance, and close the clients."""
-        if self.injector.active:
+        if self.injector.active_injections:
             self.say("healing")
         try:
             await self.injector.heal_all()

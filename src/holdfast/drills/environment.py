@@ -45,7 +45,7 @@ def find_obstacle(scenario: Scenario, environment: Environment) -> str:
         if fault.needs and environment.hypervisor is None:
             return f"{fault.name} needs control of the hypervisor ({', '.join(fault.needs)}): only a lab has it"
         for need in fault.needs:
-            if environment.hypervisor and (reason := environment.hypervisor.lacks(need)):
+            if environment.hypervisor and (reason := environment.hypervisor.unavailable_reason(need)):
                 return reason
     if scenario.during and scenario.during not in environment.maintenance:
         return f"this environment cannot run a {scenario.during} during a drill"

@@ -39,7 +39,7 @@ BUSY_COMPUTER_FACTOR = 2.0
 H = TypeVar("H")
 
 
-def build_record(drill: DrillRun, design: Design, begun: str, repeat: str) -> DrillRecord:
+def build_record(drill: DrillRun, design: Design, start_time: str, repeat_command: str) -> DrillRecord:
     """Return the record of a drill. ``start_time`` is the wall-clock time of its start, in ISO 8601."""
     paths = drill.loads.statistics(drill.fault_s if drill.faults or drill.scenario.during else None)
     checks = all_checks(drill)
@@ -72,7 +72,7 @@ def build_record(drill: DrillRun, design: Design, begun: str, repeat: str) -> Dr
         title=drill.scenario.title,
         verdict=verdict,
         reason=reason if verdict is safety else describe_first_unkept((*promises, recovery)),
-        begun=begun,
+        begun=start_time,
         seed=drill.seed,
         length_s=drill.length_s,
         faults=drill.faults,
@@ -83,12 +83,12 @@ def build_record(drill: DrillRun, design: Design, begun: str, repeat: str) -> Dr
         points=latency_points(drill),
         # A planned switch of sites has no election. Any phases in the journals would be those of switching back.
         phases_s={} if drill.scenario.both_sites and not drill.site_lost_s else dict(drill.observations.phases_s),
-        old_side_acked_s=old_side_acked_s(drill),
+        old_side_acked_s=measure_old_leader_acks_s(drill),
         whole_after_s=drill.recovery_s,
         by_hand=drill.maintenance.undo_error
         or ("" if drill.recovery_s is not None else "it did not recover in time without help"),
         diagnosis="; ".join(drill.diagnoses),
-        repeat=repeat,
+        repeat=repeat_command,
     )
 
 
@@ -137,9 +137,9 @@ def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verd
     writes = [request for history in histories for request in history if request.kind is RequestKind.WRITE]
     reads = sum(request.ok for history in histories for request in history if request.kind is RequestKind.READ)
     writes_during_fault = sum(drill.fault_s <= request.started_s <= drill.healed_s + 1.0 for request in writes)
-    confirmed, keys_by_path = all(fault.confirmed for fault in drill.faults), drill.loads.final_keys
+    confirmed, keys_by_path = all(fault.is_confirmed for fault in drill.faults), drill.loads.final_keys
     if not keys_by_path:
-        return judge_read_only(reads, confirmed, has_clients=bool(drill.loads.all))
+        return judge_read_only(reads, confirmed, has_clients=bool(drill.loads.active_loads))
     # A cache may lose writes, so its final read counts only if there is no other write path.
     durable_keys = [keys for path, keys in keys_by_path.items() if without_application(path) in WRITE_PATHS]
     final_keys = durable_keys or list(keys_by_path.values())
@@ -296,9 +296,9 @@ def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tup
     """
     name, promises = scenario.during, []
     if scenario.loses_site or (name and not scenario.faults):
-        verdict = Verdict.BROKEN if maintenance.failed else Verdict.KEPT
+        verdict = Verdict.BROKEN if maintenance.has_failed else Verdict.KEPT
         promises.append(Promise(f"the {name} completes", "done", maintenance.text, verdict))
-    elif maintenance.failed and not maintenance.begun:
+    elif maintenance.has_failed and not maintenance.has_begun:
         promises.append(
             Promise(f"the {name} is under way when the fault strikes", "begun", maintenance.text, Verdict.UNKNOWN)
         )
@@ -376,7 +376,7 @@ def latency_points(drill: DrillRun) -> tuple[LatencyPoint, ...]:
     )
 
 
-def old_side_acked_s(drill: DrillRun) -> float | None:
+def measure_old_leader_acks_s(drill: DrillRun) -> float | None:
     """Return how long after the fault the old leader still acknowledged writes; None if there was no failover."""
     writes = [write for write in _sql_writes(drill) if write.timeline is not None]
     timelines = {write.timeline or 0 for write in writes}

@@ -33,8 +33,8 @@ class MaintenanceResult:
     """
 
     text: str = ""
-    failed: bool = False
-    begun: bool = True
+    has_failed: bool = False
+    has_begun: bool = True
     undo_error: str = ""
 
 
@@ -67,7 +67,7 @@ class MaintenanceRun:
         except Exception as error:
             # Failure is expected under a fault, so it is recorded as an outcome.
             text = f"the {self._name} failed after {time.monotonic() - begun_s:.1f} s: {error}"
-            self.result = MaintenanceResult(text, failed=True, begun=self.under_way.is_set())
+            self.result = MaintenanceResult(text, has_failed=True, has_begun=self.under_way.is_set())
         else:
             detail = f": {outcome}" if isinstance(outcome, str) else ""
             self.result = MaintenanceResult(f"the {self._name} took {time.monotonic() - begun_s:.1f} s{detail}")

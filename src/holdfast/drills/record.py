@@ -44,7 +44,7 @@ class InjectedFault:
     by_switch: bool = False
 
     @property
-    def confirmed(self) -> bool:
+    def is_confirmed(self) -> bool:
         """Whether there is evidence that the fault took effect."""
         return bool(self.evidence)
 

@@ -20,7 +20,7 @@ FOLDER = Path("/var/lib/holdfast/certificates")
 _PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----\n", re.DOTALL)
 
 
-def paths_of(name: str) -> tuple[Path, Path]:
+def certificate_paths(name: str) -> tuple[Path, Path]:
     """Return the paths of a certificate and of its issuer."""
     return FOLDER / f"{name}.pem", FOLDER / f"{name}.issuer.pem"
 
@@ -31,13 +31,13 @@ def read_mark_value(mark: str) -> str:
     ``mark`` is ``NAME.crt`` for the certificate chain, or ``NAME.key`` for the private key.
     """
     name, _, kind = mark.rpartition(".")
-    return read_pem_blocks(paths_of(name)[0], keys=kind == "key")
+    return read_pem_blocks(certificate_paths(name)[0], private_keys=kind == "key")
 
 
-def read_pem_blocks(path: Path, keys: bool) -> str:
-    """Return a file's private keys if ``keys`` is true, else its certificates. Raises HostError."""
+def read_pem_blocks(path: Path, private_keys: bool) -> str:
+    """Return a file's private keys if ``private_keys`` is true, else its certificates. Raises HostError."""
     try:
         blocks = _PEM_BLOCK.finditer(path.read_text())
     except OSError as error:
         raise HostError(f"{path} cannot be read: {error.strerror}; run apply again") from error
-    return "".join(block[0] for block in blocks if ("KEY" in block[1]) == keys)
+    return "".join(block[0] for block in blocks if ("KEY" in block[1]) == private_keys)

@@ -90,8 +90,8 @@ def run(
     argv: Argv,
     timeout_s: Limit,
     *,
-    feed: str | bytes | None = None,
-    stretch: bool = False,
+    stdin_data: str | bytes | None = None,
+    scale_timeout: bool = False,
     on_start: Callable[[int], None] | None = None,
     **options: Unpack[Options],
 ) -> Result:
@@ -101,7 +101,7 @@ def run(
     - ``scale_timeout`` multiplies the timeout by the result of `measure_slowness`, to allow for a slow server.
     - ``on_start`` is called with the process ID.
     """
-    if feed is not None:
+    if stdin_data is not None:
         options["stdin"] = PIPE
     try:
         process = _spawn(argv, options)
@@ -110,15 +110,15 @@ def run(
     with _reap_on_exit(process):
         if on_start:
             on_start(process.pid)
-        data = feed.encode() if isinstance(feed, str) else feed
+        data = stdin_data.encode() if isinstance(stdin_data, str) else stdin_data
         if isinstance(timeout_s, Stall):
             return _collect_until_stall(process, argv, timeout_s, data)
-        return _collect(process, argv, timeout_s, data, stretch)
+        return _collect(process, argv, timeout_s, data, scale_timeout)
 
 
-def output(argv: Argv, timeout_s: Limit, *, feed: str | bytes | None = None, **options: Unpack[Options]) -> str:
+def output(argv: Argv, timeout_s: Limit, *, stdin_data: str | bytes | None = None, **options: Unpack[Options]) -> str:
     """Run a command that must succeed, and return its standard output. Raises TimedOutError, HostError."""
-    return run(argv, timeout_s, feed=feed, **options).stdout_or_raise()
+    return run(argv, timeout_s, stdin_data=stdin_data, **options).stdout_or_raise()
 
 
 def systemctl(*arguments: str, timeout_s: float = 60.0) -> Result:
@@ -172,7 +172,7 @@ def become_user(user: str) -> None:
         os.setuid(account.pw_uid)
 
 
-def slowness() -> float:
+def measure_slowness() -> float:
     """Return how many times slower than normal this host currently is, from 1 to `MAX_SLOWNESS`.
 
     This measures how long Python takes to start: the load average does not reveal an emulated or throttled processor.
@@ -196,7 +196,7 @@ def _collect(
             stdout, stderr = process.communicate(stdin_data, limit_s - waited_s if math.isfinite(limit_s) else None)
         except subprocess.TimeoutExpired:
             stdin_data, waited_s = None, time.monotonic() - started_s
-            limit_s = max(limit_s, timeout_s * slowness()) if scale_timeout else limit_s
+            limit_s = max(limit_s, timeout_s * measure_slowness()) if scale_timeout else limit_s
         else:
             return Result(program, process.returncode, _decode(stdout), _decode(stderr))
     _kill(process)

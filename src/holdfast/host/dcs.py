@@ -20,7 +20,7 @@ class DcsError(Exception):
     """No member of the dcs answered; the message gives the reasons."""
 
 
-def ask_once(endpoint: str, path: str, body: JsonObject, context: ssl.SSLContext, timeout_s: float) -> Any:
+def post_once(endpoint: str, path: str, body: JsonObject, context: ssl.SSLContext, timeout_s: float) -> Any:
     """Send one request to one member over a new connection. Raises one of `PEER_ERRORS`."""
     with closing(connect(endpoint, context, timeout_s)) as connection:
         return request_json(connection, "POST", path, body)

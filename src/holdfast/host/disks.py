@@ -21,7 +21,7 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_P
 MIB = 2**20
 # With less than FULL_MIB of free space, a database is about to get stuck. To avoid flapping, it may start again only
 # when START_FREE_MIB are free. That must exceed the 61 MiB that a dcs member releases when a full disk kills it.
-FULL_MIB, ROOM_MIB = 16, 128
+FULL_MIB, START_FREE_MIB = 16, 128
 FULL_INODES = 100
 # A small write is flushed every WRITE_EVERY_S, and counts as quick if it takes less than QUICK_WRITE_S.
 WRITE_EVERY_S, QUICK_WRITE_S = 2.0, 1.0
@@ -48,7 +48,7 @@ def used_percent(folder: Path) -> float:
     return 100 * used_blocks / max(1, used_blocks + stats.f_bavail)
 
 
-def describe_full_disk(folder: Path, min_free_mib: int = ROOM_MIB) -> str:
+def describe_full_disk(folder: Path, min_free_mib: int = START_FREE_MIB) -> str:
     """Return a message if a folder's disk is too full for non-root users to write, else "". Raises OSError."""
     stats = os.statvfs(_find_existing_ancestor(folder))
     if (free_mib := stats.f_bavail * stats.f_frsize // MIB) < min_free_mib:
@@ -57,9 +57,9 @@ def describe_full_disk(folder: Path, min_free_mib: int = ROOM_MIB) -> str:
     return "its disk is full: no inodes are left" if stats.f_files and stats.f_favail < FULL_INODES else ""
 
 
-def find_backup_obstacle(folder: Path, from_percent: float = BACKUPS_REFUSED_PERCENT) -> str:
+def find_backup_obstacle(folder: Path, limit_percent: float = BACKUPS_REFUSED_PERCENT) -> str:
     """Return the reason why a folder accepts no backups, or "" if it does. Raises OSError."""
-    return BACKUPS_REFUSED_MESSAGE if used_percent(folder) >= from_percent else ""
+    return BACKUPS_REFUSED_MESSAGE if used_percent(folder) >= limit_percent else ""
 
 
 def find_copy_obstacle(folder: Path, size_bytes: int = 0) -> str:
@@ -74,18 +74,21 @@ def find_copy_obstacle(folder: Path, size_bytes: int = 0) -> str:
 
 
 def run_backup(
-    argv: commands.Argv, timeout_s: commands.Limit, refusal: Callable[[], str], **options: Unpack[commands.Options]
+    argv: commands.Argv,
+    timeout_s: commands.Limit,
+    find_obstacle: Callable[[], str],
+    **options: Unpack[commands.Options],
 ) -> commands.Result:
     """Run a backup command as `commands.run` does, but stop it if its disk gets too full.
 
     ``find_obstacle`` is polled, and returns the reason to stop or "". Raises BackupSpaceError with that reason.
     """
-    ended, reason = threading.Event(), refusal()
+    ended, reason = threading.Event(), find_obstacle()
 
     def watch(pid: int) -> None:
         nonlocal reason
         while not ended.wait(BACKUP_WATCH_INTERVAL_S):
-            if (new_reason := refusal()) and not ended.is_set():
+            if (new_reason := find_obstacle()) and not ended.is_set():
                 reason = new_reason
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGTERM)

@@ -30,11 +30,11 @@ from holdfast.host.errors import HostError
 
 MAX_LINKS = 40
 # A draft (a file not yet renamed into place) is hidden and has no suffix, so `*.conf` or `*.json` never matches it.
-DRAFT = re.compile(r"\.holdfast-[0-9a-f]{12}")
+DRAFT_NAME = re.compile(r"\.holdfast-[0-9a-f]{12}")
 # A draft of this age was left by a crash; a younger one may belong to another writer.
 ABANDONED_AFTER_S = 24 * 3600
 # The folders that change when packages, users and units are installed. Each may be a separate file system.
-SYSTEM = tuple(map(Path, ("/boot", "/etc", "/usr", "/usr/local", "/var/cache", "/var/lib")))
+SYSTEM_FOLDERS = tuple(map(Path, ("/boot", "/etc", "/usr", "/usr/local", "/var/cache", "/var/lib")))
 # The operator's computer may have no O_PATH.
 _PATH_FLAGS = getattr(os, "O_PATH", os.O_RDONLY | os.O_NONBLOCK)
 _CREATE_FLAGS = os.O_RDWR | os.O_CREAT | os.O_EXCL
@@ -45,7 +45,7 @@ class UnsafePathError(HostError, OSError):
 
 
 @contextmanager
-def opened(path: Path, make: bool = False) -> Iterator[int]:
+def open_path(path: Path, create_folders: bool = False) -> Iterator[int]:
     """Yield an O_PATH descriptor, which can neither read nor write, for a file of any type.
 
     With ``create_folders``, missing folders are created. Raises FileNotFoundError, or UnsafePathError if the path
@@ -63,7 +63,7 @@ def opened(path: Path, make: bool = False) -> Iterator[int]:
         while remaining_names:
             name = remaining_names.pop()
             is_trusted = is_trusted and _is_root_only_writable(current_fd)
-            child_fd = _open_child(current_fd, name, make)
+            child_fd = _open_child(current_fd, name, create_folders)
             metadata = os.fstat(child_fd)
             if not stat.S_ISLNK(metadata.st_mode):
                 os.close(current_fd)
@@ -122,10 +122,10 @@ def _format_link_refusal(link: str, target: str, owner: int) -> str:
     )
 
 
-def status(path: Path) -> os.stat_result | None:
+def stat_path(path: Path) -> os.stat_result | None:
     """Return the stat result of a path, or None if it does not exist. Raises UnsafePathError, see `open_path`."""
     try:
-        with opened(path) as descriptor:
+        with open_path(path) as descriptor:
             return os.fstat(descriptor)
     except (FileNotFoundError, NotADirectoryError):
         return None
@@ -133,19 +133,19 @@ def status(path: Path) -> os.stat_result | None:
 
 def is_file(path: Path) -> bool:
     """Return whether the path is a regular file. Raises UnsafePathError, see `open_path`."""
-    metadata = status(path)
+    metadata = stat_path(path)
     return metadata is not None and stat.S_ISREG(metadata.st_mode)
 
 
 def is_folder(path: Path) -> bool:
     """Return whether the path is a directory. Raises UnsafePathError, see `open_path`."""
-    metadata = status(path)
+    metadata = stat_path(path)
     return metadata is not None and stat.S_ISDIR(metadata.st_mode)
 
 
-def reading(path: Path) -> BufferedReader:
+def open_for_reading(path: Path) -> BufferedReader:
     """Open a regular file for reading. Raises FileNotFoundError, or UnsafePathError for a pipe or other type."""
-    with opened(path) as descriptor:
+    with open_path(path) as descriptor:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise UnsafePathError(f"{path} is not a regular file")
         with suppress(FileNotFoundError):
@@ -161,9 +161,9 @@ def reading(path: Path) -> BufferedReader:
 def digest_of(path: Path) -> str:
     """Return the SHA-256 of a file, the `link_mark` of a link, or "" if the path is neither."""
     try:
-        with opened(path.parent) as folder, suppress(OSError):
+        with open_path(path.parent) as folder, suppress(OSError):
             return link_mark(os.readlink(path.name, dir_fd=folder))
-        with reading(path) as file:
+        with open_for_reading(path) as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
     except (FileNotFoundError, IsADirectoryError, NotADirectoryError, UnsafePathError):
         return ""
@@ -176,10 +176,10 @@ def link_mark(target: str) -> str:
 
 def make_folder(path: Path, mode: int = 0o755, owner: int = -1, group: int = -1) -> None:
     """Create a directory if it is missing, and set its owner and mode. Raises UnsafePathError for other types."""
-    with opened(path.parent, make=True) as parent, suppress(FileExistsError):
+    with open_path(path.parent, create_folders=True) as parent, suppress(FileExistsError):
         os.mkdir(path.name, 0o700, dir_fd=parent)
         _fsync_folder(parent)
-    with opened(path) as descriptor:
+    with open_path(path) as descriptor:
         if not stat.S_ISDIR(os.fstat(descriptor).st_mode):
             raise UnsafePathError(f"{path} is not a directory: move it away, and run this again")
         with _open_readable(descriptor) as folder:
@@ -197,7 +197,7 @@ def replace(path: Path, data: bytes | str, mode: int = 0o644, owner: int = -1, g
 @contextmanager
 def replacing(path: Path, mode: int = 0o644, owner: int = -1, group: int = -1) -> Iterator[IO[bytes]]:
     """Yield a file that replaces ``path`` if the block succeeds. With several writers, the last one wins."""
-    with opened(path.parent, make=True) as folder, _reserve_draft(folder) as draft:
+    with open_path(path.parent, create_folders=True) as folder, _reserve_draft(folder) as draft:
         with os.fdopen(os.open(draft, _CREATE_FLAGS, 0o600, dir_fd=folder), "wb") as file:
             os.fchown(file.fileno(), owner, group)
             os.fchmod(file.fileno(), mode)
@@ -208,8 +208,8 @@ def replacing(path: Path, mode: int = 0o644, owner: int = -1, group: int = -1) -
 
 
 def copy(source: Path, target: Path) -> None:
-    """Copy a file with owner, mode and times. Raises UnsafePathError, see `reading`."""
-    with reading(source) as file:
+    """Copy a file with owner, mode and times. Raises UnsafePathError, see `open_for_reading`."""
+    with open_for_reading(source) as file:
         metadata = os.fstat(file.fileno())
         mode = stat.S_IMODE(metadata.st_mode)
         with replacing(target, mode, metadata.st_uid, metadata.st_gid) as target_file:
@@ -220,7 +220,7 @@ def copy(source: Path, target: Path) -> None:
 
 def link(path: Path, target: str) -> None:
     """Create or replace a symbolic link atomically."""
-    with opened(path.parent, make=True) as folder, _reserve_draft(folder) as draft:
+    with open_path(path.parent, create_folders=True) as folder, _reserve_draft(folder) as draft:
         os.symlink(target, draft, dir_fd=folder)
         _rename(folder, draft, folder, path.name)
 
@@ -228,8 +228,8 @@ def link(path: Path, target: str) -> None:
 def hard_link(path: Path, source: Path) -> None:
     """Create a hard link to a regular file atomically. Raises UnsafePathError for other file types."""
     with (
-        opened(path.parent, make=True) as folder,
-        opened(source.parent) as other_folder,
+        open_path(path.parent, create_folders=True) as folder,
+        open_path(source.parent) as other_folder,
         _reserve_draft(folder) as draft,
     ):
         if not stat.S_ISREG(os.stat(source.name, dir_fd=other_folder, follow_symlinks=False).st_mode):
@@ -244,7 +244,7 @@ def remove(path: Path) -> None:
     A power cut can leave a directory partly removed. If the remains could be mistaken for the complete directory,
     `move` it to another name first.
     """
-    with suppress(FileNotFoundError, NotADirectoryError), opened(path.parent) as folder:
+    with suppress(FileNotFoundError, NotADirectoryError), open_path(path.parent) as folder:
         _remove(folder, path.name)
         _fsync_folder(folder)
 
@@ -254,20 +254,20 @@ def discard(path: Path) -> None:
 
     This is much faster when thousands of files are removed.
     """
-    with suppress(FileNotFoundError, NotADirectoryError), opened(path.parent) as folder:
+    with suppress(FileNotFoundError, NotADirectoryError), open_path(path.parent) as folder:
         _remove(folder, path.name)
 
 
-def remove_empty(folder: Path) -> None:
+def remove_empty_folder(folder: Path) -> None:
     """Remove a directory if it is empty."""
-    with suppress(FileNotFoundError), opened(folder.parent) as parent, suppress(OSError):
+    with suppress(FileNotFoundError), open_path(folder.parent) as parent, suppress(OSError):
         os.rmdir(folder.name, dir_fd=parent)
         _fsync_folder(parent)
 
 
 def move(path: Path, target: Path) -> None:
     """Flush a file or directory, then rename it within its disk. Replaces a file or empty directory at ``target``."""
-    with opened(path.parent) as folder, opened(target.parent) as other_folder:
+    with open_path(path.parent) as folder, open_path(target.parent) as other_folder:
         if stat.S_ISREG(os.stat(path.name, dir_fd=folder, follow_symlinks=False).st_mode):
             with os.fdopen(os.open(path.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)) as file:
                 os.fsync(file.fileno())
@@ -290,17 +290,17 @@ def flush(*folders: Path) -> None:
 
 
 @contextmanager
-def scratch(folder: Path) -> Iterator[Path]:
+def temporary_folder(folder: Path) -> Iterator[Path]:
     """Yield a new directory in ``folder``, and remove it afterwards unless it was moved away."""
-    with opened(folder, make=True) as descriptor, _reserve_draft(descriptor) as draft:
+    with open_path(folder, create_folders=True) as descriptor, _reserve_draft(descriptor) as draft:
         os.mkdir(draft, 0o700, dir_fd=descriptor)
         yield folder / draft
 
 
 @contextmanager
-def locking(path: Path) -> Iterator[TextIO]:
+def open_lock_file(path: Path) -> Iterator[TextIO]:
     """Yield an open lock file, created if it is missing. The caller must still acquire the lock."""
-    with opened(path.parent, make=True) as folder:
+    with open_path(path.parent, create_folders=True) as folder:
         descriptor = os.open(path.name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600, dir_fd=folder)
     with os.fdopen(descriptor, "r+") as file:
         yield file
@@ -310,7 +310,7 @@ def locking(path: Path) -> Iterator[TextIO]:
 def _reserve_draft(folder: int) -> Iterator[str]:
     """Remove abandoned drafts and yield an unused name in a folder; remove any file with that name afterwards."""
     with _open_readable(folder) as readable, os.scandir(readable) as entries:
-        drafts = [entry.name for entry in entries if DRAFT.fullmatch(entry.name)]
+        drafts = [entry.name for entry in entries if DRAFT_NAME.fullmatch(entry.name)]
     for name in drafts:
         with suppress(OSError):
             if time.time() - os.stat(name, dir_fd=folder, follow_symlinks=False).st_ctime > ABANDONED_AFTER_S:

@@ -21,7 +21,7 @@ def hold_lock(path: Path, timeout_s: float) -> Iterator[TextIO]:
 
     With a timeout of 0, the lock is tried only once. Raises LockBusyError, and the errors of `files.open_path`.
     """
-    with files.locking(path) as file:
+    with files.open_lock_file(path) as file:
         if not holds_within(lambda: _acquire(file), timeout_s, interval_s=0.05):
             raise LockBusyError(f"another process holds the lock {path}")
         yield file

@@ -11,7 +11,7 @@ from holdfast.model.memory_budget import CLAIMS_FILE, LIMIT_FILE, Claim, divide_
 MEMINFO = Path("/proc/meminfo")
 # The files that may hold a memory limit, each with the unit of its value in bytes. Inside a container, the root of
 # /sys/fs/cgroup (version 2 or 1) is the container's own cgroup.
-LIMITS = {
+LIMIT_FILES = {
     Path("/sys/fs/cgroup/memory.max"): 1,
     Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"): 1,
     Path(LIMIT_FILE): 2**20,
@@ -23,7 +23,7 @@ FALLBACK_MB = 256
 def total_mb() -> int:
     """Return the memory that this host may use, in MiB. Raises OSError."""
     sizes_bytes = [int(re.findall(r"MemTotal:\s*(\d+)", MEMINFO.read_text())[0]) * 1024]
-    for path, unit_bytes in LIMITS.items():
+    for path, unit_bytes in LIMIT_FILES.items():
         # The file may be missing, or contain "max" for no limit.
         with suppress(OSError, ValueError):
             sizes_bytes.append(int(path.read_text()) * unit_bytes)

@@ -10,7 +10,7 @@ MAX_ATTEMPTS = 3
 DELETED_FILE_ERROR = re.compile(r"tar: .*(: Stale file handle|: Read error at byte .*: No such file or directory)")
 
 
-def retry_on_deleted_files(pack: Callable[[], T], failure: type[Exception]) -> T:
+def retry_on_deleted_files(pack: Callable[[], T], error_class: type[Exception]) -> T:
     """Call ``pack`` and return its result, retrying if a file was deleted while tar read it.
 
     That error cannot simply be ignored, because tar has then packed the file as zeros. ``error_class`` is the
@@ -19,7 +19,7 @@ def retry_on_deleted_files(pack: Callable[[], T], failure: type[Exception]) -> T
     for _ in range(MAX_ATTEMPTS - 1):
         try:
             return pack()
-        except failure as error:
+        except error_class as error:
             if not DELETED_FILE_ERROR.search(str(error)):
                 raise
     return pack()

@@ -38,7 +38,9 @@ def anonymous_tls_context(folder: str | Path) -> ssl.SSLContext:
 
 
 @contextmanager
-def dial(address: Address, name: str, context: ssl.SSLContext, timeout_s: float) -> Iterator[ssl.SSLSocket]:
+def open_tls_socket(
+    address: Address, name: str, context: ssl.SSLContext, timeout_s: float
+) -> Iterator[ssl.SSLSocket]:
     """Yield a TLS connection to a peer. Raises OSError.
 
     ``name`` is the host name or address that the peer's certificate must contain.

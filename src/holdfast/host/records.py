@@ -43,7 +43,7 @@ def parse(kind: type[T], text: str | bytes) -> T:
 
 def read(kind: type[T], path: Path) -> T:
     """Return the value in a file. Raises MalformedError, and OSError as `files.open_for_reading` does."""
-    with files.reading(path) as file:
+    with files.open_for_reading(path) as file:
         return parse(kind, file.read())
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from holdfast.host import commands
 from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.stored_keys import stored_keys
 
 # Tests are recorded by repository. This key is used instead when no repository has a backup to restore.
 NO_REPOSITORY = "0"
@@ -17,6 +18,7 @@ NO_BACKUP_YET = "there is no backup to test yet"
 FAILED_TEST = "failed its restore test"
 
 
+@stored_keys(started_at="at", failure_reason="why", last_passed_at="proven", summary="words")
 @dataclass(frozen=True, slots=True)
 class RestoreTest:
     """The last restore test of one repository. Times are Unix times.
@@ -27,15 +29,15 @@ class RestoreTest:
     - ``summary``: a description of the data that the test read, if it passed.
     """
 
-    at: float = 0
-    why: str = ""
-    proven: float = 0
-    words: str = ""
+    started_at: float = 0
+    failure_reason: str = ""
+    last_passed_at: float = 0
+    summary: str = ""
 
 
 def least_recently_tested(repositories: Iterable[str], last_tests: Mapping[str, RestoreTest]) -> str:
     """Return the repository whose last test is the oldest, or that was never tested."""
-    return min(repositories, key=lambda name: last_tests.get(name, RestoreTest()).at)
+    return min(repositories, key=lambda name: last_tests.get(name, RestoreTest()).started_at)
 
 
 def record_attempt(test: Callable[[], str], previous: RestoreTest) -> RestoreTest:
@@ -47,7 +49,7 @@ def record_attempt(test: Callable[[], str], previous: RestoreTest) -> RestoreTes
     try:
         summary = test()
     except (HostError, OSError) as error:
-        return RestoreTest(started_at, str(error) or repr(error), previous.proven)
+        return RestoreTest(started_at, str(error) or repr(error), previous.last_passed_at)
     return RestoreTest(started_at, "", started_at, f"{summary} in {time.time() - started_at:.0f} s")
 
 
@@ -78,7 +80,7 @@ def repository_fault(label: str, fault: str, tests: Sequence[bool] = ()) -> str:
     return "its last restore test failed: run holdfast backup prove" if tests and not tests[-1] else ""
 
 
-def run_next(
+def run_next_test(
     repositories: Sequence[str], last_tests: Mapping[str, RestoreTest], test: Callable[[str], str]
 ) -> dict[str, RestoreTest]:
     """Test the least recently tested of ``repositories``; return the last test of every repository.
@@ -96,15 +98,15 @@ def run_next(
     return {name: record for name, record in last_tests.items() if name != NO_REPOSITORY} | {repository: result}
 
 
-def print_results(results: Iterable[tuple[str, RestoreTest]], since: float) -> bool:
-    """Print the subject and result of each test started at or after ``since``; return whether none failed."""
-    new_results = [(subject, result) for subject, result in results if result.at >= since]
+def print_results(results: Iterable[tuple[str, RestoreTest]], since_s: float) -> bool:
+    """Print the subject and result of each test started at or after ``since_s``; return whether none failed."""
+    new_results = [(subject, result) for subject, result in results if result.started_at >= since_s]
     for subject, result in new_results:
-        print(f"{subject}: {result.why or result.words}")
-    return not any(result.why for _, result in new_results)
+        print(f"{subject}: {result.failure_reason or result.summary}")
+    return not any(result.failure_reason for _, result in new_results)
 
 
-def run_now(unit: str, read_results: Callable[[], Iterable[tuple[str, RestoreTest]]]) -> bool:
+def run_test_unit(unit: str, read_results: Callable[[], Iterable[tuple[str, RestoreTest]]]) -> bool:
     """Run the systemd unit of the weekly test now, print the new results, and return whether all tests passed.
 
     Going through the unit keeps the test within the unit's resource limits. Raises HostError if nothing was tested.
@@ -112,6 +114,6 @@ def run_now(unit: str, read_results: Callable[[], Iterable[tuple[str, RestoreTes
     started_at = time.time()
     commands.systemctl("start", unit, timeout_s=DATA_TIMEOUT_S)
     results = list(read_results())
-    if not any(result.at >= started_at for _, result in results):
+    if not any(result.started_at >= started_at for _, result in results):
         raise HostError(f"no backup was tested: if there is one, see journalctl -u {unit}")
     return print_results(results, started_at)

@@ -37,7 +37,7 @@ def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
     return result.stdout.strip()
 
 
-def require_room(folder: Path, backup_bytes: int) -> None:
+def require_free_space(folder: Path, backup_bytes: int) -> None:
     """Raise HostError unless a backup fits into a folder."""
     needed_bytes, free_bytes = backup_bytes + SPARE_BYTES, shutil.disk_usage(folder).free
     if free_bytes < needed_bytes:
@@ -61,26 +61,26 @@ def begin_dump(folder: Path, backup_bytes: int) -> None:
 class RestoredCopy:
     """One restored copy. All methods raise HostError.
 
-    ``as_owner`` runs a command as the database's user, because root must not operate on paths in that user's folders.
-    ``stop`` stops the server that runs in a folder, if any.
+    ``run_as_owner`` runs a command as the database's user, because root must not operate on paths in that user's folders.
+    ``stop_server`` stops the server that runs in a folder, if any.
     """
 
     folder: Path
-    as_owner: Callable[..., str]
-    stop: Callable[[Path], None]
+    run_as_owner: Callable[..., str]
+    stop_server: Callable[[Path], None]
 
     def remove(self) -> None:
         """Stop and remove the copy, or what an interrupted run has left of it."""
-        self.stop(self.folder)
-        self.as_owner("rm", "-rf", "--", str(self.folder))
+        self.stop_server(self.folder)
+        self.run_as_owner("rm", "-rf", "--", str(self.folder))
 
     @contextmanager
     def restoring(self, backup_bytes: int) -> Iterator[Path]:
         """Yield the folder, empty and with space for a backup. The copy is kept only if the block succeeds."""
         self.remove()
-        self.as_owner("mkdir", "--parents", "--mode=700", str(self.folder))
+        self.run_as_owner("mkdir", "--parents", "--mode=700", str(self.folder))
         try:
-            require_room(self.folder, backup_bytes)
+            require_free_space(self.folder, backup_bytes)
             yield self.folder
         except BaseException:
             # If the removal fails too, still raise the original error.
@@ -89,7 +89,7 @@ class RestoredCopy:
             raise
 
     @contextmanager
-    def temporary(self, backup_bytes: int) -> Iterator[Path]:
+    def restoring_temporarily(self, backup_bytes: int) -> Iterator[Path]:
         """Yield the folder as `restoring` does, and remove the copy after the block."""
         with self.restoring(backup_bytes) as folder:
             yield folder
@@ -119,7 +119,7 @@ class OutdatedError(HostError):
     EXIT_CODE = 3
 
 
-def refuse_outdated(own_s: float, other_s: float, folder: str, unanswered: Iterable[str]) -> None:
+def refuse_outdated(local_end_s: float, other_end_s: float, folder: str, storage_errors: Iterable[str]) -> None:
     """Raise OutdatedError if the other site has a newer backup than this site, and so was in charge more recently.
 
     ``local_end_s`` and ``other_end_s`` are the Unix times at which each site's newest backup ended. ``folder`` holds
@@ -127,7 +127,7 @@ def refuse_outdated(own_s: float, other_s: float, folder: str, unanswered: Itera
     ``storage_errors``, because that storage may have a newer backup.
     """
     advice = 'see "When both sites are lost" in docs/how-to/second-site.md'
-    if other_s > own_s:
+    if other_end_s > local_end_s:
         raise OutdatedError(f"the other site has newer backups, in the folder {folder}: {advice}")
-    if reasons := "; ".join(unanswered):
+    if reasons := "; ".join(storage_errors):
         raise OutdatedError(f"the other site's folder {folder} cannot be read ({reasons}): fix that, or {advice}")

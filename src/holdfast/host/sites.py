@@ -5,17 +5,17 @@ from pathlib import Path
 
 from holdfast.host import files, records
 from holdfast.host.errors import HostError
-from holdfast.model.site_state import FRESH_S, REPORTS, VIEW, Report, SiteView
+from holdfast.model.site_state import FRESH_S, REPORTS_FOLDER, VIEW_FILE, Report, SiteView
 
 
-def view() -> SiteView:
+def read_view() -> SiteView:
     """Return this host's current view of both sites.
 
     Raises HostError if the view is missing, malformed or older than `FRESH_S`, because the other site may have taken
     over in the meantime.
     """
     try:
-        site_view = records.read(SiteView, Path(VIEW))
+        site_view = records.read(SiteView, Path(VIEW_FILE))
     except (OSError, records.MalformedError) as error:
         raise HostError(f"holdfast-site does not report which site is in charge: {error}") from error
     if time.time() - site_view.at > FRESH_S:
@@ -23,7 +23,7 @@ def view() -> SiteView:
     return site_view
 
 
-def report(layer: str, layer_report: Report | None) -> None:
+def publish_report(layer: str, layer_report: Report | None) -> None:
     """Publish this host's report on a layer; it expires after `FRESH_S`. None withdraws it. Raises OSError."""
     if layer_report:
         records.write(_report_path(layer), layer_report)
@@ -41,4 +41,4 @@ def read_fresh_report(layer: str) -> Report | None:
 
 
 def _report_path(layer: str) -> Path:
-    return Path(REPORTS, layer, "report.json")
+    return Path(REPORTS_FOLDER, layer, "report.json")

@@ -42,7 +42,7 @@ if [ ! -w /sys/fs/cgroup/cgroup.subtree_control ]; then
   mount -t cgroup2 -o "${options}rw" cgroup2 /sys/fs/cgroup
 fi
 """
-LINKS = Path("/sys/class/net")
+INTERFACES_DIR = Path("/sys/class/net")
 
 Say = Callable[[str], None]
 

@@ -20,7 +20,7 @@ DEFAULT_SIZE_GB = 8
 IMAGE = "disk.img"
 SNAPSHOT = "snapshot.img"
 MOUNT = "disk"
-RELEASED_WITHIN_S = 10.0
+RELEASE_TIMEOUT_S = 10.0
 POLL_S = 0.02
 # From linux/ext4.h: EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH, which writes neither data nor the journal.
 SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, struct.pack("I", 2)
@@ -155,7 +155,7 @@ def revert(machine_dir: Path) -> None:
 def _copy_image(machine_dir: Path, source: str, target: str) -> None:
     if not (machine_dir / source).exists():
         raise LabError(f"machine {machine_dir.name} has no {source}")
-    if not holds_within(lambda: not loop_device_number(machine_dir), RELEASED_WITHIN_S, POLL_S):
+    if not holds_within(lambda: not loop_device_number(machine_dir), RELEASE_TIMEOUT_S, POLL_S):
         raise LabError(f"the disk of machine {machine_dir.name} is still in use")
     # The copy is not flushed, because that would stall the disks of the other machines.
     temp_image = machine_dir / f"{target}.tmp"
@@ -165,7 +165,7 @@ def _copy_image(machine_dir: Path, source: str, target: str) -> None:
 
 def wait_released(lab: str) -> None:
     """Wait until no disk of a lab is in use. Raises LabError on timeout."""
-    if not holds_within(lambda: not images_in_use(lab), RELEASED_WITHIN_S, POLL_S):
+    if not holds_within(lambda: not images_in_use(lab), RELEASE_TIMEOUT_S, POLL_S):
         raise LabError(f"{', '.join(images_in_use(lab))} is still in use though its machine is off")
 
 

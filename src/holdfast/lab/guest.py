@@ -8,9 +8,9 @@ from holdfast.lab.topology import NetworkInterface, machine_interfaces
 
 # The lab's image has the packages for all topologies, so that they can share it.
 PACKAGES = ("cloud-init", "ifupdown", "netplan.io")
-WITH_IFUPDOWN = (Topology.ROUTED, Topology.LAYER2)
+IFUPDOWN_TOPOLOGIES = (Topology.ROUTED, Topology.LAYER2)
 CLOUD_INIT_UNITS = ("cloud-init-main", "cloud-init-local", "cloud-init-network", "cloud-config", "cloud-final")
-SEED = "var/lib/cloud/seed/nocloud"
+CLOUD_INIT_SEED_DIR = "var/lib/cloud/seed/nocloud"
 # Only the modules that change a server at every boot. The lab itself sets up keys, users, interfaces and disks.
 CLOUD_CONFIG = """\
 datasource_list: [NoCloud]
@@ -24,22 +24,22 @@ cloud_final_modules: []
 def guest_files(plan: LabPlan, machine: MachinePlan) -> dict[str, str]:
     """Return the contents of each file, by path relative to the machine's root."""
     interfaces = machine_interfaces(plan, machine)
-    if plan.topology in WITH_IFUPDOWN:
+    if plan.topology in IFUPDOWN_TOPOLOGIES:
         network = {"etc/network/interfaces.d/50-cloud-init": "\n".join(map(render_stanza, interfaces))}
     else:
         network = {"etc/netplan/50-cloud-init.yaml": render_netplan(interfaces)}
     return network | {
         "etc/cloud/cloud.cfg.d/99-lab.cfg": CLOUD_CONFIG,
-        f"{SEED}/meta-data": f'instance-id: "{machine.name}"\nlocal-hostname: "{machine.name}"\n',
+        f"{CLOUD_INIT_SEED_DIR}/meta-data": f'instance-id: "{machine.name}"\nlocal-hostname: "{machine.name}"\n',
         # User data takes precedence over all configuration files on the server.
-        f"{SEED}/user-data": "#cloud-config\nmanage_etc_hosts: true\n",
+        f"{CLOUD_INIT_SEED_DIR}/user-data": "#cloud-config\nmanage_etc_hosts: true\n",
     }
 
 
 def guest_symlinks(plan: LabPlan) -> dict[str, str]:
     """Return the symlinks that enable or mask units, by path. Nearly all units are disabled in an image."""
     symlinks = dict(_wants_symlink("cloud-init.target", unit) for unit in CLOUD_INIT_UNITS)
-    if plan.topology in WITH_IFUPDOWN:
+    if plan.topology in IFUPDOWN_TOPOLOGIES:
         symlinks |= dict(
             _wants_symlink(target, "networking") for target in ("multi-user.target", "network-online.target")
         )

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from holdfast.lab import disk, freezer, memory, partitions, slow_disk, slow_link
 from holdfast.lab.computer import lab_obstacle, module_argv, run_unchecked
-from holdfast.lab.partitions import Cut
+from holdfast.lab.partitions import DropTable
 from holdfast.lab.plan import LabPlan, find_machine, serialize_plan
 from holdfast.lab.processes import machine_directory
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
@@ -22,7 +22,7 @@ class LabHypervisor:
         self.plan = plan
         self._obstacles: dict[str, str] = {}
 
-    def lacks(self, capability: str) -> str:
+    def unavailable_reason(self, capability: str) -> str:
         """Return the reason why this computer lacks a capability, or "" if it has it. The result is cached."""
         if capability not in self._obstacles:
             self._obstacles[capability] = _capability_obstacle(self.plan, capability)
@@ -54,7 +54,7 @@ class LabHypervisor:
         Its frames are dropped too: the machine shares this computer's kernel, which would keep answering for the
         frozen processes.
         """
-        name, frame_drop = self.plan.name, partitions.silence(self.plan, host)
+        name, frame_drop = self.plan.name, partitions.drop_all_frames(self.plan, host)
         evidence = Evidence(
             module_argv("freezer", "show", name, host),
             _expect_stdout(freezer.FROZEN, f"all processes of {host} are frozen"),
@@ -71,11 +71,11 @@ class LabHypervisor:
 
         SSH between this computer and a machine's own address always passes.
         """
-        return _cut_injection(partitions.cut(self.plan, directions))
+        return _cut_injection(partitions.cut_links(self.plan, directions))
 
-    def lose(self, hosts: Sequence[str], percent: int) -> Injection:
+    def drop_frames(self, hosts: Sequence[str], percent: int) -> Injection:
         """Drop a random ``percent`` of all frames to and from ``hosts``."""
-        return _cut_injection(partitions.lose(self.plan, hosts, percent))
+        return _cut_injection(partitions.drop_random_frames(self.plan, hosts, percent))
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         """Delay every frame to and from a host by ``delay_ms``, plus or minus up to ``jitter_ms``.
@@ -122,7 +122,7 @@ def _make_injection(inject: tuple[str, ...], heal: tuple[str, ...], evidence: Ev
     return Injection(HYPERVISOR, (inject,), (heal,), (evidence,))
 
 
-def _cut_injection(cut: Cut) -> Injection:
+def _cut_injection(cut: DropTable) -> Injection:
     return _make_injection(cut.inject, cut.heal, cut.evidence)
 
 
@@ -185,6 +185,6 @@ def _disk_obstacle(plan: LabPlan) -> str:
 
 def _nft_obstacle(plan: LabPlan) -> str:
     """Have the kernel validate a table with all match types that the lab uses, without applying the table."""
-    rules = partitions.lose(plan, (plan.machines[0].name,), 50).rules
-    result = run_unchecked(Cut(plan.name, "try", rules).check_argv)
+    rules = partitions.drop_random_frames(plan, (plan.machines[0].name,), 50).rules
+    result = run_unchecked(DropTable(plan.name, "try", rules).check_argv)
     return "" if result.returncode == 0 else f"nft refuses rules for bridges: {result.stderr.strip().splitlines()[0]}"

@@ -30,7 +30,7 @@ from holdfast.lab.processes import Processes, find_running_machines, machine_dir
 
 __all__ = ["Lab", "LabError", "LabPlan", "MachinePlan", "MachineState", "lab_obstacle", "remove_images"]
 
-READY_WITHIN_S = 60.0
+BOOT_TIMEOUT_S = 60.0
 POLL_S = 0.1
 NAMESPACES = ("--mount", "--uts", "--ipc", "--net", "--pid")
 MACHINE_ENVIRONMENT = (
@@ -161,7 +161,7 @@ class Lab:
         process_faults = [
             *slow_link.stop_all_delays(name, hosts),
             *freezer.thaw_all(name, hosts),
-            *memory.free_all(name, hosts),
+            *memory.lift_all_limits(name, hosts),
         ]
         undone_faults = [*process_faults, *slow_disk.unthrottle_all(name, hosts), *partitions.remove_all(name)]
         if undone_faults:
@@ -198,7 +198,7 @@ class Lab:
         self._directory().mkdir(parents=True, exist_ok=True)
         draft = state_file.with_suffix(".tmp")
         draft.write_text(
-            json.dumps(previous_layout | layout(self.plan) | {owner.FOLDER: self.plan.folder}, indent=2) + "\n"
+            json.dumps(previous_layout | layout(self.plan) | {owner.FOLDER_KEY: self.plan.folder}, indent=2) + "\n"
         )
         draft.rename(state_file)
 
@@ -249,7 +249,7 @@ class Lab:
         ]
         if dead_machines:
             failed_machine, reason = dead_machines[0], "died while starting"
-        elif pending_machines and waited_s > READY_WITHIN_S:
+        elif pending_machines and waited_s > BOOT_TIMEOUT_S:
             failed_machine = pending_machines[0]
             reason = f"does not answer SSH at {failed_machine.external_address} after {waited_s:.0f} s"
         else:

@@ -30,7 +30,7 @@ HOST_KEY = "etc/ssh/ssh_host_ed25519_key"
 PLAIN_DIRS = ("containers", "files")
 
 # Every machine sees all of this computer's memory, but must share it. So engines are sized for this amount.
-SIZED_AS_MB = 1024
+ASSUMED_MEMORY_MB = 1024
 
 # Runs in a private mount namespace, so the machine's mounts end with the machine.
 # Arguments: console log, overlay options, mount point, parent of the `PLAIN_DIRS` folders, cgroup or "", then the
@@ -62,7 +62,7 @@ exec "$@"
 """
 
 # Without --private-network, nspawn would not allow the machine to configure its own interfaces.
-OWN_NETWORK = ("--private-network", "--network-namespace-path=/proc/self/ns/net")
+OWN_NETWORK_OPTIONS = ("--private-network", "--network-namespace-path=/proc/self/ns/net")
 
 # Argument: the cgroup to remove recursively. A machine counts as off once its processes have lost their command
 # lines, but they leave the cgroup slightly later. So wait up to 5 s for the cgroup to become empty.
@@ -178,7 +178,7 @@ def start(plan: LabPlan, machine: MachinePlan) -> None:
         _write(machine_dir / "upper/etc/systemd/network/10-host0.network", _render_network_file(plan, machine))
         nspawn = nspawn_argv(plan.name, machine.name)
     _write(machine_dir / "upper/etc/resolv.conf", network.resolv_conf())
-    _write(machine_dir / f"upper{LIMIT_FILE}", f"{SIZED_AS_MB}\n")
+    _write(machine_dir / f"upper{LIMIT_FILE}", f"{ASSUMED_MEMORY_MB}\n")
     command = [*_launch_prefix(plan.name, machine.name, image_name), *nspawn]
     if is_systemd_host():
         run([*_unit_argv(plan.name, machine.name), *command])
@@ -257,7 +257,7 @@ def nspawn_argv(lab: str, host: str, has_interfaces: bool = False) -> list[str]:
         "--register=no",
         "--keep-unit",
         "--settings=no",
-        *(OWN_NETWORK if has_interfaces else (f"--network-bridge={bridge_name(lab)}",)),
+        *(OWN_NETWORK_OPTIONS if has_interfaces else (f"--network-bridge={bridge_name(lab)}",)),
         "--capability=CAP_IPC_LOCK",
         # These directories bypass the machine's overlay. Containers use overlays themselves, which the kernel cannot
         # stack, and shared folders use extended attributes that an overlay reserves for itself.

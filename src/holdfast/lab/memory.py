@@ -1,8 +1,8 @@
 """Make a machine run out of memory: `python -m holdfast.lab.memory VERB LAB HOST`.
 
-``limit`` caps a machine at the memory that it currently uses, not counting its page cache. The kernel then behaves
-as on a server: it reclaims memory, and the OOM killer kills processes of that machine. ``free`` lifts the limit.
-``show`` prints how often the machine has hit the limit, and how many processes were killed.
+``set_limit`` caps a machine at the memory that it currently uses, not counting its page cache. The kernel then behaves
+as on a server: it reclaims memory, and the OOM killer kills processes of that machine. ``lift_limit`` lifts the limit.
+``format_counters`` prints how often the machine has hit the limit, and how many processes were killed.
 """
 
 from collections.abc import Sequence
@@ -21,8 +21,8 @@ CGROUPS = Path("/sys/fs/cgroup")
 CGROUP_FILE, BASELINE_FILE = "memory-cgroup", "memory-limited"
 # The headroom under the limit: less than a new Python process needs.
 SPARE_BYTES = 4 * 2**20
-EMPTY_WITHIN_S = 10.0
-JOIN = 'echo $$ >"$1/cgroup.procs" && shift && exec "$@"'
+REMOVAL_TIMEOUT_S = 10.0
+JOIN_CGROUP_SCRIPT = 'echo $$ >"$1/cgroup.procs" && shift && exec "$@"'
 
 
 def cgroup_prefix(lab: str, host: str) -> tuple[str, ...]:
@@ -39,18 +39,18 @@ def cgroup_prefix(lab: str, host: str) -> tuple[str, ...]:
             with suppress(OSError):
                 group.mkdir(exist_ok=True)
                 (machine_directory(lab, host) / CGROUP_FILE).write_text(str(group))
-                return ("sh", "-c", JOIN, "holdfast-lab", str(group))
+                return ("sh", "-c", JOIN_CGROUP_SCRIPT, "holdfast-lab", str(group))
     return ()
 
 
 def remove_group(lab: str, host: str) -> None:
     """Remove the v1 cgroup of a machine that is off."""
-    free(lab, host)
+    lift_limit(lab, host)
     if (group_file := machine_directory(lab, host) / CGROUP_FILE).exists():
         # Its last process may still be exiting. If that takes too long, the next start reuses the cgroup.
         with suppress(OSError):
             if (group := Path(group_file.read_text())).exists():
-                retry_call(group.rmdir, (OSError,), EMPTY_WITHIN_S, 0.05)
+                retry_call(group.rmdir, (OSError,), REMOVAL_TIMEOUT_S, 0.05)
         group_file.unlink()
 
 
@@ -102,7 +102,7 @@ def _allow_swap(limit_file: Path, *, allowed: bool) -> None:
         limit_file.with_name(name).write_text(default if allowed else "0")
 
 
-def limit(lab: str, host: str) -> None:
+def set_limit(lab: str, host: str) -> None:
     """Limit a machine to its current memory use. Raises LabError."""
     if not (limit_file := _find_limit_file(lab, host)):
         raise LabError(unsupported_reason(lab, host))
@@ -117,7 +117,7 @@ def limit(lab: str, host: str) -> None:
     raise LabError(f"the kernel rejected the memory limit for {host}")
 
 
-def free(lab: str, host: str) -> bool:
+def lift_limit(lab: str, host: str) -> bool:
     """Lift the limit of a machine; return whether it had one."""
     if not (baseline_file := machine_directory(lab, host) / BASELINE_FILE).exists():
         return False
@@ -128,12 +128,12 @@ def free(lab: str, host: str) -> bool:
     return True
 
 
-def free_all(lab: str, hosts: Sequence[str]) -> list[str]:
+def lift_all_limits(lab: str, hosts: Sequence[str]) -> list[str]:
     """Lift the memory limits of ``hosts``, and return a label for each that had one."""
-    return [f"lack of memory on {host}" for host in hosts if free(lab, host)]
+    return [f"lack of memory on {host}" for host in hosts if lift_limit(lab, host)]
 
 
-def show(lab: str, host: str) -> str:
+def format_counters(lab: str, host: str) -> str:
     """Return how often the limit was hit and how many processes were killed, or "" if no limit is set."""
     baseline_file, limit_file = machine_directory(lab, host) / BASELINE_FILE, _find_limit_file(lab, host)
     if not (limit_file and baseline_file.exists()):
@@ -148,11 +148,11 @@ def main(arguments: Sequence[str]) -> str:
     """Run the command VERB LAB HOST. Raises LabError."""
     verb, lab, host = arguments
     if verb == "show":
-        return show(lab, host)
+        return format_counters(lab, host)
     if verb == "limit":
-        limit(lab, host)
+        set_limit(lab, host)
     else:
-        free(lab, host)
+        lift_limit(lab, host)
     return ""
 
 

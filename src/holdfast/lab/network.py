@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.lab import namespaces, router
-from holdfast.lab.computer import LABS, LINKS, STATE, Say, find_program, locked, run, run_unchecked
+from holdfast.lab.computer import INTERFACES_DIR, LABS, STATE, Say, find_program, locked, run, run_unchecked
 from holdfast.lab.owner import read_owner_folder
 from holdfast.lab.plan import (
     LabError,
@@ -76,7 +76,7 @@ def _run_on_links(lab: str, hosts: Sequence[str], command_template: str) -> None
 
 def remove_link(name: str) -> None:
     """Delete a network interface if it exists."""
-    if LINKS.joinpath(name).exists():
+    if INTERFACES_DIR.joinpath(name).exists():
         run_unchecked(["ip", "link", "delete", name])
 
 
@@ -114,7 +114,7 @@ def _describe_interface(interface: str) -> str:
 
 def _ensure_bridge(plan: LabPlan) -> None:
     bridge = bridge_name(plan.name)
-    if not LINKS.joinpath(bridge).exists():
+    if not INTERFACES_DIR.joinpath(bridge).exists():
         run(["ip", "link", "add", bridge, "address", bridge_mac(plan.name), "type", "bridge"])
     run(["ip", "link", "set", bridge, "mtu", str(uplink_mtu()), "up"])
     for network in networks(plan):
@@ -124,7 +124,7 @@ def _ensure_bridge(plan: LabPlan) -> None:
 def uplink_mtu() -> int:
     """Return the uplink's MTU in bytes. With a larger MTU, the machines would lose big packets."""
     routes = json.loads(run(["ip", "-json", "-4", "route", "show", "default"]))
-    mtus = [int(LINKS.joinpath(route["dev"], "mtu").read_text()) for route in routes if "dev" in route]
+    mtus = [int(INTERFACES_DIR.joinpath(route["dev"], "mtu").read_text()) for route in routes if "dev" in route]
     return min([DEFAULT_MTU, *mtus])
 
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 from holdfast.lab import namespaces
 from holdfast.lab.computer import LABS
-from holdfast.lab.plan import TOPOLOGY, LabError, Topology, short_hash
+from holdfast.lab.plan import TOPOLOGY_KEY, LabError, Topology, short_hash
 
 # The key of the owning folder in a lab's state file, `lab.json`.
-FOLDER = "folder"
+FOLDER_KEY = "folder"
 
 
 def lab_name(cluster: str, folder: Path, authorized_key: str) -> str:
@@ -43,12 +43,12 @@ def uses_public_addresses(folder: Path) -> bool:
 
 def read_owner_folder(lab_dir: Path) -> str:
     """Return the folder that owns a lab, or "" if unknown."""
-    return _read_state_value(lab_dir, FOLDER)
+    return _read_state_value(lab_dir, FOLDER_KEY)
 
 
 def read_topology(lab: str) -> Topology:
     """Return the topology that a lab was created with, or the plain topology if the lab does not exist."""
-    return Topology(_read_state_value(LABS / lab, TOPOLOGY) or Topology.PLAIN)
+    return Topology(_read_state_value(LABS / lab, TOPOLOGY_KEY) or Topology.PLAIN)
 
 
 def _read_state_value(lab_dir: Path, key: str) -> str:

@@ -43,7 +43,7 @@ class Rules:
 
 
 @dataclass(frozen=True, slots=True)
-class Cut:
+class DropTable:
     """An nft table that drops frames. Its name is derived from ``lab`` and ``description``.
 
     ``argv_prefix`` is put before each of its commands; see `bridge_prefix`.
@@ -133,12 +133,12 @@ def describe_dropped_frames(output: Output) -> str:
     return f"{dropped:,} frames dropped" if dropped else ""
 
 
-def cut(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> Cut:
+def cut_links(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> DropTable:
     """Drop frames from the first host of each pair to the second. Raises LabError for an unknown machine."""
     rules = Rules()
     for source, target in sorted(set(directions)):
         rules += _drop_rules(plan, source, target)
-    return Cut(plan.name, f"cut {sorted(set(directions))}", rules, bridge_prefix(plan))
+    return DropTable(plan.name, f"cut {sorted(set(directions))}", rules, bridge_prefix(plan))
 
 
 def _drop_rules(plan: LabPlan, source: str, target: str) -> Rules:
@@ -193,14 +193,14 @@ def _inbound_drop_rules(plan: LabPlan, *machines: MachinePlan, match: str = "") 
     )
 
 
-def silence(plan: LabPlan, host: str) -> Cut:
+def drop_all_frames(plan: LabPlan, host: str) -> DropTable:
     """Drop all frames to and from a machine, including the operator's SSH."""
     machine = find_machine(plan, host)
     drop_sent, drop_received = (
         f"{_match_from(plan, machine)} counter drop",
         f"{_match_to(plan, machine)} counter drop",
     )
-    return Cut(
+    return DropTable(
         plan.name,
         f"silence {host}",
         Rules((drop_sent, drop_received), (drop_sent,), (drop_received,)),
@@ -208,7 +208,7 @@ def silence(plan: LabPlan, host: str) -> Cut:
     )
 
 
-def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
+def drop_random_frames(plan: LabPlan, hosts: Sequence[str], percent: int) -> DropTable:
     """Drop ``percent`` of the frames to and from ``hosts``. Raises LabError unless ``percent`` is from 1 to 100.
 
     A frame from one of these hosts to another is exposed to the loss only once.
@@ -223,7 +223,7 @@ def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
     )
     from_others = tuple(f"iifname != {_link_set(plan, *machines)} {rule}" for rule in inbound_rules.forward)
     rules = Rules(outbound_rules.forward + from_others, outbound_rules.input, inbound_rules.output)
-    return Cut(plan.name, f"lose {sorted(hosts)} {percent}", rules, bridge_prefix(plan))
+    return DropTable(plan.name, f"lose {sorted(hosts)} {percent}", rules, bridge_prefix(plan))
 
 
 def _ssh_input_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:

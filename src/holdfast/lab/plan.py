@@ -16,7 +16,7 @@ LAB_NAME = re.compile(r"[a-z][a-z0-9-]{0,39}")
 HOST_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 IMAGE_NAME_LENGTH = 16
 # The key under which `layout` stores the topology.
-TOPOLOGY = "topology"
+TOPOLOGY_KEY = "topology"
 
 Power = Literal["on", "off", "absent"]
 
@@ -203,21 +203,27 @@ def layout(plan: LabPlan) -> dict[str, str]:
         for machine in plan.machines
     }
     other_networks = {f"network {number}": network for number, network in enumerate(plan.other_networks, 2)}
-    return {TOPOLOGY: plan.topology, "network": plan.network, "gateway": gateway(plan), **other_networks, **machines}
+    return {
+        TOPOLOGY_KEY: plan.topology,
+        "network": plan.network,
+        "gateway": gateway(plan),
+        **other_networks,
+        **machines,
+    }
 
 
-def refuse_change(lab: str, before: dict[str, str], after: dict[str, str]) -> None:
+def refuse_change(lab: str, old_layout: dict[str, str], new_layout: dict[str, str]) -> None:
     """Raise LabError if the layout of an existing lab would have to change."""
-    for key in sorted(before.keys() & after.keys()):
-        if before[key] != after[key]:
+    for key in sorted(old_layout.keys() & new_layout.keys()):
+        if old_layout[key] != new_layout[key]:
             raise LabError(
-                f"lab {lab} was created with {key} {before[key]} and should now have {after[key]}: "
+                f"lab {lab} was created with {key} {old_layout[key]} and should now have {new_layout[key]}: "
                 "run `holdfast lab down`, then `holdfast lab up`"
             )
-    for key in sorted(before.keys() - after.keys()):
-        if before[key] in after.values():
+    for key in sorted(old_layout.keys() - new_layout.keys()):
+        if old_layout[key] in new_layout.values():
             raise LabError(
-                f"{key} of lab {lab} runs at {before[key]}, and the file gives that address to another host: "
+                f"{key} of lab {lab} runs at {old_layout[key]}, and the file gives that address to another host: "
                 "`holdfast apply` renames a host without a new machine"
             )
 

@@ -29,8 +29,8 @@ class ProcessStatus:
     - ``has_program``: whether a program is loaded. That is false for kernel threads and exiting processes.
     """
 
-    parent: int
-    zombie: bool
+    parent_pid: int
+    is_zombie: bool
     inner_pid: int
     has_program: bool
 
@@ -76,8 +76,8 @@ def host_from_argv(argv: Sequence[bytes], lab: str) -> str | None:
 
 def _identify_processes(pids: Sequence[int], table: dict[int, ProcessStatus]) -> Processes:
     # nspawn's child looks like nspawn until it becomes PID 1.
-    supervisor = next(pid for pid in pids if table[pid].parent not in pids)
-    inits = [pid for pid, status in table.items() if status.parent == supervisor and status.inner_pid == 1]
+    supervisor = next(pid for pid in pids if table[pid].parent_pid not in pids)
+    inits = [pid for pid, status in table.items() if status.parent_pid == supervisor and status.inner_pid == 1]
     return Processes(supervisor, inits[0] if inits else None)
 
 
@@ -85,7 +85,7 @@ def read_process_table() -> dict[int, ProcessStatus]:
     """Return the status of every process on this computer by PID, except zombies."""
     pids = [int(path.name) for path in Path("/proc").iterdir() if path.name.isdigit()]
     statuses = {pid: parse_status(_read(f"/proc/{pid}/status").decode(errors="replace")) for pid in pids}
-    return {pid: status for pid, status in statuses.items() if status is not None and not status.zombie}
+    return {pid: status for pid, status in statuses.items() if status is not None and not status.is_zombie}
 
 
 def _read(path: str) -> bytes:

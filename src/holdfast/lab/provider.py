@@ -106,7 +106,7 @@ def _ensure_site_router(plan: LabPlan) -> None:
 
 
 def _ensure_api(plan: LabPlan) -> None:
-    files.replace(LABS / plan.name / server.PLAN, serialize_plan(plan))
+    files.replace(LABS / plan.name / server.PLAN_FILE, serialize_plan(plan))
     with namespaces.enter_namespace(namespaces.provider_namespace(plan.name)):
         if not server.is_listening():
             detach(module_argv("api.server", plan.name))

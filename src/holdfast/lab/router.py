@@ -16,7 +16,7 @@ import time
 from collections import deque
 
 from holdfast.host.waiting import holds_within
-from holdfast.lab.computer import LINKS, detach, run, run_unchecked
+from holdfast.lab.computer import INTERFACES_DIR, detach, run, run_unchecked
 from holdfast.lab.frames import FRAME_BYTES, MAX_QUEUED_FRAMES
 from holdfast.lab.plan import LabError, LabPlan, bridge_name, networks, router_name, short_hash
 
@@ -34,7 +34,7 @@ TUN_F_CSUM, TUN_F_TSO4 = 0x01, 0x02
 def ensure_router(plan: LabPlan) -> None:
     """Create the TUN device, its process and its routes, unless they exist. Raises LabError."""
     device, table = router_name(plan.name), _routing_table(plan.name)
-    if not (LINKS / device).exists():
+    if not (INTERFACES_DIR / device).exists():
         run(["ip", "tuntap", "add", "dev", device, "mode", "tun"])
     run(["ip", "link", "set", device, "up"])
     if not _has_carrier(device):
@@ -48,7 +48,7 @@ def ensure_router(plan: LabPlan) -> None:
 
 def remove_router(lab: str) -> None:
     """Remove the router of a lab, if it has one."""
-    if (LINKS / router_name(lab)).exists():
+    if (INTERFACES_DIR / router_name(lab)).exists():
         while run_unchecked(["ip", "rule", "delete", "table", _routing_table(lab)]).returncode == 0:
             pass
         run(["ip", "link", "delete", router_name(lab)])
@@ -61,7 +61,7 @@ def _routing_table(lab: str) -> str:
 
 def _has_carrier(device: str) -> bool:
     """Return whether a TUN device has a carrier, which means that a process holds it open."""
-    return (LINKS / device / "carrier").read_text().strip() == "1"
+    return (INTERFACES_DIR / device / "carrier").read_text().strip() == "1"
 
 
 def _start_router(lab: str) -> None:

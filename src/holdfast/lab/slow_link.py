@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from holdfast.lab import frames, namespaces
-from holdfast.lab.computer import LINKS, detach, run, run_main, run_unchecked
+from holdfast.lab.computer import INTERFACES_DIR, detach, run, run_main, run_unchecked
 from holdfast.lab.network import remove_link
 from holdfast.lab.plan import LabError, bridge_name, delayed_link_name, link_name, relay_link_name
 from holdfast.lab.processes import read_cmdline, read_process_table
@@ -81,7 +81,7 @@ def stop_all_delays(lab: str, hosts: Sequence[str]) -> list[str]:
 
 def count_frames(lab: str, host: str) -> int:
     """Return the number of frames that went through the slow link."""
-    counters = LINKS / relay_link_name(lab, host) / "statistics"
+    counters = INTERFACES_DIR / relay_link_name(lab, host) / "statistics"
     with suppress(FileNotFoundError):
         return sum(int((counters / name).read_text()) for name in ("rx_packets", "tx_packets"))
     return 0
@@ -114,7 +114,7 @@ def create_veth_pair(lab: str, host: str) -> None:
     machine_link = link_name(lab, host)
     delayed_link = delayed_link_name(lab, host)
     relay_link = relay_link_name(lab, host)
-    mtu = (LINKS / machine_link / "mtu").read_text().strip()
+    mtu = (INTERFACES_DIR / machine_link / "mtu").read_text().strip()
     run(["ip", "link", "add", delayed_link, "mtu", mtu, "type", "veth", "peer", "name", relay_link, "mtu", mtu])
     for link in (delayed_link, relay_link):
         run(["ip", "link", "set", link, "addrgenmode", "none", "arp", "off"])
@@ -131,13 +131,13 @@ def restore_link(lab: str, host: str) -> None:
 
 def link_exists(name: str) -> bool:
     """Return whether this computer has a network interface of this name."""
-    return (LINKS / name).exists()
+    return (INTERFACES_DIR / name).exists()
 
 
 def master_of(name: str) -> str:
     """Return the bridge that an interface belongs to, or "" if there is none."""
     with suppress(OSError):
-        return (LINKS / name / "master").readlink().name
+        return (INTERFACES_DIR / name / "master").readlink().name
     return ""
 
 

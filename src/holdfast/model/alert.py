@@ -28,12 +28,12 @@ class Alert:
     """
 
     name: str
-    when: str
-    what: str
+    expression: str
+    message: str
     remedy: str
     for_s: int = 60
     urgent: bool = False
-    follows: bool = False
+    muted_by_dead_host: bool = False
     topic_label: str = ""
 
     @property
@@ -57,7 +57,10 @@ STANDBY_NOT_READY = Alert(
 def alerts_for_two_sites(alerts: tuple[Alert, ...]) -> tuple[Alert, ...]:
     """Return a database's alerts, restricted to the site in charge, and add `STANDBY_NOT_READY` to them."""
     standby = 'holdfast_member_role{role="standby host"}'
-    return (*(replace(alert, when=f"{alert.when} unless on () {standby}") for alert in alerts), STANDBY_NOT_READY)
+    return (
+        *(replace(alert, expression=f"{alert.expression} unless on () {standby}") for alert in alerts),
+        STANDBY_NOT_READY,
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,9 +68,9 @@ class ActiveAlert:
     """An alert that is firing. ``runbook`` is the command that prints the alert's section of the runbook."""
 
     name: str
-    what: str
+    message: str
     remedy: str
-    since: datetime
+    started_at: datetime
     urgent: bool
     runbook: str = ""
     runbook_url: str = ""
@@ -76,9 +79,9 @@ class ActiveAlert:
         """Return the alert as stable JSON data, with its time in UTC."""
         return {
             "name": self.name,
-            "what": self.what,
+            "what": self.message,
             "remedy": self.remedy,
-            "since": self.since.astimezone(UTC).isoformat(),
+            "since": self.started_at.astimezone(UTC).isoformat(),
             "urgent": self.urgent,
             "runbook": self.runbook,
             "runbook_url": self.runbook_url,

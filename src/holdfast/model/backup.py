@@ -9,7 +9,7 @@ from holdfast.model.probes import Output
 from holdfast.model.task import Task
 
 # The folder in which every server keeps an encrypted copy of the cluster's state.
-STATE = "/var/lib/holdfast/state"
+STATE_FOLDER = "/var/lib/holdfast/state"
 # The reason why a rotation does not replace the backup encryption key.
 KEY_NOT_ROTATED_REASON = (
     "all backups are encrypted with it. It is useless without access to them: replace the credentials of any storage "
@@ -44,7 +44,7 @@ def parse_full_backup(record: Mapping[str, Any]) -> Backup:
 
 
 @dataclass(frozen=True, slots=True)
-class Backups:
+class BackupListing:
     """The backups of one database in one repository, oldest first.
 
     - ``database``: the name of the database's members, as in `Member.component`.
@@ -59,15 +59,15 @@ class Backups:
     """
 
     database: str
-    place: str
+    location: str
     backups: tuple[Backup, ...] = ()
     newest: datetime | None = None
     gaps: tuple[tuple[datetime, datetime], ...] = ()
-    proven: datetime | None = None
+    tested_at: datetime | None = None
     problem: str = ""
-    is_cut: bool = False
+    ends_at_gap: bool = False
     number: int = 0
-    fault: str = ""
+    newest_backup_problem: str = ""
 
     @property
     def oldest(self) -> datetime | None:
@@ -79,7 +79,7 @@ class Backups:
         """The reason why the repository cannot restore the newest data; "" if it can."""
         if self.problem:
             return self.problem
-        if self.is_cut:
+        if self.ends_at_gap:
             return "its archive has a gap"
         return "" if self.backups else "no backup yet"
 
@@ -87,12 +87,12 @@ class Backups:
         """Return the listing as stable JSON data; times are in UTC, and None means never."""
         return {
             "database": self.database,
-            "place": self.place,
+            "place": self.location,
             "restorable_from": _format_time(self.oldest),
             "restorable_to": _format_time(self.newest),
             "gaps": [{"from": _format_time(begin), "to": _format_time(end)} for begin, end in self.gaps],
-            "proven": _format_time(self.proven),
-            "problem": self.unrestorable_reason or self.fault,
+            "proven": _format_time(self.tested_at),
+            "problem": self.unrestorable_reason or self.newest_backup_problem,
             "backups": [
                 asdict(backup) | {"begun": _format_time(backup.begun), "ended": _format_time(backup.ended)}
                 for backup in self.backups
@@ -112,8 +112,8 @@ class Inventory:
     """
 
     argv: tuple[str, ...]
-    read: Callable[[Output], tuple[Backups, ...]]
-    expected: frozenset[str]
+    read: Callable[[Output], tuple[BackupListing, ...]]
+    expected_databases: frozenset[str]
     # Long enough to list the whole archive of a distant repository. The program gives up much sooner on a repository
     # that does not respond.
     timeout_s: float = 600.0
@@ -153,31 +153,33 @@ class StateCopy:
     - ``argv``: the command, run as root, that copies all files of the state into the empty folder ``target``.
     """
 
-    place: str
+    location: str
     package: str
     files: Mapping[str, str]
     argv: tuple[str, ...]
     target: str
 
 
-def merge_inventories(inventories: tuple[tuple[Backups, ...], ...]) -> tuple[Backups, ...]:
+def merge_inventories(inventories: tuple[tuple[BackupListing, ...], ...]) -> tuple[BackupListing, ...]:
     """Merge the listings of several members into one for each database and repository.
 
     Of two listings, one that has backups is preferred, because the other member may not have reached the repository.
     After that, one that reports a problem is preferred. The last criterion is the earlier ``newest``, since both
     members agree that this time can be restored.
     """
-    by_repository: dict[tuple[str, str], Backups] = {}
+    by_repository: dict[tuple[str, str], BackupListing] = {}
     for listing in (entry for inventory in inventories for entry in inventory):
-        key = (listing.database, listing.place)
+        key = (listing.database, listing.location)
         previous = by_repository.get(key, listing)
         # Each host records only its own restore tests.
-        proven = max((candidate.proven for candidate in (previous, listing) if candidate.proven), default=None)
+        proven = max((candidate.tested_at for candidate in (previous, listing) if candidate.tested_at), default=None)
         by_repository[key] = replace(
-            min(previous, listing, key=_merge_rank), proven=proven, fault=previous.fault or listing.fault
+            min(previous, listing, key=_merge_rank),
+            tested_at=proven,
+            newest_backup_problem=previous.newest_backup_problem or listing.newest_backup_problem,
         )
     return tuple(by_repository[key] for key in sorted(by_repository))
 
 
-def _merge_rank(listing: Backups) -> tuple[bool, bool, float]:
+def _merge_rank(listing: BackupListing) -> tuple[bool, bool, float]:
     return not listing.backups, not listing.problem, listing.newest.timestamp() if listing.newest else float("inf")

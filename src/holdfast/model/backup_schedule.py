@@ -29,12 +29,12 @@ def last_scheduled(now: float, schedule: str) -> float:
     return today if today <= now else today - DAY_S
 
 
-def is_backup_due(now: float, schedule: str, newest_begun: float) -> bool:
+def is_backup_due(now: float, schedule: str, newest_begun_at: float) -> bool:
     """Return whether no backup has begun since the last scheduled time.
 
-    ``newest_begun`` is the time at which the newest backup began, or 0 if there is no backup.
+    ``newest_begun_at`` is the time at which the newest backup began, or 0 if there is no backup.
     """
-    return newest_begun < last_scheduled(now, schedule)
+    return newest_begun_at < last_scheduled(now, schedule)
 
 
 def is_due(now: float, last_run: float, period_s: float) -> bool:
@@ -42,13 +42,13 @@ def is_due(now: float, last_run: float, period_s: float) -> bool:
     return now - last_run > period_s - min(period_s / 6, HOUR_S) or last_run > now + SKEW_S
 
 
-def retry_at(begun: float, failed: float, *, was_retry: bool) -> float:
+def retry_at(begun_at: float, failed_at: float, *, was_retry: bool) -> float:
     """Return when a failed backup may be retried. Backups started by an operator do not wait for this time.
 
     The first retry comes soon, because a single failure usually means that a host restarted during the backup.
     """
-    backoff_s = RETRY_FACTOR * (failed - begun) if was_retry else 0.0
-    return failed + min(max(backoff_s, MIN_RETRY_S), MAX_RETRY_S)
+    backoff_s = RETRY_FACTOR * (failed_at - begun_at) if was_retry else 0.0
+    return failed_at + min(max(backoff_s, MIN_RETRY_S), MAX_RETRY_S)
 
 
 def retention_start(backup_times: Iterable[float], now: float, keep_s: float) -> float:

@@ -36,27 +36,28 @@ def stalled_timer_warnings(last_run: float, now: float, after_s: float = STALLED
         yield Code.BACKUP_TIMER_STALLED, f"the backup timer has not run since {format_utc_minute(last_run)}"
 
 
-def failed_backup_warnings(subject: str, reason: str, newest: float = 0) -> Iterator[CodedWarning]:
-    """Warn of a failed backup, unless ``reason`` is empty. ``newest`` is the time of the last good backup."""
+def failed_backup_warnings(subject: str, reason: str, last_good_at: float = 0) -> Iterator[CodedWarning]:
+    """Warn of a failed backup, unless ``reason`` is empty. ``last_good_at`` is the time of the last good backup."""
     if reason:
-        last = f" (the last good one is from {format_utc_minute(newest)})" if newest else ""
+        last = f" (the last good one is from {format_utc_minute(last_good_at)})" if last_good_at else ""
         yield Code.BACKUP_FAILED, f"the backup {subject} failed{last}: {reason}"
 
 
-def overdue_backup_warnings(subject: str, newest: float, now: float) -> Iterator[CodedWarning]:
+def overdue_backup_warnings(subject: str, newest_at: float, now: float) -> Iterator[CodedWarning]:
     """Warn of a daily backup that was missed."""
-    if newest and now - newest > OVERDUE_AFTER_S:
-        yield Code.BACKUP_OVERDUE, f"the newest backup {subject} is from {format_utc_minute(newest)}"
+    if newest_at and now - newest_at > OVERDUE_AFTER_S:
+        yield Code.BACKUP_OVERDUE, f"the newest backup {subject} is from {format_utc_minute(newest_at)}"
 
 
 def archiving_warnings(
-    log_name: str, repository: str, since: float, now: float, reason: str = ""
+    log_name: str, repository: str, failing_since: float, now: float, reason: str = ""
 ) -> Iterator[CodedWarning]:
     """Warn of WAL or binlog that has not reached a repository for too long."""
-    if since and now - since > ARCHIVE_LAG_S:
+    if failing_since and now - failing_since > ARCHIVE_LAG_S:
         yield (
             Code.ARCHIVING_FAILING,
-            f"{log_name} has not reached {repository} since {format_utc_minute(since)}" + (reason and f": {reason}"),
+            f"{log_name} has not reached {repository} since {format_utc_minute(failing_since)}"
+            + (reason and f": {reason}"),
         )
 
 
@@ -77,7 +78,7 @@ def restore_test_fact(tests: RestoreTests) -> dict[str, str]:
     return {"proven": str(max(times))} if times else {}
 
 
-def state_fault(repository: str, upload: Mapping[str, Any]) -> str:
+def state_upload_problem(repository: str, upload: Mapping[str, Any]) -> str:
     """Return the reason why a repository lacks the cluster's state, or "".
 
     ``upload`` is the record of the last upload. Its key "why" holds the error. Its key "foreign" is true if the

@@ -10,25 +10,27 @@ Argv = tuple[str, ...]
 
 
 def data_task(
-    member: Member, argv: Argv, description: str, reason: str, fact: str, requested_at: datetime, aside: bool
+    member: Member, argv: Argv, description: str, reason: str, fact: str, requested_at: datetime, low_priority: bool
 ) -> Task:
     """Return a task that interrupts no clients, and may run as long as the amount of data requires.
 
     The task is done when the member's reading has a time under ``fact`` that is not before ``requested_at``.
     """
-    return Task(member, argv, description, reason, "", until_done(member, fact, requested_at), DATA_TIMEOUT_S, aside)
+    return Task(
+        member, argv, description, reason, "", until_done(member, fact, requested_at), DATA_TIMEOUT_S, low_priority
+    )
 
 
 def backup_task(member: Member, argv: Argv, description: str, reason: str, requested_at: datetime) -> Task:
     """Return the task that makes a backup now."""
-    return data_task(member, argv, description, reason, "newest_backup", requested_at, aside=True)
+    return data_task(member, argv, description, reason, "newest_backup", requested_at, low_priority=True)
 
 
 def restore_test_task(member: Member, argv: Argv, database: str, requested_at: datetime) -> Task:
     """Return the task that runs a restore test now."""
     description = f"a backup is restored on {member.host} beside {database}, read, and removed"
     reason = "only a restore shows that a backup works; this host serves no writes"
-    return data_task(member, argv, description, reason, "proven", requested_at, aside=True)
+    return data_task(member, argv, description, reason, "proven", requested_at, low_priority=True)
 
 
 def partial_restore_task(
@@ -40,11 +42,11 @@ def partial_restore_task(
     """
     description = f"{'.'.join(filter(None, part))} is restored into the running {database} on {member.host}"
     reason = "it is taken from a temporary copy beside the database; nothing is overwritten"
-    return data_task(member, argv, description, reason, fact, requested_at, aside=False)
+    return data_task(member, argv, description, reason, fact, requested_at, low_priority=False)
 
 
 def open_copy_task(member: Member, argv: Argv, database: str, fact: str, requested_at: datetime) -> Task:
     """Return the task that restores a copy of the database for inspection."""
     description = f"a copy of {database} is restored on {member.host}, beside the database"
     reason = "it does not affect production or its backups; it is removed after a week, or when a new one is made"
-    return data_task(member, argv, description, reason, fact, requested_at, aside=False)
+    return data_task(member, argv, description, reason, fact, requested_at, low_priority=False)

@@ -13,7 +13,7 @@ from holdfast.model.terms import Terms
 
 Protocol = Literal["tcp", "udp", "vrrp"]
 # The interface that carries a host's address in a cluster with WireGuard.
-TUNNEL = "wg-holdfast"
+TUNNEL_INTERFACE = "wg-holdfast"
 # When a host finds its firewall flushed and reloads it, it also loads the files *.nft in this folder.
 FIREWALL_TABLES = "/etc/holdfast/firewall.d"
 # The largest packet that the tunnel sends between public addresses: the smallest MTU that providers have.
@@ -65,9 +65,9 @@ class Need:
     kind: str
     layer: str = ""
     scope: Literal["any", "here", "other site"] = "any"
-    first: bool = True
+    starts_first: bool = True
     optional: bool = False
-    flow: bool = True
+    connects: bool = True
     account: str = ""
 
 
@@ -119,7 +119,7 @@ class Declaration:
     peers: tuple[Peer, ...] = ()
     ports: tuple[int, ...] = ()
     user: str = ""
-    untrusted: tuple[UntrustedUser, ...] = ()
+    untrusted_users: tuple[UntrustedUser, ...] = ()
     identities: tuple[str, ...] = ()
     admissions: tuple[Admission, ...] = ()
 
@@ -192,7 +192,7 @@ class Context:
     bindings: tuple[Binding[Terms], ...]
     accounts: tuple[str, ...]
     flows: tuple[Flow, ...]
-    outgoing: EgressRules
+    egress: EgressRules
     identities: tuple[str, ...]
 
     @property
@@ -200,7 +200,7 @@ class Context:
         """The options of the member's layer."""
         return self.layer.options
 
-    def bound(self, terms: type[T]) -> tuple[Binding[T], ...]:
+    def bindings_of(self, terms: type[T]) -> tuple[Binding[T], ...]:
         """Return this member's bindings to the services with terms of the given class, sorted by host."""
         return bindings_of_kind(self.bindings, terms)
 
@@ -209,10 +209,12 @@ class Context:
 
         The second list starts with another server on each host, which spreads the load.
         """
-        local = [f"127.0.0.1:{binding.offer.port}" for binding in self.bound(terms) if binding.host == self.host]
+        local = [
+            f"127.0.0.1:{binding.offer.port}" for binding in self.bindings_of(terms) if binding.host == self.host
+        ]
         remote = [
             f"{binding.host.address}:{binding.offer.port}"
-            for binding in self.bound(terms)
+            for binding in self.bindings_of(terms)
             if binding.host != self.host
         ]
         offset = self.peers.index(self.host) % max(len(remote), 1)
@@ -226,8 +228,8 @@ class Drain:
     ``settle_s`` is the time that clients get to finish their requests after ``drain_argv``.
     """
 
-    out: tuple[str, ...]
-    back: tuple[str, ...]
+    drain_argv: tuple[str, ...]
+    undrain_argv: tuple[str, ...]
     settle_s: float = 1.0
 
 

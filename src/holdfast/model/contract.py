@@ -81,9 +81,9 @@ class Leading:
     roles: tuple[str, ...] = ()
     standby_roles: tuple[str, ...] = ()
     switchover: Callable[[Context, str], Task] | None = None
-    in_place: Callable[[str], str] = lambda _diffs: ""
+    in_place_reason: Callable[[str], str] = lambda _diffs: ""
     violations: Callable[[Mapping[Member, Reading]], tuple[str, ...]] = lambda _readings: ()
-    irreplaceable: Callable[[Mapping[Member, Reading]], str] = lambda _others: ""
+    irreplaceable_reason: Callable[[Mapping[Member, Reading]], str] = lambda _others: ""
     begin_term: Callable[[Term], tuple[str, ...]] | None = None
     open_gate: tuple[str, ...] = ()
 
@@ -110,8 +110,8 @@ class Membership:
     - ``forget_sites``: the idempotent command that removes the traces of a second site from the member's data.
     """
 
-    data: Callable[[Context], tuple[str, ...]] = lambda _context: ()
-    disposable: Callable[[Context], tuple[str, ...]] = lambda _context: ()
+    data_folders: Callable[[Context], tuple[str, ...]] = lambda _context: ()
+    disposable_folders: Callable[[Context], tuple[str, ...]] = lambda _context: ()
     replicated: bool = False
     archives: Callable[[Spec, Layer], tuple[str, ...]] = lambda _spec, _layer: ()
     history: Callable[[Context], History | None] = lambda _context: None
@@ -139,7 +139,7 @@ class Releases:
 
     source: Callable[[Layer], str] = lambda _layer: ""
     recipe: Callable[[Layer, Callable[[str], str]], Recipe | None] = lambda _layer, _read: None
-    prepared: Callable[[Context], PreparedReleasesQuery | None] | None = None
+    prepared_query: Callable[[Context], PreparedReleasesQuery | None] | None = None
     command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
     host_command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
     weaknesses: Callable[[Spec, Layer, Tree], Iterable[Finding]] = lambda _spec, _layer, _tree: ()
@@ -273,7 +273,7 @@ class Component:
     allows_several_layers: bool = False
     two_sites: bool = False
     options: type[Options] = Options
-    beside: str = ""
+    beside_kind: str = ""
     vital: bool = True
     system: bool = False
     drain: Callable[[Context, Member], Drain | None] | None = None

@@ -44,10 +44,10 @@ class Symptom:
 
     rank: Rank
     pattern: str
-    what: str
+    description: str
     remedy: str = ""
     unit: str = ""
-    is_host: bool = False
+    reports_silent_host: bool = False
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -56,20 +56,20 @@ class Event:
 
     at: datetime
     host: str
-    what: str
+    description: str
     remedy: str
     line: str
-    times: int = 1
+    count: int = 1
 
     def as_json(self) -> dict[str, Any]:
         """Return the event as stable JSON data, with its time in UTC."""
         return {
             "at": self.at.astimezone(UTC).isoformat(timespec="milliseconds"),
             "host": self.host,
-            "what": self.what,
+            "what": self.description,
             "remedy": self.remedy,
             "line": self.line,
-            "times": self.times,
+            "times": self.count,
         }
 
 
@@ -77,16 +77,16 @@ class Event:
 class Diagnosis:
     """The events of an outage, divided by their part in it. Each group is in the order of time."""
 
-    first: Event | None
-    others: tuple[Event, ...] = ()
-    followed: tuple[Event, ...] = ()
-    noticed: tuple[Event, ...] = ()
+    first_cause: Event | None
+    other_failures: tuple[Event, ...] = ()
+    consequences: tuple[Event, ...] = ()
+    customer_effects: tuple[Event, ...] = ()
 
     def as_json(self) -> dict[str, Any]:
         """Return the diagnosis as stable JSON data."""
         return {
-            "first": self.first and self.first.as_json(),
-            "others": [event.as_json() for event in self.others],
-            "followed": [event.as_json() for event in self.followed],
-            "noticed": [event.as_json() for event in self.noticed],
+            "first": self.first_cause and self.first_cause.as_json(),
+            "others": [event.as_json() for event in self.other_failures],
+            "followed": [event.as_json() for event in self.consequences],
+            "noticed": [event.as_json() for event in self.customer_effects],
         }

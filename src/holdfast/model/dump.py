@@ -19,13 +19,13 @@ BATCH_BYTES = 2**20
 STATEMENT_BYTES_MAX = 2**30
 # Appended to an application's account name, for the account and database of a trial import.
 TRIAL_SUFFIX = "-trial"
-TRUNCATED = "the dump is truncated: its last lines are missing. Export or copy it again"
+TRUNCATED_MESSAGE = "the dump is truncated: its last lines are missing. Export or copy it again"
 _BLANK = re.compile(rb"\s*+")
 Rows: TypeAlias = tuple[tuple[Any, ...], ...]
 # Returns whether a text fits into a column. Dumps turn strict mode off, so a longer text is silently truncated.
-Fits: TypeAlias = Callable[[bytes], bool]
+FitsColumn: TypeAlias = Callable[[bytes], bool]
 # Takes a table name, a text from one of its rows, and the column's `FitsColumn`; returns the text to load.
-Edit: TypeAlias = Callable[[str, bytes, Fits], bytes]
+EditText: TypeAlias = Callable[[str, bytes, FitsColumn], bytes]
 
 
 class DumpError(KnownError):
@@ -83,13 +83,13 @@ class DumpContents:
     """
 
     rows: dict[str, int] = field(default_factory=dict)
-    changed: dict[str, dict[str, None]] = field(default_factory=dict)
+    changes: dict[str, dict[str, None]] = field(default_factory=dict)
     size_bytes: int = 0
     views: set[str] = field(default_factory=set)
 
     def record_change(self, sentence: str, name: str) -> None:
         """Record that the object ``name`` is not loaded verbatim; ``sentence`` describes the change."""
-        self.changed.setdefault(sentence, {})[name] = None
+        self.changes.setdefault(sentence, {})[name] = None
 
     def add_rows(self, table: str, rows: int) -> None:
         """Add to the row count of a table."""
@@ -127,10 +127,10 @@ class Dumps:
 
     recognizes: Callable[[bytes], bool]
     format_description: str
-    export: str
+    export_command: str
     import_bytes_per_s: float
     read: Callable[[Iterable[bytes]], DumpContents]
-    portable: Callable[[Iterable[bytes]], Iterator[bytes] | None]
+    make_portable: Callable[[Iterable[bytes]], Iterator[bytes] | None]
     server_address: bytes
     existing_tables: Callable[[str], SqlScript[tuple[str, ...]]]
     load: Load
@@ -138,7 +138,7 @@ class Dumps:
     clean: Callable[[str], SqlScript[None]] | None = None
     load_target: Callable[[str], str] | None = None
     texts: Callable[[Iterable[bytes], str], Iterator[bytes]] | None = None
-    load_with_edits: Callable[[Edit], Load] | None = None
+    load_with_edits: Callable[[EditText], Load] | None = None
 
 
 def batch_inserts(statements: Iterable[Statement], prefix: bytes = b"", suffix: bytes = b"") -> Iterator[Statement]:
@@ -177,10 +177,10 @@ class DumpBuffer:
 
     def __init__(self, pieces: Iterable[bytes]) -> None:
         self._pieces: Iterator[bytes] = filter(None, pieces)
-        self.buffer, self.at, self.line = b"", 0, 1
+        self.buffer, self.position, self.line = b"", 0, 1
 
     def __len__(self) -> int:
-        return len(self.buffer) - self.at
+        return len(self.buffer) - self.position
 
     def read_more(self) -> bool:
         """Read more input, doubling the buffer so that a long text is rarely copied. Return False at the end.
@@ -190,17 +190,17 @@ class DumpBuffer:
         if len(self) > STATEMENT_BYTES_MAX:
             raise DumpError(f"the statement or row on line {self.line} is too long to load: the dump is damaged")
         wanted_bytes = min(len(self), STATEMENT_BYTES_MAX - len(self))
-        pieces, added_bytes = [self.buffer[self.at :]], 0
+        pieces, added_bytes = [self.buffer[self.position :]], 0
         while added_bytes <= wanted_bytes and (piece := next(self._pieces, b"")):
             pieces.append(piece)
             added_bytes += len(piece)
-        self.buffer, self.at = b"".join(pieces), 0
+        self.buffer, self.position = b"".join(pieces), 0
         return added_bytes > 0
 
     def take(self, size: int) -> bytes:
         """Consume and return up to ``size`` buffered bytes."""
-        taken = self.buffer[self.at : self.at + size]
-        self.at += len(taken)
+        taken = self.buffer[self.position : self.position + size]
+        self.position += len(taken)
         self.line += taken.count(b"\n")
         return taken
 
@@ -222,21 +222,21 @@ class DumpBuffer:
 
     def find(self, needle: bytes, start: int = 0) -> int:
         """Return the offset of the next ``needle``, reading more input as needed; -1 if there is none."""
-        while (position := self.buffer.find(needle, self.at + start)) < 0:
+        while (position := self.buffer.find(needle, self.position + start)) < 0:
             start = max(start, len(self) - len(needle) + 1)
             if not self.read_more():
                 return -1
-        return position - self.at
+        return position - self.position
 
     def skip_matches(self, pattern: re.Pattern[bytes], start: int) -> int:
         """Return the offset after repeated matches of ``pattern`` from ``start``. It reads no more input."""
-        while (match := pattern.match(self.buffer, self.at + start)) and match.end() > self.at + start:
-            start = match.end() - self.at
+        while (match := pattern.match(self.buffer, self.position + start)) and match.end() > self.position + start:
+            start = match.end() - self.position
         return start
 
     def skip_blanks(self) -> None:
         """Consume leading whitespace."""
-        while blank := _BLANK.match(self.buffer, self.at):
-            self.take(blank.end() - self.at)
+        while blank := _BLANK.match(self.buffer, self.position):
+            self.take(blank.end() - self.position)
             if len(self) or not self.read_more():
                 return

@@ -18,7 +18,7 @@ class UntrustedUser:
     """
 
     user: User
-    uses: tuple[str, ...] = ()
+    allowed_kinds: tuple[str, ...] = ()
     ids: tuple[int, int] | None = None
     layer: str = ""
     blocked_ports: tuple[int, ...] = ()
@@ -33,8 +33,8 @@ class AllowedPorts:
     """
 
     untrusted: UntrustedUser
-    own: tuple[int, ...]
-    uses: tuple[tuple[str, int], ...]
+    own_ports: tuple[int, ...]
+    endpoints: tuple[tuple[str, int], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,4 +53,4 @@ class EgressRules:
     allowed: tuple[AllowedPorts, ...]
     unauthenticated: tuple[UnauthenticatedPort, ...]
     ports: tuple[int, ...]
-    closed: tuple[int, ...]
+    private_ports: tuple[int, ...]

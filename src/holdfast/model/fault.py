@@ -37,7 +37,7 @@ class Injection:
     ``evidence`` finds its proof.
     """
 
-    place: str
+    host: str
     inject: tuple[Argv, ...]
     heal: tuple[Argv, ...]
     evidence: tuple[Evidence, ...]
@@ -63,7 +63,7 @@ class Hypervisor(Protocol):
     ``snapshot`` and ``memory``.
     """
 
-    def lacks(self, capability: str) -> str:
+    def unavailable_reason(self, capability: str) -> str:
         """Return the reason why a capability is unavailable, or "" if it is available."""
 
     def power_off(self, *hosts: str) -> Injection:
@@ -84,7 +84,7 @@ class Hypervisor(Protocol):
         SSH from this computer always passes.
         """
 
-    def lose(self, hosts: Sequence[str], percent: int) -> Injection:
+    def drop_frames(self, hosts: Sequence[str], percent: int) -> Injection:
         """Drop ``percent`` of the frames to and from ``hosts``, except those of SSH from this computer.
 
         A frame between two of these hosts runs that risk only once.

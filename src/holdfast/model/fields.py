@@ -141,7 +141,7 @@ def check_domain(value: str) -> str:
     )
 
 
-def check_site_name(value: str) -> str:
+def check_app_domain(value: str) -> str:
     """Validate an application's DNS name or wildcard, and return it in lower case."""
     if re.fullmatch(rf"(?=.{{1,253}}$)(\*\.(?=.*\.))?{DOMAIN}", value):
         return value.lower()
@@ -192,7 +192,7 @@ def check_command(value: str) -> str:
     return line
 
 
-def _check_program(program: str, rest: str) -> None:
+def _check_program(program: str, arguments_placeholder: str) -> None:
     """Reject a program that systemd would not start, or would not start as the application's user.
 
     Hints show ``arguments_placeholder`` instead of the real arguments, which may contain a password.
@@ -201,7 +201,11 @@ def _check_program(program: str, rest: str) -> None:
     if not re.search("[A-Za-z]", program) or program[0] == "#" or not (program.isascii() or program[0] == "/"):
         raise FieldError("must begin with a program", example)
     if program[0] in _SYSTEMD_PREFIXES:
-        hint = example if program.startswith("--") else f"write {program.lstrip(_SYSTEMD_PREFIXES)}{rest}"
+        hint = (
+            example
+            if program.startswith("--")
+            else f"write {program.lstrip(_SYSTEMD_PREFIXES)}{arguments_placeholder}"
+        )
         raise FieldError(f"must begin with a program, not with {program[0]!r}", hint)
     if program.endswith("/") or re.fullmatch("/[^/]*/(s?bin|local|local/s?bin)|/(s?bin|etc|opt|usr|var)", program):
         raise FieldError(f"must begin with a program; {quote_input(program)} is a directory", example)
@@ -212,25 +216,25 @@ def _check_program(program: str, rest: str) -> None:
     if "/" in program and not program.startswith("/"):
         raise FieldError(
             f"must begin with a program's name or absolute path, not {quote_input(program)}",
-            _interpreter_hint(program, rest),
+            _interpreter_hint(program, arguments_placeholder),
         )
 
 
-def _interpreter_hint(program: str, rest: str) -> str:
+def _interpreter_hint(program: str, arguments_placeholder: str) -> str:
     """Return a hint on how to start a program that was given by a relative path."""
     if program.startswith("~"):
         return "the application has no home directory: write the absolute path"
     bare = program.removeprefix("./")
     runner = _INTERPRETERS.get(bare.rpartition(".")[2], "env")
-    return f"write {runner} {program if runner == 'env' else bare}{rest}"
+    return f"write {runner} {program if runner == 'env' else bare}{arguments_placeholder}"
 
 
-def size_validator(example: str, units: tuple[str, ...], none: str = "") -> Callable[[Any], str]:
+def size_validator(example: str, units: tuple[str, ...], special_value: str = "") -> Callable[[Any], str]:
     """Return a validator of sizes: a positive integer with one of ``units``, or else the text ``special_value``."""
 
     def check(value: Any) -> str:
         text = str(value)
-        if (none and text == none) or re.fullmatch(f"[1-9][0-9]{{0,5}}({'|'.join(units)})", text):
+        if (special_value and text == special_value) or re.fullmatch(f"[1-9][0-9]{{0,5}}({'|'.join(units)})", text):
             return text
         match = re.fullmatch(rf"([0-9]{{1,15}}(?:\.[0-9]+)?) *(?:([{_SIZE_PREFIXES}])(?:i?b?))?", text.lower())
         # Echo the value only if it looks like a size.
@@ -282,7 +286,7 @@ def check_sub_folder(value: str) -> str:
     )
 
 
-def check_site_folder(value: str) -> str:
+def check_document_root(value: str) -> str:
     """Validate a document root: a path inside the application's directory, or where a package installs it."""
     root = next((prefix for prefix in ("/usr/share/", "/var/lib/") if value.startswith(prefix)), "")
     if folder := _normalize_relative_path(value.removeprefix(root)):
@@ -317,13 +321,13 @@ Duration = Annotated[str, matching(r"[1-9][0-9]{0,4}(s|min|h)", "a time such as 
 Interface = Annotated[str, AfterValidator(check_interface), _pattern_schema(INTERFACE)]
 PackageName = Annotated[str, AfterValidator(check_package), _pattern_schema(PACKAGE)]
 Domain = Annotated[str, AfterValidator(check_domain), Field(json_schema_extra={"format": "hostname"})]
-SiteName = Annotated[str, AfterValidator(check_site_name)]
+AppDomain = Annotated[str, AfterValidator(check_app_domain)]
 UrlPath = Annotated[str, AfterValidator(check_url_path), _pattern_schema(URL_PATH)]
 BodySize = Annotated[
-    str, PlainValidator(size_validator("16m", ("k", "m", "g"), none="0")), size_schema("k", "m", "g")
+    str, PlainValidator(size_validator("16m", ("k", "m", "g"), special_value="0")), size_schema("k", "m", "g")
 ]
 SubFolder = Annotated[str, AfterValidator(check_sub_folder)]
-KeptFolders = Annotated[
+DataFolders = Annotated[
     tuple[SubFolder, ...],
     Field(
         description="Directories that it writes to, relative to /var/lib/app (or /var/lib/app-NAME). They are backed "
@@ -338,7 +342,7 @@ Server = Annotated[
     matching("[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]{1,5})?", "a name or NAME:PORT, without https://"),
     AfterValidator(_check_port),
 ]
-SiteFolder = Annotated[str, AfterValidator(check_site_folder)]
+DocumentRoot = Annotated[str, AfterValidator(check_document_root)]
 Command = Annotated[str, AfterValidator(check_length), AfterValidator(check_command)]
 # A complete shell command line.
 ShellCommand = Annotated[str, AfterValidator(check_length), Field(min_length=1)]

@@ -30,8 +30,8 @@ class Finding:
     - ``subject``: identifies the problem from one run of that check to the next.
     """
 
-    what: str
-    where: str = ""
+    message: str
+    location: str = ""
     remedy: str = ""
     severity: Severity = Severity.MEDIUM
     hosts: tuple[str, ...] = ()

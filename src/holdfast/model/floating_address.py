@@ -12,7 +12,7 @@ _UNREACHABLE_HINT = (
 
 def find_vip_error(site: Spec) -> tuple[str, str] | None:
     """Return an error message and a hint if the site's floating address is invalid; otherwise None."""
-    vip = site.entry.vip
+    vip = site.edge.vip
     if not _is_reachable(site):
         return f"vip {vip} lies outside the network {site.network}", _UNREACHABLE_HINT
     if vip in (str(site.network.network_address), str(site.network.broadcast_address)):
@@ -28,7 +28,7 @@ def _is_reachable(site: Spec) -> bool:
     The file does not give the size of a block of public addresses, so /24 is assumed. With a larger block, the user
     may have to set the option ``interface``.
     """
-    entry = site.entry
+    entry = site.edge
     if not entry.vip or entry.moved_by_provider or entry.interface or IPv4Address(entry.vip) in site.network:
         return True
     block = IPv4Network(f"{entry.vip}/24", strict=False)

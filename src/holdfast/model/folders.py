@@ -8,10 +8,10 @@ import re
 
 from pydantic import Field
 
-from holdfast.model.spec import Layer, Options, SiteOptions, Spec
+from holdfast.model.spec import ApplicationOptions, Layer, Options, Spec
 
 # The parent of all mount points. Only root can write to it, so no entry can be an untrusted symlink.
-ROOT = "/srv/files"
+MOUNT_ROOT = "/srv/files"
 # An application's user has the same UID on every host, because a shared folder stores numeric owners only.
 # The range is in the middle of the system UIDs (100 to 999), because Debian's tools allocate from both ends.
 FIRST_UID, UID_COUNT = 400, 400
@@ -33,12 +33,14 @@ class SharedFolderOptions(Options):
 
 def mount_point(layer_name: str) -> str:
     """Return the mount point of a layer of kind files."""
-    return f"{ROOT}/{layer_name}"
+    return f"{MOUNT_ROOT}/{layer_name}"
 
 
 def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
     """Map each shared folder of an application, as written in its options, to its path under the mount point."""
-    layers_by_folder = application.options.shared_files(spec) if isinstance(application.options, SiteOptions) else {}
+    layers_by_folder = (
+        application.options.shared_files(spec) if isinstance(application.options, ApplicationOptions) else {}
+    )
     # The folder that is named like the layer gets no suffix. The suffixes of other folders are unambiguous, because
     # the names of layers and folders cannot contain a plus sign.
     unsuffixed = next(
@@ -54,12 +56,12 @@ def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
 def applications_using(spec: Spec, files_layer: Layer) -> tuple[Layer, ...]:
     """Return the applications that have folders in a layer of kind files, sorted by name."""
     applications = (
-        application for application in spec.layers.values() if isinstance(application.options, SiteOptions)
+        application for application in spec.layers.values() if isinstance(application.options, ApplicationOptions)
     )
     return tuple(
         application
         for application in applications
-        if files_layer.name in SiteOptions.of(application).shared_files(spec).values()
+        if files_layer.name in ApplicationOptions.of(application).shared_files(spec).values()
     )
 
 

@@ -32,11 +32,11 @@ class Guarantees:
     """
 
     engine: str
-    copies: tuple[str, ...]
+    data_hosts: tuple[str, ...]
     failover_s: float
-    lacks: Mapping[Feature, str]
+    missing_features: Mapping[Feature, str]
     failover_advice: str = ""
 
-    def limits(self, *features: Feature) -> tuple[str, ...]:
+    def describe_missing(self, *features: Feature) -> tuple[str, ...]:
         """Return the text in ``missing_features`` for each of ``features`` that the layer lacks."""
-        return tuple(self.lacks[feature] for feature in features if feature in self.lacks)
+        return tuple(self.missing_features[feature] for feature in features if feature in self.missing_features)

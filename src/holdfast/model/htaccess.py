@@ -24,7 +24,7 @@ class Line:
 
     number: int
     text: str
-    inside: tuple[str, ...]
+    sections: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +35,10 @@ class Setting:
     cannot express.
     """
 
-    number: int
+    line_number: int
     name: str
     value: str
-    partial: bool
+    is_conditional: bool
 
 
 def parse_directives(text: str) -> Iterator[Line]:
@@ -63,11 +63,11 @@ def parse_directives(text: str) -> Iterator[Line]:
 def parse_php_settings(text: str) -> Iterator[Setting]:
     """Yield the PHP settings in a file."""
     for line in parse_directives(text):
-        modules = [section for section in line.inside if section.lower().startswith("<ifmodule")]
+        modules = [section for section in line.sections if section.lower().startswith("<ifmodule")]
         if (match := _SETTING.match(line.text)) and all(map(_WITH_PHP.match, modules)):
             value = match[3] or match[4] or match[5] or ""
             if match[1].lower() == "flag":
                 value = "1" if value.lower() in ("on", "1") else "0"
             yield Setting(
-                line.number, match[2], "" if value.lower() == "none" else value, len(modules) < len(line.inside)
+                line.number, match[2], "" if value.lower() == "none" else value, len(modules) < len(line.sections)
             )

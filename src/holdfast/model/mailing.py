@@ -2,7 +2,7 @@
 
 from holdfast.model.mail import IMPLICIT_TLS_PORT, SMTP_PORT, SUBMISSION_PORT
 from holdfast.model.programs import LIBRARY
-from holdfast.model.spec import Layer, SiteOptions, Spec
+from holdfast.model.spec import ApplicationOptions, Layer, Spec
 
 # Controls the relay of a host; `MailTerms` lists its commands.
 PROGRAM = f"{LIBRARY}/mail"
@@ -12,7 +12,7 @@ _ALTERNATIVE_PORTS = (2465, 2525, 2587)
 
 def mail_mode_of(spec: Spec, layer: Layer) -> str:
     """Return how the relay handles a layer's mail: "send" or "catch"; "" if it accepts no mail from the layer."""
-    if not isinstance(layer.options, SiteOptions):
+    if not isinstance(layer.options, ApplicationOptions):
         return ""
     return layer.options.mail if spec.mail or layer.options.mail == "catch" else ""
 
@@ -23,7 +23,7 @@ def sender_domains(spec: Spec, layer: Layer) -> tuple[str, ...]:
     By default these are the mail service's domains that the application serves. If no other application sends mail,
     the default is all domains of the mail service.
     """
-    options = SiteOptions.of(layer)
+    options = ApplicationOptions.of(layer)
     if options.mail_domains or not spec.mail:
         return options.mail_domains
     is_only_sender = all(

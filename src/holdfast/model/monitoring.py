@@ -73,8 +73,8 @@ class Limit:
     - ``usage_expression``: a PromQL expression for the used fraction, from 0 to 1.
     """
 
-    what: str
-    used: str
+    title: str
+    usage_expression: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,12 +96,12 @@ class MetricsTerms(Terms):
     limits: tuple[Limit, ...] = ()
     path: str = "/metrics"
     job: str = ""
-    to_all: bool = False
+    no_client_certificate: bool = False
 
 
 def page_url(spec: Spec, options: MonitoringOptions) -> str:
     """Return the URL of the console, or "" if it is not public."""
-    address = spec.entry.vip or spec.hosts[0].address
+    address = spec.edge.vip or spec.hosts[0].address
     return f"https://{address}:{PAGE_PORT}/" if options.page.public else ""
 
 

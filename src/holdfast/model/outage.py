@@ -30,7 +30,7 @@ class Loss:
     """
 
     surviving_hosts: frozenset[str]
-    missing: frozenset[str] = frozenset()
+    missing_kinds: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,8 +43,8 @@ class Outage:
     """
 
     seconds: float = 0.0
-    what: str = ""
-    lost: str = ""
+    description: str = ""
+    data_loss: str = ""
     impact: Impact = Impact.EVERYBODY
 
     @property
@@ -57,6 +57,8 @@ UNTIL_REPAIRED = inf
 NO_OUTAGE = Outage(impact=Impact.NOBODY)
 
 
-def outage_if_all_fail(what: str, impact: Impact = Impact.EVERYBODY) -> Callable[[object, Loss], Outage]:
+def outage_if_all_fail(description: str, impact: Impact = Impact.EVERYBODY) -> Callable[[object, Loss], Outage]:
     """Return the outage rule of an engine that works as long as any of its members is left."""
-    return lambda _context, loss: NO_OUTAGE if loss.surviving_hosts else Outage(UNTIL_REPAIRED, what, impact=impact)
+    return lambda _context, loss: (
+        NO_OUTAGE if loss.surviving_hosts else Outage(UNTIL_REPAIRED, description, impact=impact)
+    )

@@ -34,7 +34,7 @@ class Risk:
     ``name_pattern`` matches the names of the parameters, and ``applies`` returns whether a value is harmful.
     """
 
-    names: str
+    name_pattern: str
     applies: Callable[[str], bool]
     harm: str
     remedy: str = "remove it"
@@ -72,5 +72,5 @@ def find_risky_parameters(layer: Layer, values: Mapping[str, str], risks: tuple[
     """
     for name, value in values.items():
         for risk in risks:
-            if re.fullmatch(risk.names, name) and risk.applies(value):
+            if re.fullmatch(risk.name_pattern, name) and risk.applies(value):
                 yield Finding(risk.harm, f"layers.{layer.name}.parameters.{name}", risk.remedy)

@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 # The name prefix of secrets that operators have set.
-GIVEN = "given"
+OPERATOR_SECRET_PREFIX = "given"
 # The prefix of the vault keys that record which applications an import has opened to visitors. They are in the vault
 # so that new hosts and other operators get them too.
-IMPORTED = "vault/imported/"
+IMPORTED_PREFIX = "vault/imported/"
 # The name prefix of public keys.
-PUBLIC = "public"
+PUBLIC_KEY_PREFIX = "public"
 
 # The following constants are the names of values that no part declares.
 # The diagram of the design, rendered on the operator's computer. This value is not secret.
@@ -76,7 +76,7 @@ class User:
     name: str
     home: str = "/nonexistent"
     groups: tuple[str, ...] = ()
-    number: int = 0
+    uid: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,7 +178,7 @@ class Step:
     unless: tuple[str, ...]
     effect: Effect = Effect.NONE
     timeout_s: float = 60.0
-    ahead: bool = False
+    needs_only_packages: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,7 +201,7 @@ class Once:
     unless: tuple[str, ...]
     mark: tuple[str, ...]
     timeout_s: float = 3600.0
-    reads: tuple[str, ...] = ()
+    required_files: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,14 +217,14 @@ class Secret:
     name: str
     length: int = 32
     file: str = ""
-    given: bool = False
-    kept: str = ""
+    set_by_operator: bool = False
+    no_rotation_reason: str = ""
     variables: tuple[tuple[str, str], ...] = ()
 
     @property
     def rotates(self) -> bool:
         """Whether a rotation replaces it."""
-        return not (self.file or self.given or self.kept)
+        return not (self.file or self.set_by_operator or self.no_rotation_reason)
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,7 +244,7 @@ class Certificate:
     dns: tuple[str, ...] = ()
     addresses: tuple[str, ...] = ()
     purpose: str = ""
-    browsers: bool = False
+    for_browsers: bool = False
 
     @property
     def authority(self) -> str:
@@ -269,8 +269,8 @@ class KeyPair:
     """
 
     name: str
-    make: tuple[str, ...]
-    show: tuple[str, ...]
+    generate_argv: tuple[str, ...]
+    show_argv: tuple[str, ...]
 
 
 Part = Package | User | Directory | File | Archive | Link | Unit | Step | Once | Secret | Certificate | KeyPair
@@ -291,19 +291,19 @@ def systemd_drop_in(unit: str, text: str) -> File:
     return File(f"/etc/systemd/system/{unit}.d/holdfast.conf", text, unit=unit, effect=Effect.RESTART)
 
 
-def given(layer: str, variable: str) -> Secret:
+def operator_secret(layer: str, variable: str) -> Secret:
     """Return the secret for an operator-set variable of a layer."""
-    return Secret(f"{GIVEN}/{layer}/{variable.lower()}", given=True)
+    return Secret(f"{OPERATOR_SECRET_PREFIX}/{layer}/{variable.lower()}", set_by_operator=True)
 
 
-def value(name: str) -> str:
+def value_mark(name: str) -> str:
     """Return the mark for a secret or certificate. It is replaced by the value when the part is sent to a server."""
     return f"@@{name}@@"
 
 
-def literal(text: str) -> str:
+def escape_marks(text: str) -> str:
     """Escape user text for a `File`, so that no part of it is taken for a mark."""
-    return text.replace("@", value(_AT_SIGN))
+    return text.replace("@", value_mark(_AT_SIGN))
 
 
 def values_in(text: str) -> frozenset[str]:
@@ -319,7 +319,7 @@ def fill_values(text: str, values: dict[str, str]) -> str:
 
 def fill_variables(text: str, secret: Secret, values: dict[str, str]) -> str:
     """Fill the variables of ``secret`` into the text of a user's file, leaving everything else unchanged."""
-    texts_by_mark = {value(name): variable_text for name, variable_text in secret.variables}
+    texts_by_mark = {value_mark(name): variable_text for name, variable_text in secret.variables}
     return re.sub(
         r"@@\w+@@",
         lambda match: fill_values(texts_by_mark[match[0]], values) if match[0] in texts_by_mark else match[0],
@@ -329,7 +329,7 @@ def fill_variables(text: str, secret: Secret, values: dict[str, str]) -> str:
 
 def unescape_content(text: str) -> str:
     """Return the content of a `File` for display: user text is unescaped, and values stay marks."""
-    return text.replace(value(_AT_SIGN), "@")
+    return text.replace(value_mark(_AT_SIGN), "@")
 
 
 def key_of(part: Part) -> str:

@@ -30,15 +30,20 @@ class Identity:
     host_key: str
     hostname: str
     architecture: str
-    cards: tuple[InterfaceInfo, ...]
+    interfaces: tuple[InterfaceInfo, ...]
     vault: str = ""
     slowness: float = 1.0
-    fenced: tuple[str, ...] = ()
+    fenced_endpoints: tuple[str, ...] = ()
 
     def interface_with(self, address: str) -> InterfaceInfo | None:
         """Return the interface that has ``address``, or None."""
         return next(
-            (interface for interface in self.cards for cidr in interface.addresses if cidr.split("/")[0] == address),
+            (
+                interface
+                for interface in self.interfaces
+                for cidr in interface.addresses
+                if cidr.split("/")[0] == address
+            ),
             None,
         )
 
@@ -69,7 +74,7 @@ class Listener:
 
 
 @dataclass(frozen=True, slots=True)
-class Packages:
+class PackageState:
     """The state of apt and dpkg.
 
     - ``missing``: the required packages that are not installed.
@@ -83,12 +88,12 @@ class Packages:
     """
 
     missing: tuple[str, ...] = ()
-    asked: bool = False
+    queried_sources: bool = False
     releases: tuple[str, ...] = ()
     source_errors: tuple[str, ...] = ()
     update_fails: bool = False
     install_error: str = ""
-    removed: tuple[str, ...] = ()
+    to_remove: tuple[str, ...] = ()
     timed_out: bool = False
     unfinished: tuple[str, ...] = ()
     locked_by: str = ""
@@ -110,11 +115,11 @@ class Alterations:
     overrides: tuple[str, ...] = ()
     environment: tuple[str, ...] = ()
     limits: tuple[str, ...] = ()
-    damaged: tuple[str, ...] = ()
-    shadowing: tuple[str, ...] = ()
-    preloaded: tuple[str, ...] = ()
-    disowned: tuple[str, ...] = ()
-    pinned: tuple[str, ...] = ()
+    damaged_files: tuple[str, ...] = ()
+    shadowing_files: tuple[str, ...] = ()
+    preloaded_libraries: tuple[str, ...] = ()
+    misowned_folders: tuple[str, ...] = ()
+    static_arp_addresses: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,8 +141,8 @@ class Inspection:
     names: tuple[str, ...]
     units: dict[str, str]
     ports: dict[str, str]
-    data: tuple[str, ...] = ()
-    public: tuple[str, ...] = ()
+    data_folders: tuple[str, ...] = ()
+    public_paths: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,28 +163,28 @@ class PreflightFacts:
     """
 
     container: bool
-    lacking: tuple[str, ...]
-    mapped: bool
+    missing_capabilities: tuple[str, ...]
+    in_user_namespace: bool
     memory_bytes: int
     available_bytes: int
-    places: tuple[PathStatus, ...]
+    paths: tuple[PathStatus, ...]
     flush_s: float | None
-    packages: Packages
+    packages: PackageState
     synchronised: bool
     time_servers: dict[str, bool]
-    resolved: dict[str, tuple[str, ...]] | None
+    resolved_names: dict[str, tuple[str, ...]] | None
     default_route: bool
-    claimed: dict[str, tuple[str, ...]]
+    macs_by_address: dict[str, tuple[str, ...]]
     listeners: tuple[Listener, ...]
-    in_the_way: dict[str, tuple[str, ...]]
-    running: tuple[str, ...]
-    failed: tuple[str, ...]
+    conflicting_services: dict[str, tuple[str, ...]]
+    running_units: tuple[str, ...]
+    failed_units: tuple[str, ...]
     filters: tuple[str, ...]
     needs_reboot: bool
     forwards_ports: bool
     accepts_passwords: bool = False
-    masked: tuple[str, ...] = ()
-    in_use: tuple[str, ...] = ()
+    masked_units: tuple[str, ...] = ()
+    used_data_folders: tuple[str, ...] = ()
     modes: dict[str, int] = field(default_factory=dict)
     alterations: Alterations = Alterations()
 
@@ -215,14 +220,14 @@ class Route:
 
     host: str
     mtu: int
-    passes_bytes: int
+    max_packet_bytes: int
     round_trip_s: float
     sent: int
     lost: int
 
 
 @dataclass(frozen=True, slots=True)
-class Reach:
+class Connectivity:
     """The results of a host's connectivity tests to other hosts."""
 
     echoes: tuple[tuple[Target, Echo], ...]

@@ -11,7 +11,7 @@ from holdfast.model.warnings import Code, Warnings, by_code
 
 # The remedy for a member that only a step of its design can repair. An apply then runs that step, instead of first
 # waiting for the member to become healthy.
-APPLY = "holdfast apply"
+APPLY_REMEDY = "holdfast apply"
 
 
 class State(StrEnum):
@@ -75,17 +75,17 @@ class Reading:
     facts: Mapping[str, str] = field(default_factory=dict)
     warnings: Warnings = field(default_factory=dict)
     remedy: str = ""
-    lasting: bool = False
-    busy: Mapping[str, float] = field(default_factory=dict)
+    is_full_copy: bool = False
+    restart_waits_s: Mapping[str, float] = field(default_factory=dict)
     available: bool = True
     timed_out: bool = False
-    minor: tuple[str, ...] = ()
+    minor_failed_units: tuple[str, ...] = ()
     progress: Progress | None = None
 
     @property
-    def work(self) -> Progress | None:
+    def gate_progress(self) -> Progress | None:
         """The progress that a gate follows; None if the member does nothing that grows with the data."""
-        return self.progress or (Progress() if self.lasting else None)
+        return self.progress or (Progress() if self.is_full_copy else None)
 
     @property
     def warning(self) -> str:
@@ -117,8 +117,8 @@ class Probe:
 class WatchSample:
     """One sample of a watch: whether the member has the role now, and in which ``tenure``, such as "timeline 4"."""
 
-    here: bool
-    mark: str = ""
+    has_role: bool
+    tenure: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +184,7 @@ def parse_json_object(line: str | bytes) -> dict[str, Any]:
     return parsed if isinstance(parsed, dict) else {}
 
 
-def read_aside(output: Output, folder: str) -> Reading:
+def read_quarantine(output: Output, folder: str) -> Reading:
     """Parse the listing of the quarantine ``folder``. Its files cause only a warning, as the service runs anyway."""
     names = output.stdout.split()
     if output.exit_code:
@@ -200,6 +200,6 @@ def merge_readings(readings: tuple[Reading, ...]) -> Reading:
     role = next((reading.role for reading in readings if reading.role), "")
     facts = {key: text for reading in readings for key, text in reading.facts.items()}
     warnings = by_code(warning for reading in readings for warning in reading.warnings.items())
-    busy = {activity: seconds for reading in readings for activity, seconds in reading.busy.items()}
+    busy = {activity: seconds for reading in readings for activity, seconds in reading.restart_waits_s.items()}
     timed_out = any(reading.timed_out for reading in readings)
-    return replace(most_severe, role=role, facts=facts, warnings=warnings, busy=busy, timed_out=timed_out)
+    return replace(most_severe, role=role, facts=facts, warnings=warnings, restart_waits_s=busy, timed_out=timed_out)

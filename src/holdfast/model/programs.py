@@ -12,12 +12,12 @@ from hashlib import sha256
 from typing import Any
 
 from holdfast.model.component import Neighbour
-from holdfast.model.parts import Directory, Effect, File, Part, literal
+from holdfast.model.parts import Directory, Effect, File, Part, escape_marks
 from holdfast.model.probes import Probe
 from holdfast.model.templates import module_source, program_source, submodules
 
 LIBRARY = "/usr/local/lib/holdfast"
-PROBES = "/etc/holdfast/probes.json"
+PROBES_FILE = "/etc/holdfast/probes.json"
 _IMPORT = re.compile(r"^from (holdfast[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
 # Python is configured by options instead of environment variables. An engine that the program starts would inherit
 # PYTHONSAFEPATH, which would break the engine's own Python scripts.
@@ -28,7 +28,7 @@ PYTHONPATH={library} exec /usr/bin/python3 -P -B -s -m {start}"$@"
 """
 
 
-def package(
+def program_parts(
     component: str, name: str, modules: Iterable[str] = (), unit: str = "", effect: Effect = Effect.NONE
 ) -> tuple[Part, ...]:
     """Return the modules of a component's ``service/`` as a package that Python finds below `LIBRARY`.
@@ -46,7 +46,7 @@ def package(
     return (Directory(folder), *files)
 
 
-def launcher(name: str, start: str) -> File:
+def launcher_file(name: str, start: str) -> File:
     """Return the command ``name`` that starts a package.
 
     ``start`` is the package's name followed by a space. If a dot follows instead, the command's first argument names
@@ -98,11 +98,11 @@ def _in_dependency_order(names: Iterable[str]) -> tuple[str, ...]:
 
 
 def probing_parts(neighbours: Iterable[Neighbour]) -> tuple[Part, ...]:
-    """Return the file `PROBES` for `host/probing.py`, and the modules that parse the probes' output."""
+    """Return the file `PROBES_FILE` for `host/probing.py`, and the modules that parse the probes' output."""
     probes = [_serialize_probe(neighbour, probe) for neighbour in neighbours for probe in neighbour.probes]
     readers = shared_modules(*(probe["module"] for probe in probes))
     lines = ",\n".join(json.dumps(probe, ensure_ascii=False) for probe in probes)
-    return (*readers, File(PROBES, literal(f"[\n{lines}\n]\n"), mode=0o600))
+    return (*readers, File(PROBES_FILE, escape_marks(f"[\n{lines}\n]\n"), mode=0o600))
 
 
 def _serialize_probe(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
@@ -121,7 +121,7 @@ def _serialize_probe(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
     }
 
 
-def digest(parts: Iterable[Part]) -> str:
+def program_digest(parts: Iterable[Part]) -> str:
     """Return a digest of the files among ``parts`` and of the Holdfast modules that they import.
 
     A changed file can restart only one unit. If several services share a program, each includes this digest in its

@@ -4,6 +4,8 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from holdfast.model.stored_keys import stored_keys
+
 # An engine that is only waiting, or is in a restart loop, writes less than this.
 MIN_BYTES_PER_S = 200_000
 # How often a counter may start again from zero, as it does in each phase of a recovery. Without a limit, a crash loop
@@ -19,6 +21,7 @@ COPY_STALL_S = 1800.0
 _UNITS = ("B", "kB", "MB", "GB", "TB")
 
 
+@stored_keys(remaining="left")
 @dataclass(frozen=True, slots=True)
 class Progress:
     """The progress of some work.
@@ -29,7 +32,7 @@ class Progress:
     """
 
     done_bytes: int | None = None
-    left: int | None = None
+    remaining: int | None = None
     unit: str = ""
 
 
@@ -50,13 +53,13 @@ class ProgressMeter:
         while len(self._samples) > 2 and now_s - self._samples[1][0] >= RATE_WINDOW_S:
             self._samples.popleft()
         has_done_more = progress.done_bytes is not None and self._has_done_more(progress.done_bytes, now_s)
-        if progress.left is None:
+        if progress.remaining is None:
             return has_done_more
-        has_less_remaining = self._has_less_remaining(progress.left)
+        has_less_remaining = self._has_less_remaining(progress.remaining)
         if not progress.unit:
             # Ignore ``done_bytes`` here, because it also rises on a replica that falls ever further behind.
             return has_less_remaining
-        return self._has_queue_moved(progress.left) or has_done_more or has_less_remaining
+        return self._has_queue_moved(progress.remaining) or has_done_more or has_less_remaining
 
     def format_pace(self) -> str:
         """Format the recent rate, the remaining amount and the remaining time, as far as known; "" if none is."""
@@ -68,9 +71,11 @@ class ProgressMeter:
         parts = []
         if first.done_bytes is not None and last.done_bytes is not None and last.done_bytes > first.done_bytes:
             parts.append(f"{format_decimal_size((last.done_bytes - first.done_bytes) / span_s)}/s")
-        if first.left and last.left and last.left < first.left:
-            amount = f"{last.left:,} {last.unit}" if last.unit else format_decimal_size(last.left)
-            parts.append(f"{amount} and about {format_time_left(last.left * span_s / (first.left - last.left))} left")
+        if first.remaining and last.remaining and last.remaining < first.remaining:
+            amount = f"{last.remaining:,} {last.unit}" if last.unit else format_decimal_size(last.remaining)
+            parts.append(
+                f"{amount} and about {format_time_left(last.remaining * span_s / (first.remaining - last.remaining))} left"
+            )
         return ", ".join(parts)
 
     def _has_done_more(self, done_bytes: int, now_s: float) -> bool:
@@ -95,7 +100,7 @@ class ProgressMeter:
         is_new_minimum = remaining < self._min_remaining
         self._min_remaining = min(self._min_remaining, remaining)
         # An amount that grows in waves falls after each peak, so it must also be below all recent samples.
-        earlier_amounts = [sample.left for _, sample in self._samples if sample.left is not None][:-1]
+        earlier_amounts = [sample.remaining for _, sample in self._samples if sample.remaining is not None][:-1]
         return is_new_minimum and remaining < min(earlier_amounts, default=0)
 
     def _has_queue_moved(self, queue_length: int) -> bool:

@@ -30,9 +30,9 @@ class RecoveryTarget:
     """
 
     at: datetime | None
-    what: str
-    begun: datetime | None
-    note: str
+    description: str
+    restore_started_at: datetime | None
+    engine_data: str
     arguments: tuple[str, ...] = ()
     without_undo: bool = False
 
@@ -45,7 +45,7 @@ class PreparedReleasesQuery:
     - ``read``: parses the output into release → time of its migrations, or returns None if that is unknown.
     """
 
-    data: str
+    data_component: str
     argv: tuple[str, ...]
     read: Callable[[Output], Mapping[str, datetime] | None]
 

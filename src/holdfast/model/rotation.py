@@ -2,10 +2,10 @@
 
 from enum import StrEnum
 
-from holdfast.model.parts import value
+from holdfast.model.parts import value_mark
 
 # The name under which the vault keeps the phase.
-PHASE = "rotation/phase"
+PHASE_KEY = "rotation/phase"
 
 
 class Phase(StrEnum):
@@ -35,7 +35,11 @@ class Phase(StrEnum):
 
     def accepted_passwords(self, secret: str) -> tuple[str, ...]:
         """Return the marks of all passwords that a server must accept for a secret."""
-        return (value(old_value_name(secret)), value(new_value_name(secret))) if self.overlaps else (value(secret),)
+        return (
+            (value_mark(old_value_name(secret)), value_mark(new_value_name(secret)))
+            if self.overlaps
+            else (value_mark(secret),)
+        )
 
     @property
     def comment(self) -> str:

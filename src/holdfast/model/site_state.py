@@ -4,23 +4,29 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from holdfast.model.stored_keys import stored_keys
+
 FOLDER = "/run/holdfast-site"
 # At most one of these two files exists. With neither, the site's role is still unknown and the host must not serve.
 IN_CHARGE, STANDBY = f"{FOLDER}/in-charge", f"{FOLDER}/standby"
 # A `SiteView` as JSON.
-VIEW = f"{FOLDER}/view.json"
+VIEW_FILE = f"{FOLDER}/view.json"
 # The current term as JSON. The file is written when a new term begins, and survives a reboot.
-KEPT = "/var/lib/holdfast-site/term.json"
+TERM_FILE = "/var/lib/holdfast-site/term.json"
 # Each layer that replicates between the sites writes LAYER/report.json here: a `Report` as JSON.
-REPORTS = "/run/holdfast-site-reports"
+REPORTS_FOLDER = "/run/holdfast-site-reports"
 # Information that has not been refreshed for this long is stale.
 FRESH_S = 5.0
 # `site-gate DELAY_S STOP_S COMMAND…` runs a command only while this site is in charge.
-GATE = "/usr/local/lib/holdfast/site-gate"
+GATE_PROGRAM = "/usr/local/lib/holdfast/site-gate"
 # The keys of facts in readings. The name of a layer is appended to those that are called prefixes.
-TERM, SITE, WRITING, NOT_READY = "term", "site in charge", "layers that write", "not ready"
-AWAITED, BEHIND, UNTIL = "layers that do not write", "seconds behind of ", "complete until of "
-TRANSACTIONS = "transactions of "
+TERM_FACT, SITE_FACT, WRITING_FACT, NOT_READY_FACT = "term", "site in charge", "layers that write", "not ready"
+NOT_WRITING_FACT, BEHIND_PREFIX, COMPLETE_UNTIL_PREFIX = (
+    "layers that do not write",
+    "seconds behind of ",
+    "complete until of ",
+)
+TRANSACTIONS_PREFIX = "transactions of "
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -35,6 +41,7 @@ class Term:
     lost: bool = False
 
 
+@stored_keys(accepts_writes="writes", is_following="follows", complete_until="until")
 @dataclass(frozen=True, slots=True)
 class Report:
     """A member's report on its data, made during the term with the number ``term``.
@@ -50,11 +57,11 @@ class Report:
     """
 
     term: int
-    writes: bool
+    accepts_writes: bool
     fenced: bool
-    follows: bool
+    is_following: bool
     position: list[int]
-    until: float
+    complete_until: float
     details: Mapping[str, Any]
     transactions: int = 0
 

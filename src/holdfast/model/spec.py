@@ -11,7 +11,7 @@ from pydantic import Field
 
 from holdfast.model.acme import AcmeDns
 from holdfast.model.announce import Announce
-from holdfast.model.fields import Address, BodySize, Interface, KeptFolders, LocalFolders, Section, SiteName
+from holdfast.model.fields import Address, AppDomain, BodySize, DataFolders, Interface, LocalFolders, Section
 from holdfast.model.grouping import group_by_key
 from holdfast.model.mail import MailDomains, MailMode, MailService
 from holdfast.model.memory_budget import MemoryOptions
@@ -56,7 +56,7 @@ class Options(Section, MemoryOptions):
         return False
 
 
-class EntryOptions(Options):
+class EdgeOptions(Options):
     """Options that every engine of the edge layer has: the floating address and the interface that carries it.
 
     ``interface`` may be empty. The interface with a route to the address's network, or to the internet, is then used.
@@ -105,15 +105,15 @@ class EntryOptions(Options):
         return False
 
 
-class SiteOptions(Options):
+class ApplicationOptions(Options):
     """Options that every engine of applications has: its domains, files, cache and mail."""
 
-    domains: tuple[SiteName, ...] = Field(
+    domains: tuple[AppDomain, ...] = Field(
         default=(),
         description="The application's DNS names, or wildcards such as '*.example.org'; other names get a 404. A "
         "single application may omit this to answer to any name.",
     )
-    files: KeptFolders = ()
+    files: DataFolders = ()
     local: LocalFolders = ()
     cache: str = Field(
         default="",
@@ -134,7 +134,7 @@ class SiteOptions(Options):
         shareable = [folder for folder in self.files if folder not in (*self.local, ".")]
         return {folder: layer.name for layer in spec.of_kind("files") for folder in shareable}
 
-    def uses(self, cache: str) -> bool:
+    def uses_cache(self, cache: str) -> bool:
         """Return whether the application uses the named cache layer."""
         return self.cache in ("", cache)
 
@@ -218,7 +218,7 @@ class Layer:
 
     def with_vip(self, vip: str) -> "Layer":
         """Return an edge layer with another floating address ("" for none), and any other layer as it is."""
-        if not isinstance(self.options, EntryOptions):
+        if not isinstance(self.options, EdgeOptions):
             return self
         return replace(self, options=self.options.model_copy(update={"vip": vip or None}))
 
@@ -281,28 +281,28 @@ class Spec:
     time_servers: tuple[str, ...] = ()
     mail: MailService | None = None
     sources: Mapping[str, Source] = field(default_factory=dict)
-    given: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    imported: tuple[str, ...] = ()
+    secret_variables: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    imported_layers: tuple[str, ...] = ()
     stagings: Mapping[str, Staging] = field(default_factory=dict)
-    lost: tuple[LostHost, ...] = ()
+    lost_hosts: tuple[LostHost, ...] = ()
     rotation: Phase = Phase.NONE
     sites: tuple[Site, ...] = ()
     site_promises: SitePromises = SitePromises()
     site_number: int = 1
     standby_number: int = 2
     site: Site | None = None
-    other: "Spec | None" = None
+    other_site: "Spec | None" = None
 
     def at(self, site: str) -> "Spec":
         """Return one site as a cluster of its own, with its hosts, network and address. "" returns this spec."""
         if not site or (self.site and self.site.name == site):
             return self
-        if self.other:
-            return replace(self.other, other=replace(self, other=None))
-        specs = {candidate.name: self._only(candidate) for candidate in self.sites}
-        return replace(specs.pop(site), other=specs.popitem()[1])
+        if self.other_site:
+            return replace(self.other_site, other_site=replace(self, other_site=None))
+        specs = {candidate.name: self._restrict_to(candidate) for candidate in self.sites}
+        return replace(specs.pop(site), other_site=specs.popitem()[1])
 
-    def _only(self, site: Site) -> "Spec":
+    def _restrict_to(self, site: Site) -> "Spec":
         hosts = {host.name: host for host in self.hosts if host.site == site.name}
         layers = {
             name: replace(layer.with_vip(site.vip), hosts=tuple(host for host in layer.hosts if host in hosts))
@@ -321,8 +321,8 @@ class Spec:
         for host in self.hosts:
             if host.name == name:
                 return host
-        if self.other:
-            return self.other.host(name)
+        if self.other_site:
+            return self.other_site.host(name)
         raise KeyError(name)
 
     def of_kind(self, kind: str) -> tuple[Layer, ...]:
@@ -361,16 +361,18 @@ class Spec:
         return next(((zone, names) for zone, names in zones.items() if 2 * len(names) > len(hosts) > 1), None)
 
     @property
-    def entry(self) -> EntryOptions:
+    def edge(self) -> EdgeOptions:
         """The options of the edge layer; the defaults (no floating address) if there is no such layer."""
         edge_options = (layer.options for layer in self.of_kind("edge"))
-        return next((options for options in edge_options if isinstance(options, EntryOptions)), EntryOptions())
+        return next((options for options in edge_options if isinstance(options, EdgeOptions)), EdgeOptions())
 
     @property
     def domains(self) -> tuple[str, ...]:
         """The domains of all applications and of their staging copies, sorted."""
         all_options = (layer.options for layer in self.layers.values())
-        names = {name for options in all_options if isinstance(options, SiteOptions) for name in options.domains}
+        names = {
+            name for options in all_options if isinstance(options, ApplicationOptions) for name in options.domains
+        }
         return tuple(sorted(names | {staging.domain for staging in self.stagings.values()}))
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Literal, LiteralString
 
 from holdfast.model.dump import Dumps
+from holdfast.model.stored_keys import stored_keys
 from holdfast.model.terms import Terms
 
 
@@ -15,7 +16,7 @@ class HttpCheck:
     port: int
     path: str
     method: str = "GET"
-    says: str = ""
+    expected_text: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,9 +32,9 @@ class SqlLogin:
     password: str
     leader_port: int
     replica_port: int
-    authority: str
+    ca_file: str
     host: str = "127.0.0.1"
-    stand_in: str = ""
+    rotation_user: str = ""
 
     @property
     def connection_variables(self) -> dict[str, str]:
@@ -42,9 +43,9 @@ class SqlLogin:
             "DB_HOST": self.host,
             "DB_PORT": str(self.leader_port),
             "DB_NAME": self.account,
-            "DB_USER": self.stand_in or self.account,
+            "DB_USER": self.rotation_user or self.account,
             "DB_PASSWORD": self.password,
-            **({"DB_SSL_CA": self.authority} if self.authority else {}),
+            **({"DB_SSL_CA": self.ca_file} if self.ca_file else {}),
         }
 
 
@@ -81,7 +82,7 @@ class SqlDialect:
     create: tuple[LiteralString, ...]
     drop: tuple[LiteralString, ...]
     position: LiteralString
-    replayed: LiteralString
+    has_replayed: LiteralString
     insert: LiteralString
     keys: LiteralString
     compare_and_set: LiteralString
@@ -120,7 +121,7 @@ class SqlTerms(Terms):
     leader: HttpCheck
     replica: HttpCheck
     account: str
-    secrets: str
+    secret_prefix: str
     dialect: SqlDialect
     relay: str
     dumps: Dumps | None = None
@@ -129,8 +130,8 @@ class SqlTerms(Terms):
     migrations: Migrations | None = None
     max_sessions: int = 100
     all_write: bool = False
-    standalone: str = ""
-    stand_in: Callable[[str], str] | None = None
+    standalone_program: str = ""
+    rotation_user: Callable[[str], str] | None = None
 
     @property
     def extra_ports(self) -> tuple[int, ...]:
@@ -139,7 +140,7 @@ class SqlTerms(Terms):
 
     def secret(self, account: str) -> str:
         """Return the name of the secret with a user's password."""
-        return f"{self.secrets}/{account}"
+        return f"{self.secret_prefix}/{account}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,12 +154,13 @@ class WalTerms(Terms):
     """
 
     kind: ClassVar[str] = "wal"
-    data: str
+    data_folder: str
     socket_folder: str
     system_user: str
-    copy: str
+    copy_program: str
 
 
+@stored_keys(receiver_title="receiver", recovery_title="recovering", login_program="login", ping_hex="knock")
 @dataclass(frozen=True, slots=True)
 class FailoverTerms(Terms):
     """A database whose leader holds a key in the dcs, described for a watcher on the same host.
@@ -182,8 +184,8 @@ class FailoverTerms(Terms):
     status_path: str
     wake_path: str
     pid_file: str
-    receiver: str
-    recovering: str
-    login: str
+    receiver_title: str
+    recovery_title: str
+    login_program: str
     socket: str
-    knock: str
+    ping_hex: str

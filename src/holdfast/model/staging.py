@@ -45,4 +45,4 @@ class StagingTerms(Terms):
     kind: ClassVar[str] = "staging"
     domain: str
     secret: str
-    originals: tuple[str, ...]
+    production_domains: tuple[str, ...]

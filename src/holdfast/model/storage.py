@@ -21,7 +21,7 @@ class OffsiteStorage(Section):
     """Base of the off-site storages."""
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         """The location, for display."""
         raise NotImplementedError
 
@@ -42,7 +42,7 @@ class S3(OffsiteStorage):
     ca: str = Field(default="", description="File with the certificate (PEM) of the CA of a store of your own.")
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         """The bucket."""
         return f"s3:{self.bucket}"
 
@@ -64,7 +64,7 @@ class Sftp(OffsiteStorage):
     )
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         """The server."""
         return f"sftp:{self.server}"
 
@@ -74,7 +74,7 @@ class Sftp(OffsiteStorage):
         return {"key": self.key, "known_hosts": self.known_hosts}
 
 
-class Place(Section):
+class BackupDestination(Section):
     """One item of ``to``: hosts of this file, or somewhere else."""
 
     hosts: tuple[str, ...] = Field(
@@ -84,7 +84,7 @@ class Place(Section):
     sftp: Sftp | None = Field(default=None, description="Or: a directory on a server elsewhere.")
 
     @property
-    def elsewhere(self) -> OffsiteStorage | None:
+    def offsite(self) -> OffsiteStorage | None:
         """The off-site storage; None if this item has none."""
         return self.s3 or self.sftp
 
@@ -92,7 +92,7 @@ class Place(Section):
 class BackupOptions(Options):
     """Options common to all backup engines."""
 
-    to: tuple[Place, ...] = Field(
+    to: tuple[BackupDestination, ...] = Field(
         default=(),
         description="Repositories, each with a complete set of backups. By default two hosts of the layer, if "
         "possible spare ones, else those with a database.",
@@ -116,16 +116,16 @@ class Repository:
 
     number: int
     host: str = ""
-    elsewhere: OffsiteStorage | None = None
+    offsite: OffsiteStorage | None = None
     site_number: int = 1
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         """The location, for display."""
-        return self.elsewhere.place if self.elsewhere else self.host
+        return self.offsite.location if self.offsite else self.host
 
     @property
-    def secrets(self) -> str:
+    def secret_prefix(self) -> str:
         """The name prefix of the repository's secrets."""
         return f"backup/{self.number}" + (f"-site{self.site_number}" if self.site_number > 1 else "")
 
@@ -138,7 +138,7 @@ def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
     """
     locations: list[tuple[str, OffsiteStorage | None]] = []
     for entry in BackupOptions.of(layer).to:
-        locations += [(host, None) for host in entry.hosts] + ([("", entry.elsewhere)] if entry.elsewhere else [])
+        locations += [(host, None) for host in entry.hosts] + ([("", entry.offsite)] if entry.offsite else [])
     if site := spec.by_site[0].site:
         site_hosts = {host.name for host in spec.by_site[0].hosts}
         locations = [(host, storage) for host, storage in locations if host in site_hosts or storage]
@@ -154,15 +154,13 @@ def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
     )
 
 
-def folder_of(spec: Spec | None) -> str:
+def offsite_folder_of(spec: Spec | None) -> str:
     """Return the folder of a site, or of a cluster, in every off-site storage; "" if there is no such storage.
 
     Sites never share a folder. A site that was given up may go on writing, under timeline numbers that the other site
     uses too, and would expire the other site's backups.
     """
-    if not spec or not any(
-        entry.elsewhere for layer in spec.of_kind("backup") for entry in BackupOptions.of(layer).to
-    ):
+    if not spec or not any(entry.offsite for layer in spec.of_kind("backup") for entry in BackupOptions.of(layer).to):
         return ""
     return spec.name if spec.site_number == 1 else f"{spec.name}.site{spec.site_number}"
 
@@ -185,7 +183,9 @@ def exposed_hosts(spec: Spec) -> frozenset[str]:
     return frozenset(reachable_hosts).difference(databases) if databases else frozenset()
 
 
-def repositories_served_by(spec: Spec, layer: Layer, host: str, sources: Iterable[str]) -> tuple[Repository, ...]:
+def repositories_served_by(
+    spec: Spec, layer: Layer, host: str, candidate_hosts: Iterable[str]
+) -> tuple[Repository, ...]:
     """Return the repositories into which a host writes backups.
 
     Each host serves its own repository. The first host with a repository also serves the off-site ones. If no host
@@ -193,5 +193,5 @@ def repositories_served_by(spec: Spec, layer: Layer, host: str, sources: Iterabl
     """
     all_repositories = repositories(spec, layer)
     first_host = next((repository.host for repository in all_repositories if repository.host), "")
-    offsite_host = first_host or max(sources, default="")
+    offsite_host = first_host or max(candidate_hosts, default="")
     return tuple(repository for repository in all_repositories if (repository.host or offsite_host) == host)

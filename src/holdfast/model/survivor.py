@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 # Prefixes of vault keys. Under the first is each host's lock-out token, under the second each `LostHost`.
-TOKENS, LOST_HOSTS = "lockout/", "vault/lost/"
+TOKEN_PREFIX, LOST_HOST_PREFIX = "lockout/", "vault/lost/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,5 +40,5 @@ class LostHost:
 
 def lost_hosts_in(vault: Mapping[str, str]) -> tuple[LostHost, ...]:
     """Return the hosts that were given up, the earliest first."""
-    entries = (json.loads(text) for name, text in sorted(vault.items()) if name.startswith(LOST_HOSTS))
+    entries = (json.loads(text) for name, text in sorted(vault.items()) if name.startswith(LOST_HOST_PREFIX))
     return tuple(LostHost(**entry | {"tokens": tuple(entry["tokens"])}) for entry in entries)

@@ -28,13 +28,13 @@ class Task:
 
     member: Member
     argv: tuple[str, ...]
-    what: str
-    why: str
-    interrupts: str
+    description: str
+    reason: str
+    interruption: str
     pending: Pending
     timeout_s: float = 60.0
-    aside: bool = False
-    forced: bool = False
+    low_priority: bool = False
+    always_runs: bool = False
 
 
 def until_role_left(member: Member, *roles: str) -> Pending:

@@ -100,7 +100,7 @@ class HttpTerms(Terms):
     health_host: str
     domains: tuple[str, ...]
     path: str
-    closed: bool = False
+    awaits_import: bool = False
     page_cache_s: int = 0
 
 
@@ -118,7 +118,7 @@ class BalancerTerms(Terms):
 
 
 @dataclass(frozen=True, slots=True)
-class EntryTerms(Terms):
+class EdgeTerms(Terms):
     """The edge. Its liveness check is a request for ``live_path`` on ``live_port``, with the host name ``live_name``.
 
     It uses the files ``certificate`` and ``key`` until a public authority has issued a certificate.
@@ -189,8 +189,8 @@ class KeptFilesTerms(Terms):
     application: str
     folders: tuple[str, ...]
     user: str
-    shared: tuple[str, ...] = ()
-    standby: tuple[str, ...] = ()
+    shared_folders: tuple[str, ...] = ()
+    fallback_folders: tuple[str, ...] = ()
 
 
 class SavedFilesTerms(Terms):
@@ -214,7 +214,7 @@ class StoreTerms(Terms):
     """
 
     kind: ClassVar[str] = "store"
-    places: tuple[str, ...]
+    repositories: tuple[str, ...]
     program: str
 
 
@@ -238,8 +238,8 @@ class SharedFolderTerms(Terms):
     unit: str
     bulk_load: tuple[str, ...] = ()
     local_copy: str = ""
-    mounted: str = ""
-    is_current: tuple[str, ...] = ()
+    mount_point: str = ""
+    is_current_argv: tuple[str, ...] = ()
 
 
 class MetricsStoreTerms(Terms):

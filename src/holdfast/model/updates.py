@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from holdfast.model.stored_keys import stored_keys
+
 PROGRAM = "/usr/local/lib/holdfast/patch"
 TIMEOUT_S = 300.0
 # A line of `apt-get --simulate`: name, installed version, then the new version and its origins.
@@ -22,12 +24,12 @@ class Update:
     origin: str = ""
 
     @property
-    def security(self) -> bool:
+    def is_security_update(self) -> bool:
         """Whether the new version is in Debian's security archive."""
         return "Debian-Security" in self.origin
 
     @property
-    def pinned(self) -> str:
+    def apt_argument(self) -> str:
         """The new version as an argument for apt: ``name=version``."""
         return f"{self.name}={self.new}"
 
@@ -37,8 +39,9 @@ def read_updates(lines: Iterable[str]) -> tuple[Update, ...]:
     return tuple(Update(*match.groups("")) for line in lines if (match := _CHANGE.match(line)))
 
 
+@stored_keys(run_id="run", package_versions="pinned", roll_back="back", ignored_applications="despite")
 @dataclass(frozen=True, slots=True)
-class Order:
+class PatchOrder:
     """The instruction to patch one host.
 
     - ``run_id``: an ID shared by all hosts that are patched together.
@@ -49,12 +52,12 @@ class Order:
     - ``ignored_applications``: the applications whose health is ignored.
     """
 
-    run: str
-    pinned: tuple[str, ...] = ()
+    run_id: str
+    package_versions: tuple[str, ...] = ()
     scheduled: bool = False
-    back: bool = False
+    roll_back: bool = False
     timeout_s: float = TIMEOUT_S
-    despite: tuple[str, ...] = ()
+    ignored_applications: tuple[str, ...] = ()
 
 
 class Phase(StrEnum):
@@ -67,6 +70,13 @@ class Phase(StrEnum):
     FAILED = "failed"
 
 
+@stored_keys(
+    run_id="run",
+    is_rollback="back",
+    ignored_members="excused",
+    standby_counts="standbys",
+    unhealthy_applications="ailing",
+)
 @dataclass(frozen=True, slots=True)
 class Turn:
     """One host's part of a patch run, from its first change on. It is stored on that host's disk.
@@ -80,15 +90,15 @@ class Turn:
       degraded on every host, because a broken worker may move from one host to another.
     """
 
-    run: str = ""
+    run_id: str = ""
     begun_s: float = 0.0
     phase: Phase = Phase.DONE
     updates: tuple[Update, ...] = ()
-    back: bool = False
+    is_rollback: bool = False
     rebooted: bool = False
-    excused: tuple[str, ...] = ()
-    standbys: Mapping[str, int] = field(default_factory=dict)
-    ailing: tuple[str, ...] = ()
+    ignored_members: tuple[str, ...] = ()
+    standby_counts: Mapping[str, int] = field(default_factory=dict)
+    unhealthy_applications: tuple[str, ...] = ()
 
     @property
     def unfinished(self) -> bool:
@@ -96,8 +106,15 @@ class Turn:
         return self.phase is not Phase.DONE
 
 
+@stored_keys(
+    held_packages="held",
+    outdated_services="outdated",
+    reboot_reason="reboot",
+    last_turn="last",
+    absent_packages="absent",
+)
 @dataclass(frozen=True, slots=True)
-class Pending:
+class PendingUpdates:
     """The work that patching would do on a host.
 
     - ``held_packages``: the packages whose update apt holds back.
@@ -108,13 +125,13 @@ class Pending:
     """
 
     updates: tuple[Update, ...] = ()
-    held: tuple[str, ...] = ()
-    outdated: tuple[str, ...] = ()
-    reboot: str = ""
-    last: Turn = field(default_factory=Turn)
-    absent: tuple[str, ...] = ()
+    held_packages: tuple[str, ...] = ()
+    outdated_services: tuple[str, ...] = ()
+    reboot_reason: str = ""
+    last_turn: Turn = field(default_factory=Turn)
+    absent_packages: tuple[str, ...] = ()
 
     @property
-    def due(self) -> bool:
+    def is_due(self) -> bool:
         """Whether the host needs a turn."""
-        return bool(self.updates or self.outdated or self.reboot or self.last.unfinished)
+        return bool(self.updates or self.outdated_services or self.reboot_reason or self.last_turn.unfinished)

@@ -19,32 +19,32 @@ _MAX_DEPTH = 20
 class Relocation:
     """Replaces old addresses (``host[:port]``, with or without www) and old folders; the new address has HTTPS."""
 
-    def __init__(self, hosts: Iterable[str], host: str, folders: Iterable[str], folder: str) -> None:
-        names = sorted({old_host.lower().removeprefix("www.").encode() for old_host in hosts})
-        paths = sorted((old_folder.encode().split(b"/")[1:] for old_folder in folders), key=len, reverse=True)
-        self._signs = (*names, *(parts[-1].lower() for parts in paths))
+    def __init__(self, old_hosts: Iterable[str], new_host: str, old_folders: Iterable[str], new_folder: str) -> None:
+        names = sorted({old_host.lower().removeprefix("www.").encode() for old_host in old_hosts})
+        paths = sorted((old_folder.encode().split(b"/")[1:] for old_folder in old_folders), key=len, reverse=True)
+        self._markers = (*names, *(parts[-1].lower() for parts in paths))
         address = (
             rb"(?:(?P<scheme>https?)(?P<colon>:|%3A)|(?<![:\\/])(?<!%3A))" + _SLASH + rb"(?P=slash)(?:www\.)?"
             rb"(?:" + b"|".join(map(re.escape, names)) + rb")(?::80|:443)?(?![\w@-]|\.\w|:\d)"
         )
-        self._rules = [(re.compile(address, re.IGNORECASE), partial(_replace_address, host.encode()))]
+        self._rules = [(re.compile(address, re.IGNORECASE), partial(_replace_address, new_host.encode()))]
         for parts in paths:
             path = rb"(?<![\w\\])" + _SLASH + b"(?P=slash)".join(map(re.escape, parts)) + rb"(?![\w.-])"
-            self._rules.append((re.compile(path), partial(_replace_folder, folder.encode())))
+            self._rules.append((re.compile(path), partial(_replace_folder, new_folder.encode())))
 
     def __call__(self, text: bytes) -> bytes | None:
         """Return the text rewritten for the new site, or None if the required change would corrupt it."""
         lowered = text.lower()
-        if not any(marker in lowered for marker in self._signs) or self._plain(text) == text:
+        if not any(marker in lowered for marker in self._markers) or self._apply_rules(text) == text:
             return text
-        return self._sized(text, _MAX_DEPTH)
+        return self._replace_serialized(text, _MAX_DEPTH)
 
-    def _plain(self, text: bytes) -> bytes:
+    def _apply_rules(self, text: bytes) -> bytes:
         for pattern, replacement in self._rules:
             text = pattern.sub(replacement, text)
         return text
 
-    def _sized(self, text: bytes, depth: int) -> bytes | None:
+    def _replace_serialized(self, text: bytes, depth: int) -> bytes | None:
         """Apply the rules, and correct the length prefixes in serialized data. Returns None if that is impossible.
 
         PHP discards a whole serialized value if one of its lengths is wrong.
@@ -56,16 +56,16 @@ class Relocation:
                 if _SERIALIZED.match(text):
                     return None
                 continue
-            if not depth or (inner := self._sized(text[position:end], depth - 1)) is None:
+            if not depth or (inner := self._replace_serialized(text[position:end], depth - 1)) is None:
                 return None
             head = match["head"] + str(len(inner)).encode() + match["open"]
-            pieces += (self._unsized(text[copied_to : match.start()]), head, inner)
+            pieces += (self._replace_unserialized(text[copied_to : match.start()]), head, inner)
             copied_to = position = end
-        pieces.append(self._unsized(text[copied_to:]))
+        pieces.append(self._replace_unserialized(text[copied_to:]))
         return None if None in pieces else b"".join(filter(None, pieces))
 
-    def _unsized(self, text: bytes) -> bytes | None:
-        replaced = self._plain(text)
+    def _replace_unserialized(self, text: bytes) -> bytes | None:
+        replaced = self._apply_rules(text)
         return None if replaced != text and (_ESCAPED_SERIALIZED.search(text) or _BINARY.search(text)) else replaced
 
 

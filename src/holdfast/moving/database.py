@@ -40,7 +40,7 @@ class LoadResult:
     """The row count of each loaded table, and the optional parts of the dump that the database refused."""
 
     rows: Mapping[str, int | None]
-    refused: tuple[str, ...] = ()
+    refused_parts: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,15 +66,15 @@ class Database:
 
 def has_database(design: Design, application: str) -> bool:
     """Return whether a layer uses a database."""
-    context = design.contexts[design.of(design.member_name_for(application))[0]]
-    return bool(context.bound(SqlTerms) and context.bound(LocalSqlTerms))
+    context = design.contexts[design.members_of(design.member_name_for(application))[0]]
+    return bool(context.bindings_of(SqlTerms) and context.bindings_of(LocalSqlTerms))
 
 
 def find_database(design: Design, application: str) -> Database:
     """Return the database that a layer uses. Raises UsageError when it has none."""
-    members = design.of(design.member_name_for(application))
+    members = design.members_of(design.member_name_for(application))
     context = design.contexts[members[0]]
-    servers, routes = context.bound(SqlTerms), context.bound(LocalSqlTerms)
+    servers, routes = context.bindings_of(SqlTerms), context.bindings_of(LocalSqlTerms)
     if not has_database(design, application):
         raise UsageError(f"layer {application} uses no database: give it one in the cluster file, and apply")
     layer, terms = design.contexts[servers[0].server].layer.name, servers[0].offer.terms
@@ -85,7 +85,7 @@ def find_database(design: Design, application: str) -> Database:
         binding.server.host: folder for binding in servers for folder in data_folders_of(design, binding.server)
     }
     # Include both sites, since either may be in charge.
-    server_hosts = (design.contexts[member].host for member in design.of(servers[0].server.component))
+    server_hosts = (design.contexts[member].host for member in design.members_of(servers[0].server.component))
     addresses = {host.address: (host.name, servers[0].offer.port) for host in server_hosts}
     account = servers[0].need.account
     return Database(layer, hosts, routes[0].offer.port, account, terms, terms.dumps, folders, addresses)
@@ -93,7 +93,7 @@ def find_database(design: Design, application: str) -> Database:
 
 def read_dump_contents(source: InputFile, database: Database) -> DumpContents:
     """Read a whole dump. Raises DumpError when it cannot be loaded into a database."""
-    if not database.dumps.recognizes(source.begin()):
+    if not database.dumps.recognizes(source.first_piece()):
         problem = f"{source.path} is not a dump for layer {database.layer}"
         raise DumpError(f"{problem}. That takes {database.dumps.format_description}")
     sizes = list[int]()
@@ -202,7 +202,7 @@ def _query_server_address(dumps: Dumps) -> SqlScript[str]:
     return str(rows[0][0])
 
 
-async def run_script(session: BulkSession, script: SqlScript[T], when_lost: str = NOTHING_CHANGED) -> T:
+async def run_script(session: BulkSession, script: SqlScript[T], advice_if_lost: str = NOTHING_CHANGED) -> T:
     """Run a script's queries and return its result. Raises DumpError if the database refuses a required query.
 
     Raises WireError if the session is lost; its message ends with ``advice_if_lost``.
@@ -223,7 +223,7 @@ async def run_script(session: BulkSession, script: SqlScript[T], when_lost: str 
                 script.throw(DumpError(f"{_describe_location(query)}the database refuses it: {error}"))
         except UnansweredError as error:
             reason = f"the session with the database was lost ({error}), as when another server takes over"
-            raise WireError(f"{reason}. {when_lost}") from error
+            raise WireError(f"{reason}. {advice_if_lost}") from error
 
 
 def _describe_location(query: Query) -> str:
@@ -233,7 +233,7 @@ def _describe_location(query: Query) -> str:
     return f"line {query.line}{table}: " if query.line else ""
 
 
-async def load(access: Access, source: InputFile, tables: Iterable[str], replace: bool, trial: bool) -> LoadResult:
+async def load(access: Access, source: InputFile, tables: Iterable[str], replace: bool, is_trial: bool) -> LoadResult:
     """Load a dump completely or not at all. Raises DumpError, WireError.
 
     A trial only tests whether the dump loads, and leaves the application's data unchanged.
@@ -247,7 +247,7 @@ async def load(access: Access, source: InputFile, tables: Iterable[str], replace
         # Count now, while no application can see or write to the tables.
         return switch_script, await run_script(session, dumps.count(target, tables))
 
-    if trial:
+    if is_trial:
         async with access.as_temporary_account(name + TRIAL_SUFFIX) as session:
             _, rows = await load_and_count(session, name + TRIAL_SUFFIX)
         return LoadResult(rows)

@@ -25,12 +25,12 @@ tar -cf - --hard-dereference --warning=no-file-changed --exclude=.released --exc
 
 def pack_command(upload_folder: UploadFolder, folders: Sequence[str]) -> tuple[str, ...]:
     """Return the command that prints a tar archive of an application's folders, each under its own path."""
-    return upload_folder.command(("sh", "-c", _PACK_SCRIPT, "export", *(f"{folder}/." for folder in folders)))
+    return upload_folder.wrap_command(("sh", "-c", _PACK_SCRIPT, "export", *(f"{folder}/." for folder in folders)))
 
 
 def make_portable(dumps: Dumps, path: Path) -> DumpContents:
     """Make a downloaded dump portable in place; return its contents. Raises DumpError if unsafe or truncated."""
-    if rewritten := dumps.portable(InputFile(path).pieces()):
+    if rewritten := dumps.make_portable(InputFile(path).pieces()):
         with files.replacing(path) as file, gzip.open(file, "wb", compresslevel=1) as gzip_file:
             gzip_file.writelines(rewritten)
     return dumps.read(InputFile(path).pieces())

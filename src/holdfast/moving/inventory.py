@@ -15,7 +15,7 @@ _FIND = (
     *("find", ".", "-mindepth", "1", "-ignore_readdir_race", *_OWN_NAMES, "-prune"),
     *("-o", "-printf", r"%y %s %Ts %P\0"),
 )
-CURRENCY_TIMEOUT_S = 60.0
+FRESHNESS_TIMEOUT_S = 60.0
 
 
 class Entry(NamedTuple):
@@ -32,9 +32,9 @@ Inventory = Mapping[str, Entry]
 
 async def read_inventory(wire: Wire, folder: UploadFolder) -> Inventory:
     """List a folder. A shared one is read from the host's own copy if that is current. Raises WireError."""
-    argv = folder.inside(_FIND)
+    argv = folder.command_inside(_FIND)
     if (local_copy := folder.local_copy) and not (
-        await wire.run(local_copy.is_current, timeout_s=CURRENCY_TIMEOUT_S)
+        await wire.run(local_copy.freshness_check, timeout_s=FRESHNESS_TIMEOUT_S)
     ).exit_code:
         argv = ("env", f"--chdir={local_copy.path}", *_FIND)
     inventory, rest = {}, b""
@@ -50,7 +50,7 @@ async def read_inventory(wire: Wire, folder: UploadFolder) -> Inventory:
     return inventory
 
 
-async def count(wire: Wire, folder: UploadFolder) -> Size:
+async def measure_folder(wire: Wire, folder: UploadFolder) -> Size:
     """Return the number and total size of the files in a folder. Raises WireError."""
     sizes = [entry.size_bytes for entry in (await read_inventory(wire, folder)).values() if entry.is_file]
     return Size(len(sizes), sum(sizes))

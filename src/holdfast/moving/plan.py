@@ -28,7 +28,7 @@ class Transfer:
 
     size_bytes: float = 0
     rehearsal: Rehearsal | None = None
-    files: int = 0
+    file_count: int = 0
     bytes_per_s: float = LINK_BYTES_PER_S
 
     @property
@@ -36,7 +36,7 @@ class Transfer:
         """The estimated duration of the import; 0 without a size or a rehearsal."""
         if self.rehearsal:
             return self.rehearsal.took_s * max(1.0, self.size_bytes / max(self.rehearsal.size_bytes, 1))
-        return self.size_bytes / self.bytes_per_s + self.files / FILES_PER_S
+        return self.size_bytes / self.bytes_per_s + self.file_count / FILES_PER_S
 
 
 @dataclass(frozen=True, slots=True)

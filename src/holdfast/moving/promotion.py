@@ -16,6 +16,7 @@ from pathlib import Path, PurePosixPath
 
 from holdfast.design.load import IGNORED_NAMES, MAX_SOURCE_FILES, FileIds
 from holdfast.host import files, records
+from holdfast.model.stored_keys import stored_keys
 from holdfast.runner.errors import RunError
 
 FILE_BYTES_MAX, ALL_BYTES_MAX = 2**28, 2**30
@@ -25,6 +26,7 @@ DIGEST = re.compile("[0-9a-f]{64}")
 _RUNTIME_FILES = re.compile(r"(^|/)(wp-content/upgrade(-temp-backup)?/|error_log$)|\.(log|pyc)$")
 
 
+@stored_keys(baseline="before", current="now", obstacle="why")
 @dataclass(frozen=True, slots=True)
 class Listing:
     """The files of a staging copy, each with its digest and size.
@@ -34,9 +36,9 @@ class Listing:
     - ``obstacle``: the reason why the copy cannot run, or "".
     """
 
-    before: dict[str, tuple[str, int]]
-    now: dict[str, tuple[str, int]]
-    why: str = ""
+    baseline: dict[str, tuple[str, int]]
+    current: dict[str, tuple[str, int]]
+    obstacle: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,15 +49,15 @@ class Change:
     """
 
     name: str
-    before: str
-    now: str
+    old_digest: str
+    new_digest: str
     size_bytes: int
-    left_out: str = ""
+    exclusion_reason: str = ""
 
     @property
     def kind(self) -> str:
         """The kind of change: "new", "changed" or "removed"."""
-        return "removed" if not self.now else "changed" if self.before else "new"
+        return "removed" if not self.new_digest else "changed" if self.old_digest else "new"
 
 
 def read_listing(text: str) -> Listing:
@@ -64,17 +66,20 @@ def read_listing(text: str) -> Listing:
         listing = records.parse(Listing, text)
     except ValueError as error:
         raise RunError(f"the copy's list of files cannot be read: {error}") from None
-    if len(listing.now) > MAX_SOURCE_FILES:
+    if len(listing.current) > MAX_SOURCE_FILES:
         raise RunError(f"the copy has more than {MAX_SOURCE_FILES} files: is a folder missing under files?")
     return listing
 
 
-def list_changes(listing: Listing, below: Sequence[str] = ()) -> tuple[Change, ...]:
+def list_changes(listing: Listing, paths: Sequence[str] = ()) -> tuple[Change, ...]:
     """Return the changed files, sorted by name. If ``paths`` are given, include only files below them."""
     differences, absent = [], ("", 0)
-    for name in sorted(listing.before.keys() | listing.now.keys()):
-        (old_digest, _), (new_digest, size_bytes) = listing.before.get(name, absent), listing.now.get(name, absent)
-        is_wanted = not below or any(map(PurePosixPath(name).is_relative_to, below))
+    for name in sorted(listing.baseline.keys() | listing.current.keys()):
+        (old_digest, _), (new_digest, size_bytes) = (
+            listing.baseline.get(name, absent),
+            listing.current.get(name, absent),
+        )
+        is_wanted = not paths or any(map(PurePosixPath(name).is_relative_to, paths))
         if old_digest != new_digest and is_wanted and not _RUNTIME_FILES.search(name):
             differences.append(
                 Change(
@@ -106,14 +111,14 @@ def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -
     return "" if all(DIGEST.fullmatch(digest) for digest in digests if digest) else "it is no plain file"
 
 
-def find_conflicts(source: Path, changes: Sequence[Change], private: FileIds, is_built: bool) -> Iterator[str]:
+def find_conflicts(source: Path, changes: Sequence[Change], private_files: FileIds, is_built: bool) -> Iterator[str]:
     """Yield a message for each change that would destroy local data.
 
     ``private_files`` identifies the cluster file and its keys. ``is_built`` means that a build adds files to each
     release, so a file that is missing from ``source`` need not have been removed by the user.
     """
-    removed_paths = {source / change.name for change in changes if not change.now}
-    for change in (item for item in changes if item.now or os.path.lexists(source / item.name)):
+    removed_paths = {source / change.name for change in changes if not change.new_digest}
+    for change in (item for item in changes if item.new_digest or os.path.lexists(source / item.name)):
         path = source / change.name
         ancestors = [
             folder for folder in path.parents if folder.is_relative_to(source) and folder not in removed_paths
@@ -127,9 +132,9 @@ def find_conflicts(source: Path, changes: Sequence[Change], private: FileIds, is
             yield f"{change.name}: that is in a Python environment, which would run it on this computer"
         elif path.is_dir() and not removed_paths.issuperset(entry for entry in path.rglob("*") if not entry.is_dir()):
             yield f"{change.name}: you have a folder of that name"
-        elif path.is_file() and (path.stat().st_dev, path.stat().st_ino) in private:
+        elif path.is_file() and (path.stat().st_dev, path.stat().st_ino) in private_files:
             yield f"{change.name}: that is the cluster file, or one of its keys"
-        elif (local_digest := _local_digest(path)) not in (change.before, change.now) and (
+        elif (local_digest := _local_digest(path)) not in (change.old_digest, change.new_digest) and (
             local_digest or not is_built
         ):
             yield f"{change.name}: you have {'changed' if local_digest else 'removed'} it, too"
@@ -158,9 +163,9 @@ async def receive(lines: AsyncIterable[str], changes: Sequence[Change], folder: 
         if not pending or len(content) > pending[-1].size_bytes:
             break
         if line == ".":
-            if sha256(content).hexdigest() != pending[-1].now:
+            if sha256(content).hexdigest() != pending[-1].new_digest:
                 break
-            (folder / pending.pop().now).write_bytes(content)
+            (folder / pending.pop().new_digest).write_bytes(content)
             content.clear()
     if pending:
         raise RunError(f"{pending[-1].name} has changed since it was listed; nothing was promoted: try again")
@@ -168,20 +173,22 @@ async def receive(lines: AsyncIterable[str], changes: Sequence[Change], folder: 
 
 def apply_changes(source: Path, changes: Sequence[Change], folder: Path) -> None:
     """Apply changes to a source folder, each file atomically. ``folder`` has the received files. Idempotent."""
-    for change in sorted(changes, key=lambda change: bool(change.now)):
+    for change in sorted(changes, key=lambda change: bool(change.new_digest)):
         path = source / change.name
-        if change.now:
+        if change.new_digest:
             files.replace(
-                path, (folder / change.now).read_bytes(), path.stat().st_mode & 0o777 if path.exists() else 0o644
+                path,
+                (folder / change.new_digest).read_bytes(),
+                path.stat().st_mode & 0o777 if path.exists() else 0o644,
             )
         elif path.is_file():
             files.remove(path)
             for ancestor in (parent for parent in path.parents if source in parent.parents):
-                files.remove_empty(ancestor)
+                files.remove_empty_folder(ancestor)
 
 
 def encode_promoted(changes: Sequence[Change]) -> bytes:
     """Return the message that reports the promoted changes to the staging copy."""
     return json.dumps(
-        {change.name: (change.now, change.size_bytes) if change.now else None for change in changes}
+        {change.name: (change.new_digest, change.size_bytes) if change.new_digest else None for change in changes}
     ).encode()

@@ -25,7 +25,7 @@ class InputFile:
     """A possibly compressed file. ``on_progress`` is called with the number of bytes read from disk so far."""
 
     path: Path
-    heard: Callable[[int], None] = lambda _: None
+    on_progress: Callable[[int], None] = lambda _: None
 
     def pieces(self) -> Iterator[bytes]:
         """Yield the decompressed content from the start. Raises DumpError if the file is damaged or truncated."""
@@ -33,12 +33,12 @@ class InputFile:
             try:
                 with open_decompressed(file) as content:
                     while piece := content.read(PIECE_BYTES):
-                        self.heard(os.lseek(file.fileno(), 0, os.SEEK_CUR))
+                        self.on_progress(os.lseek(file.fileno(), 0, os.SEEK_CUR))
                         yield piece
             except DAMAGE_ERRORS as error:
                 raise DumpError(f"{self.path} is damaged or truncated ({error}): copy it again") from error
 
-    def begin(self) -> bytes:
+    def first_piece(self) -> bytes:
         """Return the first piece of the content."""
         return next(self.pieces(), b"")
 

@@ -21,7 +21,7 @@ from tempfile import TemporaryFile
 
 from holdfast.model.errors import UsageError
 from holdfast.model.templates import program_source
-from holdfast.moving.inventory import count, list_unwanted, read_inventory, select_changed
+from holdfast.moving.inventory import list_unwanted, measure_folder, read_inventory, select_changed
 from holdfast.moving.source import PIECE_BYTES
 from holdfast.moving.uploads import INCOMING, FileTree, Size, UploadFolder, free_bytes
 from holdfast.runner.errors import RunError
@@ -88,7 +88,7 @@ async def deliver(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Re
     if folder.bulk_load:
         spool_path = f"{folder.bulk_load.spool}/{Path(folder.bulk_load.target).name}"
         # If an interrupted import left files in the folder itself, resume there instead.
-        is_fresh = (await wire.run(folder.inside(("test", "-e", INCOMING)))).exit_code != 0
+        is_fresh = (await wire.run(folder.command_inside(("test", "-e", INCOMING)))).exit_code != 0
         is_loaded = is_fresh and tree.sizes and await _bulk_load(wire, folder, spool_path, tree, reporter)
         await _run_to_end(wire, ("rm", "-rf", spool_path))
         if is_loaded:
@@ -135,7 +135,7 @@ async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Repor
                 on_progress(done_bytes)
 
     # If two rsync processes create the folder at the same time, one fails.
-    await _run_to_end(wire, folder.inside(("mkdir", "-p", INCOMING)))
+    await _run_to_end(wire, folder.command_inside(("mkdir", "-p", INCOMING)))
     stream_count = MAX_STREAMS if folder.is_shared else 1
     batch_size = max(FILES_PER_STREAM, len(names) // stream_count + 1)
     try:
@@ -147,16 +147,16 @@ async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Repor
         raise failures.exceptions[0] from None
 
 
-async def publish(wire: Wire, folder: UploadFolder, wanted: FileTree, sent: FileTree) -> Size:
+async def publish(wire: Wire, folder: UploadFolder, all_files: FileTree, sent_files: FileTree) -> Size:
     """Put ``sent_files`` in place, and delete every file that is not among ``all_files``.
 
     Returns the folder's resulting size. Raises WireError.
     """
-    argv = folder.inside(("python3", "-I", "-c", program_source("holdfast.moving", "publish"), INCOMING))
-    destinations = {sent.staged_name(name): name for name in sent.sizes}
-    unwanted = list_unwanted(await read_inventory(wire, folder), wanted.sizes)
+    argv = folder.command_inside(("python3", "-I", "-c", program_source("holdfast.moving", "publish"), INCOMING))
+    destinations = {sent_files.staged_name(name): name for name in sent_files.sizes}
+    unwanted = list_unwanted(await read_inventory(wire, folder), all_files.sizes)
     await _run_to_end(wire, argv, json.dumps({"sent": destinations, "unwanted": unwanted}).encode())
-    return await count(wire, folder)
+    return await measure_folder(wire, folder)
 
 
 async def _run_to_end(wire: Wire, argv: Sequence[str], stdin: bytes = b"") -> str:
@@ -219,7 +219,7 @@ async def _run_server(wire: Wire, folder: UploadFolder, rsync_socket: socket.soc
 
     try:
         argv = (await reader.readline()).decode().split()
-        async with aclosing(wire.pipe(folder.inside(argv), requests())) as responses:
+        async with aclosing(wire.pipe(folder.command_inside(argv), requests())) as responses:
             async for chunk in responses:
                 writer.write(chunk)
                 await writer.drain()

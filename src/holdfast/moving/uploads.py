@@ -19,7 +19,7 @@ from holdfast.model.dump import DumpError
 from holdfast.model.errors import UsageError
 from holdfast.model.folders import shared_folder_paths
 from holdfast.model.member import Member
-from holdfast.model.spec import SiteOptions
+from holdfast.model.spec import ApplicationOptions
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.moving.source import DAMAGE_ERRORS, PIECE_BYTES, ZIP_MAGIC, open_decompressed, open_zip
@@ -29,7 +29,7 @@ from holdfast.runner.vault import make_private_folder
 from holdfast.wire.base import Wire, WireError
 
 # Called with the name of each entry that is neither a regular file nor a folder.
-Skip = Callable[[str], None]
+OnSkip = Callable[[str], None]
 # The path components and size of each file.
 Listing = list[tuple[list[str], int]]
 _HEADER_BYTES_MAX = 2**24
@@ -54,7 +54,7 @@ _CLEAN_SCRIPT = 'rm -rf ".import-$1-"*'
 class Size:
     """A number of files and their total size."""
 
-    files: int = 0
+    file_count: int = 0
     size_bytes: int = 0
 
 
@@ -64,7 +64,7 @@ class Upload:
 
     name: str
     size_bytes: int
-    changed_s: float
+    modified_s: float
     open: Callable[[], IO[bytes]]
 
 
@@ -79,7 +79,7 @@ class OldUploads:
     path: Path
     size: Size
     prefix: tuple[str, ...]
-    links: tuple[str, ...]
+    skipped_names: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +107,7 @@ class FileTree:
 class BulkLoad:
     """The settings for fast loading into a shared folder.
 
-    ``command`` (see `SharedFolderTerms`) loads files from the local folder ``spool`` into the shared ``target``.
+    ``wrap_command`` (see `SharedFolderTerms`) loads files from the local folder ``spool`` into the shared ``target``.
     """
 
     command: tuple[str, ...]
@@ -120,7 +120,7 @@ class LocalCopy:
     """A copy of a shared folder on the host's own disk. See `SharedFolderTerms` for ``freshness_check``."""
 
     path: str
-    is_current: tuple[str, ...]
+    freshness_check: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,24 +129,24 @@ class UploadFolder:
 
     member: Member
     folder: str
-    command: Callable[[tuple[str, ...]], tuple[str, ...]]
+    wrap_command: Callable[[tuple[str, ...]], tuple[str, ...]]
     is_shared: bool = False
     bulk_load: BulkLoad | None = None
     local_copy: LocalCopy | None = None
 
-    def inside(self, argv: Sequence[str]) -> tuple[str, ...]:
+    def command_inside(self, argv: Sequence[str]) -> tuple[str, ...]:
         """Return the command that runs a program of the system, never one of the release, in the folder."""
         script = 'cd "$STATE_DIRECTORY/$0" && PATH=/usr/bin:/bin exec "$@"'
-        return self.command(("sh", "-c", script, self.folder, *argv))
+        return self.wrap_command(("sh", "-c", script, self.folder, *argv))
 
-    def run(self, script: str, mark: str = "") -> tuple[str, ...]:
+    def script_command(self, script: str, mark: str = "") -> tuple[str, ...]:
         """Return the command that runs a script in the folder."""
-        return self.inside(("sh", "-euc", script, "import", mark, self.member.host))
+        return self.command_inside(("sh", "-euc", script, "import", mark, self.member.host))
 
 
 def find_upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
     """Return ``folder`` on each host; "" selects the only shared one. Raises UsageError if it is ambiguous."""
-    options = SiteOptions.of(design.spec.layers[application])
+    options = ApplicationOptions.of(design.spec.layers[application])
     all_folders = options.files
     if not all_folders:
         hint = "write `files: [uploads]` there, and holdfast apply"
@@ -162,14 +162,14 @@ def find_upload_folders(design: Design, application: str, folder: str) -> tuple[
         upload_folder = UploadFolder(member, name, lambda argv: host_command(context, argv) if host_command else argv)
         if not (path := shared_folder_paths(context.spec, context.layer).get(name, "")):
             return upload_folder
-        terms = context.bound(SharedFolderTerms)[0].offer.terms
-        copy_path = terms.local_copy + path.removeprefix(terms.mounted)
-        local_copy = LocalCopy(copy_path, terms.is_current) if terms.local_copy else None
+        terms = context.bindings_of(SharedFolderTerms)[0].offer.terms
+        copy_path = terms.local_copy + path.removeprefix(terms.mount_point)
+        local_copy = LocalCopy(copy_path, terms.is_current_argv) if terms.local_copy else None
         return replace(
             upload_folder, is_shared=True, bulk_load=BulkLoad(terms.bulk_load, path), local_copy=local_copy
         )
 
-    return tuple(make_folder(member) for member in design.of(design.member_name_for(application)))
+    return tuple(make_folder(member) for member in design.members_of(design.member_name_for(application)))
 
 
 def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUploads]:
@@ -189,14 +189,14 @@ def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUpload
         }
     parent_names = (path.resolve().name,) if path.is_dir() else _find_common_prefix(listing)
     matches = [folder for folder in folders if Path(folder).name in parent_names]
-    return {matches[0]: examine(path, matches[0])} if len(matches) == 1 else {}
+    return {matches[0]: examine_uploads(path, matches[0])} if len(matches) == 1 else {}
 
 
 def _is_below(parts: Sequence[str], prefix: tuple[str, ...]) -> bool:
     return tuple(parts[:-1][: len(prefix)]) == prefix
 
 
-def examine(path: Path, folder: str) -> OldUploads:
+def examine_uploads(path: Path, folder: str) -> OldUploads:
     """Read a folder or an archive that is meant for ``folder``.
 
     Raises OSError, and DumpError if the archive cannot be read, or has no file (an import would empty the folder).
@@ -231,11 +231,11 @@ def _find_common_prefix(listing: Listing) -> tuple[str, ...]:
 
 
 @contextmanager
-def open_uploads(old: OldUploads) -> Iterator[Iterator[Upload]]:
+def open_uploads(old_files: OldUploads) -> Iterator[Iterator[Upload]]:
     """Yield an iterator over the files, named relative to the target folder. Raises DumpError, OSError."""
-    with _open_entries(old.path, lambda _name: None) as entries:
-        selected = (entry for entry in entries if _is_below(_split_name(entry.name), old.prefix))
-        yield (replace(entry, name="/".join(_split_name(entry.name)[len(old.prefix) :])) for entry in selected)
+    with _open_entries(old_files.path, lambda _name: None) as entries:
+        selected = (entry for entry in entries if _is_below(_split_name(entry.name), old_files.prefix))
+        yield (replace(entry, name="/".join(_split_name(entry.name)[len(old_files.prefix) :])) for entry in selected)
 
 
 class _Header(tarfile.TarInfo):
@@ -257,7 +257,7 @@ class _Header(tarfile.TarInfo):
 
 
 @contextmanager
-def _open_entries(path: Path, on_skip: Skip) -> Iterator[Iterator[Upload]]:
+def _open_entries(path: Path, on_skip: OnSkip) -> Iterator[Iterator[Upload]]:
     if path.is_dir():
         yield _iter_folder(path, on_skip)
         return
@@ -280,7 +280,7 @@ def _open_entries(path: Path, on_skip: Skip) -> Iterator[Iterator[Upload]]:
         raise DumpError(f"{path} is not a folder, tar or zip archive, or it is truncated ({error})") from error
 
 
-def _iter_folder(root: Path, on_skip: Skip, prefix: str = "") -> Iterator[Upload]:
+def _iter_folder(root: Path, on_skip: OnSkip, prefix: str = "") -> Iterator[Upload]:
     with os.scandir(root / prefix) as scan:
         entries = sorted(scan, key=lambda entry: entry.name)
     for entry in entries:
@@ -298,7 +298,7 @@ def _open_file(path: str) -> IO[bytes]:
     return Path(path).open("rb")
 
 
-def _iter_zip(archive: zipfile.ZipFile, on_skip: Skip) -> Iterator[Upload]:
+def _iter_zip(archive: zipfile.ZipFile, on_skip: OnSkip) -> Iterator[Upload]:
     for member in archive.infolist():
         # The upper 16 bits are the file's Unix mode.
         if not member.is_dir() and (member.external_attr >> 16) & 0o170000 in (0, 0o100000):
@@ -308,7 +308,7 @@ def _iter_zip(archive: zipfile.ZipFile, on_skip: Skip) -> Iterator[Upload]:
             on_skip(member.filename)
 
 
-def _iter_tar(stream: tarfile.TarFile, on_skip: Skip) -> Iterator[Upload]:
+def _iter_tar(stream: tarfile.TarFile, on_skip: OnSkip) -> Iterator[Upload]:
     for member in stream:
         if member.isfile():
             yield Upload(member.name, member.size, member.mtime, partial(_open_tar_member, stream, member))
@@ -330,20 +330,24 @@ def _split_name(name: str) -> list[str]:
 
 
 @contextmanager
-def open_file_tree(old: OldUploads, scratch_parent: Path) -> Iterator[FileTree]:
+def open_file_tree(old_files: OldUploads, scratch_parent: Path) -> Iterator[FileTree]:
     """Yield the files as a tree in a local folder. Raises DumpError, OSError.
 
     An archive is unpacked below ``scratch_parent`` while the block runs. Raises UsageError if it does not fit there.
     """
-    if old.path.is_dir():
-        with open_uploads(old) as entries:
-            yield FileTree(old.path.joinpath(*old.prefix), {upload.name: upload.size_bytes for upload in entries})
+    if old_files.path.is_dir():
+        with open_uploads(old_files) as entries:
+            yield FileTree(
+                old_files.path.joinpath(*old_files.prefix), {upload.name: upload.size_bytes for upload in entries}
+            )
         return
     make_private_folder(scratch_parent)
-    if shutil.disk_usage(scratch_parent).free < old.size.size_bytes:
-        raise UsageError(f"{scratch_parent} has no space to unpack {old.path}: unpack it elsewhere, and import that")
-    with files.scratch(scratch_parent) as scratch:
-        with open_uploads(old) as entries:
+    if shutil.disk_usage(scratch_parent).free < old_files.size.size_bytes:
+        raise UsageError(
+            f"{scratch_parent} has no space to unpack {old_files.path}: unpack it elsewhere, and import that"
+        )
+    with files.temporary_folder(scratch_parent) as scratch:
+        with open_uploads(old_files) as entries:
             sizes = {upload.name: _unpack(upload, scratch / upload.name) for upload in entries}
         yield FileTree(scratch, sizes)
 
@@ -353,8 +357,8 @@ def _unpack(upload: Upload, path: Path) -> int:
     with upload.open() as content, path.open("wb") as file:
         shutil.copyfileobj(content, file)
     # Some programs give all files in an archive the earliest possible time. Such files must not look unchanged.
-    if upload.changed_s > _NO_TIME_UNTIL_S:
-        os.utime(path, (upload.changed_s, upload.changed_s))
+    if upload.modified_s > _NO_TIME_UNTIL_S:
+        os.utime(path, (upload.modified_s, upload.modified_s))
     return upload.size_bytes
 
 
@@ -383,7 +387,7 @@ async def free_bytes(wire: Wire, folder: UploadFolder) -> int:
 
 
 async def _run_script(wire: Wire, folder: UploadFolder, script: str, mark: str = "") -> str:
-    result = await run_data_command(wire, folder.run(script, mark))
+    result = await run_data_command(wire, folder.script_command(script, mark))
     if result.exit_code:
         reason = " / ".join(result.stderr.strip().splitlines()[-3:])
         raise WireError(f"{folder.member.host}: folder {folder.folder} of the application cannot be read: {reason}")

@@ -15,7 +15,7 @@ from holdfast.components.app.written import written_folders
 from holdfast.design.planning.first_file import LAB_VIP, MIN_SERVERS, Servers, lab_servers
 from holdfast.design.planning.software import MYSQL
 from holdfast.host import files
-from holdfast.model.dump import Dumps, Fits
+from holdfast.model.dump import Dumps, FitsColumn
 from holdfast.model.errors import KnownError
 from holdfast.model.fields import quote_input
 from holdfast.model.htaccess import SETS_MANAGED_SETTING
@@ -27,7 +27,7 @@ from holdfast.moving.source import InputFile
 HEADING = "# Written by `holdfast app move`."
 REHEARSAL = "# A rehearsal: WordPress's cron rests."
 # The layer's name, its source folder beside the cluster file, and the path of its live release on servers.
-LAYER, SOURCE, LIVE = "app", "site", "/opt/holdfast/app/current"
+LAYER, SOURCE, LIVE_RELEASE = "app", "site", "/opt/holdfast/app/current"
 CONFIG, DATABASE_DROP_IN, OBJECT_CACHE = "wp-config.php", "wp-content/db.php", "wp-content/object-cache.php"
 MANUAL_ADVICE = "docs/how-to/move-in.md shows how to move it step by step"
 _EXAMPLE = Path(__file__).parents[1] / "demo-files/wordpress"
@@ -71,34 +71,34 @@ class OldSite:
 
     folder: Path
     names: tuple[str, ...]
-    links: tuple[str, ...]
-    prefix: str
+    skipped_names: tuple[str, ...]
+    table_prefix: str
     constants: Mapping[str, str]
 
     @property
-    def written(self) -> tuple[str, ...]:
+    def data_folders(self) -> tuple[str, ...]:
         """The folders that the site writes to. A folder whose name the cluster file would refuse counts as code."""
         return tuple(folder for folder in written_folders(self.names) if re.fullmatch("[A-Za-z0-9._/-]+", folder))
 
     @property
-    def code(self) -> tuple[str, ...]:
+    def code_files(self) -> tuple[str, ...]:
         """The files that belong in a release. The object cache is omitted: it would use the old hoster's server."""
-        data_prefixes = tuple(f"{folder}/" for folder in self.written)
+        data_prefixes = tuple(f"{folder}/" for folder in self.data_folders)
         candidates = (name for name in self.names if not name.startswith(data_prefixes) and name != OBJECT_CACHE)
         return tuple(name for name in candidates if not _TOOL_FILE.match(name) and not is_site_backup(name))
 
     @property
     def backups(self) -> tuple[str, ...]:
         """The archives and dumps among the site's code. They contain its keys, and visitors could download them."""
-        data_prefixes = tuple(f"{folder}/" for folder in self.written)
+        data_prefixes = tuple(f"{folder}/" for folder in self.data_folders)
         return tuple(name for name in self.names if is_site_backup(name) and not name.startswith(data_prefixes))
 
     @property
-    def tools(self) -> tuple[str, ...]:
+    def tool_files(self) -> tuple[str, ...]:
         """The repositories and settings of development tools, which are not part of the site's code."""
         return tuple(sorted({match[0] for match in map(_TOOL_FILE.match, self.names) if match}))
 
-    def brings(self, folder: str) -> bool:
+    def has_files_to_import(self, folder: str) -> bool:
         """Return whether a folder has files to import. Caches contain the old address, and are regenerated."""
         return not folder.endswith("cache") and any(name.startswith(f"{folder}/") for name in self.names)
 
@@ -126,16 +126,16 @@ class MoveOptions:
     host: str = ""
     acme: str = ""
     mail: Mapping[str, str] = field(default_factory=dict)
-    rehearsal: bool = False
+    is_rehearsal: bool = False
 
-    def over(self, former: "MoveOptions") -> "MoveOptions":
+    def with_defaults(self, former: "MoveOptions") -> "MoveOptions":
         """Return these options, with unset values taken from ``former``."""
         return MoveOptions(
             self.servers or former.servers,
             self.host or former.host,
             self.acme or former.acme,
             self.mail or former.mail,
-            self.rehearsal or former.rehearsal,
+            self.is_rehearsal or former.is_rehearsal,
         )
 
 
@@ -170,7 +170,7 @@ def _read_latin1(path: Path) -> str:
 def find_origin(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
     """Find a site's old addresses and folders. Raises KnownError for another site's dump, or a site in a subpath."""
     assert dumps.texts
-    table, urls, folders = f"{site.prefix}options", dict[bytes, str](), set[bytes]()
+    table, urls, folders = f"{site.table_prefix}options", dict[bytes, str](), set[bytes]()
     for name, text in pairwise(dumps.texts(dump.pieces(), table)):
         folders.update(_FOLDER.findall(text))
         if name in (b"home", b"siteurl") and text.startswith(b"http"):
@@ -186,22 +186,22 @@ def find_origin(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
         if not (match := _ROOT_URL.fullmatch(url.lower())):
             raise KnownError(f"WordPress is at {quote_input(url)}, not at the top of a domain: {MANUAL_ADVICE}")
         hosts[match[1]] = None
-    for settings_file in filter(_SETTINGS_FILE.fullmatch, site.code):
+    for settings_file in filter(_SETTINGS_FILE.fullmatch, site.code_files):
         folders.update(_FOLDER.findall((site.folder / settings_file).read_bytes()))
-    return Origin(tuple(hosts), tuple(sorted(folder.decode() for folder in folders - {LIVE.encode()})))
+    return Origin(tuple(hosts), tuple(sorted(folder.decode() for folder in folders - {LIVE_RELEASE.encode()})))
 
 
 def copy_code(site: OldSite, origin: Origin, target: Path) -> tuple[str, ...]:
     """Create the source folder of a release atomically; return the files that differ from the old site's."""
     new_texts = {
         name: text
-        for name in filter(_SETTINGS_FILE.fullmatch, site.code)
+        for name in filter(_SETTINGS_FILE.fullmatch, site.code_files)
         if (text := _rewrite_settings(site, origin, name))
     }
     if DATABASE_DROP_IN not in site.names:
         new_texts[DATABASE_DROP_IN] = _read_latin1(_EXAMPLE / DATABASE_DROP_IN)
-    with files.scratch(target.resolve().parent) as temp_dir:
-        for name in {*site.code, *new_texts}:
+    with files.temporary_folder(target.resolve().parent) as temp_dir:
+        for name in {*site.code_files, *new_texts}:
             (temp_dir / name).parent.mkdir(parents=True, exist_ok=True)
             if name in new_texts:
                 (temp_dir / name).write_bytes(new_texts[name].encode("latin-1"))
@@ -219,7 +219,7 @@ def _rewrite_settings(site: OldSite, origin: Origin, name: str) -> str:
     else:
         longest_first = sorted(origin.folders, key=len, reverse=True)
         new_text = (
-            re.sub(rf"(?:{'|'.join(map(re.escape, longest_first))})(?=/)", LIVE, old_text)
+            re.sub(rf"(?:{'|'.join(map(re.escape, longest_first))})(?=/)", LIVE_RELEASE, old_text)
             if longest_first
             else old_text
         )
@@ -246,7 +246,7 @@ def without_canonical_redirect(text: str, hosts: Iterable[str]) -> str:
 
 def is_copy(folder: Path) -> bool:
     """Return whether `copy_code` created this folder."""
-    return (folder / CONFIG).is_file() and wp_config.MARK in _read_latin1(folder / CONFIG)
+    return (folder / CONFIG).is_file() and wp_config.REWRITTEN_MARKER in _read_latin1(folder / CONFIG)
 
 
 def find_mentions(folder: Path, names: Iterable[str], host: str) -> Iterator[str]:
@@ -267,15 +267,18 @@ class DumpRewriter:
     """
 
     def __init__(self, site: OldSite, origin: Origin, host: str) -> None:
-        self._relocated, self._posts = Relocation(origin.hosts, host, origin.folders, LIVE), f"{site.prefix}posts"
-        self.changed, self.left = Counter[str](), Counter[str]()
+        self._relocated, self._posts = (
+            Relocation(origin.hosts, host, origin.folders, LIVE_RELEASE),
+            f"{site.table_prefix}posts",
+        )
+        self.changed_counts, self.skipped_counts = Counter[str](), Counter[str]()
 
-    def __call__(self, table: str, text: bytes, fits: Fits) -> bytes:
+    def __call__(self, table: str, text: bytes, fits: FitsColumn) -> bytes:
         """Return the text to load: rewritten, or unchanged if the result would be corrupt or would not fit."""
         new_text = text if table == self._posts and _GUID.fullmatch(text) else self._relocated(text)
         if new_text != text:
             new_text = new_text if new_text and fits(new_text) else None
-            (self.changed if new_text else self.left)[table] += 1
+            (self.changed_counts if new_text else self.skipped_counts)[table] += 1
         return new_text or text
 
 
@@ -293,10 +296,10 @@ def render_cluster_file(name: str, site: OldSite, options: MoveOptions) -> str:
         mail={key: _quote(text) for key, text in options.mail.items() if text},
         edge=f"{{{', '.join(edge)}}}",
         source=SOURCE,
-        rehearsal=REHEARSAL if options.rehearsal or not options.servers else "",
+        rehearsal=REHEARSAL if options.is_rehearsal or not options.servers else "",
         address=host,
         domains=_list_domains(host),
-        folders=map(_quote, site.written),
+        folders=map(_quote, site.data_folders),
         engine=MYSQL.engine,
         # A fourth copy would let no more servers die than three do.
         on_three=f", hosts: [{', '.join(names[:MIN_SERVERS])}]" if len(names) > MIN_SERVERS else "",

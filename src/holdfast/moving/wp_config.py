@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from holdfast.model.templates import render
 
 # This line identifies a rewritten file.
-MARK = "// Written by `holdfast app move`."
+REWRITTEN_MARKER = "// Written by `holdfast app move`."
 # Constants that the cluster now sets, or that made sense only on the old server.
 _REPLACED = re.compile(
     r"DB_(NAME|USER|PASSWORD|HOST)|MYSQL_CLIENT_FLAGS|WP_(HOME|SITEURL|CONTENT_URL|TEMP_DIR)|COOKIE_DOMAIN"
@@ -51,7 +51,7 @@ def rewrite_config(text: str) -> str:
                 text = f"{text[:start]}null{text[end:]}"
     opening = _OPENING.search(_mask_non_code(text))
     insert_at = opening.start() + len(opening[0].rstrip()) if opening else 0
-    return f"{text[:insert_at]}\n{render(__package__, 'wp-config.php.j2', mark=MARK)}{text[insert_at:]}"
+    return f"{text[:insert_at]}\n{render(__package__, 'wp-config.php.j2', mark=REWRITTEN_MARKER)}{text[insert_at:]}"
 
 
 def relocate_paths(text: str, folders: Iterable[str], depth: int) -> str:

@@ -23,9 +23,9 @@ Requests = dict[str, list[tuple[Member, list[Part]]]]
 async def act_on_hosts(
     ctx: RunContext,
     requests: Requests,
-    restart: Mapping[Member, list[str]] = MappingProxyType({}),
+    units_to_restart: Mapping[Member, list[str]] = MappingProxyType({}),
 ) -> None:
-    """Apply parts on several hosts concurrently, and restart the units that ``restart`` lists for each member.
+    """Apply parts on several hosts concurrently, and restart the units that ``units_to_restart`` lists for each member.
 
     Failures raise RunError after all hosts have finished.
     """
@@ -37,7 +37,7 @@ async def act_on_hosts(
             {
                 "name": member.name,
                 "parts": [serialize_for_act(part, ctx.values) for part in parts if not isinstance(part, Archive)],
-                "restart": restart.get(member, []),
+                "restart": units_to_restart.get(member, []),
             }
             for member, parts in members
         ]
@@ -64,7 +64,9 @@ async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
     """Send an archive to a host and unpack it there. Raises RunError with the host and the reason."""
     wire, archive_file = ctx.fleet.wires[host], ctx.archive_path(archive.digest)
     try:
-        await send_archive.send_pieces(host, wire, archive.path, pieces_of(archive_file), ctx.archive_path, ctx.tell)
+        await send_archive.send_pieces(
+            host, wire, archive.path, pieces_of(archive_file), ctx.archive_path, ctx.on_event
+        )
         await send_archive.send_for_unpacking(
             wire, archive_file, path=archive.path, beside=archive.beside, unit=archive.unit
         )
@@ -83,9 +85,9 @@ async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -
                 message = (
                     event.get("text") or f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
                 )
-                ctx.say(f"{host}: {message}")
+                ctx.report(f"{host}: {message}")
     except HelperError as error:
-        cause = await gate.last_error(ctx, host, starting_unit) if starting_unit else ""
+        cause = await gate.fetch_last_error(ctx, host, starting_unit) if starting_unit else ""
         raise RunError(f"{host}: {error}" + (f"\nlast error of {starting_unit}: {cause}" if cause else "")) from error
     except WireError as error:
         raise RunError(f"{host}: {error}") from error

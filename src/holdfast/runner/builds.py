@@ -26,7 +26,7 @@ COMPROMISE_WARNING = "the build was discarded. Check that server for a compromis
 
 
 @dataclass(frozen=True, slots=True)
-class Build:
+class BuildInputs:
     """The inputs of a release's build.
 
     - ``source``: the application's files.
@@ -42,14 +42,14 @@ class Build:
     known_pieces: frozenset[str] = frozenset()
 
 
-async def build(host: str, wire: Wire, job: Build, releases: Releases, report: EventCallback) -> None:
+async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, report: EventCallback) -> None:
     """Build and store those outputs that the store lacks: the release itself, its dependencies, or both.
 
     On failure, nothing is stored, and RunError is raised with the last lines of the build's output.
     """
     release_digest, dependencies_digest = split_release_name(job.release)
     digests = {"release": release_digest, "dependencies": dependencies_digest}
-    missing = [name for name, digest in digests.items() if digest in releases.missing(job.release)]
+    missing = [name for name, digest in digests.items() if digest in releases.missing_digests(job.release)]
     selection = {"outputs": missing, "known_pieces": sorted(job.known_pieces)}
     folders = dict(
         zip(("release_dir", "dependencies_dir"), release_directories(job.recipe.home, job.release), strict=True)
@@ -66,7 +66,7 @@ async def build(host: str, wire: Wire, job: Build, releases: Releases, report: E
             split_source = await _send_pieces(
                 host, wire, source_folder, job.source if "release" in missing else (), report
             )
-            source_archive = pack_to_bytes(split_source.rest)
+            source_archive = pack_to_bytes(split_source.other_files)
             request |= {"source": source_folder, "pieces": split_source.names, "size_bytes": len(source_archive)}
             async for event in agent.events(wire, "build", request, single_chunk(source_archive)):
                 if event["event"] == "data":

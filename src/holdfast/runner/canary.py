@@ -3,7 +3,7 @@
 import asyncio
 
 from holdfast.model.canary import Canary, Verdict
-from holdfast.model.storage import folder_of, repositories
+from holdfast.model.storage import offsite_folder_of, repositories
 from holdfast.runner import agent
 from holdfast.runner.cluster import Cluster
 from holdfast.wire.base import Wire, WireError
@@ -12,7 +12,7 @@ from holdfast.wire.base import Wire, WireError
 async def try_canaries(cluster: Cluster) -> list[Canary]:
     """Test each off-site storage from one server; all servers have the same keys. Raises UnreachableError."""
     key_folders = cluster.design.hook_results_by_host(lambda engine: engine.backups.storage_keys)
-    if not key_folders or not folder_of(cluster.design.spec):
+    if not key_folders or not offsite_folder_of(cluster.design.spec):
         return []
     async with cluster.reachable() as fleet:
         if not (host := min(key_folders.keys() & fleet.wires.keys(), default="")):
@@ -20,10 +20,10 @@ async def try_canaries(cluster: Cluster) -> list[Canary]:
         site = cluster.design.spec.at(cluster.design.spec.host(host).site)
         attempts = []
         for repository in repositories(site, site.of_kind("backup")[0]):
-            if repository.elsewhere:
-                location = {"storage": repository.elsewhere.model_dump(), "folder": folder_of(site)}
+            if repository.offsite:
+                location = {"storage": repository.offsite.model_dump(), "folder": offsite_folder_of(site)}
                 request = location | {"keys": f"{key_folders[host]}/{repository.number}."}
-                attempts.append(_try_canary(repository.place, host, fleet.wires[host], request))
+                attempts.append(_try_canary(repository.location, host, fleet.wires[host], request))
         return await asyncio.gather(*attempts)
 
 

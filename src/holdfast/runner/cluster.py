@@ -12,7 +12,7 @@ from pathlib import Path
 from holdfast.design.cluster_status import NOT_ASKED, Status, derive_status
 from holdfast.design.design import Design
 from holdfast.model.alert import ActiveAlert, AlertCommands
-from holdfast.model.backup import Backups
+from holdfast.model.backup import BackupListing
 from holdfast.model.errors import KnownError
 from holdfast.model.event import Event
 from holdfast.model.logs import LogLine, LogQuery
@@ -33,7 +33,7 @@ from holdfast.runner import (
     removal,
     state,
 )
-from holdfast.runner.builds import Build
+from holdfast.runner.builds import BuildInputs
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import Connect, Fleet, connected, inspect_hosts, list_backups, observe, survey
@@ -47,7 +47,7 @@ from holdfast.runner.releases import Releases, Tree
 from holdfast.runner.root_causes import with_root_causes
 from holdfast.runner.runs import Run, record_run
 from holdfast.runner.site_transition import transition_to
-from holdfast.runner.transition import Reach, Transition, forget_layout, refuse_layout
+from holdfast.runner.transition import ConnectFormerHost, Transition, forget_layout, refuse_layout
 from holdfast.runner.vault import Vault
 from holdfast.runner.version import OBSOLETE_VERSION, refuse_newer
 
@@ -59,7 +59,7 @@ ALERT_TIMEOUT_S = 90.0
 FRESH_PLAN_S = 2.0
 
 
-class StaleError(KnownError):
+class StalePlanError(KnownError):
     """A plan no longer matches the servers; the message says what changed."""
 
 
@@ -76,11 +76,11 @@ class Cluster:
     design: Design
     vault: Vault
     connect: Connect
-    tell: Callable[[Event], None]
+    on_event: Callable[[Event], None]
     gate_timeout_s: float = gate.TIMEOUT_S
-    without: frozenset[str] = frozenset()
+    excluded_hosts: frozenset[str] = frozenset()
     render_local_values: Callable[[], Mapping[str, str]] = dict
-    reach: Reach | None = None
+    connect_former_host: ConnectFormerHost | None = None
 
     async def plan(self) -> Plan:
         """Return the changes that bring the servers to the design, without changing anything.
@@ -98,10 +98,10 @@ class Cluster:
             # Always choose the same host, which still has its previous build.
             host = max(app_hosts or fleet.wires)
             releases = Releases.beside(self.file)
-            job = Build(
+            job = BuildInputs(
                 release, recipe, source, self.vault.operator_secrets_of(layer, recipe.secrets), releases.pieces(layer)
             )
-            await builds.build(host, fleet.wires[host], job, releases, self.tell)
+            await builds.build(host, fleet.wires[host], job, releases, self.on_event)
 
     async def status(self, thorough: bool = False) -> Status:
         """Return the current status, with the root causes of problems; ``thorough``: see `with_root_causes`."""
@@ -121,9 +121,9 @@ class Cluster:
                 if not copies:
                     raise
             host, wire = next(iter(fleet.wires.items()))
-            storage_names = " and ".join(dict.fromkeys(state_copy.place for state_copy in copies))
-            self.tell(Event(f"no server has the cluster's state: {host} fetches it from {storage_names}"))
-            return await state.pull_from_storage(wire, copies, self.vault.files_of(self.design), key, folder)
+            storage_names = " and ".join(dict.fromkeys(state_copy.location for state_copy in copies))
+            self.on_event(Event(f"no server has the cluster's state: {host} fetches it from {storage_names}"))
+            return await state.pull_from_storage(wire, copies, self.vault.read_user_files(self.design), key, folder)
 
     async def observe(self, members: tuple[Member, ...]) -> dict[Member, Reading]:
         """Probe only the given members and return their readings. Members of excluded hosts are unknown.
@@ -133,7 +133,7 @@ class Cluster:
         async with self.reachable() as fleet:
             return dict.fromkeys(members, NOT_ASKED) | await observe(self.design, fleet, frozenset(members))
 
-    async def backups(self, thorough: bool = False, folder: str = "") -> tuple[Backups, ...]:
+    async def backups(self, thorough: bool = False, folder: str = "") -> tuple[BackupListing, ...]:
         """Return every database's backups. Raises UnreachableError if no host answers.
 
         ``thorough`` also tests log archiving. ``folder`` selects another site's folder in the off-site storage.
@@ -144,12 +144,12 @@ class Cluster:
     async def logs(self, query: LogQuery) -> tuple[LogLine, ...]:
         """Return the log lines that match a query, oldest first. Raises RunError, UnreachableError."""
         async with self.reachable() as fleet:
-            return await logs.search(self.design, fleet, query, self.tell)
+            return await logs.search(self.design, fleet, query, self.on_event)
 
     async def follow_logs(self, query: LogQuery) -> AsyncGenerator[LogLine]:
         """Yield the log lines that match a query, then new ones as they arrive. Raises RunError, UnreachableError."""
         async with self.reachable() as fleet:
-            async for line in logs.follow(self.design, fleet, query, self.tell):
+            async for line in logs.follow(self.design, fleet, query, self.on_event):
                 yield line
 
     async def fetch_migration_times(self, component: str) -> Mapping[str, datetime]:
@@ -163,12 +163,12 @@ class Cluster:
         reasons = []
         for commands, host, output in answers:
             try:
-                return tuple(sorted(commands.read(output), key=lambda alert: (not alert.urgent, alert.since)))
+                return tuple(sorted(commands.read(output), key=lambda alert: (not alert.urgent, alert.started_at)))
             except ValueError as error:
                 reasons.append(f"{host}: {error}")
         raise RunError("; ".join(reasons) or NO_ALERTS)
 
-    async def try_alerts(self) -> str:
+    async def send_test_alert(self) -> str:
         """Send a test alert, and return the host that delivered it to all receivers. Raises RunError if none did."""
         answers = await self._run_alert_command(lambda commands: commands.test_argv)
         for _, host, output in answers:
@@ -195,7 +195,7 @@ class Cluster:
         return answers[::-1]
 
     async def find_recovery_targets(
-        self, component: str, requested: str, readings: Mapping[Member, Reading]
+        self, component: str, requested_target: str, readings: Mapping[Member, Reading]
     ) -> tuple[RecoveryTarget, ...]:
         """Return the recovery targets that match the operator's request, querying the leader first.
 
@@ -203,13 +203,13 @@ class Cluster:
         """
         engine, reasons = self.design.components[component], []
         members = sorted(
-            self.design.of(component), key=lambda member: readings[member].role not in engine.leading.roles
+            self.design.members_of(component), key=lambda member: readings[member].role not in engine.leading.roles
         )
         async with self.connected() as fleet:
             for member in members:
                 if engine.recovery is None or member.host not in fleet.wires:
                     continue
-                query = engine.recovery.search(self.design.contexts[member], requested)
+                query = engine.recovery.search(self.design.contexts[member], requested_target)
                 answer = await fleet.wires[member.host].run(query.argv, timeout_s=query.timeout_s)
                 try:
                     return query.targets(answer)
@@ -220,20 +220,24 @@ class Cluster:
         raise NoRecoveryTargetError("\n".join(reasons) or f"no host of {component} answers")
 
     async def apply(
-        self, plan: Plan, command: str = "apply", begin: Callable[[], None] = lambda: None, take_over: bool = False
+        self,
+        plan: Plan,
+        command: str = "apply",
+        before_changes: Callable[[], None] = lambda: None,
+        take_over: bool = False,
     ) -> None:
         """Apply a plan as an operation with a single step; see `carry_out`."""
-        await self.carry_out(Operation(command, (plan,)), begin, take_over)
+        await self.carry_out(Operation(command, (plan,)), before_changes, take_over)
 
     async def carry_out(
-        self, operation: Operation, begin: Callable[[], None] = lambda: None, take_over: bool = False
+        self, operation: Operation, before_changes: Callable[[], None] = lambda: None, take_over: bool = False
     ) -> None:
         """Run the steps of an operation under the lock. After an interruption, running it again resumes the work.
 
-        ``begin`` is called right before the first change of a plan. ``take_over`` allows changes that stop
+        ``before_changes`` is called right before the first change of a plan. ``take_over`` allows changes that stop
         services which Holdfast did not start.
 
-        Raises StaleError if the servers have changed since a plan was made, LockedError if another operator holds
+        Raises StalePlanError if the servers have changed since a plan was made, LockedError if another operator holds
         the lock, and RunError if a step fails on a machine.
         """
         refuse_layout(self.vault.path.parent, self.design)
@@ -248,7 +252,7 @@ class Cluster:
                             run.write("plan.json", step.as_json())
                             is_fresh = time.monotonic() - operation.planned_s < FRESH_PLAN_S
                             plan = step if is_fresh else await self._recheck_plan(ctx, step)
-                            await self._converge(ctx, plan, operation.command, begin)
+                            await self._converge(ctx, plan, operation.command, before_changes)
                         case Restart():
                             await converge.restart(ctx, step.component)
                         case MatchRelease():
@@ -276,12 +280,12 @@ class Cluster:
             # The fresh plan lacks the changes of these hosts, although they may still be needed.
             raise UnreachableError("\n".join([*failures, "the plan could not be checked, so nothing was changed"]))
         if fresh.fingerprint != plan.fingerprint:
-            raise StaleError(describe_stale_plan(plan, fresh))
+            raise StalePlanError(describe_stale_plan(plan, fresh))
         return fresh
 
-    async def _converge(self, ctx: RunContext, plan: Plan, command: str, begin: Callable[[], None]) -> None:
+    async def _converge(self, ctx: RunContext, plan: Plan, command: str, before_changes: Callable[[], None]) -> None:
         # In a thread: packing a large release takes longer than the lock survives without a heartbeat.
-        await asyncio.to_thread(begin)
+        await asyncio.to_thread(before_changes)
         # Save the new secrets before the servers use them: they must not exist only on this computer.
         await self.save_state(ctx, command)
         push_state = partial(self.save_state, command=command)
@@ -294,7 +298,7 @@ class Cluster:
         self.vault.save()
         failures = await state.push(self.design, ctx.fleet, self.vault.path.parent, key, command, interim)
         for host, reason in failures.items():
-            ctx.say(f"{host} still has an older copy of the cluster's state: {reason}")
+            ctx.report(f"{host} still has an older copy of the cluster's state: {reason}")
 
     @asynccontextmanager
     async def begin_run(self, run: Run, command: str) -> AsyncIterator[RunContext]:
@@ -302,7 +306,7 @@ class Cluster:
 
         def tell(event: Event) -> None:
             run.append_event(event)
-            self.tell(event)
+            self.on_event(event)
 
         async with self.connected() as fleet, locked(fleet, command) as running_tasks:
             if fleet.unreachable:
@@ -337,7 +341,7 @@ class Cluster:
 
     def connected(self) -> AbstractAsyncContextManager[Fleet]:
         """Connect to the hosts for the duration of a block; some or all may be unreachable."""
-        return connected(self.design, self.connect, self.without)
+        return connected(self.design, self.connect, self.excluded_hosts)
 
     @asynccontextmanager
     async def reachable(self) -> AsyncIterator[Fleet]:
@@ -361,8 +365,8 @@ class Cluster:
         )
 
     def _transition(self) -> Transition:
-        reach = self.reach or (lambda host: self.connect(host.name))
-        return transition_to(self.design, self.vault.path.parent, self.without, reach)
+        reach = self.connect_former_host or (lambda host: self.connect(host.name))
+        return transition_to(self.design, self.vault.path.parent, self.excluded_hosts, reach)
 
     def _values(self, design: Design | None = None) -> dict[str, str]:
         return {**self.vault.values_for(design or self.design, authority.now()), **self.render_local_values()}

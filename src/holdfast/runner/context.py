@@ -26,11 +26,11 @@ class RunContext:
     values: Mapping[str, str]
     vault_id: str
     archive_path: Callable[[str], Path]
-    tell: Callable[[Event], None]
+    on_event: Callable[[Event], None]
     gate_timeout_s: float
     secret_names: Mapping[str, str] = field(default_factory=dict)
     successors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
-    def say(self, text: str, **facts: str | float) -> None:
+    def report(self, text: str, **facts: str | float) -> None:
         """Report an event with a text and optional facts."""
-        self.tell(Event(text, facts))
+        self.on_event(Event(text, facts))

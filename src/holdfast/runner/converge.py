@@ -20,7 +20,7 @@ from holdfast.runner.gate import (
     count_standbys,
     is_leader,
     members_receiving_copy,
-    observe_only,
+    observe_members,
     wait_for,
     wait_for_standbys,
     wait_until_idle,
@@ -37,12 +37,14 @@ MAX_ROUNDS = 5
 
 async def apply(ctx: RunContext, plan: Plan) -> None:
     """Make the changes of a plan. Raises RunError at the first failure; running it again resumes from there."""
-    await prepare(ctx, plan)
+    await install_prerequisites(ctx, plan)
     ctx = await ensure_key_pairs(ctx)
-    await take_over(ctx, plan)
+    await stop_foreign_services(ctx, plan)
     await _deliver_releases(ctx, plan)
     stages = stages_from_first_change(ctx.design, plan)
-    readings = await observe_only(ctx, tuple(member for stage in stages for member in _reachable_members(ctx, stage)))
+    readings = await observe_members(
+        ctx, tuple(member for stage in stages for member in _reachable_members(ctx, stage))
+    )
     for stage in stages:
         await _apply_stage(ctx, stage, readings)
     await _finish(ctx, plan)
@@ -57,14 +59,14 @@ def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...
 async def apply_component(ctx: RunContext, *stage: str) -> None:
     """Bring the members of one component, or several of one stage, to the design. Raises RunError."""
     members = _reachable_members(ctx, stage)
-    changes = (change for pending in (await stage_changes(ctx, members)).values() for change in pending)
+    changes = (change for pending in (await fetch_current_changes(ctx, members)).values() for change in pending)
     plan = Plan(ctx.design.spec.name, ctx.design.digest, tuple(changes))
-    await prepare(ctx, plan)
+    await install_prerequisites(ctx, plan)
     await _deliver_releases(ctx, plan)
-    await _apply_stage(ctx, stage, await observe_only(ctx, members))
+    await _apply_stage(ctx, stage, await observe_members(ctx, members))
 
 
-async def prepare(ctx: RunContext, plan: Plan) -> None:
+async def install_prerequisites(ctx: RunContext, plan: Plan) -> None:
     """Write the files marked ``early`` and install all packages, before any engine is configured."""
     requests = _select_changed_parts(
         ctx, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early)
@@ -75,7 +77,7 @@ async def prepare(ctx: RunContext, plan: Plan) -> None:
         if any(isinstance(part, Package) for _, parts in entries for part in parts)
     ]
     if hosts:
-        ctx.say(f"installing packages on {', '.join(hosts)}")
+        ctx.report(f"installing packages on {', '.join(hosts)}")
     await act_on_hosts(ctx, requests)
 
 
@@ -109,14 +111,14 @@ def _group_by_host(parts: Mapping[Member, list[Part]]) -> Requests:
     return requests
 
 
-async def take_over(ctx: RunContext, plan: Plan) -> None:
+async def stop_foreign_services(ctx: RunContext, plan: Plan) -> None:
     """Stop and disable the foreign services that are in the way; the operator has already agreed."""
     for host, wire in ctx.fleet.wires.items():
         units = [
             change.key.removeprefix(FOREIGN_KEY_PREFIX) for change in plan.takeovers if change.member.host == host
         ]
         if units:
-            ctx.say(f"{host}: stopping and disabling {', '.join(units)}")
+            ctx.report(f"{host}: stopping and disabling {', '.join(units)}")
             await act(ctx, host, wire, {"stop": units})
 
 
@@ -130,7 +132,7 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
     changed_members: dict[Member, None] = {}
     readings = dict(initial_readings)
     for _ in range(MAX_ROUNDS):
-        changes = await stage_changes(ctx, members)
+        changes = await fetch_current_changes(ctx, members)
         if not changes:
             await wait_for(ctx, changed_members)
             return
@@ -142,7 +144,7 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
             continue
         due_changes = {member: select_due_changes(ctx.design, member, pending) for member, pending in changes.items()}
         # Treat a member as serving if it served at any reading: one that is down now may come back at any moment.
-        fresh_readings = await observe_only(
+        fresh_readings = await observe_members(
             ctx, tuple(member for member in due_changes if _interrupts(due_changes[member]))
         )
         readings |= {member: reading for member, reading in fresh_readings.items() if reading.state is not State.DOWN}
@@ -155,17 +157,17 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
         await wait_for(ctx, (member for member in changed_members if member not in changes))
         for member in serial_members:
             # Look again: a leader that has to restart before its replicas was already changed with the first.
-            if remaining := (await stage_changes(ctx, (member,))).get(member):
+            if remaining := (await fetch_current_changes(ctx, (member,))).get(member):
                 await _change_alone(ctx, member, select_due_changes(ctx.design, member, remaining))
-    recurring = "; ".join(change.what for pending in changes.values() for change in pending)
+    recurring = "; ".join(change.description for pending in changes.values() for change in pending)
     raise GateError(f"{', '.join(stage)} does not converge; these changes keep coming back: {recurring}")
 
 
 def _reachable_members(ctx: RunContext, stage: Iterable[str]) -> tuple[Member, ...]:
-    return tuple(member for name in stage for member in ctx.design.of(name) if member.host in ctx.fleet.wires)
+    return tuple(member for name in stage for member in ctx.design.members_of(name) if member.host in ctx.fleet.wires)
 
 
-async def stage_changes(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, tuple[Change, ...]]:
+async def fetch_current_changes(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, tuple[Change, ...]]:
     """Return the current changes by member; the plan may be out of date by the time they are made."""
     host_states = await _fetch_host_states(ctx, members)
     by_member = {
@@ -196,7 +198,7 @@ def find_completed_once_keys(
 
 
 def find_pending_once_parts(
-    design: Design, changes: Mapping[Member, Iterable[Change]], done: DoneOnceKeys
+    design: Design, changes: Mapping[Member, Iterable[Change]], completed_keys: DoneOnceKeys
 ) -> dict[Member, list[Once]]:
     """Return the `Once` parts that still have to run, each assigned to the first member that needs it."""
     first_member: dict[str, Member] = {}
@@ -204,7 +206,7 @@ def find_pending_once_parts(
     for member in sorted(changes):
         keys = {change.key for change in changes[member]}
         changed = [part for part in design.parts[member] if isinstance(part, Once) and key_of(part) in keys]
-        remaining = [part for part in changed if (member.component, key_of(part)) not in done]
+        remaining = [part for part in changed if (member.component, key_of(part)) not in completed_keys]
         if remaining and first_member.setdefault(member.component, member) == member:
             pending[member] = remaining
     return pending
@@ -231,7 +233,7 @@ async def _run_once_parts(
 
 def _is_needed_before_once(part: Part, once_steps: Iterable[Once]) -> bool:
     if isinstance(part, File):
-        return not part.unit or any(part.path in step.reads for step in once_steps)
+        return not part.unit or any(part.path in step.required_files for step in once_steps)
     return isinstance(part, (User, Directory))
 
 
@@ -265,7 +267,7 @@ def split_by_interruption(
 
 def _change_order(design: Design, member: Member, readings: Mapping[Member, Reading]) -> tuple[bool, bool, Member]:
     """Return the sort key for the order of changes: idle members, then busy ones, then the leader."""
-    return is_leader(design, member, readings), member in readings and bool(readings[member].busy), member
+    return is_leader(design, member, readings), member in readings and bool(readings[member].restart_waits_s), member
 
 
 def _interrupts(changes: Iterable[Change]) -> bool:
@@ -280,12 +282,16 @@ def _is_serving(member: Member, readings: Mapping[Member, Reading]) -> bool:
 async def _change_together(
     ctx: RunContext, members: tuple[Member, ...], changes: Mapping[Member, tuple[Change, ...]]
 ) -> None:
-    ctx.say(f"changing {', '.join(member.name for member in members)}")
+    ctx.report(f"changing {', '.join(member.name for member in members)}")
     parts = {member: _select_parts_to_apply(ctx.design, member, changes[member]) for member in members}
     # A step may affect all members, so steps run only after every host has accepted its files.
     for is_step_pass in (False, True):
         selected = {
-            member: [part for part in member_parts if (isinstance(part, Step) and not part.ahead) is is_step_pass]
+            member: [
+                part
+                for part in member_parts
+                if (isinstance(part, Step) and not part.needs_only_packages) is is_step_pass
+            ]
             for member, member_parts in parts.items()
         }
         await act_on_hosts(ctx, _group_by_host(selected), {} if is_step_pass else find_units_to_restart(changes))
@@ -293,7 +299,7 @@ async def _change_together(
 
 async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
     await wait_until_idle(ctx, member)
-    ctx.say(f"changing {member.name}")
+    ctx.report(f"changing {member.name}")
     standby_count = await count_standbys(ctx, member.component)
     if await switch_over(ctx, member):
         await wait_for_standbys(ctx, member.component, standby_count)
@@ -311,22 +317,22 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
             steps = [part for part in ctx.design.parts[member] if _is_interrupting(part)]
             await act_on_hosts(ctx, _group_by_host({member: steps}))
             # A step that has to wait for the other site comes back in the next round.
-            await wait_for(ctx, (member,), gate.recovering)
+            await wait_for(ctx, (member,), gate.recovering_members)
     await wait_for_standbys(ctx, member.component, standby_count)
 
 
 async def _undrain_if_unchanged(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
     """Undrain a member if it rejected its changes and is still healthy. Raises RunError."""
-    remaining_keys = {change.key for change in (await stage_changes(ctx, (member,))).get(member, ())}
+    remaining_keys = {change.key for change in (await fetch_current_changes(ctx, (member,))).get(member, ())}
     untouched = all(change.key in remaining_keys for change in changes if _interrupts([change]))
-    if untouched and not gate.unhealthy_members(await observe_only(ctx, (member,))):
+    if untouched and not gate.unhealthy_members(await observe_members(ctx, (member,))):
         await undrain_member(ctx, member)
 
 
 async def restart(ctx: RunContext, component: str) -> None:
     """Restart all units of a component, one member after the other, the leader last. Raises RunError."""
     members = _reachable_members(ctx, (component,))
-    readings = await observe_only(ctx, members)
+    readings = await observe_members(ctx, members)
     for member in sorted(members, key=lambda member: _change_order(ctx.design, member, readings)):
         units = [part for part in ctx.design.parts[member] if isinstance(part, Unit) and part.running]
         changes = [Change(member, key_of(unit), "~", Effect.RESTART, "asked for") for unit in units]

@@ -15,7 +15,7 @@ OUTAGE_GAP, NEW_CAUSE_GAP = timedelta(seconds=60), timedelta(seconds=15)
 # An unreachable host that logs nothing for this long is frozen; if it keeps logging, its network has failed.
 FREEZE_THRESHOLD = timedelta(seconds=6)
 # The journal's first message after a boot, and its last one before a clean shutdown.
-STARTED, STOPPED = "Journal started", "Journal stopped"
+JOURNAL_STARTED, JOURNAL_STOPPED = "Journal started", "Journal stopped"
 NETWORK_FAILED = "{host} kept running but could not reach the other hosts: its network failed"
 WAS_FROZEN = "{host} was frozen for {seconds} s, then resumed"
 LOST_POWER = "{host} went down without warning (power loss or kernel crash), and started again at {start_time}"
@@ -32,8 +32,8 @@ class ReportedEvent:
     reporters: frozenset[str]
 
 
-def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near: datetime) -> Diagnosis:
-    """Diagnose the outage nearest to the time ``near``. The result has no first event if the lines show no outage.
+def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: datetime) -> Diagnosis:
+    """Diagnose the outage nearest to the time ``near_time``. The result has no first event if the lines show no outage.
 
     The cause is the symptom with the lowest rank. A failed machine ranks before a failed process, and a failed
     process before one that has merely fallen silent.
@@ -41,7 +41,7 @@ def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near: dateti
     outages = _group_outages(sorted(_match_symptoms(sorted(lines), symptoms), key=lambda report: report.event.at))
     if not outages:
         return Diagnosis(None)
-    cause, reports = min(outages, key=lambda outage: abs(outage[0].event.at - near))
+    cause, reports = min(outages, key=lambda outage: abs(outage[0].event.at - near_time))
     others = [report for report in reports if report is not cause and not _is_explained(report, cause)]
     return Diagnosis(
         cause.event,
@@ -90,10 +90,10 @@ def _merge_duplicates(reports: Iterable[ReportedEvent]) -> list[ReportedEvent]:
     merged: dict[tuple[str, str], ReportedEvent] = {}
     for report in reports:
         earlier_report = merged.get(
-            (report.event.host, report.event.what), replace(report, event=replace(report.event, times=0))
+            (report.event.host, report.event.description), replace(report, event=replace(report.event, count=0))
         )
-        event = replace(earlier_report.event, times=earlier_report.event.times + 1)
-        merged[event.host, event.what] = ReportedEvent(
+        event = replace(earlier_report.event, count=earlier_report.event.count + 1)
+        merged[event.host, event.description] = ReportedEvent(
             earlier_report.rank, event, earlier_report.reporters | report.reporters
         )
     return list(merged.values())
@@ -126,7 +126,7 @@ def _match_symptoms(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> It
                 continue
             groups = {name: text for name, text in match.groupdict().items() if text}
             event = _make_event(symptom, {"host": line.host, "unit": line.unit} | groups, line, lines_by_host)
-            if event.what:
+            if event.description:
                 yield ReportedEvent(symptom.rank, event, frozenset({line.host}))
             break
 
@@ -134,23 +134,27 @@ def _match_symptoms(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> It
 def _make_event(
     symptom: Symptom, groups: dict[str, str], line: LogLine, lines_by_host: Mapping[str, Sequence[LogLine]]
 ) -> Event:
-    host, at, description = groups["host"], line.at, symptom.what.format(**groups)
-    if symptom.is_host:
+    host, at, description = groups["host"], line.at, symptom.description.format(**groups)
+    if symptom.reports_silent_host:
         at, description = _explain_host_silence(host, line.at, lines_by_host.get(host, ()))
     return Event(at, host, description, symptom.remedy.format(**groups), line.text)
 
 
 def _explain_host_silence(host: str, at: datetime, host_lines: Sequence[LogLine]) -> tuple[datetime, str]:
     """Return when and why a host became unreachable, from its own log lines; the text is "" if nothing failed."""
-    if host_lines and host_lines[0].at >= at and host_lines[0].text.startswith(STARTED):
+    if host_lines and host_lines[0].at >= at and host_lines[0].text.startswith(JOURNAL_STARTED):
         # This is the host's first start.
         return at, ""
     for previous_line, next_line in pairwise(host_lines):
-        if previous_line.at <= at + FREEZE_THRESHOLD and next_line.at >= at and next_line.text.startswith(STARTED):
-            if previous_line.text.startswith(STOPPED) and next_line.at - previous_line.at < FREEZE_THRESHOLD:
+        if (
+            previous_line.at <= at + FREEZE_THRESHOLD
+            and next_line.at >= at
+            and next_line.text.startswith(JOURNAL_STARTED)
+        ):
+            if previous_line.text.startswith(JOURNAL_STOPPED) and next_line.at - previous_line.at < FREEZE_THRESHOLD:
                 # Only the journal was restarted, for new settings.
                 return at, ""
-            template = RESTARTED if previous_line.text.startswith(STOPPED) else LOST_POWER
+            template = RESTARTED if previous_line.text.startswith(JOURNAL_STOPPED) else LOST_POWER
             return previous_line.at, template.format(host=host, start_time=f"{next_line.at:%H:%M:%S}")
         if previous_line.at <= at <= next_line.at and next_line.at - at > FREEZE_THRESHOLD:
             return previous_line.at, WAS_FROZEN.format(

@@ -12,7 +12,7 @@ from holdfast.model.probes import State
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import observe_only
+from holdfast.runner.gate import observe_members
 from holdfast.wire.base import WireError
 
 COMMAND_TIMEOUT_S = 30.0
@@ -41,9 +41,9 @@ async def drain_member(ctx: RunContext, member: Member) -> None:
     """Make all clients stop using a member. Raises RunError."""
     clients = find_drainers(ctx, member)
     if clients:
-        ctx.say(f"draining {member.name}")
+        ctx.report(f"draining {member.name}")
         await asyncio.gather(
-            *(ctx.fleet.run(drainer.client.host, drainer.drain.out, COMMAND_TIMEOUT_S) for drainer in clients)
+            *(ctx.fleet.run(drainer.client.host, drainer.drain.drain_argv, COMMAND_TIMEOUT_S) for drainer in clients)
         )
         await asyncio.sleep(max(drainer.drain.settle_s for drainer in clients))
 
@@ -52,7 +52,7 @@ async def undrain_member(ctx: RunContext, member: Member) -> None:
     """Make all clients use a member again. Raises RunError."""
     clients = find_drainers(ctx, member)
     await asyncio.gather(
-        *(ctx.fleet.run(drainer.client.host, drainer.drain.back, COMMAND_TIMEOUT_S) for drainer in clients)
+        *(ctx.fleet.run(drainer.client.host, drainer.drain.undrain_argv, COMMAND_TIMEOUT_S) for drainer in clients)
     )
 
 
@@ -61,13 +61,13 @@ async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Drain a member for the duration of a block; it stays drained if the block fails. Raises RunError."""
     await drain_member(ctx, member)
     async with AsyncExitStack() as stack:
-        for client in folder_users(ctx.design, member):
+        for client in find_folder_clients(ctx.design, member):
             await stack.enter_async_context(_drained_if_redundant(ctx, client))
         yield
     await undrain_member(ctx, member)
 
 
-def folder_users(design: Design, member: Member) -> tuple[Member, ...]:
+def find_folder_clients(design: Design, member: Member) -> tuple[Member, ...]:
     """Return the members that lose a shared folder while ``member``, which mounts the folder, restarts."""
     mounts = (binding for binding in design.bindings if isinstance(binding.offer.terms, SharedFolderTerms))
     return tuple(dict.fromkeys(binding.client for binding in mounts if binding.server == member))
@@ -81,7 +81,9 @@ async def _drained_if_redundant(ctx: RunContext, member: Member) -> AsyncIterato
     the status shows that, and the drain expires by itself.
     """
     peers = (Member(member.component, host.name) for host in ctx.design.contexts[member].peers)
-    readings = await observe_only(ctx, tuple(peer for peer in peers if peer != member and find_drainers(ctx, peer)))
+    readings = await observe_members(
+        ctx, tuple(peer for peer in peers if peer != member and find_drainers(ctx, peer))
+    )
     healthy_peer = next((peer for peer, reading in readings.items() if reading.state is State.OK), None)
     try:
         if healthy_peer:
@@ -96,15 +98,15 @@ async def _drained_if_redundant(ctx: RunContext, member: Member) -> AsyncIterato
 
 
 @asynccontextmanager
-async def servers_drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
+async def local_services_drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Drain the services that ``member`` uses on its own host, for the duration of a block. Raises RunError."""
     design = ctx.design
     servers = (binding.server for binding in design.contexts[member].bindings if binding.server.host == member.host)
     candidates = (design.components[server.component].drain_host(design.contexts[server]) for server in servers)
     drains = [drain for drain in candidates if drain]
     for drain in drains:
-        await ctx.fleet.run(member.host, drain.out, COMMAND_TIMEOUT_S)
+        await ctx.fleet.run(member.host, drain.drain_argv, COMMAND_TIMEOUT_S)
         await asyncio.sleep(drain.settle_s)
     yield
     for drain in drains:
-        await ctx.fleet.run(member.host, drain.back, COMMAND_TIMEOUT_S)
+        await ctx.fleet.run(member.host, drain.undrain_argv, COMMAND_TIMEOUT_S)

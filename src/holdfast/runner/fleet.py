@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from holdfast.design.cluster_status import unreachable_readings, with_warning
 from holdfast.design.design import Design
-from holdfast.model.backup import Backups, Inventory, merge_inventories
+from holdfast.model.backup import BackupListing, Inventory, merge_inventories
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Package, Part, Unit
 from holdfast.model.probes import (
@@ -57,10 +57,14 @@ class Fleet:
 
 
 @asynccontextmanager
-async def connected(design: Design, connect: Connect, without: frozenset[str] = frozenset()) -> AsyncIterator[Fleet]:
-    """Connect in parallel to all hosts of a design except those in ``without``; disconnect after the block."""
+async def connected(
+    design: Design, connect: Connect, excluded_hosts: frozenset[str] = frozenset()
+) -> AsyncIterator[Fleet]:
+    """Connect in parallel to all hosts of a design except those in ``excluded_hosts``; disconnect after the block."""
     fleet = Fleet(
-        *await _gather({host.name: connect(host.name) for host in design.spec.hosts if host.name not in without})
+        *await _gather(
+            {host.name: connect(host.name) for host in design.spec.hosts if host.name not in excluded_hosts}
+        )
     )
     try:
         yield fleet
@@ -89,15 +93,15 @@ async def _gather(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[
 
 
 async def inspect_hosts(
-    design: Design, fleet: Fleet, values: Mapping[str, str], only: frozenset[Member] | None = None
+    design: Design, fleet: Fleet, values: Mapping[str, str], only_members: frozenset[Member] | None = None
 ) -> tuple[dict[str, HostState], dict[str, str]]:
     """Return the state of each host and the reason for each failure, both by host name.
 
-    If ``only`` is given, only the parts of those members are inspected. Each host takes one round trip.
+    If ``only_members`` is given, only the parts of those members are inspected. Each host takes one round trip.
     """
 
     async def look_at_host(host: str, wire: Wire) -> HostState:
-        members = _select_members(design, host, only)
+        members = _select_members(design, host, only_members)
         parts = [
             serialize_for_look(part, values)
             for member in members
@@ -105,7 +109,7 @@ async def inspect_hosts(
             if is_on_servers(part)
         ]
         # Foreign services matter only before the first change; afterwards the running services are Holdfast's.
-        scope = {"claims": claimed_units_and_ports(design, host)} if only is None else {"partial": True}
+        scope = {"claims": claimed_units_and_ports(design, host)} if only_members is None else {"partial": True}
         try:
             answer = await agent.ask(wire, "look", {"parts": parts} | scope)
         except (WireError, HelperError):
@@ -121,7 +125,7 @@ async def inspect_hosts(
 
 def claimed_units_and_ports(design: Design, host: str) -> Data:
     """Return the units and TCP ports that the design's engines need on a host, each with the member's name."""
-    engines = [member for member in design.on(host) if not design.components[member.component].system]
+    engines = [member for member in design.members_on(host) if not design.components[member.component].system]
     units = {part.name: member.name for member in engines for part in design.parts[member] if isinstance(part, Unit)}
     ports: dict[str, str] = {}
     for member in engines:
@@ -132,20 +136,22 @@ def claimed_units_and_ports(design: Design, host: str) -> Data:
     return {"units": units, "ports": ports}
 
 
-async def observe(design: Design, fleet: Fleet, only: frozenset[Member] | None = None) -> dict[Member, Reading]:
-    """Return the reading of all members (or ``only`` some); members of hosts that do not answer are down.
+async def observe(
+    design: Design, fleet: Fleet, only_members: frozenset[Member] | None = None
+) -> dict[Member, Reading]:
+    """Return the reading of all members (or ``only_members`` some); members of hosts that do not answer are down.
 
     Only the requested members are probed, because probes cost the servers CPU time. Their timeouts are longer than
     in a `survey`, because decisions depend on the results.
     """
 
     async def observe_host(host: str, wire: Wire) -> dict[Member, Reading]:
-        members = _select_members(design, host, only)
+        members = _select_members(design, host, only_members)
         answer = await agent.ask(wire, "observe", {"probes": probes_to_run(design, members, RETRY_TIMEOUT_FACTOR)})
         return readings_of(design, members, answer)
 
     answers, failures = await run_on_hosts(fleet, observe_host)
-    return _merge_with_unreachable(design, fleet, answers.values(), failures, only)
+    return _merge_with_unreachable(design, fleet, answers.values(), failures, only_members)
 
 
 def _merge_with_unreachable(
@@ -153,11 +159,11 @@ def _merge_with_unreachable(
     fleet: Fleet,
     answers: Iterable[Mapping[Member, Reading]],
     failures: Mapping[str, str],
-    only: frozenset[Member] | None = None,
+    only_members: frozenset[Member] | None = None,
 ) -> dict[Member, Reading]:
     readings = {member: reading for answer in answers for member, reading in answer.items()}
     for host, reason in {**fleet.unreachable, **failures}.items():
-        readings |= unreachable_readings(_select_members(design, host, only), reason)
+        readings |= unreachable_readings(_select_members(design, host, only_members), reason)
     return readings
 
 
@@ -166,7 +172,7 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
     in_use: dict[tuple[Member, str], bool] = {}
 
     async def survey_host(host: str, wire: Wire) -> dict[Member, Reading]:
-        members = design.on(host)
+        members = design.members_on(host)
         units = {member: packages_by_running_unit(design.parts[member]) for member in members}
         packages = {unit: names for member_units in units.values() for unit, names in member_units.items()}
         archives = [
@@ -231,10 +237,10 @@ def with_release_check(reading: Reading, path: str, state: Data) -> Reading:
     )
 
 
-async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str = "") -> tuple[Backups, ...]:
+async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str = "") -> tuple[BackupListing, ...]:
     """Return the backups that all members report, merged; each database is named after its layer."""
 
-    async def list_on_host(host: str, wire: Wire) -> tuple[Backups, ...]:
+    async def list_on_host(host: str, wire: Wire) -> tuple[BackupListing, ...]:
         inventories = _inventories(design, host, thorough, folder)
         # In parallel, because an unreachable repository is slow to fail.
         outputs = await asyncio.gather(
@@ -247,7 +253,7 @@ async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str
         )
 
     answers, _ = await run_on_hosts(fleet, list_on_host)
-    if thorough and any(backups.is_cut for answer in answers.values() for backups in answer):
+    if thorough and any(backups.ends_at_gap for answer in answers.values() for backups in answer):
         # One member may have listed a gap while another one was filling it.
         answers, _ = await run_on_hosts(fleet, list_on_host)
     return tuple(
@@ -256,20 +262,24 @@ async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str
     )
 
 
-def find_unlisted_backups(design: Design, without: frozenset[str], listed: Iterable[Backups]) -> list[str]:
+def find_unlisted_backups(
+    design: Design, excluded_hosts: frozenset[str], listed_backups: Iterable[BackupListing]
+) -> list[str]:
     """Return the databases and files missing from `list_backups`: never backed up, or their listing failed."""
-    return sorted(expected_backups(design, without) - {backups.database for backups in listed})
+    return sorted(expected_backups(design, excluded_hosts) - {backups.database for backups in listed_backups})
 
 
-def expected_backups(design: Design, without: frozenset[str]) -> set[str]:
+def expected_backups(design: Design, excluded_hosts: frozenset[str]) -> set[str]:
     """Return the databases and files that are to be backed up, as `list_backups` names them."""
-    hosts = {host.name for host in design.spec.hosts} - without
+    hosts = {host.name for host in design.spec.hosts} - excluded_hosts
     inventories = (inventory for host in hosts for inventory in _inventories(design, host))
-    return {_layer_name(design, name) for inventory in inventories for name in inventory.expected}
+    return {_layer_name(design, name) for inventory in inventories for name in inventory.expected_databases}
 
 
 def _inventories(design: Design, host: str, thorough: bool = False, folder: str = "") -> list[Inventory]:
-    factories = ((member, design.components[member.component].backups.inventory) for member in design.on(host))
+    factories = (
+        (member, design.components[member.component].backups.inventory) for member in design.members_on(host)
+    )
     return [
         make_inventory(design.contexts[member], thorough, folder)
         for member, make_inventory in factories
@@ -278,7 +288,7 @@ def _inventories(design: Design, host: str, thorough: bool = False, folder: str 
 
 
 def _layer_name(design: Design, database: str) -> str:
-    return next((design.contexts[member].layer.name for member in design.of(database)), database)
+    return next((design.contexts[member].layer.name for member in design.members_of(database)), database)
 
 
 def packages_by_running_unit(parts: Iterable[Part]) -> dict[str, list[str]]:
@@ -290,8 +300,8 @@ def packages_by_running_unit(parts: Iterable[Part]) -> dict[str, list[str]]:
     }
 
 
-def _select_members(design: Design, host: str, only: frozenset[Member] | None) -> tuple[Member, ...]:
-    return tuple(member for member in design.on(host) if only is None or member in only)
+def _select_members(design: Design, host: str, only_members: frozenset[Member] | None) -> tuple[Member, ...]:
+    return tuple(member for member in design.members_on(host) if only_members is None or member in only_members)
 
 
 def probes_of(design: Design, member: Member) -> tuple[Probe, ...]:
@@ -305,10 +315,10 @@ def _probes_of_all(design: Design, members: Iterable[Member]) -> dict[str, tuple
     }
 
 
-def probes_to_run(design: Design, members: Iterable[Member], factor: int = 1) -> list[Data]:
-    """Return the probes of a host's members as request data, with their timeouts multiplied by ``factor``."""
+def probes_to_run(design: Design, members: Iterable[Member], timeout_factor: int = 1) -> list[Data]:
+    """Return the probes of a host's members as request data, with their timeouts multiplied by ``timeout_factor``."""
     return [
-        {"key": key, "argv": list(probe.argv), "timeout_s": probe.timeout_s * factor}
+        {"key": key, "argv": list(probe.argv), "timeout_s": probe.timeout_s * timeout_factor}
         for key, (_, probe) in _probes_of_all(design, members).items()
     ]
 

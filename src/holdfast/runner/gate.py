@@ -11,7 +11,7 @@ from holdfast.design.design import Design
 from holdfast.model.event import Event
 from holdfast.model.logs import LogLine, LogQuery
 from holdfast.model.member import Member
-from holdfast.model.probes import APPLY, Reading, State
+from holdfast.model.probes import APPLY_REMEDY, Reading, State
 from holdfast.model.progress import GateClock, Progress
 from holdfast.model.task import Pending, possible_leaders
 from holdfast.runner import agent
@@ -40,17 +40,17 @@ def unhealthy_members(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
 
 def awaits_apply(reading: Reading) -> bool:
     """Return whether a member is running but needs an apply to become healthy."""
-    return reading.state is State.DEGRADED and reading.remedy == APPLY
+    return reading.state is State.DEGRADED and reading.remedy == APPLY_REMEDY
 
 
-def recovering(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
+def recovering_members(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
     """Return the unhealthy members that may recover by themselves."""
     return tuple(member for member in unhealthy_members(readings) if not awaits_apply(readings[member]))
 
 
 def members_receiving_copy(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
     """Return the members that are receiving a full copy of their data."""
-    return tuple(member for member, reading in readings.items() if reading.lasting)
+    return tuple(member for member, reading in readings.items() if reading.is_full_copy)
 
 
 def members_in_roles(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
@@ -73,9 +73,9 @@ def refuse_unknown_leader(readings: Mapping[Member, Reading], roles: tuple[str, 
 
 
 async def wait_for(
-    ctx: RunContext, members: Iterable[Member], pending_of: Pending = unhealthy_members
+    ctx: RunContext, members: Iterable[Member], select_pending: Pending = unhealthy_members
 ) -> dict[Member, Reading]:
-    """Wait until ``pending_of`` selects no member, and return the last readings.
+    """Wait until ``select_pending`` selects no member, and return the last readings.
 
     By default that means until all members are healthy. A member that no customer depends on is reported and skipped
     after a short wait. The timeout restarts whenever a pending member makes progress with its data.
@@ -88,8 +88,8 @@ async def wait_for(
     started_s = time.monotonic()
     gate_clock, last_summary = GateClock(ctx.gate_timeout_s, started_s), ""
     while True:
-        readings = await observe_only(ctx, watched)
-        pending = {member: readings[member] for member in pending_of(readings)}
+        readings = await observe_members(ctx, watched)
+        pending = {member: readings[member] for member in select_pending(readings)}
         if not pending:
             return readings
         progress_by_member = await _measure_progress(ctx, pending)
@@ -97,12 +97,12 @@ async def wait_for(
         vital_hosts = {member.host for member in pending if ctx.design.components[member.component].vital}
         _raise_if_disconnected(ctx.fleet, vital_hosts)
         if gate_clock.idle_s > min(NON_VITAL_WAIT_S, ctx.gate_timeout_s) and not vital_hosts:
-            ctx.say(f"continuing without {_describe_pending(pending)}: no customer depends on it")
+            ctx.report(f"continuing without {_describe_pending(pending)}: no customer depends on it")
             return readings
         if gate_clock.has_timed_out:
             raise GateError(await _explain_timeout(ctx, pending, gate_clock.timeout_message))
         summary = _describe_pending(pending)
-        ctx.tell(
+        ctx.on_event(
             Event(f"waiting for {summary}  {gate_clock.describe(progress_by_member)}", {}, summary == last_summary)
         )
         last_summary = summary
@@ -117,7 +117,7 @@ async def _measure_progress(ctx: RunContext, pending: Mapping[Member, Reading]) 
     """Return the progress of the members that work on their data, by name."""
     progress_by_member = {}
     for member, reading in pending.items():
-        if (progress := reading.work) is None:
+        if (progress := reading.gate_progress) is None:
             continue
         if progress.done_bytes is None and (wire := ctx.fleet.wires.get(member.host)):
             with suppress(WireError, agent.HelperError):
@@ -142,7 +142,7 @@ def _raise_if_disconnected(fleet: Fleet, awaited_hosts: set[str]) -> None:
 
 async def needs_steps(ctx: RunContext, member: Member) -> bool:
     """Wait until a member is healthy or needs another step of an apply; return whether it does. Raises GateError."""
-    return awaits_apply((await wait_for(ctx, (member,), recovering))[member])
+    return awaits_apply((await wait_for(ctx, (member,), recovering_members))[member])
 
 
 async def wait_until_idle(ctx: RunContext, member: Member) -> None:
@@ -151,16 +151,18 @@ async def wait_until_idle(ctx: RunContext, member: Member) -> None:
     job_timeouts_s: Mapping[str, float] = {}
     while True:
         elapsed_s = time.monotonic() - started_s
-        reading = (await observe_only(ctx, (member,)))[member]
+        reading = (await observe_members(ctx, (member,)))[member]
         # A probe that timed out does not prove that a job has ended.
-        job_timeouts_s = {**job_timeouts_s, **reading.busy} if reading.timed_out else reading.busy
+        job_timeouts_s = (
+            {**job_timeouts_s, **reading.restart_waits_s} if reading.timed_out else reading.restart_waits_s
+        )
         if not (
             running_jobs := {job: timeout_s for job, timeout_s in job_timeouts_s.items() if timeout_s > elapsed_s}
         ):
             return
         summary = f"waiting for {', '.join(running_jobs)} to finish on {member.host}"
         text = f"{summary}  {elapsed_s:.0f} s / {max(running_jobs.values()):.0f} s"
-        ctx.tell(Event(text, {}, summary == last_summary))
+        ctx.on_event(Event(text, {}, summary == last_summary))
         last_summary = summary
         await asyncio.sleep(PAUSE_S)
 
@@ -168,7 +170,7 @@ async def wait_until_idle(ctx: RunContext, member: Member) -> None:
 async def count_standbys(ctx: RunContext, component: str) -> int:
     """Return how many members of a component have a role that its leader relies on."""
     roles = ctx.design.components[component].leading.standby_roles
-    return len(members_in_roles(await observe_only(ctx, ctx.design.of(component)), roles)) if roles else 0
+    return len(members_in_roles(await observe_members(ctx, ctx.design.members_of(component)), roles)) if roles else 0
 
 
 async def wait_for_standbys(ctx: RunContext, component: str, count: int) -> None:
@@ -186,10 +188,10 @@ async def wait_for_standbys(ctx: RunContext, component: str, count: int) -> None
         return tuple(member for member in readings if member not in in_role)
 
     if count:
-        await wait_for(ctx, ctx.design.of(component), pending)
+        await wait_for(ctx, ctx.design.members_of(component), pending)
 
 
-async def observe_only(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, Reading]:
+async def observe_members(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, Reading]:
     """Probe only the given members and return their readings."""
     hosts = {member.host for member in members}
     wires = {host: wire for host, wire in ctx.fleet.wires.items() if host in hosts}
@@ -204,7 +206,7 @@ async def observe_roles(design: Design, fleet: Fleet, members: frozenset[Member]
     """
     readings = await observe(design, fleet, members)
     for name in sorted({member.component for member, reading in readings.items() if reading.timed_out}):
-        group, roles = design.of(name), design.components[name].leading.roles
+        group, roles = design.members_of(name), design.components[name].leading.roles
         if roles and len(group) > 1:
             group_readings = await observe(design, fleet, frozenset(group))
             if members.intersection(possible_leaders(group_readings, roles)):
@@ -236,7 +238,7 @@ async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], h
     return "\n".join((texts[0], *(line[:LINE_LENGTH] for line in details.split("\n"))))
 
 
-async def last_error(ctx: RunContext, host: str, unit: str) -> str:
+async def fetch_last_error(ctx: RunContext, host: str, unit: str) -> str:
     """Return the journal line that best explains why a unit failed; "" if there is none."""
     return redact_secrets(_find_error_line(await _read_journal(ctx, host, (unit,))), ctx.secret_names)[:LINE_LENGTH]
 

@@ -21,13 +21,13 @@ MAX_KEYS = 2
 
 
 def _key_pairs_on(design: Design, host: str) -> list[KeyPair]:
-    return [part for member in design.on(host) for part in design.parts[member] if isinstance(part, KeyPair)]
+    return [part for member in design.members_on(host) for part in design.parts[member] if isinstance(part, KeyPair)]
 
 
-async def fetch_public_keys(design: Design, fleet: Fleet, remembered: Mapping[str, str]) -> dict[str, str]:
+async def fetch_public_keys(design: Design, fleet: Fleet, known_keys: Mapping[str, str]) -> dict[str, str]:
     """Return the public keys of the reachable hosts, by name. Raises RunError for an invalid or duplicate key.
 
-    A key pair whose command fails is omitted, so that an apply can repair it. ``remembered`` holds the keys that were
+    A key pair whose command fails is omitted, so that an apply can repair it. ``known_keys`` holds the keys that were
     last seen, by name, so that no host can claim the key of a host that is down.
     """
 
@@ -36,17 +36,17 @@ async def fetch_public_keys(design: Design, fleet: Fleet, remembered: Mapping[st
         for pair in _key_pairs_on(design, host):
             # A new host lacks the program. env reports that with exit code 127, whereas sudo exits with 1 as for any
             # error.
-            output = await wire.run(("env", *pair.show), timeout_s=TIMEOUT_S)
+            output = await wire.run(("env", *pair.show_argv), timeout_s=TIMEOUT_S)
             keys = output.stdout.split()
             if len(keys) > MAX_KEYS or not all(map(_KEY.fullmatch, keys)):
-                raise RunError(f"{host}: {' '.join(pair.show)} printed something other than public keys")
+                raise RunError(f"{host}: {' '.join(pair.show_argv)} printed something other than public keys")
             if output.exit_code in (0, NOT_FOUND):
                 host_keys[pair.name] = " ".join(keys)
         return host_keys
 
     answers, _ = await run_on_hosts(fleet, fetch_keys)
     last_seen = {
-        host.name: {pair.name: remembered.get(pair.name, "") for pair in _key_pairs_on(design, host.name)}
+        host.name: {pair.name: known_keys.get(pair.name, "") for pair in _key_pairs_on(design, host.name)}
         for host in design.spec.hosts
     }
     _refuse_duplicate_keys({host: keys | answers.get(host, {}) for host, keys in last_seen.items()})
@@ -69,5 +69,5 @@ async def ensure_key_pairs(ctx: RunContext) -> RunContext:
     absent_hosts = [host.name for host in ctx.design.spec.hosts if host.name not in ctx.fleet.wires]
     for host in ctx.fleet.wires:
         for pair in _key_pairs_on(ctx.design, host):
-            await ctx.fleet.run(host, (*pair.make, *absent_hosts), TIMEOUT_S)
+            await ctx.fleet.run(host, (*pair.generate_argv, *absent_hosts), TIMEOUT_S)
     return replace(ctx, values={**ctx.values, **await fetch_public_keys(ctx.design, ctx.fleet, ctx.values)})

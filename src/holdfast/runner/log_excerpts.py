@@ -53,18 +53,18 @@ class JournalLine:
     text: str
 
 
-def failure_reason(lines: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
+def failure_reason(lines: Sequence[JournalLine], since_s: float = 0.0, only_fatal: bool = False) -> str:
     """Return the latest of an engine's most severe error messages, without its prefix; "" if there is none.
 
-    Lines before ``since_s`` are ignored. With ``fatal``, only lines that the engine itself marks as fatal count.
+    Lines before ``since_s`` are ignored. With ``only_fatal``, only lines that the engine itself marks as fatal count.
     """
-    return plain_text(failure_line(lines, since_s, fatal))[:MAX_REASON_LENGTH]
+    return plain_text(failure_line(lines, since_s, only_fatal))[:MAX_REASON_LENGTH]
 
 
-def failure_line(lines: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
+def failure_line(lines: Sequence[JournalLine], since_s: float = 0.0, only_fatal: bool = False) -> str:
     """Return the untrimmed line that `failure_reason` selects."""
     begin_s = max(since_s, max((line.at_s for line in lines), default=0.0) - RECENT_S)
-    min_severity = 2 if fatal else 1
+    min_severity = 2 if only_fatal else 1
     candidates = [line for line in lines if line.at_s >= begin_s and _severity(line) >= min_severity]
     return max(candidates, key=lambda line: (_severity(line), line.at_s)).text if candidates else ""
 

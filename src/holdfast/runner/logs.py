@@ -23,10 +23,12 @@ PAUSE_S = 1.0
 REORDER_WINDOW = timedelta(seconds=15)
 
 
-async def search(design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[Event], None]) -> tuple[LogLine, ...]:
+async def search(
+    design: Design, fleet: Fleet, query: LogQuery, on_event: Callable[[Event], None]
+) -> tuple[LogLine, ...]:
     """Return the newest lines that match a query, oldest first. Raises RunError if no server answers.
 
-    ``tell`` receives an event for each host whose lines are missing.
+    ``on_event`` receives an event for each host whose lines are missing.
     """
     searches = design.hook_results_by_host(lambda engine: engine.monitoring.log_search)
     queried_hosts = set(searches or query.hosts or (host.name for host in design.spec.hosts))
@@ -49,23 +51,23 @@ async def search(design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[
         raise RunError("; ".join(failed_hosts.values()))
     if not searches:
         for host, reason in failed_hosts.items():
-            tell(Event(f"the log lines of {host} are missing: {reason}"))
+            on_event(Event(f"the log lines of {host} are missing: {reason}"))
     # The set also removes lines that a log server has stored twice, after a host had to resend them.
     return tuple(sorted(set().union(*answers.values())))[-query.limit :]
 
 
 async def follow(
-    design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[Event], None]
+    design: Design, fleet: Fleet, query: LogQuery, on_event: Callable[[Event], None]
 ) -> AsyncGenerator[LogLine]:
     """Yield the lines that match a query, then new ones as they arrive. Raises RunError if no server answers."""
     shown: set[LogLine] = set()
     while True:
-        for line in await search(design, fleet, query, tell):
+        for line in await search(design, fleet, query, on_event):
             if line not in shown:
                 shown.add(line)
                 yield line
         since = datetime.now(UTC) - REORDER_WINDOW
         shown = {line for line in shown if line.at >= since}
         # Report missing hosts only once.
-        query, tell = replace(query, since=since, limit=10_000), lambda _event: None
+        query, on_event = replace(query, since=since, limit=10_000), lambda _event: None
         await asyncio.sleep(PAUSE_S)

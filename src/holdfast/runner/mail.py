@@ -36,7 +36,7 @@ class Relays:
         """The hosts that do not answer, or were left out."""
         return [host for host in self.hosts if host not in self.fleet.wires]
 
-    async def test(self, address: str) -> dict[str, str]:
+    async def send_test_mail(self, address: str) -> dict[str, str]:
         """Send a test mail from each host. Returns, by host, the reason for a rejection, or "" if there was none."""
         answers = await self._run(("test", address), dict.fromkeys(self.hosts, ()))
         return {host: _failure_reason(output) for host, output in answers.items()}
@@ -56,7 +56,7 @@ class Relays:
             raise RunError(f"the answer of a relay cannot be read: {error}") from None
         return sorted(mails, key=lambda entry: entry[1].accepted_s)
 
-    async def act(self, verb: str, mails: Iterable[HostMail]) -> str:
+    async def run_on_mails(self, verb: str, mails: Iterable[HostMail]) -> str:
         """Show, retry or drop mails; return what the hosts printed. Raises RunError."""
         ids = group_by_key((host, mail.id) for host, mail in mails)
         return "".join(_require_success(await self._run((verb,), ids)).values())
@@ -74,11 +74,11 @@ def relay_hosts(design: Design) -> tuple[str, ...]:
     return hosts
 
 
-async def find_stranded_mail(before: Design, after: Design, fleet: Fleet) -> list[str]:
+async def find_stranded_mail(old_design: Design, new_design: Design, fleet: Fleet) -> list[str]:
     """Return a message with a remedy for each host that would lose its relay with mail unsent. Raises RunError."""
-    remaining_hosts = _hosts_with_relay(after)
+    remaining_hosts = _hosts_with_relay(new_design)
     return await _describe_unsent(
-        Relays(tuple(host for host in _hosts_with_relay(before) if host not in remaining_hosts), fleet)
+        Relays(tuple(host for host in _hosts_with_relay(old_design) if host not in remaining_hosts), fleet)
     )
 
 

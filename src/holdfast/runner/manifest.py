@@ -14,7 +14,7 @@ from holdfast.model.parts import (
     Secret,
     fill_values,
     key_of,
-    value,
+    value_mark,
     values_in,
 )
 from holdfast.runner.agent import Data
@@ -64,4 +64,4 @@ def render_content(file: File, values: Mapping[str, str]) -> str:
 
 def server_side_values(file: File, values: Mapping[str, str]) -> list[str]:
     """Return the names of a file's values that only its server has: certificates, which the server renews."""
-    return sorted(name for name in values_in(file.content) if values[name] == value(name))
+    return sorted(name for name in values_in(file.content) if values[name] == value_mark(name))

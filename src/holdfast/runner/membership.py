@@ -15,9 +15,9 @@ from holdfast.model.probes import Reading, State
 from holdfast.runner import converge, removal
 from holdfast.runner.acting import act_on_hosts
 from holdfast.runner.context import RunContext
-from holdfast.runner.drain import drain_member, servers_drained
+from holdfast.runner.drain import drain_member, local_services_drained
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.gate import members_in_roles, observe_only, unhealthy_members, wait_for, wait_until_idle
+from holdfast.runner.gate import members_in_roles, observe_members, unhealthy_members, wait_for, wait_until_idle
 from holdfast.runner.plan import Change
 from holdfast.runner.site_switch import is_standby_site
 
@@ -35,7 +35,9 @@ async def join(ctx: RunContext, phase: Phase) -> None:
         # Apply a stage's system components together: one may be healthy only once another has set up the tunnel.
         if system_components := [name for name in stage if design.components[name].system]:
             await converge.apply_component(ctx, *system_components)
-    running_members = (member for name in start_order for member in design.of(name) if member not in phase.joining)
+    running_members = (
+        member for name in start_order for member in design.members_of(name) if member not in phase.joining
+    )
     await _announce_new_members(ctx, running_members, phase.regrouped_components)
     # Start the new hosts for backups, logs and metrics first. Their predecessors no longer receive data, and a
     # database may take hours to join.
@@ -44,13 +46,13 @@ async def join(ctx: RunContext, phase: Phase) -> None:
     prerequisites = {
         binding.server.component
         for binding in design.bindings
-        if binding.need.first
+        if binding.need.starts_first
         and binding.client in phase.joining
         and binding.client.component in phase.regrouped_components
     }
     for name in start_order:
         if name in phase.regrouped_components and phase.staying_members(name):
-            for member in sorted(phase.joining.intersection(design.of(name))):
+            for member in sorted(phase.joining.intersection(design.members_of(name))):
                 await _admit(ctx, member)
         elif name in prerequisites:
             await converge.apply_component(ctx, name)
@@ -60,8 +62,10 @@ async def _announce_new_members(
     ctx: RunContext, members: Iterable[Member], regrouped_components: tuple[str, ...]
 ) -> None:
     """Announce new members to running ones, with reloads only, so that peers admit them and routers find them."""
-    ctx.say("introducing the new members to the running ones")
-    changes = await converge.stage_changes(ctx, tuple(member for member in members if member.host in ctx.fleet.wires))
+    ctx.report("introducing the new members to the running ones")
+    changes = await converge.fetch_current_changes(
+        ctx, tuple(member for member in members if member.host in ctx.fleet.wires)
+    )
     # Host by host, so that the others keep serving while one reloads.
     for host in ctx.fleet.wires:
         member_parts = [
@@ -75,10 +79,12 @@ async def _announce_new_members(
         await act_on_hosts(ctx, {host: member_parts})
 
 
-def non_interrupting_parts(design: Design, member: Member, changes: Iterable[Change], grows: bool) -> list[Part]:
+def non_interrupting_parts(
+    design: Design, member: Member, changes: Iterable[Change], is_group_growing: bool
+) -> list[Part]:
     """Return the changed parts of a member that need at most a reload, and the running units that may be reloaded.
 
-    If the member's group ``grows``, the units that it has yet to start are included. A single member runs no voting
+    If the member's group ``is_group_growing``, the units that it has yet to start are included. A single member runs no voting
     service, so without them the first new member would wait in vain for a quorum.
     """
     effects = {change.key: change.effect for change in changes}
@@ -86,7 +92,7 @@ def non_interrupting_parts(design: Design, member: Member, changes: Iterable[Cha
     def is_non_interrupting(part: Part) -> bool:
         if isinstance(part, Unit):
             effect = effects.get(key_of(part), Effect.RELOAD)
-            return effect is Effect.RELOAD or (grows and part.running and effect is Effect.NONE)
+            return effect is Effect.RELOAD or (is_group_growing and part.running and effect is Effect.NONE)
         changed = key_of(part) in effects and effects[key_of(part)] <= Effect.RELOAD
         return changed and isinstance(part, (User, Directory, Certificate, File))
 
@@ -94,7 +100,7 @@ def non_interrupting_parts(design: Design, member: Member, changes: Iterable[Cha
 
 
 async def _admit(ctx: RunContext, member: Member) -> None:
-    ctx.say(f"{member.name} joins")
+    ctx.report(f"{member.name} joins")
     await converge.apply_component(
         replace(ctx, fleet=Fleet({member.host: ctx.fleet.wires[member.host]}, {})), member.component
     )
@@ -105,29 +111,29 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
     """Remove members from one site: move leaders away, then stop clients before their servers. Raises RunError."""
     design = ctx.design
     for name in phase.regrouped_components:
-        for member in sorted(phase.leaving.intersection(design.of(name))):
+        for member in sorted(phase.leaving.intersection(design.members_of(name))):
             await _step_down(ctx, phase, member)
     for name in removal.stop_order(design):
-        members = tuple(phase.leaving.intersection(design.of(name)))
+        members = tuple(phase.leaving.intersection(design.members_of(name)))
         if name not in phase.after.components:
             # The whole component goes: stop all members together, so that none notices the loss of its peers.
             await asyncio.gather(
                 *(removal.stop_member(ctx, member) for member in members if member.host in ctx.fleet.wires)
             )
             continue
-        readings = await observe_only(ctx, members)
+        readings = await observe_members(ctx, members)
         leaders = members_in_roles(readings, design.components[name].leading.roles)
         # Unreachable members go first, because each vote that they keep counts against the quorum.
         ordered = sorted(members, key=lambda member: (member.host in ctx.fleet.wires, member in leaders, member))
         for retired_count, member in enumerate(ordered):
-            await _retire(ctx, phase, member, readings[member], len(design.of(name)) - retired_count)
+            await _retire(ctx, phase, member, readings[member], len(design.members_of(name)) - retired_count)
     # This comes last, because a leaving host can do harm until its members have stopped.
-    for host, argv in forget_commands(phase):
+    for host, argv in list_forget_commands(phase):
         if host in ctx.fleet.wires:
             await ctx.fleet.run(host, argv, COMMAND_TIMEOUT_S)
 
 
-def forget_commands(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
+def list_forget_commands(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield the (host, argv) of commands that make leaving members forget the hosts that leave the cluster.
 
     Members that stay need no such command, because they get new settings.
@@ -157,7 +163,7 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
         return unhealthy_members(readings) if has_leader else tuple(readings)
 
     await wait_for(ctx, staying_members, pending)
-    ctx.say(f"{member.name} leaves")
+    ctx.report(f"{member.name} leaves")
     expel_command = engine.membership.expel if staying_members and data_folders_of(ctx.design, member) else None
     # A member that is expelled while it runs returns errors to its clients, so it is normally stopped first. In a
     # group of two, however, stopping it would leave no quorum to expel it.
@@ -169,8 +175,8 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
             await wait_until_idle(ctx, member)
             await drain_member(ctx, member)
         remaining_parts = () if member in phase.joining else phase.after.parts.get(member, ())
-        disposable_folders = engine.membership.disposable(ctx.design.contexts[member])
-        async with servers_drained(ctx, member) if engine.membership.leaves_first else nullcontext():
+        disposable_folders = engine.membership.disposable_folders(ctx.design.contexts[member])
+        async with local_services_drained(ctx, member) if engine.membership.leaves_first else nullcontext():
             await removal.stop_member(
                 ctx, member, [part.name for part in remaining_parts if isinstance(part, Unit)], disposable_folders
             )

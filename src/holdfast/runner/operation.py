@@ -11,7 +11,7 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 from holdfast.model.restore import RecoveryTarget
 from holdfast.model.task import Task
-from holdfast.model.updates import Order
+from holdfast.model.updates import PatchOrder
 from holdfast.runner.errors import RunError
 from holdfast.runner.gate import is_leader, members_in_roles, refuse_unknown_leader
 from holdfast.runner.plan import Plan
@@ -24,11 +24,11 @@ class Restart:
     """A step that restarts all members of a component. The other fields are display text, as in `Task`."""
 
     component: str
-    why: str = "one member at a time, each when the previous one is healthy; a leader switches over first"
-    interrupts: str = "each member for a moment"
+    reason: str = "one member at a time, each when the previous one is healthy; a leader switches over first"
+    interruption: str = "each member for a moment"
 
     @property
-    def what(self) -> str:
+    def description(self) -> str:
         """The step's description for the operator."""
         return f"restart {self.component}"
 
@@ -48,9 +48,9 @@ class MatchRelease:
     component: str
     release: str
     roll_back_to: Callable[[str], Design | None]
-    what: str
-    why: str = "the release must match the restored schema"
-    interrupts: str = ""
+    description: str
+    reason: str = "the release must match the restored schema"
+    interruption: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,10 +58,10 @@ class Patch:
     """A step in which a host installs or rolls back updates. The last three fields are display text, as in `Task`."""
 
     host: str
-    order: Order
-    what: str
-    why: str
-    interrupts: str
+    order: PatchOrder
+    description: str
+    reason: str
+    interruption: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,17 +102,17 @@ def switchover_command(layer: str, to_host: str) -> str:
 def plan_backup(
     design: Design,
     requested_at: datetime,
-    without: frozenset[str],
+    excluded_hosts: frozenset[str],
     only_files: bool = False,
     leaders: frozenset[Member] = frozenset(),
-    corrupt: frozenset[Member] = frozenset(),
+    corrupt_members: frozenset[Member] = frozenset(),
 ) -> Operation:
-    """Return the operation that makes a backup now in every repository, skipping the hosts in ``without``.
+    """Return the operation that makes a backup now in every repository, skipping the hosts in ``excluded_hosts``.
 
-    A backup is taken from one of the ``leaders`` only if no replica is available, and from a ``corrupt`` member only
+    A backup is taken from one of the ``leaders`` only if no replica is available, and from a ``corrupt_members`` member only
     as a last resort. Raises RunError if the cluster has no repository.
     """
-    if not (steps := backup_tasks(design, requested_at, without, only_files, leaders, corrupt)):
+    if not (steps := backup_tasks(design, requested_at, excluded_hosts, only_files, leaders, corrupt_members)):
         raise RunError(NO_BACKUPS)
     return Operation("backup run", steps)
 
@@ -120,16 +120,18 @@ def plan_backup(
 def backup_tasks(
     design: Design,
     requested_at: datetime,
-    without: frozenset[str],
+    excluded_hosts: frozenset[str],
     only_files: bool = False,
     leaders: frozenset[Member] = frozenset(),
-    corrupt: frozenset[Member] = frozenset(),
+    corrupt_members: frozenset[Member] = frozenset(),
 ) -> tuple[Task, ...]:
     """Return the steps of `plan_backup`; none in a cluster without backups."""
     steps: tuple[Task, ...] = ()
     for name, engine in design.components.items():
-        members = sorted(design.of(name), key=lambda member: (member not in corrupt, member not in leaders))
-        contexts = tuple(design.contexts[member] for member in members if member.host not in without)
+        members = sorted(
+            design.members_of(name), key=lambda member: (member not in corrupt_members, member not in leaders)
+        )
+        contexts = tuple(design.contexts[member] for member in members if member.host not in excluded_hosts)
         if engine.backups.back_up and (engine.backups.restore_files or not only_files):
             steps += engine.backups.back_up(contexts, requested_at)
     return steps
@@ -145,7 +147,9 @@ def plan_restore_tests(design: Design, requested_at: datetime, readings: Mapping
         make_task = engine.backups.test_restore
         if not make_task:
             continue
-        candidates = ((member.host, make_task(design.contexts[member], requested_at)) for member in design.of(name))
+        candidates = (
+            (member.host, make_task(design.contexts[member], requested_at)) for member in design.members_of(name)
+        )
         if tasks := {host: task for host, task in candidates if task}:
             # With several databases, it matters most that the host does not lead the one being tested.
             replica_hosts = [host for host, task in tasks.items() if not is_leader(design, task.member, readings)]
@@ -161,7 +165,7 @@ def plan_restored_copy(
     target: RecoveryTarget,
     requested_at: datetime,
     readings: Mapping[Member, Reading],
-    without: frozenset[str],
+    excluded_hosts: frozenset[str],
 ) -> InspectableCopy:
     """Choose how to restore a separate copy of a database for inspection, on a host without leaders if possible.
 
@@ -175,7 +179,7 @@ def plan_restored_copy(
         context.host.name: restored_copy
         for context, make_copy in candidates
         if make_copy
-        and context.host.name not in without
+        and context.host.name not in excluded_hosts
         and (restored_copy := make_copy(context, database, target.arguments, requested_at))
     }
     if not copies:
@@ -196,11 +200,12 @@ def plan_partial_restore(
     Raises RunError if there is no leader, or there are no backups.
     """
     leaders = members_in_roles(
-        {member: readings[member] for member in design.of(database)}, design.components[database].leading.roles
+        {member: readings[member] for member in design.members_of(database)},
+        design.components[database].leading.roles,
     )
     if not leaders:
         raise RunError(f"{database} currently has no leader to restore into")
-    for member in design.on(leaders[0].host):
+    for member in design.members_on(leaders[0].host):
         make_task = design.components[member.component].backups.restore_part
         if make_task and (task := make_task(design.contexts[member], database, target.arguments, part, requested_at)):
             return task
@@ -227,7 +232,7 @@ def plan_file_restore(
     restore_point: str,
     only_missing: bool,
     requested_at: datetime,
-    without: frozenset[str],
+    excluded_hosts: frozenset[str],
 ) -> tuple[Task, ...]:
     """Return the tasks that restore an application's files host by host; none if the application has no files.
 
@@ -240,7 +245,7 @@ def plan_file_restore(
     tasks = (
         make_task(context, layer, restore_point, only_missing, requested_at)
         for context, make_task in candidates
-        if make_task and context.host.name not in without
+        if make_task and context.host.name not in excluded_hosts
     )
     return tuple(task for task in tasks if task)
 
@@ -278,7 +283,7 @@ def plan_restore(
     command: str,
     targets: tuple[RecoveryTarget, ...],
     readings: Mapping[Member, Reading],
-    without: frozenset[str],
+    excluded_hosts: frozenset[str],
     release_steps: tuple[MatchRelease, ...] = (),
 ) -> tuple[RecoveryTarget, Operation]:
     """Return the chosen target, and the operation that restores all members of a component and then backs them up.
@@ -287,7 +292,9 @@ def plan_restore(
     chosen, so an interrupted restore takes precedence over a new one.
     """
     recovery = design.components[component].recovery
-    contexts = tuple(design.contexts[member] for member in design.of(component) if member.host not in without)
+    contexts = tuple(
+        design.contexts[member] for member in design.members_of(component) if member.host not in excluded_hosts
+    )
     if recovery is None or not contexts:
         raise RunError(f"no member of {component} can be restored")
     # The leader's data is kept until the end, so the leader must be known for certain.
@@ -295,13 +302,13 @@ def plan_restore(
     refuse_unknown_leader(component_readings, design.components[component].leading.roles)
     for target in targets:
         tasks = recovery.restore(contexts, readings, target)
-        backup_steps = backup_tasks(design, target.begun or datetime.now(UTC), without)
+        backup_steps = backup_tasks(design, target.restore_started_at or datetime.now(UTC), excluded_hosts)
         if not backup_steps:
             raise RunError(NO_BACKUPS)
         if any(tuple(task.pending(readings)) for task in tasks):
             # Force the backups: a scheduled one may finish as the restore begins, and it would hold the old data.
             return target, Operation(
-                command, (*tasks, *release_steps, *(replace(task, forced=True) for task in backup_steps))
+                command, (*tasks, *release_steps, *(replace(task, always_runs=True) for task in backup_steps))
             )
         if any(tuple(task.pending(readings)) for task in backup_steps):
             return target, Operation(command, (*tasks, *release_steps, *backup_steps))
@@ -309,23 +316,27 @@ def plan_restore(
 
 
 def refuse_changed_leader(
-    design: Design, component: str, planned: Mapping[Member, Reading], current: Mapping[Member, Reading]
+    design: Design,
+    component: str,
+    planned_readings: Mapping[Member, Reading],
+    current_readings: Mapping[Member, Reading],
 ) -> None:
     """Raise RunError if the leader has changed since a restore was planned: the wrong data would be kept."""
     if any(
-        is_leader(design, member, planned) != is_leader(design, member, current) for member in design.of(component)
+        is_leader(design, member, planned_readings) != is_leader(design, member, current_readings)
+        for member in design.members_of(component)
     ):
         raise RunError(f"the leader of {component} has changed meanwhile; nothing was changed: run the command again")
 
 
-def refuse_takeovers(plan: Plan, agreed: bool) -> None:
+def refuse_takeovers(plan: Plan, has_consent: bool) -> None:
     """Raise RunError if a plan would stop an unmanaged service without consent, or a process outside systemd."""
     unstoppable = [change for change in plan.takeovers if not change.key.endswith((".service", ".socket"))]
     if unstoppable:
-        listing = "\n".join(f"{change.member.host}: {change.what}" for change in unstoppable)
+        listing = "\n".join(f"{change.member.host}: {change.description}" for change in unstoppable)
         raise RunError(f"{listing}\nthis is not a systemd service, so stop it yourself; nothing was changed")
-    if plan.takeovers and not agreed:
-        listing = "\n".join(f"{change.member.host}: {change.what}" for change in plan.takeovers)
+    if plan.takeovers and not has_consent:
+        listing = "\n".join(f"{change.member.host}: {change.description}" for change in plan.takeovers)
         raise RunError(
             f"{listing}\nnothing was changed; if it may be stopped and its data is safe, run apply --take-over"
         )

@@ -1,4 +1,4 @@
-"""Patching from the operator's side: send each host an `Order` to patch itself, and follow its progress."""
+"""Patching from the operator's side: send each host an `PatchOrder` to patch itself, and follow its progress."""
 
 import asyncio
 import json
@@ -12,7 +12,7 @@ from holdfast.host import records
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, parse_json_object
-from holdfast.model.updates import PROGRAM, Order, Pending, Update
+from holdfast.model.updates import PROGRAM, PatchOrder, PendingUpdates, Update
 from holdfast.runner import agent
 from holdfast.runner.agent import HelperError
 from holdfast.runner.context import RunContext
@@ -41,54 +41,64 @@ async def call_patch_tool(wire: Wire, verb: str, request: object) -> str:
 
 
 def plan_patch_steps(
-    design: Design, pending: Mapping[str, Pending], readings: Mapping[Member, Reading], order: Order
+    design: Design,
+    status_by_host: Mapping[str, PendingUpdates],
+    readings: Mapping[Member, Reading],
+    order: PatchOrder,
 ) -> tuple[Patch, ...]:
     """Return a step for each host that needs one: first those with an unfinished patch, last those with leaders."""
     hosts = (
-        find_hosts_to_roll_back(pending) if order.back else [host for host, status in pending.items() if status.due]
+        find_hosts_to_roll_back(status_by_host)
+        if order.roll_back
+        else [host for host, status in status_by_host.items() if status.is_due]
     )
     # A resumed run keeps its ID, so that a rollback covers all of it.
-    run_id = next((status.last.run for status in pending.values() if status.last.unfinished), order.run)
+    run_id = next(
+        (status.last_turn.run_id for status in status_by_host.values() if status.last_turn.unfinished), order.run_id
+    )
     interruptions = {host: _list_interruptions(design, host, readings) for host in hosts}
 
     def step(host: str) -> Patch:
-        status = pending[host]
-        package_versions = tuple(update.pinned for update in status.updates if update.new)
-        description = f"{host}: roll back to the previous versions" if order.back else f"{host}: patch and restart"
+        status = status_by_host[host]
+        package_versions = tuple(update.apt_argument for update in status.updates if update.new)
+        description = (
+            f"{host}: roll back to the previous versions" if order.roll_back else f"{host}: patch and restart"
+        )
         reason = (
-            _format_updates(Update(update.name, update.new, update.old) for update in status.last.updates)
-            if order.back
+            _format_updates(Update(update.name, update.new, update.old) for update in status.last_turn.updates)
+            if order.roll_back
             else _explain_patch(status)
         )
         return Patch(
             host,
-            replace(order, run=run_id, pinned=package_versions),
+            replace(order, run_id=run_id, package_versions=package_versions),
             description,
             reason,
             "; ".join(interruptions[host]),
         )
 
     def sort_key(host: str) -> tuple[bool, int, str]:
-        return not pending[host].last.unfinished, len(interruptions[host]), host
+        return not status_by_host[host].last_turn.unfinished, len(interruptions[host]), host
 
     return tuple(map(step, sorted(hosts, key=sort_key)))
 
 
-def find_hosts_to_roll_back(pending: Mapping[str, Pending]) -> list[str]:
+def find_hosts_to_roll_back(status_by_host: Mapping[str, PendingUpdates]) -> list[str]:
     """Return the hosts that still have the versions installed by the latest run."""
-    last_patches = {host: status.last for host, status in pending.items()}
+    last_patches = {host: status.last_turn for host, status in status_by_host.items()}
     latest = max(last_patches.values(), key=lambda last_patch: last_patch.begun_s)
-    versions = {update.pinned for update in latest.updates}
+    versions = {update.apt_argument for update in latest.updates}
     # A run that was interrupted between two hosts continued under another ID.
-    run_ids = {latest.run} | {
-        last_patch.run
+    run_ids = {latest.run_id} | {
+        last_patch.run_id
         for last_patch in last_patches.values()
-        if versions & {update.pinned for update in last_patch.updates}
+        if versions & {update.apt_argument for update in last_patch.updates}
     }
     return [
         host
         for host, last_patch in last_patches.items()
-        if last_patch.unfinished or (last_patch.run in run_ids and last_patch.updates and not last_patch.back)
+        if last_patch.unfinished
+        or (last_patch.run_id in run_ids and last_patch.updates and not last_patch.is_rollback)
     ]
 
 
@@ -96,26 +106,26 @@ def _format_updates(updates: Iterable[Update]) -> str:
     return ", ".join(f"{update.name} {update.old or '(new)'} → {update.new or '(removed)'}" for update in updates)
 
 
-def _explain_patch(status: Pending) -> str:
+def _explain_patch(status: PendingUpdates) -> str:
     reasons = (
-        "its last patch run failed and is retried" if status.last.unfinished else "",
+        "its last patch run failed and is retried" if status.last_turn.unfinished else "",
         _format_updates(status.updates),
-        f"old files are in use by {', '.join(status.outdated)}" if status.outdated else "",
-        f"it reboots: {status.reboot}" if status.reboot else "it reboots if an update needs that",
+        f"old files are in use by {', '.join(status.outdated_services)}" if status.outdated_services else "",
+        f"it reboots: {status.reboot_reason}" if status.reboot_reason else "it reboots if an update needs that",
     )
     return "; ".join(filter(None, reasons))
 
 
 def _list_interruptions(design: Design, host: str, readings: Mapping[Member, Reading]) -> list[str]:
     interruptions = []
-    for member in design.on(host):
+    for member in design.members_on(host):
         engine, role = design.components[member.component], readings[member].role
         if len(design.contexts[member].peers) == 1:
             if engine.vital and not engine.system:
                 interruptions.append(f"{member.component} runs only here, and is unavailable until it has restarted")
         elif engine.leading.switchover and role in engine.leading.roles:
             interruptions.append(
-                f"{member.name} switches over ({engine.leading.switchover(design.contexts[member], '').interrupts})"
+                f"{member.name} switches over ({engine.leading.switchover(design.contexts[member], '').interruption})"
             )
         elif role == "holder":
             interruptions.append("the floating address moves (open downloads and streams end)")
@@ -126,7 +136,7 @@ async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
     """Send a host its order and follow its progress. Raises RunError, WireError."""
 
     def report(event: Event) -> None:
-        ctx.tell(replace(event, text=without_secrets(ctx, event.text)))
+        ctx.on_event(replace(event, text=without_secrets(ctx, event.text)))
 
     try:
         await call_patch_tool(ctx.fleet.wires[step.host], "begin", records.dump(step.order))

@@ -20,7 +20,7 @@ from holdfast.model.parts import (
     Unit,
     key_of,
     unescape_content,
-    value,
+    value_mark,
     values_in,
 )
 from holdfast.model.probes import Reading
@@ -41,9 +41,9 @@ class HostState:
     """
 
     states: Mapping[str, Mapping[str, Any]]
-    extra: Mapping[str, str]
+    obsolete_files: Mapping[str, str]
     ledger: Mapping[str, Any]
-    foreign: tuple[Mapping[str, Any], ...] = ()
+    foreign_services: tuple[Mapping[str, Any], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,23 +57,29 @@ class Change:
     key: str
     action: str
     effect: Effect
-    what: str
+    description: str
     diff: str = ""
     drift: bool = False
 
     @property
-    def migrates(self) -> bool:
+    def is_migration(self) -> bool:
         """Whether the change is a command that runs once for all hosts, such as `before_release`."""
         return self.key.startswith("once:")
 
     @property
     def is_intrusive(self) -> bool:
         """Whether customers could notice the change. Only a command that is meant to apply changes may make it."""
-        return self.effect >= Effect.RESTART or self.migrates
+        return self.effect >= Effect.RESTART or self.is_migration
 
     def as_json(self) -> dict[str, Any]:
         """Return the change as plain data."""
-        details = {"key": self.key, "action": self.action, "what": self.what, "diff": self.diff, "drift": self.drift}
+        details = {
+            "key": self.key,
+            "action": self.action,
+            "what": self.description,
+            "diff": self.diff,
+            "drift": self.drift,
+        }
         return {"member": self.member.name, "host": self.member.host, "effect": self.effect.label} | details
 
 
@@ -97,7 +103,7 @@ class Plan:
     unfinished: bool = False
 
     @property
-    def empty(self) -> bool:
+    def is_empty(self) -> bool:
         """Whether nothing has to change."""
         return not self.changes and not self.moves
 
@@ -113,7 +119,7 @@ class Plan:
         It omits the reason why a step is due, which changes every second while servers start up. It also omits
         commands that run once for all hosts: an interrupted run of the same command may still be executing them.
         """
-        compared = (change for change in self.changes if not change.migrates)
+        compared = (change for change in self.changes if not change.is_migration)
         changes = [change.as_json() | ({"what": ""} if change.key.startswith("step:") else {}) for change in compared]
         return sha256(json.dumps([*changes, *self.moves], sort_keys=True).encode()).hexdigest()
 
@@ -143,8 +149,8 @@ def make_plan(
     for host in (host.name for host in design.spec.hosts if host.name in host_states):
         removals, removal_notes = _plan_removals(host, host_states[host])
         notes += removal_notes
-        changes += (*removals, *map(_plan_takeover, host_states[host].foreign))
-        for member in design.on(host):
+        changes += (*removals, *map(_plan_takeover, host_states[host].foreign_services))
+        for member in design.members_on(host):
             parts = design.parts[member]
             changes_of_member = member_changes(member, parts, host_states[host], secret_names)
             part_order = {key_of(part): number for number, part in enumerate(parts)}
@@ -289,14 +295,14 @@ def _hide_removed_line(line: str) -> str:
 def redact_secrets(text: str, secret_names: Mapping[str, str]) -> str:
     """Return a text with every secret value replaced by its mark."""
     for secret, name in sorted(secret_names.items(), key=lambda item: -len(item[0])):
-        text = text.replace(secret, value(name))
+        text = text.replace(secret, value_mark(name))
     return text
 
 
 def _plan_removals(host: str, host_state: HostState) -> tuple[list[Change], list[str]]:
     changes: list[Change] = []
     notes: list[str] = []
-    for path, current_sha256 in host_state.extra.items():
+    for path, current_sha256 in host_state.obsolete_files.items():
         entry = host_state.ledger["files"][path]
         member = _parse_member(entry["member"])
         if current_sha256 in ("", entry["sha256"]):
@@ -356,25 +362,30 @@ def _with_role(change: Change, plan: Plan, design: Design, readings: Mapping[Mem
     role = readings[change.member].role if change.member in readings else ""
     if component and role in component.leading.roles and change.effect is Effect.RESTART:
         if change.member in design.contexts and len(design.contexts[change.member].peers) < 2:
-            return replace(change, what=f"{change.what}; no other member can take over meanwhile")
+            return replace(change, description=f"{change.description}; no other member can take over meanwhile")
         diffs = "".join(other.diff for other in plan.changes if other.member == change.member)
-        if change.key.startswith("step:") and (reason := component.leading.in_place(diffs)):
+        if change.key.startswith("step:") and (reason := component.leading.in_place_reason(diffs)):
             consequence = "restarts without a switchover, so writes stop until it is back"
-            return replace(change, what=f"{change.what}; {change.member.name} is {role} and {consequence}: {reason}")
-        return replace(change, effect=Effect.FAILOVER, what=f"{change.what}; {change.member.name} is {role}")
+            return replace(
+                change,
+                description=f"{change.description}; {change.member.name} is {role} and {consequence}: {reason}",
+            )
+        return replace(
+            change, effect=Effect.FAILOVER, description=f"{change.description}; {change.member.name} is {role}"
+        )
     return change
 
 
-def describe_stale_plan(planned: Plan, fresh: Plan) -> str:
+def describe_stale_plan(old_plan: Plan, new_plan: Plan) -> str:
     """Describe how a fresh plan differs from the earlier one."""
-    old, new = set(planned.changes), set(fresh.changes)
-    lines = [f"no longer needed: {_format_change(change)}" for change in planned.changes if change not in new]
-    lines += [f"new: {_format_change(change)}" for change in fresh.changes if change not in old]
-    lines += [f"new: {move}" for move in fresh.moves if move not in planned.moves]
-    if planned.digest != fresh.digest:
-        lines.insert(0, f"the design is now {fresh.digest[:12]}, the plan was made for {planned.digest[:12]}")
+    old, new = set(old_plan.changes), set(new_plan.changes)
+    lines = [f"no longer needed: {_format_change(change)}" for change in old_plan.changes if change not in new]
+    lines += [f"new: {_format_change(change)}" for change in new_plan.changes if change not in old]
+    lines += [f"new: {move}" for move in new_plan.moves if move not in old_plan.moves]
+    if old_plan.digest != new_plan.digest:
+        lines.insert(0, f"the design is now {new_plan.digest[:12]}, the plan was made for {old_plan.digest[:12]}")
     return "the plan is stale:\n" + "\n".join(f"  {line}" for line in lines)
 
 
 def _format_change(change: Change) -> str:
-    return f"{change.action} {change.member.name} {change.what}"
+    return f"{change.action} {change.member.name} {change.description}"

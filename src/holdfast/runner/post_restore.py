@@ -20,8 +20,8 @@ TIMEOUT_S, PAUSE_S = 60.0, 1.0
 
 async def fetch_migration_times(design: Design, fleet: Fleet, component: str) -> Mapping[str, datetime] | None:
     """Return, by release, when an application's data was migrated for that release; None if no member can tell."""
-    make_query = design.components[component].releases.prepared
-    for member in design.of(component):
+    make_query = design.components[component].releases.prepared_query
+    for member in design.members_of(component):
         query = make_query(design.contexts[member]) if make_query else None
         if query and member.host in fleet.wires:
             try:
@@ -46,7 +46,7 @@ async def match_release(ctx: RunContext, step: MatchRelease) -> None:
     latest_release = max(migration_times, key=lambda release: migration_times[release], default="")
     design = step.roll_back_to(latest_release) if latest_release else None
     if design:
-        ctx.say(f"{step.component} rolls back to release {latest_release[:12]}, which matches its data")
+        ctx.report(f"{step.component} rolls back to release {latest_release[:12]}, which matches its data")
     else:
-        ctx.say(f"{step.component} migrates its data for release {step.release[:12]} again")
+        ctx.report(f"{step.component} migrates its data for release {step.release[:12]} again")
     await apply_component(replace(ctx, design=design or ctx.design), step.component)

@@ -34,8 +34,10 @@ def members_with_data(design: Design, component: str) -> list[Member]:
     """Return the members of a component that keep a copy of its data. Arbitrators and clients keep none."""
     membership = design.components[component].membership
     assert membership.rebuild is not None
-    contexts = (design.contexts[member] for member in design.of(component))
-    return [context.member for context in contexts if membership.data(context) and membership.rebuild(context)]
+    contexts = (design.contexts[member] for member in design.members_of(component))
+    return [
+        context.member for context in contexts if membership.data_folders(context) and membership.rebuild(context)
+    ]
 
 
 def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Reading]) -> Operation:
@@ -47,7 +49,7 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
     engine, context = design.components[member.component], design.contexts[member]
     assert engine.membership.rebuild is not None
     site = design.at(context.host.site)
-    others = {other: readings[other] for other in site.of(member.component) if other != member}
+    others = {other: readings[other] for other in site.members_of(member.component) if other != member}
     refuse_unknown_leader({member: readings[member], **others}, engine.leading.roles)
 
     donors = [other for other in members_with_data(site, member.component) if other != member]
@@ -60,22 +62,22 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
     steps = []
     if is_leader(design, member, readings) and engine.leading.switchover:
         steps.append(engine.leading.switchover(context, ""))
-    elif reason := engine.leading.irreplaceable(others):
+    elif reason := engine.leading.irreplaceable_reason(others):
         raise _make_refusal(member, reason)
 
     copy_task = Task(
         member,
         engine.membership.rebuild(context),
-        what=f"rebuild {member.name} from the other members",
-        why="its current data is moved to quarantine on that host, if the disk can hold both copies",
-        interrupts="nothing, but there is one copy fewer until it is done",
+        description=f"rebuild {member.name} from the other members",
+        reason="its current data is moved to quarantine on that host, if the disk can hold both copies",
+        interruption="nothing, but there is one copy fewer until it is done",
         pending=lambda current: [] if _has_healthy_copy(current[member]) else [member],
         timeout_s=DATA_TIMEOUT_S,
-        forced=True,
+        always_runs=True,
     )
-    if readings[member].lasting and Code.DATA_CORRUPT not in readings[member].warnings:
+    if readings[member].is_full_copy and Code.DATA_CORRUPT not in readings[member].warnings:
         explanation = "it is receiving data already; run the command again afterwards if it needs a new copy"
-        copy_task = replace(copy_task, argv=("true",), what=f"wait for {member.name}", why=explanation)
+        copy_task = replace(copy_task, argv=("true",), description=f"wait for {member.name}", reason=explanation)
     return Operation(f"replace {member.host} --layer {context.layer.name}", (*steps, copy_task))
 
 

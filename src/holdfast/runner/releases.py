@@ -15,15 +15,15 @@ from typing import Any, BinaryIO
 
 from holdfast.design.load import TRIED_KEY, release_file
 from holdfast.host.errors import HostError
-from holdfast.host.files import move, remove, replace, scratch
+from holdfast.host.files import move, remove, replace, temporary_folder
 from holdfast.model.recipe import split_release_name
 from holdfast.runner.errors import RunError
 from holdfast.runner.onhost.archives import extract_here
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECE_NAME_PATTERN, PIECES, group_into_bundles, piece_name
 from holdfast.runner.vault import FOLDER, make_private_folder
 
-File = tuple[str, Path, int]
-Tree = Iterable[File]
+TreeFile = tuple[str, Path, int]
+Tree = Iterable[TreeFile]
 # The number of releases kept per application, both beside the cluster file and on each server.
 RELEASES_KEPT = 5
 # The prefix, before a layer's name, of the file that holds its release history from before an unfinished rollback.
@@ -46,8 +46,8 @@ class SplitTree:
     """
 
     names: Mapping[str, str]
-    pieces: Mapping[str, File]
-    rest: tuple[File, ...]
+    pieces: Mapping[str, TreeFile]
+    other_files: tuple[TreeFile, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class Releases:
         """Return the store of a cluster file; nothing is read or written yet."""
         return cls(cluster_file.resolve().parent / FOLDER)
 
-    def missing(self, release: str) -> tuple[str, ...]:
+    def missing_digests(self, release: str) -> tuple[str, ...]:
         """Return the digests of a release whose contents are not in the store."""
         return tuple(digest for digest in split_release_name(release) if digest and not self._path(digest).exists())
 
@@ -91,14 +91,14 @@ class Releases:
                 with self.open_new_archive(piece) as destination:
                     pack([file], destination)
         (folder / PIECES).write_text(json.dumps(split_source.names))
-        return ((PIECES, folder / PIECES, 0o644), *split_source.rest)
+        return ((PIECES, folder / PIECES, 0o644), *split_source.other_files)
 
     @contextmanager
     def open_new_archive(self, digest: str) -> Iterator[BinaryIO]:
         """Yield a file to write an archive into; it is stored under ``digest`` if the block succeeds."""
         path = self._path(digest)
         make_private_folder(path.parent)
-        with scratch(path.parent.resolve()) as folder:
+        with temporary_folder(path.parent.resolve()) as folder:
             temp_path = folder / path.name
             temp_path.touch(0o600)
             with temp_path.open("wb") as file:
@@ -149,16 +149,16 @@ class Releases:
         source_digests = {split_release_name(release)[0] for release in self.history(layer)} & stored
         return frozenset(piece for digest in source_digests for piece in pieces_of(self._path(digest))) & stored
 
-    def pin(self, chosen: Mapping[str, str]) -> None:
-        """Select a release for each layer in ``chosen``; from now on the design uses these releases.
+    def select_releases(self, release_by_layer: Mapping[str, str]) -> None:
+        """Select a release for each layer in ``release_by_layer``; from now on the design uses these releases.
 
         Pass all layers in one call, because archives that no layer needs are removed. An empty call removes nothing.
         """
-        for layer, digest in chosen.items():
+        for layer, digest in release_by_layer.items():
             self.set_history(
                 layer, (*(release for release in self.history(layer) if release != digest), digest)[-RELEASES_KEPT:]
             )
-        if chosen:
+        if release_by_layer:
             self.prune()
 
     def set_history(self, layer: str, history: tuple[str, ...]) -> None:

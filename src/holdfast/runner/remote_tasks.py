@@ -11,7 +11,7 @@ from holdfast.runner import agent
 from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import observe_only, wait_for
+from holdfast.runner.gate import observe_members, wait_for
 from holdfast.runner.onhost.task import RESET_FAILED_ARGV
 from holdfast.runner.plan import redact_secrets
 from holdfast.wire.base import WireError
@@ -19,11 +19,16 @@ from holdfast.wire.base import WireError
 
 async def carry_out(ctx: RunContext, task: Task) -> bool:
     """Run a task and wait until no member is pending; return whether it had to be run. Raises RunError, GateError."""
-    members = ctx.design.of(task.member.component)
-    if not task.forced and not tuple(task.pending(await observe_only(ctx, members))):
+    members = ctx.design.members_of(task.member.component)
+    if not task.always_runs and not tuple(task.pending(await observe_members(ctx, members))):
         return False
-    ctx.say(task.what)
-    request = {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s, "low_priority": task.aside}
+    ctx.report(task.description)
+    request = {
+        "argv": task.argv,
+        "what": task.description,
+        "timeout_s": task.timeout_s,
+        "low_priority": task.low_priority,
+    }
     await _run_task(ctx, task.member.host, request)
     await wait_for(ctx, members, task.pending)
     return True
@@ -31,7 +36,7 @@ async def carry_out(ctx: RunContext, task: Task) -> bool:
 
 async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
     """Run a `Once` command on a member's host, reporting every line of its output. Raises RunError."""
-    ctx.say(f"{member.host}: {part.argv[-1]}")
+    ctx.report(f"{member.host}: {part.argv[-1]}")
     description = f"{part.argv[-1]} (once for all hosts, on {member.host})"
     request = {
         "argv": part.argv,
@@ -45,7 +50,7 @@ async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
 
 async def follow(ctx: RunContext, host: str, task: Data) -> None:
     """Wait for a task that an interrupted run of the same operation left running on a host. Raises RunError."""
-    ctx.say(f"{host}: an interrupted run started this at {task['since']}, and it is still running: {task['what']}")
+    ctx.report(f"{host}: an interrupted run started this at {task['since']}, and it is still running: {task['what']}")
     await _run_task(ctx, host, {"argv": (), "what": task["what"], "timeout_s": 0})
 
 
@@ -55,11 +60,11 @@ async def _run_task(ctx: RunContext, host: str, request: Data) -> None:
     try:
         async for event in agent.events(ctx.fleet.wires[host], "task", request):
             if event["event"] == "note":
-                ctx.say(f"{host}: {without_secrets(ctx, event['text'])}")
+                ctx.report(f"{host}: {without_secrets(ctx, event['text'])}")
             elif event["event"] == "progress":
                 is_working = meter.record_sample(Progress(event.get("disk_bytes")), time.monotonic())
                 rate = f"  ({pace} on disk)" if is_working and (pace := meter.format_pace()) else ""
-                ctx.tell(
+                ctx.on_event(
                     Event(f"{host}: {without_secrets(ctx, event['text'])}{rate}", waiting=event["replaces_progress"])
                 )
             answer = event.get("answer", answer)
@@ -73,7 +78,7 @@ async def _run_task(ctx: RunContext, host: str, request: Data) -> None:
         raise RunError(f"{request['what']} failed: {without_secrets(ctx, answer['summary'])}")
     if not request.get("stream_output"):
         for line in answer["last_lines"]:
-            ctx.say(f"{host}: {without_secrets(ctx, line)}")
+            ctx.report(f"{host}: {without_secrets(ctx, line)}")
 
 
 def without_secrets(ctx: RunContext, text: str) -> str:

@@ -10,7 +10,7 @@ from holdfast.runner import agent
 from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import members_in_roles, observe_only
+from holdfast.runner.gate import members_in_roles, observe_members
 from holdfast.wire.base import WireError
 
 
@@ -24,13 +24,15 @@ async def remove_cluster(ctx: RunContext) -> None:
     """Stop all members, each leader after its replicas, and clear all hosts. Raises RunError."""
     for name in stop_order(ctx.design):
         engine = ctx.design.components[name]
-        members = tuple(member for member in ctx.design.of(name) if member.host in ctx.fleet.wires)
+        members = tuple(member for member in ctx.design.members_of(name) if member.host in ctx.fleet.wires)
         leaders = (
-            members_in_roles(await observe_only(ctx, members), engine.leading.roles) if engine.leading.roles else ()
+            members_in_roles(await observe_members(ctx, members), engine.leading.roles)
+            if engine.leading.roles
+            else ()
         )
         for member in sorted(members, key=leaders.__contains__):
             suffix = ", which has the newest data" if member in leaders and engine.leading.switchover else ""
-            ctx.say(f"stopping {member.name}{suffix}")
+            ctx.report(f"stopping {member.name}{suffix}")
             await stop_member(ctx, member)
     for host in ctx.fleet.wires:
         await clear_host(ctx, host)
@@ -40,37 +42,43 @@ async def remove_site(ctx: RunContext) -> None:
     """Stop the members of a standby site, and clear those of its hosts that are alive. Raises RunError."""
     for name in stop_order(ctx.design):
         await asyncio.gather(
-            *(stop_member(ctx, member) for member in ctx.design.of(name) if member.host in ctx.fleet.wires)
+            *(stop_member(ctx, member) for member in ctx.design.members_of(name) if member.host in ctx.fleet.wires)
         )
     for host in ctx.fleet.wires:
         await release_host(ctx, host)
 
 
-async def stop_member(ctx: RunContext, member: Member, keep: Iterable[str] = (), discard: Iterable[str] = ()) -> None:
-    """Stop and disable a member's units except ``keep``, then delete the folders in ``discard``. Raises RunError."""
-    await _request_retire(ctx, member.host, {"member": member.name, "keep": list(keep), "discard": list(discard)})
+async def stop_member(
+    ctx: RunContext, member: Member, kept_units: Iterable[str] = (), folders_to_delete: Iterable[str] = ()
+) -> None:
+    """Stop and disable a member's units except ``kept_units``, then delete the folders in ``folders_to_delete``. Raises RunError."""
+    await _request_retire(
+        ctx, member.host, {"member": member.name, "keep": list(kept_units), "discard": list(folders_to_delete)}
+    )
 
 
 async def release_host(ctx: RunContext, host: str) -> None:
     """Clear a host whose members have left, while the cluster keeps running. Raises RunError."""
-    for member in ctx.design.on(host):
+    for member in ctx.design.members_on(host):
         engine = ctx.design.components[member.component]
-        if engine.system and (discard := engine.membership.disposable(ctx.design.contexts[member])):
-            await stop_member(ctx, member, discard=discard)
+        if engine.system and (discard := engine.membership.disposable_folders(ctx.design.contexts[member])):
+            await stop_member(ctx, member, folders_to_delete=discard)
     await clear_host(ctx, host)
 
 
 async def clear_host(ctx: RunContext, host: str) -> None:
     """Remove Holdfast completely from a host, and restore the files that it had replaced. Raises RunError."""
-    ctx.say(f"clearing {host}")
-    system_members = [member for member in ctx.design.on(host) if ctx.design.components[member.component].system]
+    ctx.report(f"clearing {host}")
+    system_members = [
+        member for member in ctx.design.members_on(host) if ctx.design.components[member.component].system
+    ]
     units = [part for member in system_members for part in ctx.design.parts[member] if isinstance(part, Unit)]
     masked = [unit.name for unit in units if not unit.running]
     answer = await _request_retire(
         ctx, host, {"system": [member.name for member in system_members], "unmask": masked}
     )
     for path in answer["kept_files"]:
-        ctx.say(f"{host}: {path} was changed by hand; it is left alone")
+        ctx.report(f"{host}: {path} was changed by hand; it is left alone")
 
 
 async def _request_retire(ctx: RunContext, host: str, request: Data) -> Data:

@@ -13,18 +13,20 @@ from holdfast.runner.releases import Releases
 KEEP_RELEASE_FLAG = "--keep-release"
 
 
-def release_steps(cluster: Cluster, data_component: str, at: datetime | None, keep: bool) -> tuple[MatchRelease, ...]:
-    """Return the steps that match each application to its data in ``data_component``, restored to ``at``.
+def release_steps(
+    cluster: Cluster, data_component: str, target_time: datetime | None, keep_release: bool
+) -> tuple[MatchRelease, ...]:
+    """Return the steps that match each application to its data in ``data_component``, restored to ``target_time``.
 
-    ``at`` is None for the newest state. With ``keep``, the live release is not rolled back; it migrates the data
+    ``target_time`` is None for the newest state. With ``keep_release``, the live release is not rolled back; it migrates the data
     again instead.
     """
     return tuple(
         MatchRelease(
             component,
             release,
-            _make_rollback(cluster, layer, keep),
-            _describe_effect(cluster, component, layer, at, keep),
+            _make_rollback(cluster, layer, keep_release),
+            _describe_effect(cluster, component, layer, target_time, keep_release),
         )
         for component, layer in _find_applications(cluster.design, data_component)
         if (release := cluster.design.spec.sources[layer].digest)
@@ -35,9 +37,9 @@ def _find_applications(design: Design, data_component: str) -> Iterator[tuple[st
     """Yield the component name and layer name of each application whose data is in ``data_component``."""
     layer_names = {}
     for member, context in design.contexts.items():
-        make_query = design.components[member.component].releases.prepared
+        make_query = design.components[member.component].releases.prepared_query
         query = make_query(context) if make_query else None
-        if query and query.data == data_component:
+        if query and query.data_component == data_component:
             layer_names[member.component] = context.layer.name
     yield from layer_names.items()
 
@@ -48,7 +50,7 @@ def _make_rollback(cluster: Cluster, layer: str, keep_release: bool) -> Callable
 
     def roll_back_to(release: str) -> Design | None:
         history = releases.history(layer)
-        if keep_release or release not in history or releases.missing(release):
+        if keep_release or release not in history or releases.missing_digests(release):
             return None
         releases.set_history(layer, history[: history.index(release) + 1])
         source = replace(spec.sources[layer], digest=release)
@@ -68,23 +70,29 @@ def _describe_effect(
 
 
 def describe_release_match(
-    layer: str, prepared_at: Mapping[str, datetime], at: datetime | None, history: tuple[str, ...], keep: bool
+    layer: str,
+    migration_times: Mapping[str, datetime],
+    target_time: datetime | None,
+    history: tuple[str, ...],
+    keep_release: bool,
 ) -> str:
-    """Describe which releases went live after ``at``, and which release matches the restored data."""
+    """Describe which releases went live after ``target_time``, and which release matches the restored data."""
     migration_note = "its before_release runs again where needed"
-    later_releases = [release for release in prepared_at if at is not None and prepared_at[release] > at]
-    if at is None or not later_releases:
+    later_releases = [
+        release for release in migration_times if target_time is not None and migration_times[release] > target_time
+    ]
+    if target_time is None or not later_releases:
         return f"{layer} is matched to its data: {migration_note}"
-    later_releases.sort(key=lambda release: prepared_at[release])
-    earlier_releases = [release for release in prepared_at if prepared_at[release] <= at]
-    matching_release = max(earlier_releases, key=lambda release: prepared_at[release], default="")
+    later_releases.sort(key=lambda release: migration_times[release])
+    earlier_releases = [release for release in migration_times if migration_times[release] <= target_time]
+    matching_release = max(earlier_releases, key=lambda release: migration_times[release], default="")
     later_text = " and ".join(
-        f"{release[:12]} ({prepared_at[release].astimezone():%Y-%m-%d %H:%M:%S})" for release in later_releases
+        f"{release[:12]} ({migration_times[release].astimezone():%Y-%m-%d %H:%M:%S})" for release in later_releases
     )
     prefix = f"release {later_text} of {layer} went live after that moment"
     if history[-1:] and history[-1] in earlier_releases:
         return f"{prefix}; the current one, {history[-1][:12]}, matches the data"
-    if keep or matching_release not in history:
+    if keep_release or matching_release not in history:
         return f"{prefix}: {migration_note}"
     return (
         f"{prefix}: {layer} goes back to {matching_release[:12]}, which matches the data "

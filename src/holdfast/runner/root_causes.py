@@ -60,7 +60,7 @@ async def with_root_causes(
     part_values = values()
 
     async def inspect_host(host: str, wire: Wire) -> tuple[Data, Data]:
-        host_members = [member for member in design.on(host) if member in unhealthy]
+        host_members = [member for member in design.members_on(host) if member in unhealthy]
         parts = [
             serialize_for_look(part, part_values)
             for member in host_members
@@ -84,7 +84,7 @@ async def with_root_causes(
             reading, (observed, evidence) = readings[member], answers[member.host]
             causes = (
                 *causes_of(design, member, observed, evidence),
-                *blocked_connections(design, member, failed_connections, readings),
+                *find_connection_causes(design, member, failed_connections, readings),
             )
             explained_readings[member] = prepend_causes(
                 reading, causes, find_logged_reason(design, member, evidence, reading.state)
@@ -92,7 +92,9 @@ async def with_root_causes(
     return _add_port_warnings(design, explained_readings, failed_connections, readings)
 
 
-def build_evidence_request(design: Design, members: Iterable[Member], host: str, reachable: frozenset[str]) -> Data:
+def build_evidence_request(
+    design: Design, members: Iterable[Member], host: str, reachable_hosts: frozenset[str]
+) -> Data:
     """Return the request for evidence about a host's members and its connections to services on other hosts."""
     host_members = tuple(members)
     folders = {
@@ -108,7 +110,7 @@ def build_evidence_request(design: Design, members: Iterable[Member], host: str,
         # Skip ports that only one user may connect to, as the test would be refused. Also skip transient ports, whose
         # service would mistake the test for a peer.
         if flow.source == host != flow.target and flow.protocol == "tcp" and not (flow.sender or flow.transient)
-        if flow.target in reachable
+        if flow.target in reachable_hosts
     }
     units = sorted({name for member in host_members for name in units_of(design, member)})
     return {"units": units, "folders": folders, "ports": sorted(ports)}
@@ -122,7 +124,7 @@ def units_of(design: Design, member: Member) -> tuple[str, ...]:
     )
 
 
-def causes_of(design: Design, member: Member, observed: Data, evidence: Data) -> tuple[Finding, ...]:
+def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data) -> tuple[Finding, ...]:
     """Return the causes of a member's problem that its own host shows, the most fundamental first."""
     folders = [part.path for part in design.parts[member] if isinstance(part, Directory)]
     folders += [path for name in units_of(design, member) for path in evidence["data_folders"].get(name, ())]
@@ -139,7 +141,7 @@ def causes_of(design: Design, member: Member, observed: Data, evidence: Data) ->
             for path in problem_folders
             if "read_only" in problem_folders[path]
         ),
-        *_find_drift_causes(design, member, observed),
+        *_find_drift_causes(design, member, look_answer),
     ]
     # A service may have files owned by root on purpose; ownership matters only after a permission error.
     if any(keyword in log_reason for keyword in ("denied", "owner", "permi")):
@@ -157,27 +159,29 @@ def causes_of(design: Design, member: Member, observed: Data, evidence: Data) ->
     return tuple(dict.fromkeys(causes))
 
 
-def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[JournalLine, ...]) -> Finding | None:
+def unit_cause(
+    host: str, name: str, properties: Mapping[str, Any], journal: tuple[JournalLine, ...]
+) -> Finding | None:
     """Return the reason why a unit is not running, or None if it runs or need not run."""
-    state, pid = facts.get("ActiveState"), facts.get("MainPID")
-    if facts.get("is_suspended"):
+    state, pid = properties.get("ActiveState"), properties.get("MainPID")
+    if properties.get("is_suspended"):
         return Finding(
             f"{name} is suspended: its process {pid} received SIGSTOP", remedy=f"on {host}: kill -CONT {pid}"
         )
-    restart_count = int(facts.get("NRestarts") or 0)
+    restart_count = int(properties.get("NRestarts") or 0)
     if state == "activating" and restart_count:
         return Finding(f"{name} keeps crashing: {restart_count} restarts so far")
     # A unit started by a timer or a path unit is expected to exit.
-    on_demand = facts.get("Type") == "oneshot" or facts.get("UnitFileState") == "static"
+    on_demand = properties.get("Type") == "oneshot" or properties.get("UnitFileState") == "static"
     if state not in ("inactive", "failed") or (state == "inactive" and on_demand):
         return None
     # Masked permanently, or until the next boot ("masked-runtime").
-    if facts.get("LoadState") == "masked" or facts.get("UnitFileState", "").startswith("masked"):
+    if properties.get("LoadState") == "masked" or properties.get("UnitFileState", "").startswith("masked"):
         return Finding(f"{name} is masked, so nothing starts it", remedy=f"{_APPLY} unmasks and starts it")
-    if facts.get("LoadState") == "not-found":
+    if properties.get("LoadState") == "not-found":
         return Finding(f"{name} no longer exists", remedy=_APPLY)
     if state == "inactive":
-        timestamp = facts.get("InactiveEnterTimestamp", "").removeprefix("@")
+        timestamp = properties.get("InactiveEnterTimestamp", "").removeprefix("@")
         time_suffix = f" at {datetime.fromtimestamp(float(timestamp)).astimezone():%H:%M:%S}" if timestamp else ""
         if was_stopped(journal):
             outcome = f"was stopped by hand{time_suffix}"
@@ -186,7 +190,9 @@ def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[Jo
         else:
             outcome = "is not started"
         return Finding(f"{name} {outcome}", remedy=f"{_APPLY} starts it")
-    outcome = _RESULT_TEXTS.get(facts.get("Result", ""), f"exits with code {facts.get('ExecMainStatus', '?')}")
+    outcome = _RESULT_TEXTS.get(
+        properties.get("Result", ""), f"exits with code {properties.get('ExecMainStatus', '?')}"
+    )
     return Finding(f"{name} {outcome}")
 
 
@@ -202,7 +208,9 @@ def find_logged_reason(design: Design, member: Member, evidence: Data, state: St
     # A running service has recovered from its old errors, so only recent lines count. If it is degraded, only fatal
     # errors count, because it also logs errors that concern its peers.
     return failure_reason(
-        journal, evidence["now_s"] - RECENT_S if is_running else 0.0, fatal=is_running and state is State.DEGRADED
+        journal,
+        evidence["now_s"] - RECENT_S if is_running else 0.0,
+        only_fatal=is_running and state is State.DEGRADED,
     )
 
 
@@ -211,11 +219,11 @@ def _diagnostic_parts(design: Design, member: Member) -> list[Directory | File |
     return [part for part in design.parts[member] if isinstance(part, (Directory, File, Package, User))]
 
 
-def _find_drift_causes(design: Design, member: Member, observed: Data) -> Iterable[Finding]:
+def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Iterable[Finding]:
     """Yield the changes made to a member outside Holdfast since the last apply."""
-    if not observed:
+    if not look_answer:
         return
-    ledger, states = observed["ledger"], observed["states"]
+    ledger, states = look_answer["ledger"], look_answer["states"]
     is_design_applied = ledger["design"] == design.digest
     for part in _diagnostic_parts(design, member):
         state = states[key_of(part)]
@@ -237,13 +245,16 @@ def _find_drift_causes(design: Design, member: Member, observed: Data) -> Iterab
             yield Finding(f"{name} is {state.get('reason') or 'missing'}", remedy=_APPLY)
 
 
-def blocked_connections(
-    design: Design, member: Member, closed: Iterable[BlockedConnection], readings: Mapping[Member, Reading]
+def find_connection_causes(
+    design: Design,
+    member: Member,
+    failed_connections: Iterable[BlockedConnection],
+    readings: Mapping[Member, Reading],
 ) -> tuple[Finding, ...]:
     """Return causes for the blocked connections that a member depends on."""
     servers = {binding.server for binding in design.bindings if binding.client == member}
     relevant = []
-    for connection in sorted(closed):
+    for connection in sorted(failed_connections):
         for listener in find_listening_members(design, connection):
             is_server_or_peer = listener in servers or listener.component == member.component
             affects_member = listener == member or (connection.source == member.host and is_server_or_peer)
@@ -256,10 +267,12 @@ def blocked_connections(
     )
 
 
-def find_listening_members(design: Design, closed: BlockedConnection) -> tuple[Member, ...]:
+def find_listening_members(design: Design, connection: BlockedConnection) -> tuple[Member, ...]:
     """Return the members that listen on the target port of a blocked connection."""
     return tuple(
-        member for member in design.on(closed.target) if closed.port in design.declarations[member].listening_ports
+        member
+        for member in design.members_on(connection.target)
+        if connection.port in design.declarations[member].listening_ports
     )
 
 
@@ -268,9 +281,9 @@ def _format_firewall_remedy(connections: Iterable[BlockedConnection]) -> str:
     return f"a firewall rule or the network blocks the connection: nft list ruleset on {hosts} shows the rules"
 
 
-def describe_blocked_connections(closed: Iterable[BlockedConnection]) -> tuple[str, ...]:
+def describe_blocked_connections(blocked: Iterable[BlockedConnection]) -> tuple[str, ...]:
     """Describe which hosts cannot reach which others, in as few sentences as possible."""
-    connections = tuple(closed)
+    connections = tuple(blocked)
     sources = {connection.source for connection in connections}
     targets = {connection.target for connection in connections}
     if len(sources) == 1 and len(targets) > 1:
@@ -294,8 +307,8 @@ def _format_list(items: Iterable[object]) -> str:
 
 def prepend_causes(reading: Reading, causes: tuple[Finding, ...], log_reason: str) -> Reading:
     """Return the reading with its causes first, and the observed symptom after them in brackets."""
-    summary = "; ".join(cause.what for cause in causes[:_MAX_CAUSES])
-    if log_reason and log_reason not in reading.reason and not reading.lasting:
+    summary = "; ".join(cause.message for cause in causes[:_MAX_CAUSES])
+    if log_reason and log_reason not in reading.reason and not reading.is_full_copy:
         summary = f"{summary or reading.reason}; its log says: {log_reason}"
     if not summary:
         return reading

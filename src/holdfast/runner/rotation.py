@@ -32,36 +32,36 @@ async def rotate(cluster: Cluster, remaining_plan: Plan, cluster_for: Callable[[
     Raises the same errors as `Cluster.carry_out`.
     """
     vault = cluster.vault
-    if not remaining_plan.empty:
-        cluster.tell(Event(PHASE_DESCRIPTIONS[vault.phase]))
+    if not remaining_plan.is_empty:
+        cluster.on_event(Event(PHASE_DESCRIPTIONS[vault.phase]))
         await cluster.apply(remaining_plan, COMMAND)
     while vault.phase is not Phase.REVOKE:
         # The next phase restarts members. If one is already down, restarting another would lose the quorum.
         await _wait_until_healthy(cluster)
-        vault.advance(cluster.design, authority.now())
-        cluster = cluster_for(in_phase(cluster.design, vault.phase))
-        cluster.tell(Event(PHASE_DESCRIPTIONS[vault.phase]))
+        vault.advance_rotation(cluster.design, authority.now())
+        cluster = cluster_for(design_in_phase(cluster.design, vault.phase))
+        cluster.on_event(Event(PHASE_DESCRIPTIONS[vault.phase]))
         await cluster.apply(await cluster.plan(), COMMAND)
     await _wait_until_healthy(cluster)
-    vault.advance(cluster.design, authority.now())
+    vault.advance_rotation(cluster.design, authority.now())
     await cluster.carry_out(Operation(COMMAND, ()))
 
 
 async def _wait_until_healthy(cluster: Cluster) -> None:
     design, archive_path = cluster.design, Releases.beside(cluster.file).archive_path
     async with cluster.hold_lock(COMMAND) as fleet:
-        ctx = RunContext(design, fleet, {}, cluster.vault.id, archive_path, cluster.tell, cluster.gate_timeout_s)
+        ctx = RunContext(design, fleet, {}, cluster.vault.id, archive_path, cluster.on_event, cluster.gate_timeout_s)
         await wait_for(ctx, (member for member in design.members if not design.components[member.component].system))
 
 
-def in_phase(design: Design, phase: Phase) -> Design:
+def design_in_phase(design: Design, phase: Phase) -> Design:
     """Return the design of the same cluster in a phase of a rotation."""
     return make_design(replace(design.spec, rotation=phase))
 
 
 def list_restarts_by_phase(design: Design) -> dict[Phase, tuple[str, ...]]:
     """Return the components whose members restart, for each remaining phase."""
-    designs = {phase: in_phase(design, phase) for phase in Phase}
+    designs = {phase: design_in_phase(design, phase) for phase in Phase}
     ca_names = {f"{certificate.authority}.crt" for certificate in design.certificates()}
     credential_names = {f"{certificate.name}.key" for certificate in design.certificates()}
     credential_names |= {secret.name for secret in design.secrets() if secret.rotates}
@@ -93,11 +93,11 @@ def _find_restarted_components(before: Design, after: Design, changed_values: se
 def list_unrotated_secrets(cluster: Cluster) -> Iterator[tuple[str, str]]:
     """Yield each secret that a rotation does not replace, with the reason and what to do instead."""
     for secret in cluster.design.secrets():
-        if secret.kept:
-            yield secret.name, secret.kept
+        if secret.no_rotation_reason:
+            yield secret.name, secret.no_rotation_reason
         elif secret.file:
             yield secret.file, "it is your own file. If it holds a secret, put a new one in, then holdfast apply"
-    for layer, names in cluster.design.spec.given.items():
+    for layer, names in cluster.design.spec.secret_variables.items():
         for name in names:
             yield name, f"you supplied it. Get a new one, then holdfast secret set {name} --app {layer}"
     for name in cluster.vault.unused_secrets(cluster.design):

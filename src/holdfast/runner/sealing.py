@@ -38,13 +38,13 @@ class Stamp:
     by: str = ""
     command: str = ""
 
-    def follows(self, other: "Stamp") -> bool:
+    def has_changes_beyond(self, other: "Stamp") -> bool:
         """Return whether this stamp has a change that ``other`` lacks: it is newer, or was made concurrently."""
         return self.number > other.number or (self.number == other.number and self.id != other.id)
 
 
 @dataclass(frozen=True, slots=True)
-class Current:
+class CurrentFile:
     """A verified ``current`` file. ``archive`` holds the small files, and ``manifest`` the releases' checksums."""
 
     archive: bytes
@@ -58,10 +58,10 @@ def seal(key: str, name: str, data: bytes) -> bytes:
     return nonce + _cipher(key).encrypt(nonce, data, name.encode())
 
 
-def open_current(key: str, sealed: bytes) -> Current | None:
+def open_current(key: str, sealed: bytes) -> CurrentFile | None:
     """Open a ``current`` file; return None for a wrong key, or for any other file that was given that name."""
     if archive := unseal(key, CURRENT, sealed):
-        return Current(archive, Stamp(**_read_json_member(archive, STAMP)), _read_json_member(archive, MANIFEST))
+        return CurrentFile(archive, Stamp(**_read_json_member(archive, STAMP)), _read_json_member(archive, MANIFEST))
     return None
 
 

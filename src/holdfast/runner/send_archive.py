@@ -12,7 +12,12 @@ EventCallback = Callable[[Event], None]
 
 
 async def send_pieces(
-    host: str, wire: Wire, path: str, pieces: Iterable[str], piece_path: Callable[[str], Path], tell: EventCallback
+    host: str,
+    wire: Wire,
+    path: str,
+    pieces: Iterable[str],
+    piece_path: Callable[[str], Path],
+    on_event: EventCallback,
 ) -> None:
     """Send the pieces that a host lacks beside the directory ``path``; ``piece_path`` returns a piece's local file.
 
@@ -28,7 +33,7 @@ async def send_pieces(
         await send_for_unpacking(wire, file, path=path, piece=piece)
         sent_bytes += file.stat().st_size
         message = f"{host}: sent part {number} of {len(to_send)} of the release, {sent_bytes / 1e6:.0f} MB so far"
-        tell(Event(message, waiting=True))
+        on_event(Event(message, waiting=True))
 
 
 async def send_for_unpacking(wire: Wire, file: Path, **request: str) -> None:

@@ -39,33 +39,43 @@ async def is_standby_site(site: Design, fleet: Fleet) -> bool:
 
 
 def plan_site_switch(
-    design: Design, to: str, lost: bool, readings: Readings, on_milestone: Callable[[str], object] = str
+    design: Design,
+    target_site: str,
+    is_other_lost: bool,
+    readings: Readings,
+    on_milestone: Callable[[str], object] = str,
 ) -> Operation:
-    """Return the operation that puts site ``to`` in charge. Raises RunError if that is not possible.
+    """Return the operation that puts site ``target_site`` in charge. Raises RunError if that is not possible.
 
-    ``lost`` means that the other site is given up without waiting for its latest writes. At every poll,
+    ``is_other_lost`` means that the other site is given up without waiting for its latest writes. At every poll,
     ``on_milestone`` is called with each milestone that has been reached so far.
     """
     keeper_readings = {
-        member: readings[member] for member in find_term_keepers(design) if site_state.TERM in readings[member].facts
+        member: readings[member]
+        for member in find_term_keepers(design)
+        if site_state.TERM_FACT in readings[member].facts
     }
     new_site = {
-        member: reading for member, reading in keeper_readings.items() if design.spec.host(member.host).site == to
+        member: reading
+        for member, reading in keeper_readings.items()
+        if design.spec.host(member.host).site == target_site
     }
     old_site = {member: reading for member, reading in keeper_readings.items() if member not in new_site}
-    other_site = next(site.name for site in design.spec.sites if site.name != to)
-    if 2 * len(new_site) <= len(design.spec.at(to).hosts):
-        raise RunError(f"most hosts of {to} must answer for it to take over; holdfast status says what is wrong")
+    other_site = next(site.name for site in design.spec.sites if site.name != target_site)
+    if 2 * len(new_site) <= len(design.spec.at(target_site).hosts):
+        raise RunError(
+            f"most hosts of {target_site} must answer for it to take over; holdfast status says what is wrong"
+        )
     current_term = newest_term(keeper_readings)
     # A repeated command continues the term that it began. A new term is needed only if the operator gives up the
     # other site in the middle of a switch.
-    is_resuming = current_term.site == to and (
-        not lost or all(_is_serving(reading, current_term) for reading in new_site.values())
+    is_resuming = current_term.site == target_site and (
+        not is_other_lost or all(_is_serving(reading, current_term) for reading in new_site.values())
     )
-    term = current_term if is_resuming else Term(current_term.number + 1, to, lost)
-    if not is_resuming and not lost and (reasons := list(_list_switch_obstacles(design, keeper_readings))):
-        hint = f"Nothing was changed. If {other_site} is gone: holdfast site switch {to} --lost {other_site}"
-        raise RunError("\n  ".join((f"{to} cannot take over without loss now:", *reasons)) + f"\n{hint}")
+    term = current_term if is_resuming else Term(current_term.number + 1, target_site, is_other_lost)
+    if not is_resuming and not is_other_lost and (reasons := list(_list_switch_obstacles(design, keeper_readings))):
+        hint = f"Nothing was changed. If {other_site} is gone: holdfast site switch {target_site} --lost {other_site}"
+        raise RunError("\n  ".join((f"{target_site} cannot take over without loss now:", *reasons)) + f"\n{hint}")
     make_argv = design.components[min(new_site).component].leading.begin_term
     assert make_argv
 
@@ -77,16 +87,18 @@ def plan_site_switch(
     promote_task = Task(
         min(new_site),
         make_argv(term),
-        what=f"term {term.number}: {to} takes over from {other_site}",
-        why=_describe_data_loss(new_site, old_site, to, other_site)
-        if lost
-        else f"{other_site} stops writing, {to} catches up, then takes writes",
-        interrupts=_CACHES_NOTE if lost else f"writes pause for a few seconds; {_CACHES_NOTE}",
+        description=f"term {term.number}: {target_site} takes over from {other_site}",
+        reason=_describe_data_loss(new_site, old_site, target_site, other_site)
+        if is_other_lost
+        else f"{other_site} stops writing, {target_site} catches up, then takes writes",
+        interruption=_CACHES_NOTE if is_other_lost else f"writes pause for a few seconds; {_CACHES_NOTE}",
         pending=pending,
     )
-    fence_tasks = (_make_fence_task(old_site, make_argv(term), term, other_site),) if lost and old_site else ()
-    lost_option = f" --lost {other_site}" if lost else ""
-    return Operation(f"site switch {to}{lost_option}", (*fence_tasks, promote_task))
+    fence_tasks = (
+        (_make_fence_task(old_site, make_argv(term), term, other_site),) if is_other_lost and old_site else ()
+    )
+    lost_option = f" --lost {other_site}" if is_other_lost else ""
+    return Operation(f"site switch {target_site}{lost_option}", (*fence_tasks, promote_task))
 
 
 def build_backup_start_commands(site: Design) -> dict[Member, tuple[str, ...]]:
@@ -97,7 +109,7 @@ def build_backup_start_commands(site: Design) -> dict[Member, tuple[str, ...]]:
     }
 
 
-async def start_backups(site: Design, connect: Connect, without: frozenset[str]) -> list[str]:
+async def start_backups(site: Design, connect: Connect, excluded_hosts: frozenset[str]) -> list[str]:
     """Start a site's backups; return the hosts where that failed. A failure does not undo the switch."""
     starts = build_backup_start_commands(site)
 
@@ -107,7 +119,7 @@ async def start_backups(site: Design, connect: Connect, without: frozenset[str])
         ]
         return not any(result.exit_code for result in results)
 
-    async with connected(site, connect, without) as fleet:
+    async with connected(site, connect, excluded_hosts) as fleet:
         started, _ = await run_on_hosts(fleet, start)
     return sorted({member.host for member in starts if not started.get(member.host)})
 
@@ -127,52 +139,63 @@ def list_removal_obstacles(design: Design, site: str, readings: Readings) -> Ite
 
 def _make_fence_task(old_site: Readings, argv: tuple[str, ...], term: Term, old_site_name: str) -> Task:
     def may_write(reading: Reading) -> bool:
-        return reading.facts.get(site_state.TERM) != str(term.number) or bool(reading.facts[site_state.WRITING])
+        return reading.facts.get(site_state.TERM_FACT) != str(term.number) or bool(
+            reading.facts[site_state.WRITING_FACT]
+        )
 
     return Task(
         min(old_site),
         argv,
-        what=f"term {term.number}: {old_site_name} stops serving",
-        why=f"{min(old_site).host} still answers, and may not learn of the switch from {term.site}",
-        interrupts=f"nobody can write until {term.site} has taken over",
+        description=f"term {term.number}: {old_site_name} stops serving",
+        reason=f"{min(old_site).host} still answers, and may not learn of the switch from {term.site}",
+        interruption=f"nobody can write until {term.site} has taken over",
         pending=lambda current: [member for member in old_site if may_write(current[member])],
     )
 
 
 def _milestones(reading: Reading, term: Term) -> Iterator[str]:
-    if reading.state is State.OK and reading.facts[site_state.TERM] == str(term.number):
+    if reading.state is State.OK and reading.facts[site_state.TERM_FACT] == str(term.number):
         yield "new term agreed"
-        yield from (f"{layer} writable" for layer in reading.facts[site_state.WRITING].split(", ") if layer)
+        yield from (f"{layer} writable" for layer in reading.facts[site_state.WRITING_FACT].split(", ") if layer)
 
 
 def _is_serving(reading: Reading, term: Term) -> bool:
     facts = reading.facts
-    return reading.state is State.OK and facts[site_state.TERM] == str(term.number) and not facts[site_state.AWAITED]
+    return (
+        reading.state is State.OK
+        and facts[site_state.TERM_FACT] == str(term.number)
+        and not facts[site_state.NOT_WRITING_FACT]
+    )
 
 
 def _list_switch_obstacles(design: Design, keeper_readings: Readings) -> Iterator[str]:
     yield from (
         f"{member.name} does not answer" for member in find_term_keepers(design) if member not in keeper_readings
     )
-    yield from sorted({reading.facts[site_state.NOT_READY] for reading in keeper_readings.values()} - {""})
+    yield from sorted({reading.facts[site_state.NOT_READY_FACT] for reading in keeper_readings.values()} - {""})
 
 
-def complete_until(readings: Readings) -> dict[str, datetime]:
+def find_replicated_until(readings: Readings) -> dict[str, datetime]:
     """Return, by layer, the time up to which the standby site has all writes."""
     facts = (fact for reading in readings.values() for fact in reading.facts.items())
-    timestamps = sorted((float(text), name) for name, text in facts if name.startswith(site_state.UNTIL))
-    return {name.removeprefix(site_state.UNTIL): datetime.fromtimestamp(until, UTC) for until, name in timestamps}
+    timestamps = sorted(
+        (float(text), name) for name, text in facts if name.startswith(site_state.COMPLETE_UNTIL_PREFIX)
+    )
+    return {
+        name.removeprefix(site_state.COMPLETE_UNTIL_PREFIX): datetime.fromtimestamp(until, UTC)
+        for until, name in timestamps
+    }
 
 
 def _count_transactions(readings: Readings) -> dict[str, int]:
     """Return a site's transaction count by layer."""
     facts = (fact for reading in readings.values() for fact in reading.facts.items())
-    counts = sorted((int(text), name) for name, text in facts if name.startswith(site_state.TRANSACTIONS))
-    return {name.removeprefix(site_state.TRANSACTIONS): count for count, name in counts}
+    counts = sorted((int(text), name) for name, text in facts if name.startswith(site_state.TRANSACTIONS_PREFIX))
+    return {name.removeprefix(site_state.TRANSACTIONS_PREFIX): count for count, name in counts}
 
 
 def _describe_data_loss(new_site: Readings, old_site: Readings, new_name: str, old_name: str) -> str:
-    complete_times = complete_until(new_site) if find_site_in_charge(new_site) != new_name else {}
+    complete_times = find_replicated_until(new_site) if find_site_in_charge(new_site) != new_name else {}
     new_counts, old_counts = _count_transactions(new_site), _count_transactions(old_site)
     coverage = [
         f"{new_name} has {layer} until {until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC, "
@@ -186,7 +209,10 @@ def _describe_data_loss(new_site: Readings, old_site: Readings, new_name: str, o
         if layer in new_counts and layer in old_counts
     ]
     awaited_layers = {
-        layer for reading in new_site.values() for layer in reading.facts[site_state.AWAITED].split(", ") if layer
+        layer
+        for reading in new_site.values()
+        for layer in reading.facts[site_state.NOT_WRITING_FACT].split(", ")
+        if layer
     }
     incomplete_layers = (
         sorted(awaited_layers - complete_times.keys()) if find_site_in_charge(new_site) != new_name else []

@@ -27,8 +27,8 @@ from holdfast.runner.plan import HostState, Plan
 from holdfast.runner.site_switch import find_term_keepers, list_removal_obstacles
 from holdfast.runner.state import FORMER_LAYOUT
 from holdfast.runner.transition import (
+    ConnectFormerHost,
     PushState,
-    Reach,
     Transition,
     find_returning_hosts,
     make_phase_fleet,
@@ -41,24 +41,32 @@ from holdfast.wire.base import Wire
 Values = Callable[[Design], Mapping[str, str]]
 
 
-def transition_to(design: Design, folder: Path, without: frozenset[str], reach: Reach) -> Transition:
+def transition_to(
+    design: Design, folder: Path, excluded_hosts: frozenset[str], connect_former_host: ConnectFormerHost
+) -> Transition:
     """Return the transition from the layout in the operator's state folder to a design. Raises RunError."""
     layout = read_layout(folder)
     if not layout:
         if former_layout := read_layout(folder, FORMER_LAYOUT):
             refuse_unsafe_change(reused_number_obstacles(former_layout, design, str(folder / FORMER_LAYOUT)))
-        return Transition(folder, (), without, reach)
-    refuse_unsafe_change(site_obstacles(layout, design, without))
+        return Transition(folder, (), excluded_hosts, connect_former_host)
+    refuse_unsafe_change(site_obstacles(layout, design, excluded_hosts))
     if layout.sites and not design.spec.sites:
         phase = removal_phase(layout, design)
-        return SiteRemoval(folder, plan_phases(remaining_site_layout(phase), design, without), without, reach, phase)
+        return SiteRemoval(
+            folder,
+            plan_phases(remaining_site_layout(phase), design, excluded_hosts),
+            excluded_hosts,
+            connect_former_host,
+            phase,
+        )
     if design.spec.sites and not layout.sites:
-        return SiteAddition(folder, (), without, reach, layout, design)
-    phases = plan_phases(layout, design, without)
+        return SiteAddition(folder, (), excluded_hosts, connect_former_host, layout, design)
+    phases = plan_phases(layout, design, excluded_hosts)
     return (
-        TwoSiteTransition(folder, phases, without, reach, layout)
+        TwoSiteTransition(folder, phases, excluded_hosts, connect_former_host, layout)
         if layout.sites
-        else Transition(folder, phases, without, reach)
+        else Transition(folder, phases, excluded_hosts, connect_former_host)
     )
 
 
@@ -76,12 +84,14 @@ class TwoSiteTransition(Transition):
         """
         if moves := await Transition.check_and_describe(self, fleet, host_states):
             return moves
-        is_current = self.without.issuperset(self.current_layout.outdated)
+        is_current = self.excluded_hosts.issuperset(self.current_layout.outdated)
         return () if is_current else ("record the layout of each site",)
 
-    def record(self, layout: Layout) -> None:
+    def record_layout(self, layout: Layout) -> None:
         """Record the layout, noting the excluded hosts that have missed a change of hosts."""
-        outdated_hosts = self.without.intersection(layout.host_names if self.phases else self.current_layout.outdated)
+        outdated_hosts = self.excluded_hosts.intersection(
+            layout.host_names if self.phases else self.current_layout.outdated
+        )
         write_layout(self.folder, replace(layout, outdated=tuple(sorted(outdated_hosts))))
 
 
@@ -121,47 +131,51 @@ class SiteRemoval(Transition):
     - ``phases``: the rest of an unfinished change of hosts at the remaining site, if there is one.
     """
 
-    clearing: Phase
+    clearing_phase: Phase
 
-    def record(self, layout: Layout) -> None:
+    def record_layout(self, layout: Layout) -> None:
         """Record the layout, marking the removal as unfinished."""
-        write_layout(self.folder, layout_during_removal(self.clearing, layout))
+        write_layout(self.folder, layout_during_removal(self.clearing_phase, layout))
 
     async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Describe the removal. Raises RunError if it is unsafe now, UnreachableError if an old host is silent."""
-        phase = self.clearing
+        phase = self.clearing_phase
         if not phase.start.removed_site and not fleet.unreachable:
             async with self._combined_transition._connect_former_hosts(fleet) as former_wires:
                 whole_fleet = _extend_fleet(fleet, former_wires)
                 live_keepers = frozenset(
-                    member for member in find_term_keepers(phase.before) if member.host not in self.without
+                    member for member in find_term_keepers(phase.before) if member.host not in self.excluded_hosts
                 )
                 readings = await observe(phase.before, whole_fleet, live_keepers - phase.start.unsettled)
                 refuse_unsafe_change(list_removal_obstacles(phase.before, phase.released[0].site, readings))
                 refuse_unsafe_change(await find_stranded_mail(phase.before, phase.after, whole_fleet))
         return (
-            *describe_removal(phase, self.without),
+            *describe_removal(phase, self.excluded_hosts),
             *await Transition.check_and_describe(self, fleet, host_states),
         )
 
-    async def release(self, ctx: RunContext, host: str) -> None:
+    async def release_host(self, ctx: RunContext, host: str) -> None:
         """Clear a host using the two-site design, so that its stored term is deleted too.
 
         A leftover term would be higher than the first terms of a site that is added later, and would overrule them.
         """
-        await removal.release_host(replace(ctx, design=self.clearing.before), host)
+        await removal.release_host(replace(ctx, design=self.clearing_phase.before), host)
 
     @property
     def _combined_transition(self) -> Transition:
         """The transition that covers all hosts which have yet to leave, at either site."""
-        phase = replace(self.clearing, released=()) if self.clearing.start.removed_site else self.clearing
-        return Transition(self.folder, (phase, *self.phases), self.without, self.reach)
+        phase = (
+            replace(self.clearing_phase, released=())
+            if self.clearing_phase.start.removed_site
+            else self.clearing_phase
+        )
+        return Transition(self.folder, (phase, *self.phases), self.excluded_hosts, self.connect_former_host)
 
     async def carry_out(
         self, ctx: RunContext, plan: Plan, command: str, values: Values, push_state: PushState
     ) -> None:
         """Make the changes of a plan. Raises RunError."""
-        phase, combined_transition = self.clearing, self._combined_transition
+        phase, combined_transition = self.clearing_phase, self._combined_transition
         remaining_site, removed_site = (site_spec.name for site_spec in phase.before.spec.sites)
         async with (
             combined_transition._connect_former_hosts(ctx.fleet) as former_wires,
@@ -172,7 +186,7 @@ class SiteRemoval(Transition):
                 await removal.remove_site(
                     replace(ctx, design=site, fleet=make_phase_fleet(site, ctx.fleet, former_wires))
                 )
-                self.record(remaining_site_layout(phase))
+                self.record_layout(remaining_site_layout(phase))
                 await push_state(ctx)
             fleet = _extend_fleet(ctx.fleet, former_wires)
             for member in (
@@ -188,7 +202,7 @@ class SiteRemoval(Transition):
             removal_phase(layout_during_removal(phase, layout_of(ctx.design)), ctx.design).before.at(remaining_site),
         )
         # Make a new backup: the newest one may be older than the last site switch, of which no record remains now.
-        for task in backup_tasks(ctx.design, datetime.now(UTC), self.without):
+        for task in backup_tasks(ctx.design, datetime.now(UTC), self.excluded_hosts):
             await remote_tasks.carry_out(ctx, task)
         write_layout(self.folder, layout_of(ctx.design))
 

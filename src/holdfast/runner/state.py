@@ -21,7 +21,7 @@ from typing import Any
 from holdfast.design.design import Design
 from holdfast.host.files import move, replace
 from holdfast.model.aliases import respell_command
-from holdfast.model.backup import STATE, StateCopy
+from holdfast.model.backup import STATE_FOLDER, StateCopy
 from holdfast.model.parts import Directory, fill_values
 from holdfast.runner import agent, sealing
 from holdfast.runner.errors import RunError
@@ -30,7 +30,7 @@ from holdfast.runner.lab_state import HOST_KEYS, LAYOUT, has_changed_real_server
 from holdfast.runner.onhost.archives import extract_here
 from holdfast.runner.releases import ROLLBACK_PREFIX, Releases, pack_to_bytes
 from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, get_operator_name
-from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, Current, Stamp
+from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, CurrentFile, Stamp
 from holdfast.runner.vault import make_private_folder
 from holdfast.runner.version import OBSOLETE_VERSION
 from holdfast.wire.base import Wire, WireError, single_chunk
@@ -73,7 +73,7 @@ class _Copy:
     location: str
     names: frozenset[str]
     read: Callable[[str], Awaitable[bytes]]
-    current: Current | None
+    current: CurrentFile | None
     claimed_stamp: Stamp
     is_obsolete: bool
 
@@ -98,7 +98,7 @@ def _parse_claimed_stamp(raw_stamp: Mapping[str, Any]) -> Stamp:
 def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
     """Raise RunError if the servers' stamps show a change that is missing from the operator's folder."""
     newest = max(map(_parse_claimed_stamp, stamps), key=lambda stamp: stamp.number, default=Stamp())
-    if newest.follows(read_stamp(folder)):
+    if newest.has_changes_beyond(read_stamp(folder)):
         raise RunError(
             f"{newest.by} changed the cluster at {newest.at} (holdfast {respell_command(newest.command)}), "
             "and this folder lacks that change: holdfast join brings it up to date"
@@ -144,8 +144,8 @@ async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: st
 
 def _is_private(design: Design, host: str) -> bool:
     """Return whether only root may read the state on a host, which is so unless a member there backs it up."""
-    parts = (part for member in design.on(host) for part in design.parts[member])
-    return not any(isinstance(part, Directory) and part.path == STATE for part in parts)
+    parts = (part for member in design.members_on(host) for part in design.parts[member])
+    return not any(isinstance(part, Directory) and part.path == STATE_FOLDER for part in parts)
 
 
 def _pack_current(folder: Path, manifest: Mapping[str, str], interim: bool) -> bytes:
@@ -185,14 +185,14 @@ async def pull_runs(fleet: Fleet, key: str, folder: Path) -> None:
         raise RunError("no host answered")
     local_stamp, host_listings = read_stamp(folder), await list_server_states(fleet)
     if host_listings and not any(
-        _parse_claimed_stamp(listing["stamp"]).follows(local_stamp) for listing in host_listings.values()
+        _parse_claimed_stamp(listing["stamp"]).has_changes_beyond(local_stamp) for listing in host_listings.values()
     ):
         return
     try:
         current = _select_newest(await _fetch_server_copies(fleet, key))
     except WrongKeyError:
         raise RunError("the cluster has a new recovery key: holdfast join asks for it") from None
-    if current.stamp.follows(local_stamp):
+    if current.stamp.has_changes_beyond(local_stamp):
         with _unpack_temporarily(current.archive, folder) as temp_dir:
             _move(temp_dir.glob("runs/*/*"), temp_dir, folder)
 
@@ -257,28 +257,30 @@ async def pull_from_storage(
         try:
             stored_files = await agent.ask(wire, "storage", request)
         except agent.HelperError as error:
-            reasons.append(f"{state_copy.place}: {error}")
+            reasons.append(f"{state_copy.location}: {error}")
             continue
         if CURRENT in stored_files:
             fetched_copies.append(
-                _make_copy(state_copy.place, {name: _decode_base64(data) for name, data in stored_files.items()}, key)
+                _make_copy(
+                    state_copy.location, {name: _decode_base64(data) for name, data in stored_files.items()}, key
+                )
             )
         else:
-            reasons.append(f"{state_copy.place} has no state of this cluster")
+            reasons.append(f"{state_copy.location} has no state of this cluster")
     if not fetched_copies:
         raise RunError("\n".join(("no server has the cluster's state, and no backup storage returned it:", *reasons)))
     return await _install_newest(fetched_copies, key, folder, _SERVER_SPECIFIC_FILES)
 
 
-async def pull_from_folder(copy: Path, key: str, folder: Path) -> JoinResult:
-    """Install the state from the folder ``copy``, such as one restored from backups after all servers were lost.
+async def pull_from_folder(source_folder: Path, key: str, folder: Path) -> JoinResult:
+    """Install the state from the folder ``source_folder``, such as one restored from backups after all servers were lost.
 
-    Raises RunError if ``copy`` has no state, the key does not decrypt it, or the operator's folder has a newer one.
+    Raises RunError if ``source_folder`` has no state, the key does not decrypt it, or the operator's folder has a newer one.
     """
-    if not (copy / CURRENT).is_file():
-        raise RunError(f"{copy} has no file {CURRENT}: it is not a copy of a cluster's state")
-    files = {path.name: path.read_bytes() for path in copy.iterdir() if path.is_file()}
-    return await _install_newest([_make_copy(str(copy), files, key)], key, folder, _SERVER_SPECIFIC_FILES)
+    if not (source_folder / CURRENT).is_file():
+        raise RunError(f"{source_folder} has no file {CURRENT}: it is not a copy of a cluster's state")
+    files = {path.name: path.read_bytes() for path in source_folder.iterdir() if path.is_file()}
+    return await _install_newest([_make_copy(str(source_folder), files, key)], key, folder, _SERVER_SPECIFIC_FILES)
 
 
 def _make_copy(location: str, files: Mapping[str, bytes], key: str) -> _Copy:
@@ -289,7 +291,7 @@ def _make_copy(location: str, files: Mapping[str, bytes], key: str) -> _Copy:
     return _Copy(location, frozenset(files), read, current, Stamp(), sealing.is_obsolete(key, files[CURRENT]))
 
 
-def _select_newest(copies: Sequence[_Copy]) -> Current:
+def _select_newest(copies: Sequence[_Copy]) -> CurrentFile:
     """Return the state with the highest sealed stamp. Raises WrongKeyError, or RunError for a state of 0.1.0."""
     if all(copy.is_obsolete for copy in copies):
         raise RunError(f"the cluster's state was written by {OBSOLETE_VERSION}")
@@ -297,9 +299,9 @@ def _select_newest(copies: Sequence[_Copy]) -> Current:
     newest = max(opened_states, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
     # A server that missed a rotation has a state that the former key opens. Refuse that key, unless the copies that
     # it opens outnumber those that claim to be newer.
-    if newest and sum(not copy.current and copy.claimed_stamp.follows(newest.stamp) for copy in copies) < len(
-        opened_states
-    ):
+    if newest and sum(
+        not copy.current and copy.claimed_stamp.has_changes_beyond(newest.stamp) for copy in copies
+    ) < len(opened_states):
         return newest
     raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced")
 
@@ -337,7 +339,7 @@ async def _install_newest(
     return JoinResult(current.stamp, tuple(warnings))
 
 
-def _refuse_other_origin(current: Current, folder: Path) -> None:
+def _refuse_other_origin(current: CurrentFile, folder: Path) -> None:
     """Raise RunError if the state of real servers would enter a lab's folder, or a lab's state would replace it."""
     with _unpack_temporarily(current.archive, folder) as temp_dir:
         is_real = has_changed_real_servers(temp_dir)
@@ -348,7 +350,7 @@ def _refuse_other_origin(current: Current, folder: Path) -> None:
 
 
 def _find_missing_releases(
-    copies: Sequence[_Copy], current: Current, key: str, releases: Releases
+    copies: Sequence[_Copy], current: CurrentFile, key: str, releases: Releases
 ) -> dict[str, Callable[[], Awaitable[bytes | None]]]:
     """Map the digest of each release that is missing or differs locally to a function that fetches its archive."""
     local_digests = releases.stored_digests()

@@ -1,11 +1,11 @@
 """Continue from the only surviving server.
 
 The steps are:
-- `assess` reports what may be lost.
-- `give_up` records the operator's decision.
+- `assess_losses` reports what may be lost.
+- `give_up_lost_hosts` records the operator's decision.
 - `detach` stops all members, locks the lost hosts out and makes the data independent of them.
 
-An ordinary apply then starts a cluster of one server. From `give_up` to the end of `detach`, the layout names the
+An ordinary apply then starts a cluster of one server. From `give_up_lost_hosts` to the end of `detach`, the layout names the
 survivor, and every other change is refused.
 """
 
@@ -23,7 +23,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host
-from holdfast.model.storage import folder_of
+from holdfast.model.storage import offsite_folder_of
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Task
 from holdfast.runner import converge, membership, remote_tasks, removal, state
@@ -48,12 +48,14 @@ def format_command(survivor: str) -> str:
     return f"restore --survivor {survivor}"
 
 
-def make_departure_phase(layout: Layout, alone: Design) -> Phase:
-    """Return the phase that shrinks a layout to the single host of ``alone``. It releases all the lost hosts."""
-    return plan_phases(layout, alone, frozenset(layout.host_names - {alone.spec.hosts[0].name}))[0]
+def make_departure_phase(layout: Layout, single_host_design: Design) -> Phase:
+    """Return the phase that shrinks a layout to the single host of ``single_host_design``. It releases all the lost hosts."""
+    return plan_phases(
+        layout, single_host_design, frozenset(layout.host_names - {single_host_design.spec.hosts[0].name})
+    )[0]
 
 
-def collect_survivals(design: Design) -> dict[Member, Survival]:
+def collect_survival_commands(design: Design) -> dict[Member, Survival]:
     """Return the `Survival` commands of every member whose engine defines them."""
     hooks = {member: design.components[member.component].membership.survive for member in design.members}
     return {member: hook(design.contexts[member]) for member, hook in hooks.items() if hook}
@@ -61,7 +63,7 @@ def collect_survivals(design: Design) -> dict[Member, Survival]:
 
 def refuse_missing_copies(design: Design, phase: Phase) -> None:
     """Raise RunError if the survivor never had, or was still receiving, data that the cluster requires."""
-    for member, survival in collect_survivals(phase.after).items():
+    for member, survival in collect_survival_commands(phase.after).items():
         # A member that offers no service in the current design only votes, and has no data.
         serves = member in design.declarations and design.declarations[member].offers
         if survival.assess and not (serves and member.host in phase.start.settled_copies(member.component)):
@@ -71,7 +73,7 @@ def refuse_missing_copies(design: Design, phase: Phase) -> None:
             )
 
 
-async def assess(cluster: Cluster, phase: Phase) -> list[str]:
+async def assess_losses(cluster: Cluster, phase: Phase) -> list[str]:
     """Return lines that describe what may be lost. Changes nothing except Holdfast's programs on the survivor.
 
     Raises RunError if a lost host answers or the survivor's data is unusable; also LockedError and UnreachableError.
@@ -84,7 +86,7 @@ async def assess(cluster: Cluster, phase: Phase) -> list[str]:
         state.refuse_stale(
             [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()], vault.path.parent
         )
-        ctx = RunContext(cluster.design, fleet, {}, vault.id, archive_path, cluster.tell, 0, vault.secret_names())
+        ctx = RunContext(cluster.design, fleet, {}, vault.id, archive_path, cluster.on_event, 0, vault.secret_names())
         await _refuse_live_hosts(cluster, ctx, phase)
         await _update_programs(ctx, survivor)
 
@@ -96,7 +98,7 @@ async def assess(cluster: Cluster, phase: Phase) -> list[str]:
                 raise RunError(f"{survivor} cannot continue with layer {layer}: {reason}; nothing was changed")
             return [f"{layer}: {line}" for line in remote_tasks.without_secrets(ctx, output.stdout).splitlines()]
 
-        commands = {member: survival.assess for member, survival in collect_survivals(phase.after).items()}
+        commands = {member: survival.assess for member, survival in collect_survival_commands(phase.after).items()}
         reports = await asyncio.gather(*(assess_member(member, argv) for member, argv in commands.items() if argv))
     return [line for lines in reports for line in lines]
 
@@ -112,7 +114,9 @@ async def _refuse_live_hosts(cluster: Cluster, ctx: RunContext, phase: Phase) ->
 
 async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host) -> bool:
     """Return whether a host accepts the operator's connection, or one of its engines answers the survivor."""
-    peers = (peer for member in phase.before.on(host.name) for peer in phase.before.declarations[member].peers)
+    peers = (
+        peer for member in phase.before.members_on(host.name) for peer in phase.before.declarations[member].peers
+    )
     ports = sorted({str(peer.port) for peer in peers if peer.protocol == "tcp" and not peer.transient})
     (wire,) = ctx.fleet.wires.values()
     output = await wire.run(
@@ -121,7 +125,9 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
     if output.exit_code:
         raise RunError(f"cannot tell whether {host.name} answers: {output.stderr.strip()}")
     with suppress(WireError):
-        await (await (cluster.reach(host) if cluster.reach else cluster.connect(host.name))).close()
+        await (
+            await (cluster.connect_former_host(host) if cluster.connect_former_host else cluster.connect(host.name))
+        ).close()
         return True
     return bool(output.stdout)
 
@@ -129,18 +135,18 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
 async def _update_programs(ctx: RunContext, survivor: str) -> None:
     """Install this version's Python modules, because no apply can upgrade a cluster that has no quorum."""
     requests: Requests = {survivor: []}
-    for member in ctx.design.on(survivor):
+    for member in ctx.design.members_on(survivor):
         parts = [part for part in ctx.design.parts[member] if isinstance(part, File | Directory)]
         modules = [part for part in parts if isinstance(part, Directory) or part.path.endswith(".py")]
         requests[survivor].append((member, [part for part in modules if part.path.startswith(LIBRARY)]))
     await act_on_hosts(ctx, requests)
 
 
-def give_up(cluster: Cluster, phase: Phase) -> None:
+def give_up_lost_hosts(cluster: Cluster, phase: Phase) -> None:
     """Record in the operator's folder that all other hosts are lost. Idempotent."""
     write_layout(cluster.vault.path.parent, replace(phase.start, survivor=phase.after.spec.hosts[0].name))
     for host in phase.released:
-        cluster.vault.give_up(host.name, host.public if phase.start.wireguard else host.address, time.time())
+        cluster.vault.give_up_host(host.name, host.public if phase.start.wireguard else host.address, time.time())
     cluster.vault.save()
 
 
@@ -156,7 +162,7 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
         async with cluster.begin_run(run, command) as ctx:
             await cluster.save_state(ctx, command)
             await _update_programs(ctx, survivor)
-            ctx.say(f"stopping the members on {survivor}")
+            ctx.report(f"stopping the members on {survivor}")
             # They are disabled too, so none starts with its old configuration after a power cut.
             for name in dict.fromkeys(
                 (*removal.stop_order(phase.before), *layout.members.keys() - design.components)
@@ -164,21 +170,28 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
                 await removal.stop_member(ctx, Member(name, survivor))
             # Lock the lost hosts out only now. That waits until the host is healthy, which it is not while its
             # members are trying to start without a quorum.
-            ctx.say(f"locking out {', '.join(host.name for host in phase.released)}")
+            ctx.report(f"locking out {', '.join(host.name for host in phase.released)}")
             for stage in design.stages:
                 if system_components := [name for name in stage if design.components[name].system]:
                     await converge.apply_component(ctx, *system_components)
-            for host, argv in membership.forget_commands(phase):
+            for host, argv in membership.list_forget_commands(phase):
                 if host == survivor:
                     await ctx.fleet.run(host, argv, membership.COMMAND_TIMEOUT_S)
-            for member, survival in collect_survivals(design).items():
+            for member, survival in collect_survival_commands(design).items():
                 description = f"detaching {member.name} from the lost hosts"
                 task = Task(
-                    member, survival.detach, description, "", "", lambda _readings: (), DATA_TIMEOUT_S, forced=True
+                    member,
+                    survival.detach,
+                    description,
+                    "",
+                    "",
+                    lambda _readings: (),
+                    DATA_TIMEOUT_S,
+                    always_runs=True,
                 )
                 await remote_tasks.carry_out(ctx, task)
             # Record the new off-site folder, so that a cluster rebuilt later does not start from the outdated one.
-            last_folder = design.spec.site_number if folder_of(design.spec) else 0
+            last_folder = design.spec.site_number if offsite_folder_of(design.spec) else 0
             write_layout(cluster.vault.path.parent, replace(layout_of(design), last_folder=last_folder))
             run.end("done")
             await cluster.save_state(ctx, command)

@@ -39,7 +39,7 @@ Listing = dict[str, list[int]]
 
 
 @dataclass(frozen=True, slots=True)
-class Store:
+class HistoryStore:
     """A history on one host. Its methods raise RunError."""
 
     host: str
@@ -57,7 +57,7 @@ class Store:
         except (HelperError, WireError) as error:
             raise RunError(f"{self.host}: {error}") from error
 
-    async def listing(self, patterns: Sequence[str]) -> Listing:
+    async def list_files(self, patterns: Sequence[str]) -> Listing:
         """Return the files that match the glob patterns."""
         return dict((await self.ask("list", patterns=patterns))["files"])
 
@@ -76,24 +76,24 @@ class Store:
             raise RunError(f"{self.history.lock} cannot be locked: {error}") from error
 
 
-async def abandon(ctx: RunContext, start: Layout, transfers: Sequence[Transfer]) -> None:
+async def abandon_partial_copies(ctx: RunContext, start_layout: Layout, transfers: Sequence[Transfer]) -> None:
     """Discard the partial copies of new keepers whose source has died during seeding. Raises RunError."""
     end = layout_of(ctx.design)
-    for component, repositories in start.archives.items():
+    for component, repositories in start_layout.archives.items():
         hosts_with_history = {
             *repositories,
             *(transfer.target for transfer in transfers if transfer.component == component),
         }
         for host in sorted(set(history_hosts(end, component)).intersection(ctx.fleet.wires) - hosts_with_history):
             for _, history in _list_histories(ctx, component, host):
-                store = Store(host, ctx.fleet.wires[host], history)
+                store = HistoryStore(host, ctx.fleet.wires[host], history)
                 if moved_to := (await store.ask("abandon", patterns=history.files)).get("moved_to"):
-                    ctx.say(f"{host} starts without history. The part that had arrived is now in {moved_to}")
+                    ctx.report(f"{host} starts without history. The part that had arrived is now in {moved_to}")
 
 
-def warn_of_dead_targets(ctx: RunContext, start: Layout, transfers: Sequence[Transfer]) -> None:
+def warn_of_dead_targets(ctx: RunContext, start_layout: Layout, transfers: Sequence[Transfer]) -> None:
     """Warn about old keepers that cannot catch up when a move is reverted, because the new keeper has died."""
-    for transfer in start.transfers:
+    for transfer in start_layout.transfers:
         if transfer not in transfers and transfer.source in history_hosts(layout_of(ctx.design), transfer.component):
             for _, history in _list_histories(ctx, transfer.component, transfer.source):
                 _warn_of_gap(ctx, history, transfer.source, dead_host=transfer.target)
@@ -101,10 +101,10 @@ def warn_of_dead_targets(ctx: RunContext, start: Layout, transfers: Sequence[Tra
 
 def _warn_of_gap(ctx: RunContext, history: History, keeper: str, dead_host: str) -> None:
     if history.immutable:
-        ctx.say(f"{history.folder} on {keeper} lacks the newest files from {dead_host}. {GAP_ADVICE}")
+        ctx.report(f"{history.folder} on {keeper} lacks the newest files from {dead_host}. {GAP_ADVICE}")
 
 
-async def is_lost(ctx: RunContext, transfer: Transfer) -> bool:
+async def has_lost_copy(ctx: RunContext, transfer: Transfer) -> bool:
     """Return whether a seeded host is empty again, as after a reinstall, and can be reseeded. Raises RunError."""
     final_keepers = history_hosts(layout_of(ctx.design), transfer.component)
     if transfer.target not in final_keepers or transfer.source not in ctx.fleet.wires:
@@ -113,7 +113,7 @@ async def is_lost(ctx: RunContext, transfer: Transfer) -> bool:
         host
         for _, history in _list_histories(ctx, transfer.component, transfer.target)
         for host in (transfer.source, transfer.target)
-        if await Store(host, ctx.fleet.wires[host], history).listing(history.files)
+        if await HistoryStore(host, ctx.fleet.wires[host], history).list_files(history.files)
     }
     return hosts_with_files == {transfer.source}
 
@@ -126,35 +126,35 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
             users = [part for part in ctx.design.parts[member] if isinstance(part, User)]
             await act_on_hosts(ctx, {transfer.target: [(member, [*users])]})
             source, target = (
-                Store(host, ctx.fleet.wires[host], history) for host in (transfer.source, transfer.target)
+                HistoryStore(host, ctx.fleet.wires[host], history) for host in (transfer.source, transfer.target)
             )
             if history.unit:
                 await act(ctx, target.host, target.wire, {"stop": [history.unit]})
-            ctx.say(f"copying {history.folder} from {source.host} to {target.host}")
+            ctx.report(f"copying {history.folder} from {source.host} to {target.host}")
             if moved_to := (await target.ask("begin", patterns=history.files))["moved_to"]:
-                ctx.say(f"{target.host}: its old history was moved to {moved_to}; delete it to free space")
+                ctx.report(f"{target.host}: its old history was moved to {moved_to}; delete it to free space")
             # This may take hours, so backups continue meanwhile.
             if await mirror(ctx, source, target):
                 pairs.append((source, target))
     # Histories that cannot catch up later are copied last.
     for source, target in sorted(pairs, key=lambda pair: not pair[0].history.immutable):
-        ctx.say(f"copying new files in {source.history.folder} on {source.host}, once maintenance has ended")
+        ctx.report(f"copying new files in {source.history.folder} on {source.host}, once maintenance has ended")
         async with source.locked():
             await _mirror_until_stable(ctx, source, target)
 
 
-async def _mirror_until_stable(ctx: RunContext, source: Store, target: Store) -> None:
+async def _mirror_until_stable(ctx: RunContext, source: HistoryStore, target: HistoryStore) -> None:
     """Mirror until no file vanishes during a pass: its data may have moved into a file that was not listed."""
     for _ in range(MAX_PASSES):
-        if (await mirror(ctx, source, target)).keys() <= (await source.listing(source.history.files)).keys():
+        if (await mirror(ctx, source, target)).keys() <= (await source.list_files(source.history.files)).keys():
             return
     raise RunError(f"{source.host}: files in {source.history.folder} keep vanishing during the copy. Apply again")
 
 
-async def mirror(ctx: RunContext, source: Store, target: Store) -> Listing:
+async def mirror(ctx: RunContext, source: HistoryStore, target: HistoryStore) -> Listing:
     """Make the target's files match the source's, and return the source's listing. Raises RunError."""
-    source_files = await source.listing(source.history.files)
-    target_files = await target.listing(source.history.files)
+    source_files = await source.list_files(source.history.files)
+    target_files = await target.list_files(source.history.files)
     changed = {name: metadata for name, metadata in source_files.items() if target_files.get(name) != metadata}
     await _copy(ctx, source, target, changed, sorted(target_files.keys() - source_files.keys()))
     return source_files
@@ -171,49 +171,52 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
         }
         keeper = transfer.target if is_forward else next(iter(final_keepers), "")
         for _, history in _list_histories(ctx, transfer.component, keeper):
-            target = Store(transfer.target, ctx.fleet.wires[transfer.target], history)
+            target = HistoryStore(transfer.target, ctx.fleet.wires[transfer.target], history)
             await target.ask("end")
             if transfer.source not in ctx.fleet.wires:
                 # Another old keeper cannot help: its files are encrypted with other keys.
                 if is_forward:
                     _warn_of_gap(ctx, history, transfer.target, dead_host=transfer.source)
                 if is_forward and history.backfill and other_keepers.isdisjoint(ctx.fleet.wires):
-                    ctx.say(f"{transfer.component} on {transfer.target} has only the data that hosts can resend")
+                    ctx.report(f"{transfer.component} on {transfer.target} has only the data that hosts can resend")
                 continue
-            source = Store(transfer.source, ctx.fleet.wires[transfer.source], history)
+            source = HistoryStore(transfer.source, ctx.fleet.wires[transfer.source], history)
             old_store, new_store = (source, target) if is_forward else (target, source)
-            if await old_store.listing(history.immutable):
-                ctx.say(
+            if await old_store.list_files(history.immutable):
+                ctx.report(
                     f"{history.folder} on {new_store.host} catches up with {old_store.host}, "
                     "once maintenance has ended"
                 )
                 async with old_store.locked(), new_store.locked():
-                    for name in await add_missing(ctx, old_store, new_store):
-                        ctx.say(f"{name} on {new_store.host} has other keys and cannot catch up. {GAP_ADVICE}")
+                    for name in await copy_missing_files(ctx, old_store, new_store):
+                        ctx.report(f"{name} on {new_store.host} has other keys and cannot catch up. {GAP_ADVICE}")
             if is_forward and history.backfill:
-                ctx.say(f"{transfer.component} on {old_store.host} sends its history to {new_store.host}")
+                ctx.report(f"{transfer.component} on {old_store.host} sends its history to {new_store.host}")
                 async with new_store.locked():
                     result = await old_store.wire.run(history.backfill, timeout_s=DATA_TIMEOUT_S)
                 if result.exit_code and other_keepers.isdisjoint(ctx.fleet.wires):
                     raise RunError(f"{old_store.host}: {result.stderr.strip()}")
                 if result.exit_code:
                     donors = ", ".join(sorted(other_keepers))
-                    ctx.say(
+                    ctx.report(
                         f"{old_store.host} could not send its history; {new_store.host} will get it from {donors}"
                     )
 
 
-async def add_missing(ctx: RunContext, source: Store, target: Store) -> tuple[str, ...]:
+async def copy_missing_files(ctx: RunContext, source: HistoryStore, target: HistoryStore) -> tuple[str, ...]:
     """Copy missing immutable files to a target that is already in use. Raises RunError.
 
     Folders whose encryption keys differ between the two hosts are skipped, and their names returned.
     """
     history = source.history
-    source_keys, target_keys = await source.listing(history.keys), await target.listing(history.keys)
+    source_keys, target_keys = await source.list_files(history.keys), await target.list_files(history.keys)
     skipped_folders = tuple(
         f"{PurePosixPath(name).parent}/" for name in source_keys if target_keys.get(name) != source_keys[name]
     )
-    source_files, target_files = await source.listing(history.immutable), await target.listing(history.immutable)
+    source_files, target_files = (
+        await source.list_files(history.immutable),
+        await target.list_files(history.immutable),
+    )
     missing = {
         name: metadata
         for name, metadata in source_files.items()
@@ -224,7 +227,7 @@ async def add_missing(ctx: RunContext, source: Store, target: Store) -> tuple[st
 
 
 async def _copy(
-    ctx: RunContext, source: Store, target: Store, listing: Listing, obsolete_names: Sequence[str]
+    ctx: RunContext, source: HistoryStore, target: HistoryStore, listing: Listing, obsolete_names: Sequence[str]
 ) -> None:
     size_bytes, failures = sum(size for size, _ in listing.values()), list[Exception]()
 
@@ -238,7 +241,7 @@ async def _copy(
                 if sent_bytes - reported_bytes >= REPORT_EVERY_BYTES:
                     reported_bytes = sent_bytes
                     message = f"{target.host} has {sent_bytes / 1e9:.1f} of {size_bytes / 1e9:.1f} GB"
-                    ctx.tell(Event(message, waiting=True))
+                    ctx.on_event(Event(message, waiting=True))
         except Exception as error:
             # If raised here, the error would be lost and the target would wait for more data.
             failures.append(error)
@@ -253,7 +256,7 @@ async def _copy(
 
 def _list_histories(ctx: RunContext, component: str, host: str) -> Iterator[tuple[Member, History]]:
     """Yield each member on a host that has a history in the component's layer, with that history."""
-    for member in ctx.design.on(host):
+    for member in ctx.design.members_on(host):
         context, membership = ctx.design.contexts[member], ctx.design.components[member.component].membership
         if context.layer.name == layer_of(ctx.design, component) and (history := membership.history(context)):
             yield member, history

@@ -15,9 +15,9 @@ from holdfast.design.layout import Layout, layout_from_json, layout_of
 from holdfast.design.transfers import layout_during_transfers
 from holdfast.design.transition import (
     Phase,
-    by_site,
     describe_transition,
     displaced_hosts,
+    phases_by_site,
     surviving_archives,
     transition_obstacles,
 )
@@ -40,7 +40,7 @@ from holdfast.wire.base import Wire, WireError
 from holdfast.wire.known_keys import KnownKeys
 
 # Opens a wire to a host that is no longer in the cluster file.
-Reach = Callable[[Host], Awaitable[Wire]]
+ConnectFormerHost = Callable[[Host], Awaitable[Wire]]
 PushState = Callable[[RunContext], Awaitable[None]]
 
 
@@ -87,11 +87,11 @@ def refuse_layout(folder: Path, design: Design) -> None:
         raise RunError(f"holdfast restore --survivor {layout.survivor} was interrupted: run it again first")
 
 
-def refuse_tunnel_switch(saved: Layout | None, design: Design) -> None:
+def refuse_tunnel_switch(layout: Layout | None, design: Design) -> None:
     """Raise RunError for a design that has a tunnel when the running cluster has none, or the other way round."""
-    if saved and saved.wireguard != design.spec.wireguard:
+    if layout and layout.wireguard != design.spec.wireguard:
         raise RunError(
-            f"wireguard cannot be switched {'off' if saved.wireguard else 'on'} in a running cluster: all hosts "
+            f"wireguard cannot be switched {'off' if layout.wireguard else 'on'} in a running cluster: all hosts "
             "would change their addresses at once. Nothing was changed. "
             "Undo the edit, or see docs/how-to/wireguard.md"
         )
@@ -106,10 +106,10 @@ class Transition:
 
     folder: Path
     phases: tuple[Phase, ...]
-    without: frozenset[str]
-    reach: Reach
+    excluded_hosts: frozenset[str]
+    connect_former_host: ConnectFormerHost
 
-    def record(self, layout: Layout) -> None:
+    def record_layout(self, layout: Layout) -> None:
         """Record the transition's progress."""
         write_layout(self.folder, layout)
 
@@ -119,13 +119,13 @@ class Transition:
             return ()
         known_hosts = {identifier for host in self.phases[0].start.hosts for identifier in (host.name, host.address)}
         reasons = [
-            *transition_obstacles(self.phases, self.without),
+            *transition_obstacles(self.phases, self.excluded_hosts),
             *find_returning_hosts(known_hosts, self.phases[-1].after, host_states),
         ]
         if not reasons and not fleet.unreachable:
             async with self._connect_former_hosts(fleet) as former_wires:
                 old_fleet = make_phase_fleet(self.phases[0].before, fleet, former_wires)
-                for phases in by_site(self.phases).values():
+                for phases in phases_by_site(self.phases).values():
                     site = replace(self, phases=phases)
                     reasons += [
                         *await site._find_unhealthy_members(old_fleet),
@@ -133,7 +133,7 @@ class Transition:
                     ]
                 reasons += await find_stranded_mail(self.phases[0].before, self.phases[-1].after, old_fleet)
         refuse_unsafe_change(reasons)
-        return describe_transition(self.phases, self.without)
+        return describe_transition(self.phases, self.excluded_hosts)
 
     async def _find_unhealthy_members(self, fleet: Fleet) -> list[str]:
         first_phase = self.phases[0]
@@ -165,7 +165,10 @@ class Transition:
             enumerate((repository for name in names for repository in first_phase.start.archives[name]), start=1)
         )
         # During a transfer, hosts are configured with different repositories.
-        if first_phase.start.transfers or not set(repositories.values()) - surviving_repositories - self.without:
+        if (
+            first_phase.start.transfers
+            or not set(repositories.values()) - surviving_repositories - self.excluded_hosts
+        ):
             return []
         if await is_standby_site(first_phase.before, fleet):
             # A standby site cannot make backups, and starts with a full one when it takes over.
@@ -175,14 +178,14 @@ class Transition:
         backed_up = {
             inventory.database
             for inventory in inventories
-            if repositories.get(inventory.number, inventory.place) in surviving_repositories and inventory.backups
+            if repositories.get(inventory.number, inventory.location) in surviving_repositories and inventory.backups
         }
         # A database is missing from the inventories if its listing failed. After an interrupted apply that is
         # expected, because a half-changed member cannot list its backups.
         unlisted_names = (
             ()
             if first_phase.start.unsettled
-            else find_unlisted_backups(first_phase.before, self.without, inventories)
+            else find_unlisted_backups(first_phase.before, self.excluded_hosts, inventories)
         )
         return [
             f"no remaining repository has a backup of {name}. Run holdfast backup run with the previous file first"
@@ -196,9 +199,11 @@ class Transition:
         displaced = displaced_hosts(self.phases[0].start, self.phases[-1].after)
         wires: dict[Host, Wire] = {}
         async with AsyncExitStack() as stack:
-            for host in (host for phase in self.phases for host in phase.released if host.name not in self.without):
+            for host in (
+                host for phase in self.phases for host in phase.released if host.name not in self.excluded_hosts
+            ):
                 try:
-                    wires[host] = await self.reach(host)
+                    wires[host] = await self.connect_former_host(host)
                     stack.push_async_callback(wires[host].close)
                 except WireError as error:
                     if host not in displaced:
@@ -221,13 +226,13 @@ class Transition:
         """Apply a plan. ``push_state`` copies the operator's state to the servers. Raises RunError."""
         if not self.phases:
             await converge.apply(ctx, plan)
-            self.record(layout_of(ctx.design))
+            self.record_layout(layout_of(ctx.design))
             return
         async with (
             self._connect_former_hosts(ctx.fleet) as former_wires,
             self._lock_former_hosts(ctx, former_wires, command),
         ):
-            await converge.take_over(ctx, plan)
+            await converge.stop_foreign_services(ctx, plan)
             for phase in self.phases:
                 old_ctx = replace(
                     ctx, design=phase.before, fleet=make_phase_fleet(phase.before, ctx.fleet, former_wires)
@@ -259,17 +264,17 @@ class Transition:
     async def _shrink(self, old_ctx: RunContext, phase: Phase, target_ctx: RunContext, push_state: PushState) -> None:
         if not phase.leaving and not phase.released:
             return
-        self.record(replace(phase.start, unsettled=phase.start.unsettled | phase.leaving))
+        self.record_layout(replace(phase.start, unsettled=phase.start.unsettled | phase.leaving))
         await push_state(target_ctx)
-        for (site,) in by_site((phase,)).values():
+        for (site,) in phases_by_site((phase,)).values():
             await membership.leave(
                 replace(old_ctx, design=site.before, successors=site.successors(target_ctx.design)), site
             )
         for host in phase.released:
             if host.name in old_ctx.fleet.wires:
-                await self.release(old_ctx, host.name)
+                await self.release_host(old_ctx, host.name)
 
-    async def release(self, ctx: RunContext, host: str) -> None:
+    async def release_host(self, ctx: RunContext, host: str) -> None:
         """Clear a host whose members have left. Raises RunError."""
         await removal.release_host(ctx, host)
 
@@ -281,26 +286,26 @@ class Transition:
             unsettled=phase.joining | departed_members,
         )
         lost_transfers = []
-        for (site,) in by_site((phase,)).values():
+        for (site,) in phases_by_site((phase,)).values():
             site_ctx = replace(ctx, design=site.after)
             started_transfers = (transfer for transfer in site.transfers if transfer in interim_layout.transfers)
             lost_transfers += [
-                transfer for transfer in started_transfers if await transfers.is_lost(site_ctx, transfer)
+                transfer for transfer in started_transfers if await transfers.has_lost_copy(site_ctx, transfer)
             ]
-            await transfers.abandon(site_ctx, site.start, site.transfers)
+            await transfers.abandon_partial_copies(site_ctx, site.start, site.transfers)
             transfers.warn_of_dead_targets(site_ctx, site.start, site.transfers)
         interim_layout = replace(
             interim_layout,
             transfers=tuple(transfer for transfer in interim_layout.transfers if transfer not in lost_transfers),
         )
-        self.record(interim_layout)
+        self.record_layout(interim_layout)
         await push_state(ctx)
         if phase.joining or phase.transfers:
-            await converge.prepare(ctx, await _replan(ctx))
+            await converge.install_prerequisites(ctx, await _replan(ctx))
             ctx = await ensure_key_pairs(ctx)
         if unseeded := [transfer for transfer in phase.transfers if transfer not in interim_layout.transfers]:
             await transfers.seed(ctx, unseeded)
-            self.record(replace(interim_layout, transfers=phase.transfers))
+            self.record_layout(replace(interim_layout, transfers=phase.transfers))
             await push_state(ctx)
         if phase.joining:
             await membership.join(ctx, phase)
@@ -310,12 +315,12 @@ class Transition:
             await converge.apply(
                 ctx, replace(plan, changes=tuple(change for change in plan.changes if change.action != "-"))
             )
-            for (site,) in by_site((phase,)).values():
+            for (site,) in phases_by_site((phase,)).values():
                 await transfers.catch_up(replace(ctx, design=site.after), site.transfers)
-            self.record(replace(final_layout, unsettled=departed_members))
+            self.record_layout(replace(final_layout, unsettled=departed_members))
             await push_state(ctx)
         await converge.apply(ctx, await _replan(ctx))
-        self.record(final_layout)
+        self.record_layout(final_layout)
 
 
 def refuse_unsafe_change(reasons: Iterable[str]) -> None:
@@ -324,12 +329,12 @@ def refuse_unsafe_change(reasons: Iterable[str]) -> None:
         raise RunError("\n  ".join(("this change of hosts is not safe; nothing was changed:", *all_reasons)))
 
 
-def find_returning_hosts(known: set[str], target: Design, host_states: Mapping[str, HostState]) -> list[str]:
+def find_returning_hosts(known_hosts: set[str], target: Design, host_states: Mapping[str, HostState]) -> list[str]:
     """Return an error message for each new host that was once removed as dead and still runs its old members.
 
-    ``known`` contains the names or addresses of hosts that are not new.
+    ``known_hosts`` contains the names or addresses of hosts that are not new.
     """
-    new_hosts = (host for host in target.spec.hosts if known.isdisjoint((host.name, host.address)))
+    new_hosts = (host for host in target.spec.hosts if known_hosts.isdisjoint((host.name, host.address)))
     return [
         f"{host.name} is new, but still has members of this cluster from before. Reinstall its operating system"
         for host in new_hosts
@@ -337,9 +342,9 @@ def find_returning_hosts(known: set[str], target: Design, host_states: Mapping[s
     ]
 
 
-def make_phase_fleet(design: Design, fleet: Fleet, former: Mapping[Host, Wire]) -> Fleet:
+def make_phase_fleet(design: Design, fleet: Fleet, former_wires: Mapping[Host, Wire]) -> Fleet:
     """Return the fleet of an intermediate design, which may include hosts that are no longer in the cluster file."""
-    wires = {host.name: former.get(host) or fleet.wires.get(host.name) for host in design.spec.hosts}
+    wires = {host.name: former_wires.get(host) or fleet.wires.get(host.name) for host in design.spec.hosts}
     return Fleet({name: wire for name, wire in wires.items() if wire}, {})
 
 
@@ -347,6 +352,6 @@ async def _replan(ctx: RunContext) -> Plan:
     host_states, failures = await inspect_hosts(ctx.design, ctx.fleet, ctx.values)
     plan = make_plan(ctx.design, host_states, failures, ctx.secret_names)
     # The takeovers that the operator confirmed are already done.
-    if reasons := failures | {change.member.host: change.what for change in plan.takeovers}:
+    if reasons := failures | {change.member.host: change.description for change in plan.takeovers}:
         raise RunError("; ".join(f"{host}: {reason}" for host, reason in reasons.items()))
     return plan

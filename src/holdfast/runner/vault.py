@@ -16,20 +16,20 @@ from holdfast.host import files, records
 from holdfast.model.errors import KnownError
 from holdfast.model.parts import (
     GENERATION,
-    GIVEN,
-    IMPORTED,
+    IMPORTED_PREFIX,
     LAB_KEY,
+    OPERATOR_SECRET_PREFIX,
     OWN_NAMES,
-    PUBLIC,
+    PUBLIC_KEY_PREFIX,
     Certificate,
     Secret,
     fill_variables,
-    value,
+    value_mark,
 )
 from holdfast.model.quoting import systemd_value
-from holdfast.model.rotation import PHASE, Phase, new_value_name, old_value_name
+from holdfast.model.rotation import PHASE_KEY, Phase, new_value_name, old_value_name
 from holdfast.model.staging import STAGING_PREFIX
-from holdfast.model.survivor import LOST_HOSTS, TOKENS, LostHost
+from holdfast.model.survivor import LOST_HOST_PREFIX, TOKEN_PREFIX, LostHost
 from holdfast.runner.authority import (
     CertifiedKey,
     can_renew,
@@ -111,10 +111,12 @@ class Vault:
             )
         for secret in design.secrets():
             self._provide_secret(secret)
-        computed_values = {ID: self.id, OWN_NAMES: value(OWN_NAMES)} | self._certificates(design, now)
+        computed_values = {ID: self.id, OWN_NAMES: value_mark(OWN_NAMES)} | self._certificates(design, now)
         computed_values[GENERATION] = self._values.get(GENERATION, "")
         computed_values |= {
-            secret.name: systemd_value(self._values[secret.name]) for secret in design.secrets() if secret.given
+            secret.name: systemd_value(self._values[secret.name])
+            for secret in design.secrets()
+            if secret.set_by_operator
         }
         if design.spec.ssh.operators:
             computed_values[LAB_KEY] = _read_lab_public_key(self.path.parent / LAB_KEY_FILE)
@@ -162,9 +164,9 @@ class Vault:
         for certificate in certificates:
             authority = authorities[certificate.authority]
             values[f"{certificate.issuer}.pem"] = self._issuer(certificate, authority, now).pem
-            values |= {name: value(name) for name in (f"{certificate.name}.crt", f"{certificate.name}.key")}
+            values |= {name: value_mark(name) for name in (f"{certificate.name}.crt", f"{certificate.name}.key")}
             values[f"{certificate.name}.pem"] = issue(authority, certificate, now).pem
-            if certificate.browsers and self.phase is Phase.SWITCH:
+            if certificate.for_browsers and self.phase is Phase.SWITCH:
                 values[f"{certificate.name}.pem"] += cross_sign(
                     authority, old_authorities[certificate.authority], now
                 )
@@ -173,12 +175,12 @@ class Vault:
     @property
     def phase(self) -> Phase:
         """The rotation phase that the servers are in, or are moving to."""
-        return Phase(self._values.get(PHASE, ""))
+        return Phase(self._values.get(PHASE_KEY, ""))
 
-    def advance(self, design: Design, now: datetime) -> None:
+    def advance_rotation(self, design: Design, now: datetime) -> None:
         """Go to the next phase of a rotation (in memory). Every server must have finished the present one."""
         phase, values = self.phase.next_phase, self._values
-        values[PHASE] = phase.value
+        values[PHASE_KEY] = phase.value
         if phase is Phase.ACCEPT:
             for name, text in self._successors(design, now).items():
                 values |= {old_value_name(name): values[name], new_value_name(name): text}
@@ -189,7 +191,7 @@ class Vault:
             # Start the new generation only now: until this phase, a stolen host certificate could fetch its keys.
             self.start_generation()
         elif phase is Phase.NONE:
-            rotation_prefixes = (PHASE, old_value_name(""), new_value_name(""))
+            rotation_prefixes = (PHASE_KEY, old_value_name(""), new_value_name(""))
             self._values = {name: text for name, text in values.items() if not name.startswith(rotation_prefixes)}
 
     def start_generation(self) -> None:
@@ -218,7 +220,14 @@ class Vault:
     def unused_secrets(self, design: Design) -> tuple[str, ...]:
         """Return the names of secrets left over from layers that are no longer in the design."""
         names = self._values.keys() - {secret.name for secret in design.secrets()}
-        reserved_prefixes = ("pki/", "vault/", "rotation/", f"{PUBLIC}/", GIVEN, TOKENS)
+        reserved_prefixes = (
+            "pki/",
+            "vault/",
+            "rotation/",
+            f"{PUBLIC_KEY_PREFIX}/",
+            OPERATOR_SECRET_PREFIX,
+            TOKEN_PREFIX,
+        )
         return tuple(sorted(name for name in names if not name.startswith(reserved_prefixes)))
 
     def set_operator_secret(self, name: str, text: str) -> None:
@@ -229,25 +238,25 @@ class Vault:
 
     def can_lock_out(self, host: str) -> bool:
         """Return whether a host has a lock-out token. Version 1.0.0 created none."""
-        return f"{TOKENS}{host}" in self._saved
+        return f"{TOKEN_PREFIX}{host}" in self._saved
 
-    def give_up(self, host: str, address: str, now: float) -> None:
+    def give_up_host(self, host: str, address: str, now: float) -> None:
         """Publish a host's lock-out token, if it still has one; see `LostHost`. ``now``: a Unix time."""
-        name = f"{TOKENS}{host}"
+        name = f"{TOKEN_PREFIX}{host}"
         if tokens := tuple(
             self._values.pop(key) for key in (name, old_value_name(name), new_value_name(name)) if key in self._values
         ):
-            self._values[f"{LOST_HOSTS}{now:.0f}/{host}"] = records.to_json(
+            self._values[f"{LOST_HOST_PREFIX}{now:.0f}/{host}"] = records.to_json(
                 LostHost(host, address, tokens, round(now))
             )
 
     def record_import(self, layer: str) -> None:
         """Record a finished import, so that the next apply opens the application that was waiting for it."""
-        self._values[f"{IMPORTED}{layer}"] = "yes"
+        self._values[f"{IMPORTED_PREFIX}{layer}"] = "yes"
 
     def forget_imports(self) -> None:
         """Forget all imports, so that applications which wait for one are closed again: new servers have no data."""
-        self._values = {name: text for name, text in self._values.items() if not name.startswith(IMPORTED)}
+        self._values = {name: text for name, text in self._values.items() if not name.startswith(IMPORTED_PREFIX)}
 
     def store_public_keys(self, public_keys: Mapping[str, str]) -> None:
         """Store the hosts' public keys, which the other hosts still need while one is down."""
@@ -256,16 +265,16 @@ class Vault:
     @property
     def public_keys(self) -> dict[str, str]:
         """The stored public keys of hosts, by key pair name."""
-        return {name: text for name, text in self._values.items() if name.startswith(f"{PUBLIC}/")}
+        return {name: text for name, text in self._values.items() if name.startswith(f"{PUBLIC_KEY_PREFIX}/")}
 
     def operator_secrets_of(self, layer: str, names: tuple[str, ...]) -> dict[str, str]:
         """Return variables that operators have set for a layer. Raises VaultError when one is missing."""
-        variables = {name: self._values.get(f"{GIVEN}/{layer}/{name.lower()}", "") for name in names}
+        variables = {name: self._values.get(f"{OPERATOR_SECRET_PREFIX}/{layer}/{name.lower()}", "") for name in names}
         if missing := next((name for name, text in variables.items() if not text), ""):
             raise VaultError(f"{missing}: is missing, see: holdfast secret set {missing} --app {layer}")
         return variables
 
-    def files_of(self, design: Design) -> dict[str, str]:
+    def read_user_files(self, design: Design) -> dict[str, str]:
         """Return only the design's values that come from user-supplied files. Raises VaultError."""
         return {secret.name: self._read(secret) for secret in design.secrets() if secret.file}
 
@@ -275,9 +284,9 @@ class Vault:
             text: name
             for name, text in self._values.items()
             if not name.endswith(".crt")
-            and name not in (ID, CLUSTER, PHASE, GENERATION)
+            and name not in (ID, CLUSTER, PHASE_KEY, GENERATION)
             and len(text) >= MIN_SECRET_LENGTH
-            if not name.startswith((f"{PUBLIC}/", STAGING_PREFIX))
+            if not name.startswith((f"{PUBLIC_KEY_PREFIX}/", STAGING_PREFIX))
         }
 
     @property
@@ -286,13 +295,13 @@ class Vault:
         return f"{CA}.crt" not in self._values
 
     @property
-    def changed(self) -> bool:
+    def has_unsaved_changes(self) -> bool:
         """Whether there are unsaved changes."""
         return self._values != self._saved
 
     def save(self) -> None:
         """Write the vault atomically, readable by its owner only."""
-        if not self.changed and self.path.exists():
+        if not self.has_unsaved_changes and self.path.exists():
             return
         make_private_folder(self.path.parent)
         files.replace(self.path.resolve(), json.dumps(self._values, indent=1, sort_keys=True), 0o600)
@@ -306,7 +315,7 @@ class Vault:
             files.replace(self.path.parent.resolve() / "ca.crt", bundle)
 
     def _provide_secret(self, secret: Secret) -> None:
-        if secret.given:
+        if secret.set_by_operator:
             return
         if secret.file:
             self._values[secret.name] = self._read(secret)

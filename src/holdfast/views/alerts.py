@@ -15,9 +15,9 @@ def alerts_lines(alerts: Iterable[ActiveAlert]) -> RenderableType:
     lines = []
     for alert in alerts:
         symbol, colour = ("✖", "red") if alert.urgent else ("▲", "yellow")
-        start_text = f"since {alert.since.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+        start_text = f"since {alert.started_at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
         lines += [
-            make_line((f"{symbol} {clean(alert.what)}", colour), f" ({start_text})"),
+            make_line((f"{symbol} {clean(alert.message)}", colour), f" ({start_text})"),
             make_line(f"→ {clean(alert.remedy)}", indent=2, hang=2),
         ]
         lines += [

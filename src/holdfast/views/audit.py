@@ -15,7 +15,7 @@ from holdfast.views.report.markdown import bullets, escape_markdown, table
 from holdfast.views.symbols import SEVERITIES, StyledSymbol
 from holdfast.views.text import capitalize_first, clean, counted, format_list
 
-CLEAN, UNKNOWN = StyledSymbol("●", "bold green"), StyledSymbol("?", "magenta")
+CLEAN_SYMBOL, UNKNOWN_SYMBOL = StyledSymbol("●", "bold green"), StyledSymbol("?", "magenta")
 # The HTML page reuses the symbols and colours of the drill report.
 _SEVERITY_VERDICTS = {
     "critical": Verdict.BROKEN,
@@ -41,7 +41,7 @@ def headline(audit: Audit) -> str:
 
 def audit_lines(audit: Audit) -> RenderableType:
     """Render an audit for the terminal, with the most severe findings first."""
-    marker = UNKNOWN if audit.unknown else CLEAN
+    marker = UNKNOWN_SYMBOL if audit.unknown else CLEAN_SYMBOL
     if audit.findings:
         marker = SEVERITIES[audit.findings[0].severity]
     new_findings = set(audit.new)
@@ -51,11 +51,13 @@ def audit_lines(audit: Audit) -> RenderableType:
         lines += finding_lines(finding, label)
     for failed_check in audit.unknown:
         prefix = f"{format_list(failed_check.hosts)}: " if failed_check.hosts else ""
-        lines.append(make_line((UNKNOWN.symbol, UNKNOWN.style), f" {prefix}{clean(failed_check.why)}", hang=2))
+        lines.append(
+            make_line((UNKNOWN_SYMBOL.symbol, UNKNOWN_SYMBOL.style), f" {prefix}{clean(failed_check.why)}", hang=2)
+        )
     if audit.former:
         lines += [BLANK, make_line(_describe_changes(audit))]
         lines += [
-            make_line(("gone: ", "green"), f"{format_list(finding.hosts)}: {clean(finding.what)}", indent=2)
+            make_line(("gone: ", "green"), f"{format_list(finding.hosts)}: {clean(finding.message)}", indent=2)
             for finding in audit.gone
         ]
     lines += [
@@ -119,7 +121,7 @@ def _report_blocks(audit: Audit) -> list[str]:
 
 def _findings_table(findings: Iterable[Finding]) -> str:
     rows = (
-        (finding.severity.label, format_hosts(finding.hosts), finding.what, finding.evidence, finding.remedy)
+        (finding.severity.label, format_hosts(finding.hosts), finding.message, finding.evidence, finding.remedy)
         for finding in findings
     )
     return table(("severity", "where", "what", "evidence", "what to do"), rows)
@@ -129,11 +131,11 @@ def _changes_section(audit: Audit) -> Sequence[str]:
     if not audit.former:
         return ()
     lines = [
-        f"new: {escape_markdown(finding.what)} ({escape_markdown(format_hosts(finding.hosts))})"
+        f"new: {escape_markdown(finding.message)} ({escape_markdown(format_hosts(finding.hosts))})"
         for finding in audit.new
     ]
     lines += [
-        f"gone: {escape_markdown(finding.what)} ({escape_markdown(format_hosts(finding.hosts))})"
+        f"gone: {escape_markdown(finding.message)} ({escape_markdown(format_hosts(finding.hosts))})"
         for finding in audit.gone
     ]
     return f"## What changed since {format_minute(audit.former)} UTC", bullets(lines) or "Nothing."

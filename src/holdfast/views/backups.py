@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from rich.console import RenderableType
 from rich.text import Text
 
-from holdfast.model.backup import Backups
+from holdfast.model.backup import BackupListing
 from holdfast.model.canary import Canary, Verdict
 from holdfast.model.progress import format_decimal_size
 from holdfast.views.page import BLANK, Line, Page, columns, make_line
@@ -22,7 +22,7 @@ _VERDICTS = {
 }
 
 
-def backups_lines(backups: Iterable[Backups], canaries: Iterable[Canary] = ()) -> RenderableType:
+def backups_lines(backups: Iterable[BackupListing], canaries: Iterable[Canary] = ()) -> RenderableType:
     """Render each database's repositories and their problems, followed by the results of the deletion tests."""
     repositories = tuple(backups)
     if not repositories:
@@ -49,29 +49,29 @@ def _canary_line(canary: Canary) -> Line:
     return make_line((f"▲ {message}", "yellow"), '. See "Out of reach of a thief" in docs/how-to/backups.md', hang=2)
 
 
-def _list_problems(repo: Backups) -> Iterable[str]:
+def _list_problems(repo: BackupListing) -> Iterable[str]:
     if repo.unrestorable_reason:
-        yield f"{repo.place}: {clean(repo.unrestorable_reason)}" + (
+        yield f"{repo.location}: {clean(repo.unrestorable_reason)}" + (
             "" if repo.problem else ": run holdfast backup run"
         )
-    if repo.fault:
-        yield f"{repo.place}: {clean(repo.fault)}"
+    if repo.newest_backup_problem:
+        yield f"{repo.location}: {clean(repo.newest_backup_problem)}"
     for begin, end in repo.gaps:
         yield (
-            f"{repo.place}: the archive has a gap: "
+            f"{repo.location}: the archive has a gap: "
             f"nothing from {_format_time(begin)} to {_format_time(end)} can be restored"
         )
 
 
-def _repository_row(repo: Backups) -> list[Text]:
+def _repository_row(repo: BackupListing) -> list[Text]:
     counts = Counter(backup.kind for backup in repo.backups)
     return [
-        Text(repo.place, "bold"),
+        Text(repo.location, "bold"),
         Text(_format_time(repo.oldest)),
         Text(_format_time(repo.newest)),
         Text(", ".join(f"{count} {kind}" for kind, count in counts.items()) or "none"),
         Text(format_decimal_size(sum(backup.stored_bytes for backup in repo.backups))),
-        Text(_format_time(repo.proven, "never"), "" if repo.proven else "yellow"),
+        Text(_format_time(repo.tested_at, "never"), "" if repo.tested_at else "yellow"),
     ]
 
 

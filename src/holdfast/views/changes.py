@@ -55,9 +55,11 @@ def step_lines(step: Task | Plan | Restart | MatchRelease | Patch) -> Renderable
     if isinstance(step, Plan):
         return plan_lines(step, diffs=False)
     cost = ("interrupts nothing", "green")
-    if step.interrupts:
-        cost = (f"interrupts: {step.interrupts}", EFFECTS[Effect.RESTART])
-    return Page((make_line((step.what, "bold"), hang=2), make_line(step.why, indent=2), make_line(cost, indent=2)))
+    if step.interruption:
+        cost = (f"interrupts: {step.interruption}", EFFECTS[Effect.RESTART])
+    return Page(
+        (make_line((step.description, "bold"), hang=2), make_line(step.reason, indent=2), make_line(cost, indent=2))
+    )
 
 
 def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
@@ -136,7 +138,7 @@ def _member_block(member: Member, changes: Sequence[Change], diffs: bool) -> Ite
 
 
 def _change_line(change: Change) -> Line:
-    text = Text.assemble((change.action, ACTIONS[change.action]), " ", clean(change.what))
+    text = Text.assemble((change.action, ACTIONS[change.action]), " ", clean(change.description))
     if change.effect is not Effect.NONE:
         text.append("  ").append_text(_effect_label(change.effect))
     if change.drift:
@@ -177,9 +179,9 @@ def _unreachable_line(host: str, reason: str) -> Line:
 
 def summarize_plan(plan: Plan) -> Text:
     """Return a plan's last line: the number of changes and the interruptions they cause."""
-    if plan.empty and plan.unreachable:
+    if plan.is_empty and plan.unreachable:
         return Text("Nothing to change on the hosts that answered.", "bold")
-    if plan.empty:
+    if plan.is_empty:
         return Text(f"Nothing to change: {plan.cluster} matches design {plan.digest[:12]}.", "bold green")
     counts = Counter(change.action for change in plan.changes)
     totals = f"{counts['+']} to add, {counts['~']} to change, {counts['-']} to remove"

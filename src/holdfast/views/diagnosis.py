@@ -38,27 +38,29 @@ def _warning_lines(status: Status) -> Iterator[Line]:
     return (make_line(("  ! ", "yellow"), warning, hang=4) for warning in warnings)
 
 
-def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, healed: bool = True) -> Page:
+def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, is_healthy: bool = True) -> Page:
     """Render an outage: the first event and its evidence, later events, the effect on customers, and remedies.
 
-    ``healed`` means that the cluster has no current problem.
+    ``is_healthy`` means that the cluster has no current problem.
     """
-    if not diagnosis.first:
+    if not diagnosis.first_cause:
         span = f"between {since.astimezone():%Y-%m-%d %H:%M} and {until.astimezone():%H:%M}"
         return Page((make_line(f"the logs {span} show no outage"), make_line("→ use --at to examine another time")))
     sections = [
-        _section_lines("What happened first", (diagnosis.first,)),
-        _section_lines("What else went wrong", diagnosis.others),
-        _section_lines("What followed", diagnosis.followed),
-        _section_lines("What customers noticed", diagnosis.noticed)
+        _section_lines("What happened first", (diagnosis.first_cause,)),
+        _section_lines("What else went wrong", diagnosis.other_failures),
+        _section_lines("What followed", diagnosis.consequences),
+        _section_lines("What customers noticed", diagnosis.customer_effects)
         or (make_line(("What customers noticed", "bold")), make_line(NO_ERRORS)),
     ]
-    remedies = dict.fromkeys(event.remedy for event in (diagnosis.first, *diagnosis.others) if event.remedy)
+    remedies = dict.fromkeys(
+        event.remedy for event in (diagnosis.first_cause, *diagnosis.other_failures) if event.remedy
+    )
     lines = [line for section in sections if section for line in (*section, BLANK)]
-    evidence = make_line("  ", (clean(diagnosis.first.line)[:EVIDENCE_LENGTH], "dim"), hang=2)
+    evidence = make_line("  ", (clean(diagnosis.first_cause.line)[:EVIDENCE_LENGTH], "dim"), hang=2)
     actions = [make_line(f"→ {remedy}", indent=2, hang=2) for remedy in remedies]
     introduction = SEE_ABOVE
-    if healed:
+    if is_healthy:
         introduction = IF_IT_RECURS if actions else NO_ACTION_NEEDED
     return Page(
         (*lines[:2], evidence, *lines[2:], make_line(("What to do", "bold")), make_line(introduction), *actions)
@@ -72,5 +74,7 @@ def _section_lines(title: str, events: Iterable[Event]) -> tuple[Line, ...]:
 
 def _event_lines(events: Iterable[Event]) -> Iterator[Line]:
     for event in events:
-        repeats = f" ({event.times} times)" if event.times > 1 else ""
-        yield make_line((f"  {event.at.astimezone():%H:%M:%S}  ", "dim"), f"{clean(event.what)}{repeats}", hang=12)
+        repeats = f" ({event.count} times)" if event.count > 1 else ""
+        yield make_line(
+            (f"  {event.at.astimezone():%H:%M:%S}  ", "dim"), f"{clean(event.description)}{repeats}", hang=12
+        )

@@ -77,8 +77,8 @@ def group_by_outages(costs: Iterable[Cost]) -> Mapping[tuple[tuple[str, Outage],
 def describe_outage(outage: Outage) -> str:
     """Describe an outage: its effect, its duration and any possible data loss."""
     duration = "until repaired" if outage.lasts_until_repair else f"up to {outage.seconds:g} s"
-    loss_note = f"; {outage.lost} may be lost" if outage.lost else ""
-    return f"{outage.what} ({duration}){loss_note}"
+    loss_note = f"; {outage.data_loss} may be lost" if outage.data_loss else ""
+    return f"{outage.description} ({duration}){loss_note}"
 
 
 def describe_visitor_impact(cost: Cost) -> str:

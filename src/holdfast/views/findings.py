@@ -17,8 +17,8 @@ def finding_lines(finding: Finding, label: str = "", styled_symbol: StyledSymbol
     """
     styled_symbol = styled_symbol or SEVERITIES[finding.severity]
     marker = (f"{styled_symbol.symbol} {label}".rstrip(), styled_symbol.style)
-    location = (clean(finding.where) or format_list(finding.hosts), "bold")
-    yield make_line(marker, " ", location, f": {clean(finding.what)}", hang=2)
+    location = (clean(finding.location) or format_list(finding.hosts), "bold")
+    yield make_line(marker, " ", location, f": {clean(finding.message)}", hang=2)
     if finding.evidence:
         yield make_line((clean(finding.evidence), "dim"), indent=2)
     if finding.remedy:

@@ -11,7 +11,7 @@ from holdfast.design import cluster_status
 from holdfast.drills.record import Verdict
 from holdfast.model import canary, ssh_keys
 from holdfast.model.aliases import respell_command
-from holdfast.model.backup import Backups
+from holdfast.model.backup import BackupListing
 from holdfast.model.backup_status import OVERDUE_AFTER_S
 from holdfast.model.errors import KnownError
 from holdfast.model.finding import Severity
@@ -49,7 +49,7 @@ class ChecklistFacts:
     now: datetime
     status: Callable[[], cluster_status.Status]
     plan: Callable[[], Plan]
-    backups: Callable[[], Collection[Backups]]
+    backups: Callable[[], Collection[BackupListing]]
     expected_backups: Callable[[], set[str]]
     canaries: Callable[[], Collection[canary.Canary]]
     handshakes: Callable[[], Collection[tls.Handshake]]
@@ -85,7 +85,7 @@ def _require(is_met: bool, reason: str) -> Outcome:
 
 
 def _check_design(facts: ChecklistFacts) -> Outcome:
-    return _make_outcome(finding.what for finding in facts.subject.findings if finding.severity != Severity.LOW)
+    return _make_outcome(finding.message for finding in facts.subject.findings if finding.severity != Severity.LOW)
 
 
 def _check_patching(facts: ChecklistFacts) -> Outcome:
@@ -104,7 +104,7 @@ def _check_heartbeat(facts: ChecklistFacts) -> Outcome:
 
 def _check_applied(facts: ChecklistFacts) -> Outcome:
     plan = facts.plan()
-    pending_faults = [] if plan.empty else [f"{counted(len(plan.changes) + len(plan.moves), 'change')} pending"]
+    pending_faults = [] if plan.is_empty else [f"{counted(len(plan.changes) + len(plan.moves), 'change')} pending"]
     unfinished_faults = ["a command was interrupted"] if plan.unfinished else []
     return _make_outcome(pending_faults + unfinished_faults, (f"{host} does not answer" for host in plan.unreachable))
 
@@ -118,7 +118,7 @@ def _check_health(facts: ChecklistFacts) -> Outcome:
 
 
 def _check_certificate(facts: ChecklistFacts) -> Outcome:
-    if facts.subject.spec.entry.is_behind_balancer:
+    if facts.subject.spec.edge.is_behind_balancer:
         return Outcome(Result.MANUAL, "visitors come through a load balancer: open the site in a browser")
     if not (handshakes := facts.handshakes()):
         return Outcome(Result.SKIPPED, "the cluster has no edge")
@@ -127,24 +127,24 @@ def _check_certificate(facts: ChecklistFacts) -> Outcome:
         for handshake in handshakes
         if handshake.error
     )
-    return _make_outcome((finding.what for finding in tls.judge_handshakes(handshakes, facts.now)), errors)
+    return _make_outcome((finding.message for finding in tls.judge_handshakes(handshakes, facts.now)), errors)
 
 
 _NO_STORAGE = Outcome(Result.OPEN, "the file names no off-site storage")
 
 
-def _check_off_site(facts: ChecklistFacts, find_fault: Callable[[Backups], str]) -> Outcome:
+def _check_off_site(facts: ChecklistFacts, find_fault: Callable[[BackupListing], str]) -> Outcome:
     """Check the backups of every database and application in each off-site storage.
 
     ``find_fault`` returns the problem of one repository, or "".
     """
-    if not facts.subject.offsite:
+    if not facts.subject.offsite_locations:
         return _NO_STORAGE
     faults, doubts, expected_names = list[str](), list[str](), facts.expected_backups()
     if not expected_names:
         return Outcome(Result.OPEN, "nothing is backed up: the file names no database, and no folder under files")
-    for storage in facts.subject.offsite:
-        repos = [repo for repo in facts.backups() if repo.place == storage and repo.database in expected_names]
+    for storage in facts.subject.offsite_locations:
+        repos = [repo for repo in facts.backups() if repo.location == storage and repo.database in expected_names]
         faults += [f"{repo.database} on {storage}: {reason}" for repo in repos if (reason := find_fault(repo))]
         if missing_names := sorted(expected_names - {repo.database for repo in repos}):
             doubts.append(f"{storage} lists no backup of {format_list(missing_names)}")
@@ -152,9 +152,9 @@ def _check_off_site(facts: ChecklistFacts, find_fault: Callable[[Backups], str])
 
 
 def _check_backup(facts: ChecklistFacts) -> Outcome:
-    def find_fault(repo: Backups) -> str:
-        if repo.unrestorable_reason or repo.fault:
-            return repo.unrestorable_reason or repo.fault
+    def find_fault(repo: BackupListing) -> str:
+        if repo.unrestorable_reason or repo.newest_backup_problem:
+            return repo.unrestorable_reason or repo.newest_backup_problem
         ended_at = repo.backups[-1].ended
         is_overdue = (facts.now - ended_at).total_seconds() > OVERDUE_AFTER_S
         return f"the newest is from {ended_at:%Y-%m-%d}" if is_overdue else ""
@@ -165,15 +165,16 @@ def _check_backup(facts: ChecklistFacts) -> Outcome:
 def _check_restore(facts: ChecklistFacts) -> Outcome:
     untested_reason = f"no test has passed within {MAX_AGE.days} days"
     return _check_off_site(
-        facts, lambda repo: repo.problem if repo.proven and facts.now - repo.proven < MAX_AGE else untested_reason
+        facts,
+        lambda repo: repo.problem if repo.tested_at and facts.now - repo.tested_at < MAX_AGE else untested_reason,
     )
 
 
 def _check_ransomware(facts: ChecklistFacts) -> Outcome:
-    if not facts.subject.offsite:
+    if not facts.subject.offsite_locations:
         return _NO_STORAGE
     results = [result for result in facts.canaries() if result.verdict is not canary.Verdict.UNKNOWN]
-    untested_storages = sorted(set(facts.subject.offsite) - {result.place for result in results})
+    untested_storages = sorted(set(facts.subject.offsite_locations) - {result.place for result in results})
     faults = (f"{result.place}: {result.why}" for result in results if result.verdict is not canary.Verdict.PROTECTED)
     return _make_outcome(faults, (f"{storage} could not be tested" for storage in untested_storages))
 
@@ -207,7 +208,7 @@ def _check_last_run(
 
 
 def _check_alerts(facts: ChecklistFacts) -> Outcome:
-    if not facts.subject.alerts_somebody:
+    if not facts.subject.has_alert_receiver:
         return Outcome(Result.OPEN, "the file names no receiver")
     return _check_last_run(facts, "alert test")
 

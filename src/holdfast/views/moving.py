@@ -27,7 +27,7 @@ def describe_pace(label: str, done_bytes: float, total_bytes: float, seconds: fl
 def describe_dump_contents(name: str, contents: DumpContents) -> Iterable[str]:
     """Yield a dump's table and row counts, and the objects that are not loaded as written."""
     yield f"{name}: {counted(len(contents.rows), 'table')}, {counted(sum(contents.rows.values()), 'row')}"
-    for sentence, objects in contents.changed.items():
+    for sentence, objects in contents.changes.items():
         yield f"- {sentence}: {clean(format_list(tuple(objects)))}"
 
 
@@ -64,7 +64,7 @@ def arrival_lines(
             )
         )
     for location, (sent_size, arrived_size) in files.items():
-        rows.append(_comparison_row(f"files {location}", sent_size.files, arrived_size.files))
+        rows.append(_comparison_row(f"files {location}", sent_size.file_count, arrived_size.file_count))
         rows.append(_comparison_row(f"bytes {location}", sent_size.size_bytes, arrived_size.size_bytes))
     return Page(columns(rows))
 

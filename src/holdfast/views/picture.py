@@ -46,7 +46,7 @@ def collect_links(design: Design) -> tuple[Link, ...]:
 def _make_link(bindings: list[Binding[Terms]]) -> Link:
     first_binding = bindings[0]
     ports = tuple(sorted({port for binding in bindings for port in binding.offer.ports}))
-    connects = any(binding.need.flow for binding in bindings)
+    connects = any(binding.need.connects for binding in bindings)
     return Link(
         first_binding.client,
         first_binding.server,
@@ -73,7 +73,9 @@ def row_components(design: Design) -> tuple[str, ...]:
 
 def _dependency_pairs(design: Design) -> tuple[tuple[str, str], ...]:
     # Needs that determine the start order come first; any other need is dropped if it would close a cycle.
-    bindings = sorted(design.bindings, key=lambda binding: (not binding.need.first, binding.client, binding.server))
+    bindings = sorted(
+        design.bindings, key=lambda binding: (not binding.need.starts_first, binding.client, binding.server)
+    )
     pairs = unique((binding.client.component, binding.server.component) for binding in bindings)
     return tuple(pair for pair in pairs if pair[0] != pair[1])
 
@@ -85,7 +87,9 @@ def _is_above(clients: Mapping[str, set[str]], upper: str, lower: str) -> bool:
 def offered_ports(design: Design, component: str) -> Mapping[str, tuple[int, ...]]:
     """Return the ports that a component's members offer, by kind of service."""
     offers = (
-        (offer.kind, offer.port) for member in design.of(component) for offer in design.declarations[member].offers
+        (offer.kind, offer.port)
+        for member in design.members_of(component)
+        for offer in design.declarations[member].offers
     )
     return {kind: tuple(sorted(set(ports))) for kind, ports in group_by_key(offers).items()}
 
@@ -111,5 +115,5 @@ def layer_of(design: Design, component: str) -> str:
 
 def peer_reasons(design: Design, component: str) -> tuple[str, ...]:
     """Return the reasons why the members of a component connect to each other."""
-    declarations = (design.declarations[member] for member in design.of(component))
+    declarations = (design.declarations[member] for member in design.members_of(component))
     return unique(peer.reason for declaration in declarations for peer in declaration.peers)

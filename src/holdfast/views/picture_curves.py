@@ -18,7 +18,7 @@ _BEND_HEIGHT = 30
 
 
 @dataclass(frozen=True)
-class Ports:
+class AttachmentPoints:
     """The points where curves attach to boxes. A box has one point for each component that it is linked to.
 
     - ``servers_by_component``: the components that are linked to a box's bottom edge, from left to right.
@@ -26,18 +26,18 @@ class Ports:
     """
 
     layout: PictureLayout
-    below: Mapping[str, tuple[str, ...]]
-    above: Mapping[str, tuple[str, ...]]
+    servers_by_component: Mapping[str, tuple[str, ...]]
+    clients_by_component: Mapping[str, tuple[str, ...]]
 
     def start_point(self, link: Link) -> tuple[float, float]:
         """Return where the curve of a link leaves its client."""
         box = self.layout.boxes[link.client]
-        return _port_x(box, self.below[link.client.component], link.server.component), box.bottom
+        return _port_x(box, self.servers_by_component[link.client.component], link.server.component), box.bottom
 
     def end_point(self, link: Link) -> tuple[float, float]:
         """Return where the curve of a link reaches its server."""
         box = self.layout.boxes[link.server]
-        return _port_x(box, self.above[link.server.component], link.client.component), box.y
+        return _port_x(box, self.clients_by_component[link.server.component], link.client.component), box.y
 
 
 def _port_x(box: Box, linked_components: tuple[str, ...], component: str) -> float:
@@ -57,7 +57,7 @@ def drawable_links(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, 
     )
 
 
-def assign_ports(layout: PictureLayout, links: Iterable[Link]) -> Ports:
+def assign_attachment_points(layout: PictureLayout, links: Iterable[Link]) -> AttachmentPoints:
     """Assign attachment points to all links. They are sorted by the other end's row, so that curves rarely cross."""
     pairs = unique((link.client.component, link.server.component) for link in links)
     names = [row.component for row in layout.rows]
@@ -67,15 +67,15 @@ def assign_ports(layout: PictureLayout, links: Iterable[Link]) -> Ports:
     clients_by_component = {
         name: tuple(sorted((client for client, server in pairs if server == name), key=names.index)) for name in names
     }
-    return Ports(layout, servers_by_component, clients_by_component)
+    return AttachmentPoints(layout, servers_by_component, clients_by_component)
 
 
-def curve_path(box_ports: Ports, link: Link) -> str:
+def curve_path(points: AttachmentPoints, link: Link) -> str:
     """Return the SVG path data of a link."""
-    start, end = box_ports.start_point(link), box_ports.end_point(link)
-    if not _has_obstacles(box_ports.layout, link):
+    start, end = points.start_point(link), points.end_point(link)
+    if not _has_obstacles(points.layout, link):
         return _direct_path(start, end)
-    return _detour_path(start, end, _track_x(box_ports, link), box_ports.layout.boxes[link.server])
+    return _detour_path(start, end, _track_x(points, link), points.layout.boxes[link.server])
 
 
 def _has_obstacles(layout: PictureLayout, link: Link) -> bool:
@@ -93,12 +93,12 @@ def _direct_path(start: tuple[float, float], end: tuple[float, float]) -> str:
     return f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend:g} {x2:g} {y2:g}"
 
 
-def _track_x(box_ports: Ports, link: Link) -> float:
+def _track_x(points: AttachmentPoints, link: Link) -> float:
     """Return the x coordinate at which the curve descends, in the server's gutter that faces the client."""
-    box = box_ports.layout.boxes[link.server]
-    clients = box_ports.above[link.server.component]
+    box = points.layout.boxes[link.server]
+    clients = points.clients_by_component[link.server.component]
     offset = GUTTER / 2 - _TRACK_GAP / 2 + _TRACK_GAP * (clients.index(link.client.component) % 2)
-    return box.x - offset if box_ports.layout.boxes[link.client].x < box.x else box.right + offset
+    return box.x - offset if points.layout.boxes[link.client].x < box.x else box.right + offset
 
 
 def _detour_path(start: tuple[float, float], end: tuple[float, float], x: float, server: Box) -> str:

@@ -12,7 +12,7 @@ from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.views.picture import layer_of, offered_ports, row_components, system_components
 from holdfast.views.text import wrap_into_rows
-from holdfast.views.topology import hosts_in, zones
+from holdfast.views.topology import hosts_in, list_zones
 
 MARGIN = 32
 LABELS_WIDTH = 104
@@ -39,7 +39,7 @@ class Box:
     height: float
 
     @property
-    def middle(self) -> float:
+    def centre_x(self) -> float:
         """The x coordinate of the centre."""
         return self.x + self.width / 2
 
@@ -76,7 +76,7 @@ class Label:
 class PictureLayout:
     """The picture's size and the positions of its elements.
 
-    - ``zones``, ``host_boxes``: the frame of each zone and the card of each host, by name.
+    - ``list_zones``, ``host_boxes``: the frame of each zone and the card of each host, by name.
     - ``boxes``: the box of each ordinary member.
     - ``chips``: the chip of each member of a system component.
     - ``entry_point``: the box above the zones that stands for the address at which visitors arrive.
@@ -139,7 +139,7 @@ def _place_hosts(design: Design, top: float, card_height: float) -> tuple[dict[s
     zone_boxes: dict[str, Box] = {}
     cards: dict[str, Box] = {}
     x = float(MARGIN + LABELS_WIDTH)
-    for zone in zones(design):
+    for zone in list_zones(design):
         hosts = hosts_in(design, zone)
         width = 2 * ZONE_PAD + len(hosts) * (CARD_WIDTH + CARD_GAP) - CARD_GAP
         zone_boxes[zone] = Box(x, top, width, ZONE_HEAD + card_height + ZONE_PAD)
@@ -154,7 +154,7 @@ def _place_members(design: Design, placed_rows: Sequence[Row], cards: Mapping[st
     return {
         member: Box(cards[member.host].x + GUTTER, row.y, BOX_WIDTH, BOX_HEIGHT)
         for row in placed_rows
-        for member in design.of(row.component)
+        for member in design.members_of(row.component)
     }
 
 
@@ -171,8 +171,8 @@ def _place_chips(
         row_width = sum(chip_width(name) + CHIP_GAP for name in names) - CHIP_GAP
         for position, name in enumerate(names):
             offset = sum(chip_width(previous) + CHIP_GAP for previous in names[:position])
-            for member in design.of(name):
-                x = cards[member.host].middle - row_width / 2 + offset
+            for member in design.members_of(name):
+                x = cards[member.host].centre_x - row_width / 2 + offset
                 y = top + index * (CHIP_HEIGHT + CHIP_GAP)
                 chips[member] = Box(x, y, chip_width(name), CHIP_HEIGHT)
     return chips

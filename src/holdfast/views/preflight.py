@@ -33,8 +33,8 @@ def summarize_preflight(preflight: Preflight) -> str:
     refusals = sum(obstacle.fails_preflight for obstacle in preflight.obstacles)
     counts = ((refusals, "refusal"), (len(preflight.obstacles) - refusals, "warning"))
     result = join_names([counted(number, noun) for number, noun in counts if number]) or "no problems found"
-    if not preflight.examined and not preflight.obstacles:
+    if not preflight.examined_hosts and not preflight.obstacles:
         return "preflight: every host is set up already; holdfast status shows their state"
-    skipped_note = f" ({format_list(preflight.set_up)}: set up already)" if preflight.set_up else ""
-    scope = f" of {format_list(preflight.examined)}" if preflight.examined else ""
+    skipped_note = f" ({format_list(preflight.existing_hosts)}: set up already)" if preflight.existing_hosts else ""
+    scope = f" of {format_list(preflight.examined_hosts)}" if preflight.examined_hosts else ""
     return f"preflight{scope}: {result}{skipped_note}"

@@ -44,7 +44,7 @@ def _section_lines(title: str, sentences: Iterable[str]) -> list[Line]:
 def describe_recommendation(proposal: Proposal) -> Iterator[str]:
     """Yield sentences that say whether Holdfast fits, why not, and what would serve better."""
     if proposal.cluster and not proposal.refusals:
-        price = proposal.prices.format_price(proposal.cluster.monthly)
+        price = proposal.prices.format_price(proposal.cluster.monthly_price)
         yield f"A {proposal.cluster.name} meets your goals on paper, for about {price} a month."
     opening = "No plan fits these answers, because" if proposal.cluster else "Holdfast does not fit you, because"
     for refusal in proposal.refusals:
@@ -60,16 +60,18 @@ def _suggest_hosting(proposal: Proposal) -> Iterator[str]:
     Only the goals that the user has stated count. A goal that Holdfast merely assumed must not lead it to recommend a
     cluster to somebody who does not need one.
     """
-    prices, answered_keys = proposal.prices, proposal.answers.given.keys()
+    prices, answered_keys = proposal.prices, proposal.answers.texts.keys()
     candidates = (option for option in proposal.alternatives if not option.by_holdfast or option == proposal.cluster)
-    suitable_options = (option for option in candidates if answered_keys.isdisjoint(dict(option.misses)))
+    suitable_options = (option for option in candidates if answered_keys.isdisjoint(dict(option.missed_goals)))
     cheapest = min(suitable_options, key=lambda option: option.monthly_with_wages(prices), default=None)
     if cheapest is None or cheapest.by_holdfast:
         return
-    caveat = f" The catch: {'; '.join(reason for _, reason in cheapest.misses)}." if cheapest.misses else ""
+    caveat = (
+        f" The catch: {'; '.join(reason for _, reason in cheapest.missed_goals)}." if cheapest.missed_goals else ""
+    )
     yield (
         f"You may not need Holdfast: {cheapest.name} meets the goals that you gave, for about "
-        f"{prices.format_price(cheapest.monthly)} a month, "
+        f"{prices.format_price(cheapest.monthly_price)} a month, "
         f"or {prices.format_price(cheapest.monthly_with_wages(prices))} with wages.{caveat}"
     )
 
@@ -96,7 +98,7 @@ def describe_plan(proposal: Proposal) -> Iterator[str]:
     costs = ", ".join(f"{item} {prices.format_price(price)}" for item, price in cluster.costs) or "none"
     yield (
         f"Costs: {costs} (estimated at the prices of {prices.date}, without tax and traffic fees). With "
-        f"{cluster.hours} hours of work, a month comes to {prices.format_price(cluster.monthly_with_wages(prices))}."
+        f"{cluster.labour_hours} hours of work, a month comes to {prices.format_price(cluster.monthly_with_wages(prices))}."
     )
     outage = "until it is repaired" if isinf(cluster.outage_s) else f"up to {format_rough_duration(cluster.outage_s)}"
     yield (
@@ -136,25 +138,27 @@ def alternative_row(proposal: Proposal, option: Alternative) -> tuple[str, ...]:
     """Return the cells for `ALTERNATIVE_COLUMNS`."""
     return (
         option.name,
-        proposal.prices.format_price(option.monthly),
-        f"{option.hours} h",
+        proposal.prices.format_price(option.monthly_price),
+        f"{option.labour_hours} h",
         "stays down" if isinf(option.outage_s) else format_rough_duration(option.outage_s),
         format_rough_duration(option.downtime_s),
-        ", ".join(dict(option.misses)) or "nothing",
+        ", ".join(dict(option.missed_goals)) or "nothing",
     )
 
 
 def _describe_remedy(proposal: Proposal, remedy: Remedy) -> str:
     """Describe a remedy, its result, and the `holdfast init` options that apply it."""
     options = (arg for key, text in remedy.change.answers.items() for arg in ("-a", f"{key}={text}"))
-    if not proposal.cluster and ("traffic" not in proposal.answers.given or "software" in remedy.change.answers):
+    if not proposal.cluster and ("traffic" not in proposal.answers.texts or "software" in remedy.change.answers):
         # The sizes are still unknown, or include applications that the remedy excludes.
         command = shlex.join(("--ask", *options))
         return (
             f"{capitalize_first(remedy.change.description)}. "
             f"For a price, give the traffic and sizes to plan for: `{command}`"
         )
-    result = f"a {remedy.cluster.name}, for about {proposal.prices.format_price(remedy.cluster.monthly)} a month"
+    result = (
+        f"a {remedy.cluster.name}, for about {proposal.prices.format_price(remedy.cluster.monthly_price)} a month"
+    )
     return f"{capitalize_first(remedy.change.description)}. That gives {result}: `{shlex.join(options)}`"
 
 
@@ -163,7 +167,7 @@ def describe_answers(proposal: Proposal) -> Iterator[str]:
     answers = proposal.answers
     if proposal.alternatives or proposal.remedies:
         stated_answers = (
-            f"{key}: {format_answer(answers, key)}" for key in answers.given if key not in FREE_TEXT_KEYS
+            f"{key}: {format_answer(answers, key)}" for key in answers.texts if key not in FREE_TEXT_KEYS
         )
         yield f"Understood: {'; '.join((str(answers), *stated_answers))}."
         if assumed_answers := [f"{key}: {value}" for key, value in assumptions(answers)]:

@@ -16,31 +16,31 @@ _LINK = re.compile(r"\[(?P<words>[^\]]+)\]\((?:\.\./)*(?P<page>[^)#]*)#?(?P<anch
 _TABLE = re.compile(r"(?:^\|.*\n)+", re.MULTILINE)
 
 
-def anchor(heading: str) -> str:
+def heading_anchor(heading: str) -> str:
     """Return the link anchor of a heading."""
     return "-".join(re.findall(r"\w+", heading.lower()))
 
 
 @cache
-def sections() -> dict[str, str]:
+def read_sections() -> dict[str, str]:
     """Return the Markdown of every section, by its anchor."""
     text = "\n".join((DOCS / page).read_text(encoding="utf-8") for page in PAGES)
     chunks = re.split(r"\n(?=##? )", re.sub(r"<!--.*-->\n\n", "", text))
-    return {anchor(section.partition("\n")[0]): section for section in chunks}
+    return {heading_anchor(section.partition("\n")[0]): section for section in chunks}
 
 
 def runbook_page() -> str:
     """Return the whole runbook as self-contained HTML."""
     body = (
         f'<section id="{name}">\n{markdown_to_html([_rewrite_links(text, "[{}](#{})".format)])}</section>\n'
-        for name, text in sections().items()
+        for name, text in read_sections().items()
     )
     return html_document("Holdfast runbook", "".join(body), "section+section h1{margin-top:64px}")
 
 
 def section_text(name: str) -> str:
     """Format a section for the terminal. Each link becomes the command that prints its target."""
-    text = _rewrite_links(sections()[name], "{} [holdfast runbook {}]".format)
+    text = _rewrite_links(read_sections()[name], "{} [holdfast runbook {}]".format)
     return _TABLE.sub(lambda table: "".join(_table_as_list(table[0])), text).replace("**", "").lstrip("# ")
 
 

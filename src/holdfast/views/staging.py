@@ -17,14 +17,16 @@ _GROUP = re.compile(
 def change_lines(changes: Sequence[Change]) -> list[str]:
     """Return a line for each plugin or file that can be promoted, then for each one that cannot, with the reason."""
     kinds_by_group = group_by_key(
-        (_group_name(change.name), change.kind) for change in changes if not change.left_out
+        (_group_name(change.name), change.kind) for change in changes if not change.exclusion_reason
     )
     lines = [
         f"{name}  {_format_counts(kinds) if name.endswith('/') else kinds[0]}"
         for name, kinds in kinds_by_group.items()
     ]
     excluded_names = group_by_key(
-        ((_group_name(change.name), change.left_out), change.name) for change in changes if change.left_out
+        ((_group_name(change.name), change.exclusion_reason), change.name)
+        for change in changes
+        if change.exclusion_reason
     )
     for (_, reason), (first_name, *other_names) in excluded_names.items():
         suffix = f" and {len(other_names)} more" if other_names else ""

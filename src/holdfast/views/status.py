@@ -10,7 +10,7 @@ from rich.text import Text
 from holdfast.design.cluster_status import HEALTHY, Status
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
-from holdfast.model.probes import APPLY, Reading, State
+from holdfast.model.probes import APPLY_REMEDY, Reading, State
 from holdfast.views.page import BLANK, Line, Page, columns, make_line
 from holdfast.views.symbols import HEALTH, LEADING_ROLES, STATES, urgency_key
 from holdfast.views.text import clean, counted, format_list, plural, unique
@@ -48,7 +48,7 @@ class StatusView:
 def problem_report(status: Status) -> tuple[Line, ...]:
     """Return the current problems with their causes and remedies; no lines for a healthy cluster."""
     runbook = () if status.health == HEALTHY else (make_line((_RUNBOOK_HINT, "cyan"), indent=2, hang=2),)
-    return (*_violation_lines(status.violations), *_problem_lines(problems(status)), *runbook)
+    return (*_violation_lines(status.violations), *_problem_lines(list_problems(status)), *runbook)
 
 
 def headline(status: Status) -> Line:
@@ -141,7 +141,7 @@ def _role_text(role: str, hosts: list[str]) -> Text:
     return Text(f"{len(hosts)} {plural(role)}")
 
 
-def problems(status: Status) -> tuple[Problem, ...]:
+def list_problems(status: Status) -> tuple[Problem, ...]:
     """Return the problems, most urgent first. The members of an unreachable host are reported as one problem."""
     by_host = group_by_key((member.host, (member, reading)) for member, reading in status.members)
     all_problems = [
@@ -151,9 +151,9 @@ def problems(status: Status) -> tuple[Problem, ...]:
     lost_hosts = [subject.removeprefix(_HOST_PREFIX) for subject in subjects if subject.startswith(_HOST_PREFIX)]
     if lost_hosts:
         # A problem without a known remedy is probably caused by the lost host, and ends with the failover.
-        apply_command = " --without ".join((APPLY, *lost_hosts))
+        apply_command = " --without ".join((APPLY_REMEDY, *lost_hosts))
         all_problems = [
-            replace(problem, remedy=problem.remedy.replace(APPLY, apply_command) or _WATCH_COMMAND)
+            replace(problem, remedy=problem.remedy.replace(APPLY_REMEDY, apply_command) or _WATCH_COMMAND)
             for problem in all_problems
         ]
     return tuple(sorted(all_problems, key=lambda problem: urgency_key(problem.state), reverse=True))

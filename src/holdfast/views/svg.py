@@ -9,7 +9,7 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 from holdfast.views.picture import collect_links, find_public_members, offered_ports, peer_reasons
-from holdfast.views.picture_curves import assign_ports, curve_path, drawable_links, peer_path
+from holdfast.views.picture_curves import assign_attachment_points, curve_path, drawable_links, peer_path
 from holdfast.views.picture_layout import (
     LABELS_WIDTH,
     LEGEND_HEIGHT,
@@ -104,7 +104,7 @@ def _draw_health(layout: PictureLayout, status: Status) -> str:
     word = status.health.upper()
     pill = Box(layout.width - MARGIN - 40 - 9 * len(word), 24, 40 + 9 * len(word), 30)
     shape = rect(pill, f"pill {_HEALTH_STATE[status.health]}", 15)
-    return shape + text(pill.middle, pill.y + 19.5, word, "pill-name", "middle")
+    return shape + text(pill.centre_x, pill.y + 19.5, word, "pill-name", "middle")
 
 
 def _draw_zone(name: str, box: Box) -> str:
@@ -142,14 +142,14 @@ def _entry_point(design: Design, layout: PictureLayout, status: Status | None) -
     yield group(
         rect(layout.entry_point, "door", 25),
         text(
-            layout.entry_point.middle,
+            layout.entry_point.centre_x,
             layout.entry_point.y + 22,
-            design.spec.entry.vip or "clients",
+            design.spec.edge.vip or "clients",
             "door-name",
             "middle",
         ),
         text(
-            layout.entry_point.middle,
+            layout.entry_point.centre_x,
             layout.entry_point.y + 39,
             _entry_caption(design, status),
             "door-note detail",
@@ -160,13 +160,13 @@ def _entry_point(design: Design, layout: PictureLayout, status: Status | None) -
 
 
 def _entry_caption(design: Design, status: Status | None) -> str:
-    if not design.spec.entry.vip:
+    if not design.spec.edge.vip:
         return "no floating address"
     return f"floating address, on {truncate(status.vip_holder, 14) or 'no host'}" if status else "floating address"
 
 
 def _entry_arrow(entry_box: Box, host_box: Box, host: str, holds_vip: bool) -> str:
-    x1, y1, x2, y2 = entry_box.middle, entry_box.bottom, host_box.middle, host_box.y
+    x1, y1, x2, y2 = entry_box.centre_x, entry_box.bottom, host_box.centre_x, host_box.y
     bend = (y2 - y1) / 2
     line = f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend - 8:g} {x2:g} {y2 - 8:g}"
     head = f"M{x2 - 5:g} {y2 - 9:g}h10l-5 8z"
@@ -196,13 +196,13 @@ def _host_box(design: Design, host: str, box: Box, failed_state: State | None, h
 
 def _draw_badge(right: float, y: float, word: str, class_: str = "badge") -> str:
     box = Box(right - 14 - 6.6 * len(word), y, 14 + 6.6 * len(word), 16)
-    return rect(box, class_, 8) + text(box.middle, y + 11.8, word, "badge-name", "middle")
+    return rect(box, class_, 8) + text(box.centre_x, y + 11.8, word, "badge-name", "middle")
 
 
 def _draw_peer_links(design: Design, layout: PictureLayout) -> Iterable[str]:
     for row in layout.rows:
         reasons = peer_reasons(design, row.component)
-        hosts = [member.host for member in design.of(row.component)]
+        hosts = [member.host for member in design.members_of(row.component)]
         if reasons and len(hosts) > 1:
             title = f"{row.component} among themselves: {', '.join(reasons)}"
             yield path(peer_path(layout, row.component, hosts), "peer", title)
@@ -210,7 +210,7 @@ def _draw_peer_links(design: Design, layout: PictureLayout) -> Iterable[str]:
 
 def _link_curves(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
     drawn_links = drawable_links(layout, collect_links(design))
-    box_ports = assign_ports(layout, drawn_links)
+    box_ports = assign_attachment_points(layout, drawn_links)
     unavailable_members = {member for member, reading in readings.items() if reading.state in _NO_ANSWER}
     pairs = group_by_key(((link.client, link.server), link) for link in drawn_links)
     for (client, server), pair_links in pairs.items():
@@ -282,7 +282,7 @@ def _draw_chip(member: Member, box: Box, reading: Reading | None) -> str:
     state = f" {reading.state_label}" if reading else ""
     return group(
         rect(box, f"chip{state}", box.height / 2),
-        text(box.middle + (6 if reading else 0), box.y + 15, member.component, "chip-name", "middle"),
+        text(box.centre_x + (6 if reading else 0), box.y + 15, member.component, "chip-name", "middle"),
         _draw_reading_symbol(box.x + 11, box.y + 11, reading),
         title=_member_tooltip(member, reading),
         data_member=xml(member.name),

@@ -17,7 +17,7 @@ _GAP = 2
 def topology_text(design: Design, width: int = WIDTH) -> str:
     """Return the picture as text, no wider than ``width`` unless long names prevent that."""
     row_order = row_components(design)
-    boxes = [_zone_box(design, zone, row_order) for zone in zones(design)]
+    boxes = [_zone_box(design, zone, row_order) for zone in list_zones(design)]
     parts = [
         [_title(design), f"promised: {format_promises(design.spec.promises)}"],
         _entry_lines(design),
@@ -41,7 +41,7 @@ def format_spread(design: Design) -> str:
     """Format the number of hosts, and of zones if the cluster file names any."""
     hosts = counted(len(design.spec.hosts), "host")
     has_named_zones = any(host.zone != host.name for host in design.spec.hosts)
-    return f"{hosts} in {counted(len(zones(design)), 'zone')}" if has_named_zones else hosts
+    return f"{hosts} in {counted(len(list_zones(design)), 'zone')}" if has_named_zones else hosts
 
 
 def format_promises(promises: Promises) -> str:
@@ -51,7 +51,7 @@ def format_promises(promises: Promises) -> str:
     return f"writes back within {promises.rto_s:g} s, {loss} (maximum {promises.durability.value})"
 
 
-def zones(design: Design) -> tuple[str, ...]:
+def list_zones(design: Design) -> tuple[str, ...]:
     """Return the failure domains, sorted."""
     return tuple(sorted({host.zone for host in design.spec.hosts}))
 
@@ -84,7 +84,7 @@ def _zone_box(design: Design, zone: str, row_order: tuple[str, ...]) -> list[str
 
 
 def _host_lines(design: Design, host: Host, row_order: tuple[str, ...]) -> list[str]:
-    components = {member.component for member in design.on(host.name)}
+    components = {member.component for member in design.members_on(host.name)}
     component_lines = [f"  {name}" for name in row_order if name in components]
     system_names = [name for name in system_components(design) if name in components]
     return [

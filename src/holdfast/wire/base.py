@@ -33,7 +33,7 @@ class RefusedError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """The SSH connection settings of a machine. ``known_keys`` is the file of previously seen host keys.
+    """The SSH connection settings of a machine. ``known_keys_file`` is the file of previously seen host keys.
 
     - ``host``: the host's name in the cluster file.
     - ``address``: its cluster address, under which its host key is stored.
@@ -52,19 +52,19 @@ class Address:
     address: str
     port: int
     user: str
-    key: Path | None
-    known_keys: Path
+    key_file: Path | None
+    known_keys_file: Path
     keepalive_timeout_s: float = 15.0
     allowed_keys: tuple[str, ...] = ()
-    name: str = ""
-    jump: str = ""
+    ssh_name: str = ""
+    jump_host: str = ""
     host_key: str = ""
     in_lab: bool = False
 
     @property
     def destination(self) -> str:
         """The destination argument for ``ssh``."""
-        return self.name or self.address
+        return self.ssh_name or self.address
 
     def __str__(self) -> str:
         return f"{self.host} ({self.destination})"

@@ -46,8 +46,8 @@ class _Pool:
 
     session: "aiohttp.ClientSession"
     created_s: float
-    users: int = 0
-    retired: bool = False
+    active_requests: int = 0
+    is_retired: bool = False
 
 
 @dataclass(slots=True)
@@ -66,8 +66,8 @@ class HttpClient:
     ca: Path | None = None
     connect_timeout_s: float = 1.0
     renewal_s: float = 1.0
-    name: str = ""
-    connections: int = 0
+    host_header: str = ""
+    max_connections: int = 0
     _tls: ssl.SSLContext | bool = field(init=False, repr=False)
     _pool: _Pool | None = field(init=False, default=None, repr=False)
 
@@ -111,22 +111,22 @@ class HttpClient:
     @contextlib.asynccontextmanager
     async def _borrow_session(self) -> AsyncIterator["aiohttp.ClientSession"]:
         pool = self._pool = self._pool or self._new_pool()
-        pool.users += 1
+        pool.active_requests += 1
         try:
             yield pool.session
         except (NotSentError, UnansweredError):
             self._retire(pool)
             raise
         finally:
-            pool.users -= 1
-            if pool.retired and not pool.users:
+            pool.active_requests -= 1
+            if pool.is_retired and not pool.active_requests:
                 await pool.session.close()
 
     def _retire(self, pool: _Pool) -> None:
         if time.monotonic() - pool.created_s < self.renewal_s:
             return
         # Other requests may still be using this pool. The last of them closes it.
-        pool.retired = True
+        pool.is_retired = True
         if self._pool is pool:
             self._pool = None
 
@@ -135,9 +135,9 @@ class HttpClient:
 
         session = aiohttp.ClientSession(
             base_url=self.base_url,
-            headers={"Host": self.name} if self.name else None,
+            headers={"Host": self.host_header} if self.host_header else None,
             # By default there is no limit, so a load test at a fixed rate never waits for its own earlier requests.
-            connector=aiohttp.TCPConnector(ssl=self._tls, limit=self.connections),
+            connector=aiohttp.TCPConnector(ssl=self._tls, limit=self.max_connections),
             timeout=aiohttp.ClientTimeout(total=None, sock_connect=self.connect_timeout_s),
             cookie_jar=aiohttp.DummyCookieJar(),
         )

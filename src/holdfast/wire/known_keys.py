@@ -24,7 +24,7 @@ class KnownKeys:
         """Return the key seen before at an address; "" for none."""
         return self._read().get(address, "")
 
-    def learn(self, address: str, key: str) -> None:
+    def store(self, address: str, key: str) -> None:
         """Store a machine's key, replacing any earlier one."""
         self._write(self._read() | {address: key})
 

@@ -90,7 +90,7 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
     """Open a session in autocommit mode. Raises NotSentError."""
     import aiomysql
 
-    limits = ", ".join(f"SESSION {name} = {value}" for name, value in address.limits)
+    limits = ", ".join(f"SESSION {name} = {value}" for name, value in address.session_settings)
     try:
         async with asyncio.timeout(timeout_s):
             connection = await aiomysql.connect(

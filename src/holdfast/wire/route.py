@@ -50,7 +50,7 @@ def find_route(address: Address) -> Route:
     # Read again, because a ProxyCommand may refer to the user and the port.
     config = _read_ssh_config(address, user, port)
     hostname = str(config.get("Hostname") or address.destination)
-    settings = [("ProxyJump", address.jump)] if address.jump else config.items()
+    settings = [("ProxyJump", address.jump_host)] if address.jump_host else config.items()
     match next(((name, value) for name, value in settings if name in _PROXY_KEYWORDS), None):
         case ("ProxyJump", str(hops)):
             return Route(hostname, port, user, _jump_command(hops, hostname, port))

@@ -29,7 +29,7 @@ class SqlAddress:
     user: str
     password: str = field(repr=False)
     ca: Path
-    limits: tuple[tuple[str, str], ...] = ()
+    session_settings: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +163,7 @@ def _connection_parameters(address: SqlAddress) -> dict[str, Any]:
         "sslrootcert": str(address.ca),
         "gssencmode": "disable",
         "application_name": "holdfast",
-        "options": " ".join(f"-c {name}={value}" for name, value in address.limits),
+        "options": " ".join(f"-c {name}={value}" for name, value in address.session_settings),
     }
 
 

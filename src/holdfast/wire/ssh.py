@@ -48,11 +48,11 @@ def is_trusted(address: Address, key: HostKey) -> bool:
     If the cluster file gives a fingerprint, the key must match it. Otherwise the key must match the stored one, or be
     the first key seen at that address.
     """
-    known_keys = KnownKeys(address.known_keys)
+    known_keys = KnownKeys(address.known_keys_file)
     if address.host_key and address.host_key != key.fingerprint:
         return False
     if address.host_key and known_keys.get(address.address) != key.line:
-        known_keys.learn(address.address, key.line)
+        known_keys.store(address.address, key.line)
     return known_keys.accepts(address.address, key.line)
 
 
@@ -245,9 +245,9 @@ def format_ssh_command(address: Address, command: Sequence[str]) -> str:
     route = find_route(address)
     options = {
         "-F": "none" if address.in_lab else "",
-        "-J": address.jump,
+        "-J": address.jump_host,
         "-p": str(route.port) if route.port != 22 else "",
-        "-i": str(address.key or ""),
+        "-i": str(address.key_file or ""),
     }
     option_args = (argument for option in options.items() if option[1] for argument in option)
     as_root = ("sudo",) if route.user != "root" else ()
@@ -280,7 +280,7 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
         raise WireError(f"{address}: SSH refuses the key of user {route.user}{hint}") from None
     except asyncssh.KeyImportError as error:
         raise WireError(
-            f"{address}: {address.key or 'an IdentityFile'} is not a usable private key: {error}"
+            f"{address}: {address.key_file or 'an IdentityFile'} is not a usable private key: {error}"
         ) from error
     except (asyncssh.Error, OSError) as error:
         file = f"{error.filename}: " if isinstance(error, OSError) and error.filename else ""
@@ -292,7 +292,7 @@ def _host_key_algorithms(address: Address) -> str | tuple[()]:
 
     Ed25519 is preferred, unless version 0.1 stored a key of another type; then the library's default order applies.
     """
-    key_type = KnownKeys(address.known_keys).get(address.address).partition(" ")[0]
+    key_type = KnownKeys(address.known_keys_file).get(address.address).partition(" ")[0]
     return _ED25519_FIRST if address.host_key or key_type in ("", "ssh-ed25519") else ()
 
 
@@ -302,8 +302,8 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
         "username": route.user,
         "config": None if address.in_lab else (),
     }
-    if address.key:
-        login |= {"client_keys": [str(address.key)], "agent_path": None}
+    if address.key_file:
+        login |= {"client_keys": [str(address.key_file)], "agent_path": None}
     elif (identity_paths := find_identity_files(address, route)) is not None:
         # A key with a passphrase is left to the agent.
         login |= {"client_keys": identity_paths, "ignore_encrypted": True}

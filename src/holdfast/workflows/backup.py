@@ -5,7 +5,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from holdfast.model.errors import UsageError
-from holdfast.model.storage import folder_of
+from holdfast.model.storage import offsite_folder_of
 from holdfast.model.warnings import Code
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
@@ -22,13 +22,13 @@ def resolve_source_folder(cluster: Cluster, source: str) -> str:
     if not source:
         return ""
     spec = cluster.design.spec
-    if not folder_of(spec):
+    if not offsite_folder_of(spec):
         raise UsageError("--from needs s3 or sftp in the backup layer: backups on hosts are local to their site")
     names = [site.name for site in spec.sites]
     if source not in names and not source.isdecimal():
         raise UsageError(f"--from takes {' or '.join((*names, 'the number of a removed site, such as 1'))}")
-    folder = folder_of(spec.at(source) if source in names else replace(spec, site_number=int(source)))
-    return "" if folder == folder_of(spec.at(site_in_charge(cluster))) else folder
+    folder = offsite_folder_of(spec.at(source) if source in names else replace(spec, site_number=int(source)))
+    return "" if folder == offsite_folder_of(spec.at(site_in_charge(cluster))) else folder
 
 
 def take_backups(cluster: Cluster, yes: bool) -> None:
@@ -42,7 +42,9 @@ def take_backups(cluster: Cluster, yes: bool) -> None:
     corrupt_members = frozenset(
         member for member, reading in readings.items() if Code.DATA_CORRUPT in reading.warnings
     )
-    operation = plan_backup(design, datetime.now(UTC), cluster.without, leaders=leaders, corrupt=corrupt_members)
+    operation = plan_backup(
+        design, datetime.now(UTC), cluster.excluded_hosts, leaders=leaders, corrupt_members=corrupt_members
+    )
     show_and_perform(cluster, operation, yes)
 
 

@@ -40,7 +40,7 @@ def apply_plan(
     if not skip_preflight:
         require_preflight_pass(cluster, plan)
     refuse_takeovers(plan, take_over)
-    if not plan.empty:
+    if not plan.is_empty:
         is_first_apply = cluster.vault.is_new
         perform(cluster, Operation(command, (plan,)), yes, take_over)
         say(f"done: cluster {spec.name} is at design {cluster.design.name}. Next: holdfast status")
@@ -91,7 +91,7 @@ def _store_first_release(cluster: Cluster) -> None:
     new_sources = [source for source in cluster.design.spec.sources.values() if not releases.history(source.name)]
     for source in new_sources:
         store_release(cluster.file, cluster.design.spec, source)
-    releases.pin({source.name: source.digest for source in new_sources})
+    releases.select_releases({source.name: source.digest for source in new_sources})
 
 
 def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
@@ -131,7 +131,7 @@ def build_missing_artifacts(cluster: Cluster) -> None:
     """Build on a server the release artifacts that the design needs and that are missing. Raises RunError."""
     file, spec, releases = cluster.file, cluster.design.spec, Releases.beside(cluster.file)
     for source in spec.sources.values():
-        missing_digests = releases.missing(source.digest)
+        missing_digests = releases.missing_digests(source.digest)
         recipe = recipe_of(file, spec, source) if missing_digests else None
         if recipe and not set(missing_digests).isdisjoint(recipe.built_digests(source.digest)):
             _require_unchanged_source(file, spec, source)
@@ -148,7 +148,7 @@ def remove_from_servers(cluster: Cluster, yes: bool) -> None:
         raise RunError(
             f"{file} lists different hosts from the cluster's: apply it or undo the edit; nothing was removed"
         )
-    show(removal_lines(design, cluster.without))
+    show(removal_lines(design, cluster.excluded_hosts))
     confirm(f"Stop cluster {design.spec.name} and remove it from its servers?", yes)
     with on_interrupt("run holdfast remove again to continue, or holdfast apply to start the cluster again"):
         asyncio.run(cluster.remove())

@@ -46,12 +46,12 @@ def source_findings(file: Path, design: Design) -> Iterator[Finding]:
 
     A finding that occurs more than `MAX_REPEATED_FINDINGS` times is reported only once, with a count.
     """
-    groups = group_by_key(((finding.what, finding.remedy), finding) for finding in _scan_sources(file, design))
+    groups = group_by_key(((finding.message, finding.remedy), finding) for finding in _scan_sources(file, design))
     for first, *duplicates in groups.values():
         if len(duplicates) < MAX_REPEATED_FINDINGS:
             yield from (first, *duplicates)
         else:
-            yield replace(first, what=f"{first.what} (and in {len(duplicates)} more places)")
+            yield replace(first, message=f"{first.message} (and in {len(duplicates)} more places)")
 
 
 def _scan_sources(file: Path, design: Design) -> Iterator[Finding]:

@@ -113,7 +113,7 @@ def without_standby(cluster: Cluster) -> Cluster:
     """Return a cluster that leaves out the hosts of its standby site, if it has one. Raises RunError."""
     site = site_in_charge(cluster)
     standby_hosts = {host.name for host in cluster.design.spec.hosts if host.site != site}
-    return replace(cluster, without=cluster.without | standby_hosts) if standby_hosts else cluster
+    return replace(cluster, excluded_hosts=cluster.excluded_hosts | standby_hosts) if standby_hosts else cluster
 
 
 async def keep_open(wire: Wire) -> None:
@@ -150,15 +150,15 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     if is_lab(file):
         # Only the lab's own key is offered. While the lab is off, its addresses may lead to real servers.
         name = server.public if uses_public_addresses(folder) else ""
-        return replace(address, key=folder / FOLDER / LAB_KEY_FILE, in_lab=True, name=name)
+        return replace(address, key_file=folder / FOLDER / LAB_KEY_FILE, in_lab=True, ssh_name=name)
     return replace(
         address,
         user=spec.ssh.user if spec.ssh.has_explicit_user else "",
-        key=folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else None,
+        key_file=folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else None,
         # An operator must log in with one of the listed keys to apply the list, so nobody can lock themselves out.
         allowed_keys=tuple(spec.ssh.operators.values()),
-        name=server.ssh or server.public,
-        jump=spec.ssh.jump,
+        ssh_name=server.ssh or server.public,
+        jump_host=spec.ssh.jump,
         host_key=server.host_key,
     )
 
@@ -176,7 +176,7 @@ def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
     """
     if not is_lab(file) or uses_public_addresses(file.resolve().parent):
         return ()
-    addresses = (*(host.public for host in spec.hosts), *(site.entry.vip for site in spec.by_site))
+    addresses = (*(host.public for host in spec.hosts), *(site.edge.vip for site in spec.by_site))
     networks = [site.network for site in spec.by_site]
     return tuple(
         address

@@ -36,7 +36,7 @@ MAX_PROGRESS_WIDTH = 72
 
 def run_demo(file: Path, design: Design, timeout_s: float) -> DemoResult:
     """Start the lab, set the cluster up, and cut the power of the database's leader. Raises RunError, LabError."""
-    if not design.spec.entry.vip:
+    if not design.spec.edge.vip:
         raise RunError(f"{file}: the demo connects to the floating address; give the edge layer a vip")
     lab = new_lab(file, design)
     say(f"1/3 starting {counted(len(design.spec.hosts), 'machine')}")
@@ -57,10 +57,10 @@ def _apply_quietly(cluster: Cluster) -> None:
 
     plan = asyncio.run(cluster.plan())
     require_all_hosts(plan, "nothing was changed")
-    if plan.empty and not plan.unfinished:
+    if plan.is_empty and not plan.unfinished:
         return
     try:
-        perform(replace(cluster, tell=show_event), Operation("apply", (plan,)), yes=True)
+        perform(replace(cluster, on_event=show_event), Operation("apply", (plan,)), yes=True)
     finally:
         progress.end()
 

@@ -81,7 +81,7 @@ class _RoundTrip:
         unreachable_hosts = frozenset(
             member.host for member, reading in readings.items() if reading.facts == UNREACHABLE
         )
-        cluster = _with_start_callback(replace(self.cluster, without=unreachable_hosts), on_start)
+        cluster = _with_start_callback(replace(self.cluster, excluded_hosts=unreachable_hosts), on_start)
         await cluster.carry_out(plan_site_switch(design, other_site, self.is_failover, readings))
 
     async def switch_back(self) -> None:
@@ -152,7 +152,7 @@ class _ApplicationMaintenance:
 
     async def _require_applied(self) -> None:
         plan = await self._plan(self.design, RESTART_TIMEOUT_S)
-        if not plan.empty:
+        if not plan.is_empty:
             raise RunError("there are other changes to make first: holdfast apply")
 
     async def _plan(self, design: Design, gate_timeout_s: float) -> Plan:
@@ -165,7 +165,7 @@ class _ApplicationMaintenance:
         self, design: Design, gate_timeout_s: float, verb: str, on_start: ChangeCallback = lambda: None
     ) -> None:
         plan = await self._plan(design, gate_timeout_s)
-        if not plan.empty:
+        if not plan.is_empty:
             await _with_start_callback(cluster_of(self.file, design, gate_timeout_s), on_start).apply(plan, verb)
 
     def _design_with_sources(self, populate: Callable[[str, Path], None]) -> Design:
@@ -195,15 +195,15 @@ def _with_start_callback(cluster: Cluster, on_start: ChangeCallback) -> Cluster:
 
     def tell(event: Event) -> None:
         on_start()
-        cluster.tell(event)
+        cluster.on_event(event)
 
-    return replace(cluster, tell=tell)
+    return replace(cluster, on_event=tell)
 
 
 async def _switch_over(cluster: Cluster, members: tuple[Member, ...]) -> None:
     design = cluster.design
     site = find_site_in_charge(await cluster.observe(find_term_keepers(design))) if design.spec.sites else ""
-    site_members = design.at(site).of(members[0].component)
+    site_members = design.at(site).members_of(members[0].component)
     await cluster.carry_out(
         make_switchover_operation(design, members[0].component, "", await cluster.observe(site_members))
     )

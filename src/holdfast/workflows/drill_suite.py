@@ -26,9 +26,9 @@ from holdfast.host import files
 from holdfast.model.errors import Exit, UsageError
 from holdfast.runner.errors import RunError
 from holdfast.runner.runs import RESULT_FILES, Run
-from holdfast.views.report.html import html
-from holdfast.views.report.junit import junit
-from holdfast.views.report.markdown import markdown
+from holdfast.views.report.html import render_html
+from holdfast.views.report.junit import render_junit
+from holdfast.views.report.markdown import render_markdown
 from holdfast.views.report.terminal import drill_summary_lines
 from holdfast.views.svg import topology_svg
 from holdfast.views.terminal import read_answer, show
@@ -194,11 +194,15 @@ LIMITS = (
 
 def _write_proof(run: Run, proof: Proof) -> None:
     run.write(RESULT_FILES["prove"], as_json(proof))
-    for name, text in (("report.md", markdown(proof)), ("report.html", html(proof)), ("junit.xml", junit(proof))):
+    for name, text in (
+        ("report.md", render_markdown(proof)),
+        ("report.html", render_html(proof)),
+        ("junit.xml", render_junit(proof)),
+    ):
         run.write_text(name, text)
 
 
-def exit_code(verdict: Verdict) -> Exit:
+def exit_code_for(verdict: Verdict) -> Exit:
     """Return the exit code for a verdict."""
     return {Verdict.KEPT: Exit.OK, Verdict.BROKEN: Exit.UNSAFE, Verdict.UNKNOWN: Exit.UNKNOWN}[verdict]
 

@@ -10,7 +10,7 @@ from holdfast.host import files
 from holdfast.host.packing import retry_on_deleted_files
 from holdfast.model.errors import UsageError
 from holdfast.model.progress import Progress, ProgressMeter, format_decimal_size
-from holdfast.model.spec import SiteOptions
+from holdfast.model.spec import ApplicationOptions
 from holdfast.moving.database import Database, find_database, has_database
 from holdfast.moving.export import DUMP_FILE, FILES_FILE, make_portable, pack_command, stream_compressed
 from holdfast.moving.uploads import find_upload_folders, measure_archive
@@ -28,13 +28,13 @@ def export_application(cluster: Cluster, app: str, folder: Path) -> None:
     design = cluster.design
     layer = resolve_application(cluster.file, design.spec, app)
     database = find_database(design, layer) if has_database(design, layer) else None
-    folders = SiteOptions.of(design.spec.layers[layer]).files
+    folders = ApplicationOptions.of(design.spec.layers[layer]).files
     if not database and not folders:
         raise UsageError(f"layer {layer} has neither a database nor files: there is nothing to export")
     if folder.exists() and any(folder.iterdir()):
         raise UsageError(f"{folder} is not empty: name a new folder")
     cluster = without_standby(cluster)
-    with files.scratch(folder.resolve().parent) as scratch_folder:
+    with files.temporary_folder(folder.resolve().parent) as scratch_folder:
         if database:
             _export_database(cluster, database, scratch_folder / DUMP_FILE)
         if folders:
@@ -60,7 +60,7 @@ def _export_files(cluster: Cluster, layer: str, folders: Sequence[str], target: 
     locations = find_upload_folders(cluster.design, layer, folders[0])
     commands = {location.member.host: pack_command(location, folders) for location in locations}
     host = retry_on_deleted_files(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
-    say(f"{target.name}: {counted(measure_archive(target).files, 'file')}")
+    say(f"{target.name}: {counted(measure_archive(target).file_count, 'file')}")
     unshared_folders = [
         folder for folder in folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared
     ]

@@ -28,7 +28,7 @@ def collect_facts(cluster: Cluster) -> ChecklistFacts:
         status=lambda: asyncio.run(cluster.status(thorough=True)),
         plan=lambda: asyncio.run(cluster.plan()),
         backups=cache(lambda: asyncio.run(active_cluster().backups(thorough=True))),
-        expected_backups=lambda: expected_backups(design, active_cluster().without),
+        expected_backups=lambda: expected_backups(design, active_cluster().excluded_hosts),
         canaries=lambda: asyncio.run(try_canaries(active_cluster())),
         handshakes=lambda: _handshakes(cluster),
     )

@@ -13,7 +13,7 @@ from holdfast.design.design import Design
 from holdfast.design.planning.reading import load_answers
 from holdfast.model.dump import DumpContents
 from holdfast.model.errors import UsageError
-from holdfast.model.spec import SiteOptions
+from holdfast.model.spec import ApplicationOptions
 from holdfast.model.terms import HttpTerms
 from holdfast.moving import transfer
 from holdfast.moving.database import (
@@ -27,7 +27,7 @@ from holdfast.moving.database import (
     require_free_space,
     run_script,
 )
-from holdfast.moving.inventory import count
+from holdfast.moving.inventory import measure_folder
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import (
     FileTree,
@@ -35,7 +35,7 @@ from holdfast.moving.uploads import (
     Size,
     UploadFolder,
     assign_to_folders,
-    examine,
+    examine_uploads,
     find_distinct_folders,
     find_upload_folders,
     open_file_tree,
@@ -85,7 +85,7 @@ class FilesImport:
     """Files to import and their target folders."""
 
     tree: FileTree
-    places: tuple[UploadFolder, ...]
+    target_folders: tuple[UploadFolder, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,10 +99,10 @@ class ExistingData:
 
     tables: str
     folders: tuple[str, ...]
-    lacking: tuple[str, ...] = ()
+    tables_not_in_dump: tuple[str, ...] = ()
 
     @property
-    def words(self) -> tuple[str, ...]:
+    def descriptions(self) -> tuple[str, ...]:
         """One sentence for the database, and one for each folder."""
         return tuple(filter(None, (self.tables, *self.folders)))
 
@@ -114,7 +114,7 @@ class ImportResult:
     ``files`` maps each location to the size that was sent and the size that arrived.
     """
 
-    loaded: LoadResult = field(default_factory=lambda: LoadResult({}))
+    load_result: LoadResult = field(default_factory=lambda: LoadResult({}))
     files: dict[str, tuple[Size, Size]] = field(default_factory=dict)
     dump_s: float = 0.0
     files_s: float = 0.0
@@ -139,7 +139,7 @@ def import_site(
         answers = load_answers(file)
         app_answers = answers if len(design.spec.of_kind("app")) == 1 else None
         dump_bytes, upload_bytes = _sizes(dump_import, uploads)
-        upload_size = Size(sum(upload.tree.size.files for upload in uploads), upload_bytes)
+        upload_size = Size(sum(upload.tree.size.file_count for upload in uploads), upload_bytes)
         move = estimate_move(layer, read_run_records(file), app_answers, dump_bytes, upload_size)
         show_plain(wrap_blocks(move_plan(design, layer, move, answers)).removesuffix("\n"))
         if dump_import or uploads:
@@ -157,14 +157,16 @@ def run_import(
     """Confirm, import, and open the application. Raises UsageError, DumpError, RunError and WireError."""
     design = cluster.design
     old_data = asyncio.run(_inspect_target(cluster, dump_import, files))
-    if old_data.words and not replace:
-        raise UsageError("\n".join((*old_data.words, "nothing was changed; --replace overwrites all of this")))
-    for description in old_data.words:
+    if old_data.descriptions and not replace:
+        raise UsageError("\n".join((*old_data.descriptions, "nothing was changed; --replace overwrites all of this")))
+    for description in old_data.descriptions:
         say(f"{description}: they will be deleted")
     _warn_of_dropped_tables(old_data)
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
     # The cluster is not locked during the prompt, so check again.
-    if not yes and len(asyncio.run(_inspect_target(cluster, dump_import, files)).words) > len(old_data.words):
+    if not yes and len(asyncio.run(_inspect_target(cluster, dump_import, files)).descriptions) > len(
+        old_data.descriptions
+    ):
         raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the same command to see which")
     with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
         if dump_import and old_data.tables and design.spec.of_kind("backup"):
@@ -192,8 +194,8 @@ def run_import(
 
 def is_closed(design: Design, layer: str) -> bool:
     """Return whether an application keeps visitors out until its import."""
-    offers = design.declarations[design.of(design.member_name_for(layer))[0]].offers
-    return any(isinstance(offer.terms, HttpTerms) and offer.terms.closed for offer in offers)
+    offers = design.declarations[design.members_of(design.member_name_for(layer))[0]].offers
+    return any(isinstance(offer.terms, HttpTerms) and offer.terms.awaits_import for offer in offers)
 
 
 def _open_to_visitors(cluster: Cluster, layer: str, yes: bool) -> None:
@@ -211,19 +213,19 @@ def _dry_run(file: Path, design: Design, dump_import: DumpImport | None, files: 
         return
     cluster = cluster_of(file, design)
     old_data = asyncio.run(_inspect_target(cluster, dump_import, files))
-    for description in old_data.words:
+    for description in old_data.descriptions:
         say(f"{description}: the import needs --replace")
     _warn_of_dropped_tables(old_data)
     if dump_import:
         with on_interrupt("the application's data was not changed"):
-            loaded = asyncio.run(_import_dump(cluster, dump_import, bool(old_data.tables), trial=True)).loaded
+            loaded = asyncio.run(_import_dump(cluster, dump_import, bool(old_data.tables), trial=True)).load_result
         _report_result(dump_import, ImportResult(loaded))
         say("the database took the whole dump in a trial, which is removed again")
 
 
 def _warn_of_dropped_tables(old_data: ExistingData) -> None:
-    if old_data.lacking:
-        names = ", ".join(old_data.lacking)
+    if old_data.tables_not_in_dump:
+        names = ", ".join(old_data.tables_not_in_dump)
         say(f"not in the dump, so --replace deletes them and nothing takes their place: {names}")
 
 
@@ -237,7 +239,7 @@ def _back_up_data(cluster: Cluster, layer: str) -> None:
         repository for repository in asyncio.run(cluster.backups(thorough=True)) if repository.database == layer
     ]
     if all(repository.unrestorable_reason for repository in repositories):
-        steps = plan_backup(cluster.design, datetime.now(UTC), cluster.without).steps
+        steps = plan_backup(cluster.design, datetime.now(UTC), cluster.excluded_hosts).steps
         show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
     say(f"the present tables are in the backups: holdfast restore --layer {layer} --to {moment}")
@@ -246,7 +248,9 @@ def _back_up_data(cluster: Cluster, layer: str) -> None:
 def _back_up_files(cluster: Cluster, layer: str) -> None:
     """Back up the application's files now, because the last hourly backup lacks the newest ones. Raises RunError."""
     spec = cluster.design.spec
-    excluded_hosts = cluster.without | {host.name for host in spec.hosts if host.name not in spec.layers[layer].hosts}
+    excluded_hosts = cluster.excluded_hosts | {
+        host.name for host in spec.hosts if host.name not in spec.layers[layer].hosts
+    }
     steps = plan_backup(cluster.design, datetime.now(UTC), excluded_hosts, only_files=True).steps
     show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
@@ -265,11 +269,11 @@ def read_dump(dump: Path, database: Database) -> DumpImport:
 
 def _find_uploads(design: Design, layer: str, path: Path, into: str) -> dict[str, OldUploads]:
     """Map each target folder to its uploads. Raises UsageError if the target is ambiguous."""
-    app_folders = SiteOptions.of(design.spec.layers[layer]).files
+    app_folders = ApplicationOptions.of(design.spec.layers[layer]).files
     if app_folders[1:] and not into and (by_folder := assign_to_folders(path, app_folders)):
         return by_folder
     folder = find_upload_folders(design, layer, into)[0].folder
-    return {folder: examine(path, folder)}
+    return {folder: examine_uploads(path, folder)}
 
 
 @contextmanager
@@ -281,9 +285,9 @@ def prepare_files(
         imports = []
         for folder, old_uploads in uploads.items():
             transfer.require_copy_tool()
-            say(f"{old_uploads.path}: {counted(old_uploads.size.files, 'file')} for {folder}")
-            if old_uploads.links:
-                say(f"left out, as links or special files: {format_list(old_uploads.links)}")
+            say(f"{old_uploads.path}: {counted(old_uploads.size.file_count, 'file')} for {folder}")
+            if old_uploads.skipped_names:
+                say(f"left out, as links or special files: {format_list(old_uploads.skipped_names)}")
             tree = cleanup.enter_context(open_file_tree(old_uploads, file.resolve().parent / FOLDER))
             imports.append(FilesImport(tree, find_upload_folders(design, layer, folder)))
         yield imports
@@ -334,12 +338,14 @@ async def _inspect_target(
                     }
                     tables_not_in_dump = [clean(name) for name in names if name.replace('"', "") not in dumped_names]
         # Check space first: comparing folders writes a marker, which fails less clearly on a full disk.
-        await transfer.require_space(fleet, [(target, upload.tree) for upload in files for target in upload.places])
+        await transfer.require_space(
+            fleet, [(target, upload.tree) for upload in files for target in upload.target_folders]
+        )
         for upload in files:
-            for target in await find_distinct_folders(fleet, upload.places):
-                if (size := await count(fleet.wires[target.member.host], target)).files:
+            for target in await find_distinct_folders(fleet, upload.target_folders):
+                if (size := await measure_folder(fleet.wires[target.member.host], target)).file_count:
                     folders.append(
-                        f"folder {target.folder} on {target.member.host} has {counted(size.files, 'file')}"
+                        f"folder {target.folder} on {target.member.host} has {counted(size.file_count, 'file')}"
                     )
     return ExistingData(tables, tuple(folders), tuple(tables_not_in_dump))
 
@@ -358,10 +364,12 @@ async def _import_dump(cluster: Cluster, dump_import: DumpImport, replace: bool,
 async def _import_files(cluster: Cluster, files: FilesImport, result: ImportResult) -> None:
     async with cluster.hold_lock(COMMAND) as fleet:
         begun_s, size = time.monotonic(), files.tree.size
-        for target in await find_distinct_folders(fleet, files.places):
+        for target in await find_distinct_folders(fleet, files.target_folders):
             wire, location = fleet.wires[target.member.host], f"in {target.folder} on {target.member.host}"
             changed_tree = await transfer.find_changed_files(wire, target, files.tree)
-            say(f"{changed_tree.size.files:,} of {counted(size.files, 'file')} are new or changed {location}")
+            say(
+                f"{changed_tree.size.file_count:,} of {counted(size.file_count, 'file')} are new or changed {location}"
+            )
             await transfer.deliver(wire, target, changed_tree, transfer.Reporter(_progress_callback, say))
             result.files[location] = size, await transfer.publish(wire, target, files.tree, changed_tree)
         result.files_s += time.monotonic() - begun_s
@@ -369,12 +377,12 @@ async def _import_files(cluster: Cluster, files: FilesImport, result: ImportResu
 
 def _report_result(dump_import: DumpImport | None, result: ImportResult) -> None:
     """Report the imported rows and files. Raises RunError if the counts differ from those sent."""
-    dump_rows, loaded_rows = dump_import.contents.rows if dump_import else {}, result.loaded.rows
+    dump_rows, loaded_rows = dump_import.contents.rows if dump_import else {}, result.load_result.rows
     sent_rows = {table: rows for table, rows in dump_rows.items() if table in loaded_rows}
     show(arrival_lines(DumpContents(sent_rows) if dump_import else None, loaded_rows, result.files))
     for table in (name for name in dump_rows if dump_rows[name] and name not in loaded_rows):
         say(f"left out, as the table belongs to an extension: {counted(dump_rows[table], 'row')} of {table}")
-    for statement in result.loaded.refused:
+    for statement in result.load_result.refused_parts:
         say(f"the database rejected this statement, and imported the rest: {statement}")
     if sent_rows != loaded_rows:
         raise RunError("the tables have other numbers of rows than the dump; do its triggers add or remove some?")

@@ -36,7 +36,7 @@ WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
 SAMPLES = {"python": "main.py", "php": "{root}/index.php", "static": "{root}/index.html", "node": "server.js"}
 SAMPLES["container"] = "Containerfile main.py"
 # A lab is suggested only for a cluster with at most this many hosts.
-LARGEST_LAB = 6
+MAX_LAB_HOSTS = 6
 
 
 def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_servers: Servers | None) -> bool:
@@ -65,7 +65,7 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
             given_servers = _previous_servers(file, answers)
         with _spec_errors_as_usage():
             proposal, text = propose(
-                answers, prices, slugify(answers.given.get("name", "")) or cluster_name(file), given_servers
+                answers, prices, slugify(answers.texts.get("name", "")) or cluster_name(file), given_servers
             )
     show(proposal_lines(proposal))
     say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init; or add --ask.")
@@ -93,7 +93,7 @@ def _save_answers(file: Path, answers: Answers) -> None:
 def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Servers | None) -> None:
     with _spec_errors_as_usage():
         spec = spec_of(text)
-    if spec.entry.announce and not (file.parent / TOKEN_FILE).exists():
+    if spec.edge.announce and not (file.parent / TOKEN_FILE).exists():
         raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
     file.write_text(first.add_stamp(text), encoding="utf-8")
     folders = {file.parent / name: app for name, app in first.app_folders(answers).items()}
@@ -102,7 +102,7 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
         if not folder.exists():
             _write_sample(folder, app.software.sample, app.layout.root)
     lab_commands = (
-        "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= LARGEST_LAB else "holdfast show design"
+        "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= MAX_LAB_HOSTS else "holdfast show design"
     )
     if not servers and answers is not DEFAULT_ANSWERS:
         say("It uses lab addresses. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
@@ -134,7 +134,7 @@ def _previous_servers(file: Path, answers: Answers) -> Servers | None:
         {host.name: host.external_address if spec.wireguard else host.address for host in site.hosts}
         for site in spec.by_site
     ]
-    servers = Servers(sites[0], spec.by_site[0].entry.vip or "", sites[1] if spec.sites else {})
+    servers = Servers(sites[0], spec.by_site[0].edge.vip or "", sites[1] if spec.sites else {})
     if servers.in_lab:
         return None
     public_addresses = {host.name: host.public for host in spec.hosts if host.public and not spec.wireguard}

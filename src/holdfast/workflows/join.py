@@ -59,7 +59,7 @@ def _trust_host_keys(file: Path, spec: Spec) -> None:
                 f"{HOST_KEYS_VARIABLE} has no key for {host_address}: run holdfast plan on your own "
                 "computer, and set it to your .holdfast/known_hosts.json again"
             )
-        KnownKeys(host_address.known_keys).learn(host_address.address, keys[host_address.address])
+        KnownKeys(host_address.known_keys_file).store(host_address.address, keys[host_address.address])
 
 
 def _candidate_keys(vault: Vault) -> Iterator[str]:

@@ -25,10 +25,10 @@ def check_topology(file: Path, spec: Spec, topology: Topology) -> None:
         raise UsageError(f"{file}: --network public has no private addresses: add `wireguard: true`")
     if topology is not Topology.PUBLIC and spec.wireguard:
         raise UsageError(f"{file}: with wireguard, hosts have public addresses only: use --network public")
-    announce = spec.entry.announce
+    announce = spec.edge.announce
     # The lab can imitate only a provider's API. If `announce` names a command or a name server, the real one is used.
     if announce and (topology is Topology.PLAIN or not announce.provider):
-        addresses = (announce.dns, *(site.entry.vip for site in spec.by_site), *(host.public for host in spec.hosts))
+        addresses = (announce.dns, *(site.edge.vip for site in spec.by_site), *(host.public for host in spec.hosts))
         if real_addresses := [address for address in addresses if address and IPv4Address(address).is_global]:
             raise UsageError(
                 f"{file}: {real_addresses[0]} is a real address, and announce would divert customers from the real "
@@ -75,7 +75,7 @@ def lab_of(file: Path, design: Design, bare: bool = False, topology: Topology | 
         machines=tuple(MachinePlan(host.name, host.address, "" if is_plain else host.public) for host in spec.hosts),
         packages=(*(() if bare else design.packages()), *(() if is_plain else guest.PACKAGES)),
         authorized_key=public_key,
-        reserved=tuple(site.entry.vip for site in spec.by_site if site.entry.vip),
+        reserved=tuple(site.edge.vip for site in spec.by_site if site.edge.vip),
         other_networks=tuple(str(site.network) for site in spec.sites[1:]),
         folder=str(folder),
         commands=() if bare else design.package_only_commands(),

@@ -40,21 +40,21 @@ class LoadOptions:
 
     app: str
     pages: tuple[str, ...]
-    within_s: float
-    failures: bool
+    latency_limit_s: float
+    with_failures: bool
     rate_per_s: float | None
     duration_s: float
 
 
 def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str, object], Page]:
     """Run a load test and record it. Return its results as JSON data and as text. Raises UsageError, RunError."""
-    latency_limit_s, rate_per_s = options.within_s, options.rate_per_s
+    latency_limit_s, rate_per_s = options.latency_limit_s, options.rate_per_s
     design = open_design(file)
     target = _target_application(file, design, options.app)
     environment = environment_of(file, design)
     confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
     # With --rate the floating address may move during the test, which requires new connections.
-    client = target.client if rate_per_s else replace(target.client, connections=CONNECTIONS, renewal_s=math.inf)
+    client = target.client if rate_per_s else replace(target.client, max_connections=CONNECTIONS, renewal_s=math.inf)
     visitors = Visitors(client, options.pages or (target.page,), latency_limit_s)
 
     async def measure() -> tuple[dict[str, object], Page]:
@@ -64,7 +64,7 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
                 tally = await _hold_rate(visitors, rate_per_s, options.duration_s)
                 results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": to_json_data(tally)}
                 return results, tally_lines(tally, workload, latency_limit_s)
-            capacities = await _measure(file, environment, visitors, options.failures)
+            capacities = await _measure(file, environment, visitors, options.with_failures)
             page = capacity_lines(capacities, workload, latency_limit_s)
             return {"visitors": workload, "capacity": list(map(to_json_data, capacities))}, page
         finally:
@@ -108,10 +108,10 @@ async def _hold_rate(visitors: Visitors, rate_per_s: float, duration_s: float) -
 async def _measure(file: Path, environment: Environment, visitors: Visitors, with_failures: bool) -> list[Capacity]:
     cluster = cluster_of(file, environment.design)
     async with CapacityTest(environment, visitors, cluster.status) as test:
-        capacities = [await test.find()]
+        capacities = [await test.find_capacity()]
         if with_failures:
             for host in environment.design.spec.hosts:
-                capacities.append(await test.find_without(host.name, max(1.0, capacities[0].per_s / 2)))
+                capacities.append(await test.find_capacity_without(host.name, max(1.0, capacities[0].per_s / 2)))
         return capacities
 
 

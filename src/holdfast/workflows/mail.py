@@ -18,13 +18,13 @@ from holdfast.workflows.clusters import resolve_application
 T = TypeVar("T")
 
 
-def select_for_retry(mails: Sequence[HostMail], named: bool) -> list[HostMail]:
+def select_for_retry(mails: Sequence[HostMail], include_held: bool) -> list[HostMail]:
     """Return the mails that may be sent again. Mail that is held as possible spam needs ``include_held``."""
-    excluded_states = (MailState.CAUGHT,) if named else (MailState.CAUGHT, MailState.HELD)
+    excluded_states = (MailState.CAUGHT,) if include_held else (MailState.CAUGHT, MailState.HELD)
     return [(host, mail) for host, mail in mails if mail.state not in excluded_states]
 
 
-def find_mails(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held: bool = False) -> list[HostMail]:
+def find_mails(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held_only: bool = False) -> list[HostMail]:
     """Return the queued mails that pass all filters. Raises UsageError for an unknown ID or application.
 
     The filters are ``ids``, the application ``app``, and ``held_only``. An empty filter matches every mail.
@@ -41,13 +41,17 @@ def find_mails(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held:
         for host, mail in queued_mails
         if (not ids or mail.id in ids)
         and app in ("", mail.application)
-        and (not held or mail.state is MailState.HELD)
+        and (not held_only or mail.state is MailState.HELD)
     ]
 
 
 def act_on_mails(cluster: Cluster, verb: str, mails: Sequence[HostMail]) -> str:
     """Have the relays show, retry or drop mails, and return their output. Raises RunError."""
-    return ask_relays(cluster, lambda relays: relays.act(verb, mails), {host for host, _ in mails}) if mails else ""
+    return (
+        ask_relays(cluster, lambda relays: relays.run_on_mails(verb, mails), {host for host, _ in mails})
+        if mails
+        else ""
+    )
 
 
 def ask_relays(cluster: Cluster, query: Callable[[Relays], Awaitable[T]], only_hosts: Container[str] = ()) -> T:

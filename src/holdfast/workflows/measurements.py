@@ -41,7 +41,7 @@ def estimate_move(
     data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb * answers.uploads_share_on_disk) if answers else (0, 0)
     return Move(
         _estimate_transfer(imports, "dump", dump_bytes, data_gb),
-        replace(_estimate_transfer(imports, "files", uploads.size_bytes, uploads_gb), files=uploads.files),
+        replace(_estimate_transfer(imports, "files", uploads.size_bytes, uploads_gb), file_count=uploads.file_count),
     )
 
 

@@ -24,7 +24,7 @@ from holdfast.model.errors import KnownError, UsageError
 from holdfast.moving import wordpress
 from holdfast.moving.database import find_database
 from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import examine
+from holdfast.moving.uploads import examine_uploads
 from holdfast.moving.wordpress import LAYER, SOURCE, DumpRewriter, MoveOptions, OldSite, Origin
 from holdfast.runner.transition import read_layout
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
@@ -114,7 +114,9 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
             say(f"{file} was edited, so it stays as it is: the servers and options of this command are ignored")
         return
     previous_options = _previous_options(file) if old_text else MoveOptions()
-    options = options.over(replace(previous_options, rehearsal=False) if replace_data else previous_options)
+    options = options.with_defaults(
+        replace(previous_options, is_rehearsal=False) if replace_data else previous_options
+    )
     if old_text and options.servers != previous_options.servers and read_layout(file.resolve().parent / FOLDER):
         raise UsageError(
             f"{file} runs on other servers. Omit the addresses, or remove its lab: sudo holdfast lab down"
@@ -123,7 +125,7 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
         options = replace(options, host=origin.hosts[0].partition(":")[0])
     if options.mail.get("password") and not (file.parent / PASSWORD_FILE).exists():
         _ask_password(file.resolve().parent / PASSWORD_FILE, options.mail["user"])
-    if previous_options.rehearsal and not options.rehearsal:
+    if previous_options.is_rehearsal and not options.is_rehearsal:
         # Close the site until the next import. Otherwise WordPress's cron would run on the rehearsal's old data.
         vault = Vault.beside(file)
         vault.forget_imports()
@@ -142,11 +144,11 @@ def _previous_options(file: Path) -> MoveOptions:
     except SpecError:
         return MoveOptions()
     spec, host = design.spec, _site_host(design)
-    servers = Servers({server.name: server.address for server in spec.hosts}, spec.entry.vip or "")
+    servers = Servers({server.name: server.address for server in spec.hosts}, spec.edge.vip or "")
     mail = spec.mail.model_dump(exclude_defaults=True) if spec.mail else {}
     real_servers = None if servers.in_lab else servers
     rehearsal = real_servers is not None and wordpress.REHEARSAL in file.read_text()
-    return MoveOptions(real_servers, "" if host == LAB_VIP else host, spec.entry.acme, mail, rehearsal)
+    return MoveOptions(real_servers, "" if host == LAB_VIP else host, spec.edge.acme, mail, rehearsal)
 
 
 def _ask_password(path: Path, user: str) -> None:
@@ -162,14 +164,14 @@ def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
         return
     changed_files = wordpress.copy_code(site, origin, source)
     say(f"{source}/ has the site's code, with new settings in {', '.join(changed_files)}")
-    if site.links:
-        say(f"left out, as links or special files: {format_list(site.links)}")
+    if site.skipped_names:
+        say(f"left out, as links or special files: {format_list(site.skipped_names)}")
     if site.backups:
         say(f"left out, as they look like backups; copy real downloads into {source}/: {format_list(site.backups)}")
-    if site.tools:
+    if site.tool_files:
         say(
             "left out, as your tools might run them; "
-            f"copy what the site needs into {source}/: {format_list(site.tools)}"
+            f"copy what the site needs into {source}/: {format_list(site.tool_files)}"
         )
     if wordpress.OBJECT_CACHE in site.names:
         say(f"left out, as it needs the old server's cache: {wordpress.OBJECT_CACHE}")
@@ -180,7 +182,7 @@ def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
 def _warn_of_old_address(site: OldSite, origin: Origin, host: str, source: Path) -> None:
     """List the files that mention the old host. Code is not rewritten: that could create a redirect loop."""
     old_host = origin.hosts[0]
-    if old_host != host and (paths := tuple(wordpress.find_mentions(source, site.code, old_host))):
+    if old_host != host and (paths := tuple(wordpress.find_mentions(source, site.code_files, old_host))):
         say(f"these files in {source}/ still name {old_host}: {format_list(paths)}")
 
 
@@ -196,12 +198,14 @@ def _import_data(file: Path, site: OldSite, dump_import: DumpImport, rewriter: D
     if not database.dumps.load_with_edits:
         raise KnownError(f"layer {database.layer} cannot hold the data of WordPress: its engine was changed")
     database = replace(database, dumps=replace(database.dumps, load=database.dumps.load_with_edits(rewriter)))
-    folders = filter(site.brings, _app_options(design)["files"])
-    uploads = {folder: examine(site.folder / folder, folder) for folder in folders}
+    folders = filter(site.has_files_to_import, _app_options(design)["files"])
+    uploads = {folder: examine_uploads(site.folder / folder, folder) for folder in folders}
     with prepare_files(file, design, LAYER, uploads) as file_imports:
         # Any data in a closed site is left from an interrupted attempt.
         run_import(cluster, LAYER, replace(dump_import, database=database), file_imports, replace=True, yes=yes)
-    say(f"the old address or folder was replaced in {counted(rewriter.changed.total(), 'value')}")
-    if rewriter.left:
-        values = counted(rewriter.left.total(), "value")
-        say(f"it was kept in {values} that a replacement would damage, in {format_list(tuple(rewriter.left))}")
+    say(f"the old address or folder was replaced in {counted(rewriter.changed_counts.total(), 'value')}")
+    if rewriter.skipped_counts:
+        values = counted(rewriter.skipped_counts.total(), "value")
+        say(
+            f"it was kept in {values} that a replacement would damage, in {format_list(tuple(rewriter.skipped_counts))}"
+        )

@@ -13,7 +13,7 @@ from holdfast.host import records
 from holdfast.lab.processes import find_running_machines
 from holdfast.model.errors import UsageError
 from holdfast.model.event import Event
-from holdfast.model.updates import Order, Pending
+from holdfast.model.updates import PatchOrder, PendingUpdates
 from holdfast.runner import patching
 from holdfast.runner.agent import HelperError
 from holdfast.runner.cluster import Cluster
@@ -43,11 +43,11 @@ class PatchOptions:
     - ``lists_folder``: a folder with vulnerability lists, which are otherwise downloaded.
     """
 
-    names: tuple[str, ...]
-    everything: bool
+    package_names: tuple[str, ...]
+    all_updates: bool
     rollback: bool
-    despite: tuple[str, ...]
-    lists: Path | None
+    ignored_apps: tuple[str, ...]
+    lists_folder: Path | None
     timeout_s: float
 
 
@@ -56,28 +56,28 @@ def patch_hosts(cluster: Cluster, options: PatchOptions, check_only: bool, yes: 
     file, rollback = cluster.file, options.rollback
     cluster = _with_reboots(cluster)
     ignored_apps = tuple(
-        resolve_application(file, cluster.design.spec, name, "--despite") for name in options.despite
+        resolve_application(file, cluster.design.spec, name, "--despite") for name in options.ignored_apps
     )
-    vuln_lists = VulnerabilityLists() if rollback else asyncio.run(load_newest_lists(file, options.lists))
+    vuln_lists = VulnerabilityLists() if rollback else asyncio.run(load_newest_lists(file, options.lists_folder))
     for name, reason in vuln_lists.errors.items():
         date_note = f" since {vuln_lists.dates[name]:%Y-%m-%d}" if name in vuln_lists.dates else ""
         say(f"no data on exploited or remote vulnerabilities{date_note} ({reason})")
-    patch_order = Order(
+    patch_order = PatchOrder(
         datetime.now(UTC).isoformat(timespec="seconds"),
-        back=rollback,
+        roll_back=rollback,
         timeout_s=options.timeout_s,
-        despite=ignored_apps,
+        ignored_applications=ignored_apps,
     )
-    steps = asyncio.run(_plan_patches(cluster, patch_order, options.names, options.everything, vuln_lists))
+    steps = asyncio.run(_plan_patches(cluster, patch_order, options.package_names, options.all_updates, vuln_lists))
     for step in steps:
         show(step_lines(step))
     if not steps:
         say("there is nothing to roll back" if rollback else "there is nothing to patch")
     elif not check_only:
-        arguments = options.names
+        arguments = options.package_names
         if rollback:
             arguments = ("--rollback",)
-        elif options.everything:
+        elif options.all_updates:
             arguments = ("--all",)
         command = " ".join(("patch", *arguments, *(f"--despite {name}" for name in ignored_apps)))
         perform(cluster, Operation(command, steps), yes)
@@ -103,23 +103,23 @@ def _with_reboots(cluster: Cluster) -> Cluster:
 
 
 async def _plan_patches(
-    cluster: Cluster, patch_order: Order, names: tuple[str, ...], all_updates: bool, lists: VulnerabilityLists
+    cluster: Cluster, patch_order: PatchOrder, names: tuple[str, ...], all_updates: bool, lists: VulnerabilityLists
 ) -> tuple[Patch, ...]:
     """Ask every host for its pending updates, and plan the steps. Raises UnreachableError, RunError, UsageError."""
 
-    async def query_host(host: str, wire: Wire) -> Pending:
+    async def query_host(host: str, wire: Wire) -> PendingUpdates:
         try:
             exposure = await send_exposure(wire, lists)
             answer = await patching.call_patch_tool(
-                wire, "pending", {"names": names, "all": all_updates, "back": patch_order.back}
+                wire, "pending", {"names": names, "all": all_updates, "back": patch_order.roll_back}
             )
-            updates = records.parse(Pending, answer)
+            updates = records.parse(PendingUpdates, answer)
         except records.MalformedError as error:
             raise HelperError("its answer cannot be read; holdfast apply brings it up to date") from error
         _warn_of_exposure(host, updates, exposure)
         return updates
 
-    await _follow_running_patches(cluster, patch_order.back)
+    await _follow_running_patches(cluster, patch_order.roll_back)
     say("asking the hosts about their packages")
     async with cluster.connected() as fleet:
         if fleet.unreachable:
@@ -130,7 +130,9 @@ async def _plan_patches(
                 "\n".join([*(f"{host}: {reason}" for host, reason in failures.items()), "nothing was changed"])
             )
         if unknown_names := [
-            name for name in names if all(name in host_updates.absent for host_updates in updates_by_host.values())
+            name
+            for name in names
+            if all(name in host_updates.absent_packages for host_updates in updates_by_host.values())
         ]:
             raise UsageError(f"no host has a package called {', '.join(unknown_names)}; nothing was changed")
         return patching.plan_patch_steps(
@@ -143,7 +145,7 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
     secret_names = cluster.vault.secret_names()
 
     def tell(event: Event) -> None:
-        cluster.tell(replace(event, text=redact_secrets(event.text, secret_names)))
+        cluster.on_event(replace(event, text=redact_secrets(event.text, secret_names)))
 
     # Do not take the cluster's lock here, because a scheduled patch run would wait for it.
     async with cluster.connected() as fleet:
@@ -155,7 +157,7 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
         raise RunError(redact_secrets("\n".join(filter(None, failures)), secret_names))
 
 
-def _warn_of_exposure(host: str, pending: Pending, exposure: Mapping[str, Any]) -> None:
+def _warn_of_exposure(host: str, pending: PendingUpdates, exposure: Mapping[str, Any]) -> None:
     for kind, label in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
         if sources := [
             f"{source} ({format_list(exposed[kind], limit=3)})"
@@ -163,5 +165,5 @@ def _warn_of_exposure(host: str, pending: Pending, exposure: Mapping[str, Any]) 
             if exposed[kind]
         ]:
             say(clean(f"{host}: {label}: {', '.join(sources)}"))
-    if pending.held:
-        say(clean(f"{host}: kept back by apt, and not patched: {', '.join(pending.held)}"))
+    if pending.held_packages:
+        say(clean(f"{host}: kept back by apt, and not patched: {', '.join(pending.held_packages)}"))

@@ -32,7 +32,7 @@ def require_preflight_pass(cluster: Cluster, plan: Plan) -> None:
         result, obstacles=tuple(obstacle for obstacle in result.obstacles if obstacle.check != Check.TAKEOVER)
     )
     stderr_console.print(preflight_lines(result), soft_wrap=True, markup=False)
-    if result.refuses:
+    if result.blocks_apply:
         raise UnfitError(
             "nothing was changed; fix the problems above, and verify with holdfast check servers. "
             "If a refusal is wrong, apply and host replace take --skip-preflight"
@@ -41,7 +41,7 @@ def require_preflight_pass(cluster: Cluster, plan: Plan) -> None:
 
 async def examine_servers(cluster: Cluster) -> Preflight:
     """Run the preflight on the hosts that are not set up yet."""
-    is_first_apply = read_layout(cluster.vault.path.parent) is None and not cluster.without
+    is_first_apply = read_layout(cluster.vault.path.parent) is None and not cluster.excluded_hosts
     real_addresses = addresses_outside_lab(cluster.file, cluster.design.spec)
     async with cluster.connected() as fleet:
         return await examine(cluster.design, fleet, cluster.vault.id, is_first_apply, real_addresses)

@@ -51,7 +51,7 @@ def roll_back_release(file: Path, app: str, yes: bool, timeout_s: float, without
     hint = f"run holdfast release rollback{release_argument(spec, layer)} again to continue"
     cluster = _cluster_with_release(file, spec, layer, history, timeout_s, without)
     _roll_out(cluster, layer, old_history, history, lambda: releases.begin_rollback(layer), hint, yes)
-    for host in sorted(cluster.without):
+    for host in sorted(cluster.excluded_hosts):
         say(f"{host} was not rolled back: run holdfast apply as soon as it answers again")
 
 
@@ -108,7 +108,7 @@ def _roll_out(
         releases.set_history(layer, history)
         is_selected = True
 
-    if plan.empty:
+    if plan.is_empty:
         select_release()
         releases.mark_live()
         if plan.unfinished:
@@ -118,7 +118,7 @@ def _roll_out(
         say("nothing to change: every host runs this release")
         return
     show(plan_lines(plan, diffs=False))
-    has_migration = any(change.migrates for change in plan.changes)
+    has_migration = any(change.is_migration for change in plan.changes)
     if has_migration and (stall_warning := asyncio.run(_describe_migration_stall(cluster, layer))):
         say(stall_warning)
     spec = cluster.design.spec
@@ -151,7 +151,7 @@ def _purge_cache(cluster: Cluster, layer: str) -> None:
 async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
     """Describe how long an application's migration would block all writes; "" if its database blocks none."""
     design = cluster.design
-    for binding in design.contexts[design.of(design.member_name_for(layer))[0]].bound(SqlTerms)[:1]:
+    for binding in design.contexts[design.members_of(design.member_name_for(layer))[0]].bindings_of(SqlTerms)[:1]:
         if make_probe := design.components[binding.server.component].diagnostics.migration_stall:
             probe = make_probe(binding.need.account)
             async with cluster.connected() as fleet:
@@ -176,7 +176,7 @@ def _roll_back(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:
     print_error(f"going back to {history[-1][:12]}")
     Releases.beside(cluster.file).set_history(layer, history)
     previous_cluster = _cluster_with_release(
-        cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.without)
+        cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.excluded_hosts)
     )
     asyncio.run(previous_cluster.apply(asyncio.run(previous_cluster.plan()), "rollback"))
     Releases.beside(cluster.file).prune()

@@ -27,7 +27,11 @@ async def connect_to_application(cluster: Cluster, component: str) -> AsyncItera
     Yields the connection, and a function that wraps an argv so that it runs in the application's environment.
     """
     reasons, wrap_command = [], cluster.design.components[component].releases.command
-    for member in (candidate for candidate in cluster.design.of(component) if candidate.host not in cluster.without):
+    for member in (
+        candidate
+        for candidate in cluster.design.members_of(component)
+        if candidate.host not in cluster.excluded_hosts
+    ):
         try:
             wire = await cluster.connect(member.host)
         except WireError as error:
@@ -79,7 +83,7 @@ class HostResult:
     host: str
     exit_code: int | None
     output: Sequence[str]
-    why: str = ""
+    error: str = ""
 
 
 def find_static_hosts(design: Design, target: str) -> tuple[str, ...]:

@@ -34,7 +34,7 @@ def replace_hosts(
     for host in hosts:
         address = address_of(cluster.file, design.spec, host)
         accept_host_key(address, asyncio.run(fetch_host_key(address)), fingerprints, yes)
-        say(f"{host} gets {', '.join(member.component for member in design.on(host))}")
+        say(f"{host} gets {', '.join(member.component for member in design.members_on(host))}")
     say(data_origin)
     if replaces_all:
         forget_layout(cluster.vault.path.parent)
@@ -49,7 +49,7 @@ def replace_hosts(
 def rebuild_member(cluster: Cluster, layer: str, host: str, yes: bool) -> None:
     """Rebuild a layer's member on a host, after showing the steps and confirming. Raises UsageError, RunError."""
     member = rebuild.find_member(cluster.design, layer, host)
-    readings = asyncio.run(cluster.observe(cluster.design.of(member.component)))
+    readings = asyncio.run(cluster.observe(cluster.design.members_of(member.component)))
     show_and_perform(cluster, rebuild.plan_rebuild(cluster.design, member, readings), yes)
     say(f"{member.name} is healthy. Next: holdfast status")
 
@@ -87,7 +87,7 @@ def accept_host_key(address: Address, key: HostKey, fingerprints: list[str], yes
     if fingerprints and key.fingerprint not in fingerprints:
         expected = " or ".join(fingerprints)
         raise RunError(f"{address} shows the SSH host key {key.fingerprint}, not {expected}")
-    known_keys = KnownKeys(address.known_keys)
+    known_keys = KnownKeys(address.known_keys_file)
     if known_keys.get(address.address) == key.line:
         say(f"{address.host} shows the SSH host key that is known: continuing an interrupted replacement")
         return
@@ -99,4 +99,4 @@ def accept_host_key(address: Address, key: HostKey, fingerprints: list[str], yes
                 f"--yes does not accept an unverified key: if it is the right one, add --host-key {key.fingerprint}"
             )
         confirm(f"Is that the new {address.host}?", yes=False)
-    known_keys.learn(address.address, key.line)
+    known_keys.store(address.address, key.line)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 from holdfast.design.design import Design
-from holdfast.model.backup import Backups
+from holdfast.model.backup import BackupListing
 from holdfast.model.errors import UsageError
 from holdfast.model.guarantees import Feature
 from holdfast.model.member import Member
@@ -50,10 +50,10 @@ class RestoreOptions:
     layer: str
     target_spec: str
     target_args: tuple[str, ...]
-    beside: bool
+    as_copy: bool
     database: str
     table: str
-    missing: bool
+    missing_only: bool
     keep_release: bool
     without_undo: bool
 
@@ -61,9 +61,11 @@ class RestoreOptions:
 def restore_layer(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     """Restore an application's files or a database, after confirmation. Raises UsageError, RunError."""
     layer, now = options.layer, datetime.now(UTC)
-    if tasks := plan_file_restore(cluster.design, layer, options.target_spec, options.missing, now, cluster.without):
+    if tasks := plan_file_restore(
+        cluster.design, layer, options.target_spec, options.missing_only, now, cluster.excluded_hosts
+    ):
         _restore_files(cluster, options, tasks, yes)
-    elif options.missing:
+    elif options.missing_only:
         raise UsageError(f"--missing is for files, and {layer} is not an application with files")
     else:
         _restore_data(cluster, options, yes)
@@ -91,7 +93,7 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     targets = asyncio.run(cluster.find_recovery_targets(engine, target_spec, readings))
     for warning in restore_warnings(targets[-1].at, sources):
         say(warning)
-    if options.beside:
+    if options.as_copy:
         _restore_beside(cluster, engine, shlex.join((*command_args, "--beside")), targets[-1], readings, yes)
         return
     database, table = options.database, options.table
@@ -103,29 +105,35 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
         match_steps = () if table else release_steps(cluster, engine, None, keep_release)
         _restore_part(cluster, engine, command, targets[-1], part_names, readings, match_steps, yes)
         return
-    has_leader = any(readings[member].role in design.components[engine].leading.roles for member in design.of(engine))
-    if has_leader and not (options.without_undo or targets[0].begun):
+    has_leader = any(
+        readings[member].role in design.components[engine].leading.roles for member in design.members_of(engine)
+    )
+    if has_leader and not (options.without_undo or targets[0].restore_started_at):
         refuse_irreversible(repositories)
     match_steps = release_steps(cluster, engine, targets[-1].at, keep_release)
     targets = tuple(replace(target, without_undo=options.without_undo) for target in targets)
     target, operation = plan_restore(
-        design, engine, shlex.join(command_args), targets, readings, cluster.without, match_steps
+        design, engine, shlex.join(command_args), targets, readings, cluster.excluded_hosts, match_steps
     )
     if guarantees := design.components[engine].rules.guarantees:
-        engine_guarantees = guarantees(design.spec, design.contexts[design.of(engine)[0]].layer)
-        for limit in engine_guarantees.limits(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
+        engine_guarantees = guarantees(design.spec, design.contexts[design.members_of(engine)[0]].layer)
+        for limit in engine_guarantees.describe_missing(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
             say(limit)
     say(describe_consequence(target, layer))
     show_and_confirm(cluster, operation, yes)
-    if not target.begun:
+    if not target.restore_started_at:
         # Finding the target and waiting for confirmation may have taken minutes, so the leader may have changed.
-        refuse_changed_leader(design, engine, readings, asyncio.run(cluster.observe(tuple(design.of(engine)))))
+        refuse_changed_leader(
+            design, engine, readings, asyncio.run(cluster.observe(tuple(design.members_of(engine))))
+        )
     perform(cluster, operation, yes=True)
     undo_command = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
     say(f"done: {layer} is restored. To undo this: {undo_command}. Next: holdfast status")
 
 
-def _find_repositories(cluster: Cluster, layer: str, target_spec: str, local_repos: list[Backups]) -> list[Backups]:
+def _find_repositories(
+    cluster: Cluster, layer: str, target_spec: str, local_repos: list[BackupListing]
+) -> list[BackupListing]:
     """Return the repositories that a restore reads. Raises RunError when the recovery target is not in them."""
     moment, _, folder = target_spec.partition("@")
     if not folder:
@@ -149,13 +157,13 @@ def _find_repositories(cluster: Cluster, layer: str, target_spec: str, local_rep
 
 def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task, ...], yes: bool) -> None:
     layer, moment = options.layer, options.target_spec.partition("@")[0]
-    if options.beside or options.table or options.database or moment == BEFORE_DROP:
+    if options.as_copy or options.table or options.database or moment == BEFORE_DROP:
         raise UsageError(f"{layer} has files: use --to, --latest or --undo, and --missing if only some are gone")
-    command = ("restore", "--layer", layer, *options.target_args, *(("--missing",) if options.missing else ()))
+    command = ("restore", "--layer", layer, *options.target_args, *(("--missing",) if options.missing_only else ()))
     target_time = None if moment in (LATEST, UNDO) else datetime.fromisoformat(moment)
     match_steps = release_steps(cluster, cluster.design.member_name_for(layer), target_time, options.keep_release)
     show_and_perform(cluster, Operation(shlex.join(command), (*tasks, *match_steps)), yes)
-    if options.missing:
+    if options.missing_only:
         say("each host has listed any files it restored. A backup lacks files deleted before it was taken:")
         say("if files are still missing, use --to with a time when they existed")
     else:
@@ -166,7 +174,9 @@ def _restore_beside(
     cluster: Cluster, engine: str, command: str, target: RecoveryTarget, readings: Mapping[Member, Reading], yes: bool
 ) -> None:
     refuse_unfinished_restore(target)
-    copy_plan = plan_restored_copy(cluster.design, engine, target, datetime.now(UTC), readings, cluster.without)
+    copy_plan = plan_restored_copy(
+        cluster.design, engine, target, datetime.now(UTC), readings, cluster.excluded_hosts
+    )
     say(f"the copy is of {describe_recovery_target(target)}")
     show(step_lines(copy_plan.task))
     perform(cluster, Operation(command, (copy_plan.task,)), yes)
@@ -208,13 +218,13 @@ def _find_recovery_engine(design: Design, layer: str) -> str:
     return engine
 
 
-def refuse_target_outside_backups(target: str, repositories: list[Backups], hint: str = "") -> None:
+def refuse_target_outside_backups(target: str, repositories: list[BackupListing], hint: str = "") -> None:
     """Raise RunError if none of the repositories has a backup, or if ``target`` is before the oldest backup."""
     if not repositories:
         raise RunError(NO_BACKUPS)
     oldest_times = [repo.oldest for repo in repositories if repo.oldest]
     if not oldest_times:
-        raise RunError("\n".join(f"{repo.place} has no backup: {repo.problem}" for repo in repositories) + hint)
+        raise RunError("\n".join(f"{repo.location} has no backup: {repo.problem}" for repo in repositories) + hint)
     if target not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(target) < min(oldest_times):
         raise RunError(
             f"the oldest backup is from {format_local_and_utc(min(oldest_times))}: "
@@ -222,13 +232,13 @@ def refuse_target_outside_backups(target: str, repositories: list[Backups], hint
         )
 
 
-def restore_warnings(target_time: datetime | None, repositories: list[Backups]) -> list[str]:
+def restore_warnings(target_time: datetime | None, repositories: list[BackupListing]) -> list[str]:
     """Return reasons why a restore to ``target_time`` (None: the newest state) may fail or miss commits.
 
     A gap is only a warning: one repository may fill another's gap, and only the replay shows whether it does.
     """
     warnings = [
-        f"{repo.place} cannot be used, and may have newer data: {repo.problem}"
+        f"{repo.location} cannot be used, and may have newer data: {repo.problem}"
         for repo in repositories
         if not repo.backups
     ]
@@ -246,17 +256,17 @@ def restore_warnings(target_time: datetime | None, repositories: list[Backups]) 
     return warnings
 
 
-def _find_gap_start(target_time: datetime | None, repository: Backups) -> datetime | None:
+def _find_gap_start(target_time: datetime | None, repository: BackupListing) -> datetime | None:
     """Return the start of the repository's gap that contains ``target_time``, or None if no gap does."""
-    if repository.is_cut and repository.newest and (target_time is None or target_time > repository.newest):
+    if repository.ends_at_gap and repository.newest and (target_time is None or target_time > repository.newest):
         return repository.newest
     return next((begin for begin, end in repository.gaps if target_time and begin < target_time < end), None)
 
 
-def refuse_irreversible(repositories: list[Backups]) -> None:
+def refuse_irreversible(repositories: list[BackupListing]) -> None:
     """Raise RunError if no repository has all the data of the running database."""
     if all(repo.unrestorable_reason for repo in repositories):
-        reasons = (f"{repo.place}: {repo.unrestorable_reason}" for repo in repositories)
+        reasons = (f"{repo.location}: {repo.unrestorable_reason}" for repo in repositories)
         message = (
             "the backups lack some of the present data, so --undo could not bring them back; nothing was changed"
         )
@@ -265,7 +275,11 @@ def refuse_irreversible(repositories: list[Backups]) -> None:
 
 def describe_consequence(target: RecoveryTarget, layer: str) -> str:
     """Describe the recovery target, and the writes that restoring to it removes."""
-    prefix = f"continuing the restore begun at {format_local_and_utc(target.begun)}: " if target.begun else ""
+    prefix = (
+        f"continuing the restore begun at {format_local_and_utc(target.restore_started_at)}: "
+        if target.restore_started_at
+        else ""
+    )
     summary = f"{prefix}{layer} goes back to {describe_recovery_target(target)}"
     if target.at is None:
         return summary
@@ -280,7 +294,7 @@ def describe_recovery_target(target: RecoveryTarget) -> str:
     """Describe a recovery target for the operator."""
     if target.at is None:
         return "the newest state that the backups have"
-    return format_local_and_utc(target.at) + (f", right before {target.what}" if target.what else "")
+    return format_local_and_utc(target.at) + (f", right before {target.description}" if target.description else "")
 
 
 def format_local_and_utc(moment: datetime) -> str:

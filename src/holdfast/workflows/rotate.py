@@ -36,7 +36,7 @@ def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: fl
     require_all_hosts(
         pending_plan, "nothing was changed: a host that missed a rotation could not rejoin. Start or replace it"
     )
-    if not pending_plan.empty:
+    if not pending_plan.is_empty:
         if is_first_run:
             raise RunError(f"the servers differ from {file}: run holdfast apply first; nothing was changed")
         show(plan_lines(pending_plan, False))
@@ -88,7 +88,7 @@ def _describe_kept_secrets(cluster: Cluster) -> Iterator[str]:
 def _describe_result(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]:
     yield "done: the old passwords and certificates are refused"
     yield from _describe_kept_secrets(cluster)
-    if any(certificate.browsers for certificate in cluster.design.certificates()):
+    if any(certificate.for_browsers for certificate in cluster.design.certificates()):
         days, path = (LIFETIME - RENEW_BEFORE).days, authority_file(cluster.file)
         yield f"Browsers that trust the old CA work for up to {days} more days: replace it there with {path}"
     if not keep_recovery_key:

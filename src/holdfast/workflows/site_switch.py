@@ -43,7 +43,7 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
     operation = plan_site_switch(
         design, new_site, other_site_lost, readings, lambda name: milestones.setdefault(name, time.monotonic())
     )
-    show_and_perform(replace(cluster, without=unreachable_hosts), operation, yes)
+    show_and_perform(replace(cluster, excluded_hosts=unreachable_hosts), operation, yes)
     say(
         "since the command began: "
         + "; ".join(f"{at_s - started_s:.1f} s {name}" for name, at_s in milestones.items())

@@ -20,7 +20,7 @@ from holdfast.model.errors import UsageError
 from holdfast.model.fields import DOMAIN
 from holdfast.model.member import Member
 from holdfast.model.restore import LATEST
-from holdfast.model.spec import Layer, SiteOptions, Spec
+from holdfast.model.spec import ApplicationOptions, Layer, Spec
 from holdfast.model.sql import SqlTerms
 from holdfast.model.staging import STAGING_PREFIX, Staging
 from holdfast.moving import promotion
@@ -57,8 +57,10 @@ def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
     if old_staging:
         say(f"unpromoted changes on {old_staging.domain} will be lost: holdfast staging status lists them")
     old_authority = authority_file(file).read_text()
-    perform(cluster, Operation(format_command(spec, layer, "create"), (task,) if plan.empty else (plan, task)), yes)
-    if authority_file(file).read_text() != old_authority and not spec.entry.acme:
+    perform(
+        cluster, Operation(format_command(spec, layer, "create"), (task,) if plan.is_empty else (plan, task)), yes
+    )
+    if authority_file(file).read_text() != old_authority and not spec.edge.acme:
         say(f"{authority_file(file)} covers the new name now: whoever has imported it must import it again")
     say(
         f"done: https://{domain}/ serves the copy, once DNS points there. "
@@ -77,7 +79,7 @@ def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeo
         raise UsageError(
             f"nothing to promote in {', '.join(paths)}: see holdfast {format_command(spec, layer, 'status')}"
         )
-    accepted_changes = [change for change in changes if not change.left_out]
+    accepted_changes = [change for change in changes if not change.exclusion_reason]
     show("\n".join(change_lines(changes) or ["the copy has no changes that are not promoted"]))
     recipe = recipe_of(file, spec, source)
     has_finish_step = bool(recipe and recipe.finish)
@@ -107,7 +109,7 @@ def remove_staging(file: Path, app: str, yes: bool) -> None:
     layer = spec.layers[resolve_application(file, spec, app)]
     cluster, command = _cluster_with_staging(file, spec, layer, None), format_command(spec, layer, "remove")
     for name in cluster.vault.unused_secrets(cluster.design):
-        if name.startswith(StagingNames(layer).secrets):
+        if name.startswith(StagingNames(layer).secret_prefix):
             cluster.vault.set_operator_secret(name, "")
     plan = _plan_and_show(cluster)
     confirm(f"Remove the staging copy of {layer.name}, and its unpromoted changes?", yes)
@@ -129,7 +131,7 @@ def format_command(spec: Spec, layer: Layer, verb: str) -> str:
 
 def _choose_domain(spec: Spec, layer: Layer, name: str) -> str:
     """Return the copy's domain: ``name``, else its current one, else a subdomain of the application's domain."""
-    old_staging, domains = spec.stagings.get(layer.name), SiteOptions.of(layer).domains
+    old_staging, domains = spec.stagings.get(layer.name), ApplicationOptions.of(layer).domains
     default_domain = f"staging.{domains[0].removeprefix('*.').removeprefix('www.')}" if domains else ""
     domain = name.lower() or (old_staging.domain if old_staging else default_domain)
     if not re.fullmatch(DOMAIN, domain) or not re.search("[a-z]", domain):
@@ -138,7 +140,7 @@ def _choose_domain(spec: Spec, layer: Layer, name: str) -> str:
     other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != layer.name})
     # The edge rewrites every link that begins with a production domain into a link to the copy. So the copy's own
     # domain must not begin with a production domain.
-    if domain in (*other_spec.domains, spec.entry.visitor_host_header) or domain.startswith(
+    if domain in (*other_spec.domains, spec.edge.visitor_host_header) or domain.startswith(
         production_domains(spec, layer)
     ):
         raise UsageError(f"{domain} is, or begins with, a name of production: give another --name")
@@ -150,7 +152,9 @@ def _choose_host_and_dump(cluster: Cluster, layer: Layer) -> tuple[str, tuple[st
     design, old_staging = cluster.design, cluster.design.spec.stagings.get(layer.name)
     readings = asyncio.run(cluster.observe(design.members))
     dump_by_host: dict[str, tuple[str, ...]] = dict.fromkeys(layer.hosts, ())
-    for binding in design.contexts[design.of(design.member_name_for(layer.name))[0]].bound(SqlTerms)[:1]:
+    for binding in design.contexts[design.members_of(design.member_name_for(layer.name))[0]].bindings_of(SqlTerms)[
+        :1
+    ]:
         engine, database_layer = binding.server.component, design.contexts[binding.server].layer.name
         # A thorough listing makes the leader archive its newest WAL or binlog first.
         refuse_target_outside_backups(
@@ -206,7 +210,7 @@ def _plan_and_show(cluster: Cluster) -> Plan:
         raise RunError(
             f"there are other changes to make first ({', '.join(vital_members) or 'hosts'}): holdfast apply"
         )
-    if not plan.empty:
+    if not plan.is_empty:
         show(plan_lines(plan, diffs=False))
     return plan
 
@@ -222,7 +226,7 @@ def open_staging(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
     cluster = open_cluster(file)
     spec = cluster.design.spec
     layer = spec.layers[resolve_application(file, spec, app)]
-    if layer.name not in spec.stagings or not cluster.design.of(StagingNames(layer).member):
+    if layer.name not in spec.stagings or not cluster.design.members_of(StagingNames(layer).member):
         raise UsageError(
             f"{layer.name} has no staging copy: holdfast {format_command(spec, layer, 'create')} makes one"
         )
@@ -230,7 +234,7 @@ def open_staging(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
 
 
 async def _run_tool(wire: Wire, layer: Layer, verb: str, stdin: bytes = b"") -> str:
-    result = await run_data_command(wire, StagingNames(layer).tool(verb), stdin.decode())
+    result = await run_data_command(wire, StagingNames(layer).tool_command(verb), stdin.decode())
     if result.exit_code:
         raise RunError(f"the copy of {layer.name}: {result.stderr.strip() or 'no answer'}")
     return result.stdout
@@ -243,7 +247,7 @@ async def fetch_listing(cluster: Cluster, layer: Layer, staging: Staging) -> Lis
         listing = promotion.read_listing(await _run_tool(wire, layer, "list"))
     finally:
         await wire.close()
-    if not listing.before:
+    if not listing.baseline:
         raise RunError(f"the copy is empty: holdfast {format_command(cluster.design.spec, layer, 'create')} fills it")
     return listing
 
@@ -252,9 +256,9 @@ async def _promote_changes(
     cluster: Cluster, layer: Layer, staging: Staging, changes: Sequence[Change], source: Path
 ) -> None:
     """Fetch all changes, write them into the source directory, and then mark them as promoted on the copy."""
-    wire, changes_to_fetch = await cluster.connect(staging.host), [change for change in changes if change.now]
+    wire, changes_to_fetch = await cluster.connect(staging.host), [change for change in changes if change.new_digest]
     lines = wire.lines(
-        StagingNames(layer).tool("send"),
+        StagingNames(layer).tool_command("send"),
         single_chunk(json.dumps([change.name for change in changes_to_fetch]).encode()),
     )
     try:
@@ -271,7 +275,7 @@ async def _promote_changes(
 async def _drop_mail(cluster: Cluster, layer: Layer) -> None:
     async with cluster.reachable() as fleet:
         relays = Relays(relay_hosts(cluster.design), fleet)
-        await relays.act(
+        await relays.run_on_mails(
             "drop",
             [queued for queued in await relays.list_queued() if queued[1].application == StagingNames(layer).layer],
         )

@@ -17,10 +17,10 @@ from holdfast.design.transfers import layer_of
 from holdfast.design.transition import Phase
 from holdfast.host import files
 from holdfast.model.errors import UsageError
-from holdfast.model.storage import folder_of
+from holdfast.model.storage import offsite_folder_of
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.operation import Operation, backup_tasks
-from holdfast.runner.survivor import assess, detach, format_command, give_up, make_departure_phase
+from holdfast.runner.survivor import assess_losses, detach, format_command, give_up_lost_hosts, make_departure_phase
 from holdfast.runner.transition import read_layout
 from holdfast.views.terminal import confirm, on_interrupt, say
 from holdfast.workflows.changes import perform, require_all_hosts
@@ -75,17 +75,19 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
     old_text = cluster_text(file)
     new_text = rewrite_for_survivor(old_text, spec, survivor, max(layout.site_number, layout.last_folder) + 1)
     survivor_spec = parse(new_text, f"{file} (rewritten for {survivor} alone)", lambda *_: "0" * 64)
-    phase = make_departure_phase(layout, make_design(replace(survivor_spec, sources=spec.sources, given=spec.given)))
+    phase = make_departure_phase(
+        layout, make_design(replace(survivor_spec, sources=spec.sources, secret_variables=spec.secret_variables))
+    )
     lost_hosts = ", ".join(host.name for host in phase.released)
     if not layout.survivor:
         say(f"checking that {lost_hosts} do not answer, and comparing {survivor} with the backups")
         other_hosts = [host.name for host in spec.hosts if host.name != survivor]
-        losses = asyncio.run(assess(cluster_of(file, cluster.design, without=other_hosts), phase))
+        losses = asyncio.run(assess_losses(cluster_of(file, cluster.design, without=other_hosts), phase))
         diff = unified_diff(old_text.splitlines(), new_text.splitlines(), str(file), str(file), n=0, lineterm="")
         for line in (*diff, "", *losses, *_describe_consequences(cluster, phase)):
             say(line)
         confirm(f"Give up {lost_hosts} for good, and continue from {survivor}?", yes)
-    give_up(cluster, phase)
+    give_up_lost_hosts(cluster, phase)
     if new_text != old_text:
         # The backup gets a numeric suffix, because such copies of the cluster file are never packed into a release.
         backup_path = Path(f"{file.resolve()}.{datetime.now(UTC):%Y%m%d%H%M%S}")
@@ -101,7 +103,7 @@ def _describe_consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
     for layer in sorted({layer_of(design, name) for name in lost_archives if name in design.components}):
         yield f"{layer}: its history was only on the lost hosts, and begins again"
     yield "Caches may lack their last changes. Queued mail and unshared files of the lost hosts are lost."
-    if folder := folder_of(design.spec):
+    if folder := offsite_folder_of(design.spec):
         yield (
             f"Off-site backups go to the new folder {folder}. The earlier ones stay until you delete them: "
             f"add --from {phase.start.site_number} to holdfast restore and holdfast backup list."

@@ -20,7 +20,7 @@ def switch_over(cluster: Cluster, layer: str, target_host: str, yes: bool) -> No
     design = cluster.design
     component = _find_switchover_engine(design, layer)
     site = site_in_charge(cluster)
-    members = design.at(site).of(component)
+    members = design.at(site).members_of(component)
     hosts = [member.host for member in members]
     if target_host and target_host not in hosts:
         site_prefix = site and f"at {site}, which is in charge, "

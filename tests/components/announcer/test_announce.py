@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.announcer.build import settings
+from holdfast.components.announcer.build import make_settings
 from holdfast.components.announcer.service.announce import main
 from holdfast.design.errors import SpecError
 from holdfast.host.hooks import masked_last_line
@@ -19,7 +19,7 @@ from tests.support.sites import FILE, design
 def test_a_site_announces_once_in_each_of_its_terms_and_until_that_works(tmp_path: Path) -> None:
     key, term, calls, file = (tmp_path / name for name in ("key", "term", "calls", "settings"))
     command = f'grep -q good "$HOLDFAST_KEY_FILE"; echo $HOLDFAST_SITE $HOLDFAST_TERM $HOLDFAST_ADDRESS >> {calls}'
-    designed = settings(design().contexts[Member("nginx", "z")], Announce(command=command, dry_run="true"))
+    designed = make_settings(design().contexts[Member("nginx", "z")], Announce(command=command, dry_run="true"))
     file.write_text(json.dumps(designed | {"state": str(tmp_path), "key": str(key), "in_charge": str(term)}))
     key.write_text("expired")
     assert main("announce", str(file)) == 0
@@ -61,7 +61,7 @@ def test_a_hook_that_cannot_work_is_refused(announce: str, said: str) -> None:
 def test_a_hook_that_can_ask_moves_only_what_is_elsewhere(tmp_path: Path) -> None:
     where, calls, file = (tmp_path / name for name in ("where", "calls", "settings"))
     hook = Announce(command=f"echo z | tee {where} >> {calls}", is_here=f"grep -qx z {where}", dry_run="true")
-    designed = settings(design().contexts[Member("nginx", "z")], hook)
+    designed = make_settings(design().contexts[Member("nginx", "z")], hook)
     file.write_text(json.dumps(designed | {"state": str(tmp_path), "key": str(file), "in_charge": ""}))
     assert main("announce", str(file)) == 1, "exit code 2 is no answer"
     for found, moves in (("a", 1), ("z", 1), ("b", 2)):
@@ -77,8 +77,8 @@ def test_sites_take_turns_only_at_an_address_that_they_share(south: str, by_term
     context = build_design(text.replace("standby: true", f"standby: true, vip: {south}")).contexts[
         Member("announcer", "z")
     ]
-    assert context.spec.entry.announce
-    assert bool(settings(context, context.spec.entry.announce)["in_charge"]) is by_term
+    assert context.spec.edge.announce
+    assert bool(make_settings(context, context.spec.edge.announce)["in_charge"]) is by_term
 
 
 def test_dns_names_the_public_addresses_of_hosts_in_a_tunnel() -> None:
@@ -91,5 +91,5 @@ layers:
   app: {source: shop, command: serve, domains: [shop.example.org]}
 """
     context = build_design(text).contexts[Member("announcer", "a")]
-    assert context.spec.entry.announce
-    assert settings(context, context.spec.entry.announce)["addresses"] == ["203.0.113.11", "203.0.113.12"]
+    assert context.spec.edge.announce
+    assert make_settings(context, context.spec.edge.announce)["addresses"] == ["203.0.113.11", "203.0.113.12"]

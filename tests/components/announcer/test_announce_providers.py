@@ -106,7 +106,7 @@ def test_a_new_holder_takes_back_what_the_former_one_had_on_its_way(
     monkeypatch.setattr(announce, "holds_address", lambda _: True)
     monkeypatch.setattr(announce, "SETTLE_S", 0.0)
     cloud.answers[LIST] = [floating(OWN), floating(OWN), floating(OTHER)]
-    assert announce.try_announce(replace(hetzner, holder=hetzner.key, takes_s=5))
+    assert announce.try_announce(replace(hetzner, holder_file=hetzner.key_file, move_duration_s=5))
     assert cloud.orders == [{"server": OWN}]
 
 
@@ -135,7 +135,7 @@ def test_a_failure_is_reported_when_it_lasts(
     cloud: Cloud, hetzner: AnnouncerSettings, monkeypatch: pytest.MonkeyPatch, path: str, answer: object, said: str
 ) -> None:
     monkeypatch.setattr(announce, "LONGEST_PAUSE_S", 0.0)
-    report = Path(hetzner.state, "announce")
+    report = Path(hetzner.state_dir, "announce")
     cloud.answers[path][:0] = [answer] * announce.REPORT_AFTER_FAILURES
     for _ in range(announce.REPORT_AFTER_FAILURES):
         assert not (report.exists() and report.read_text())
@@ -146,19 +146,19 @@ def test_a_failure_is_reported_when_it_lasts(
 
 
 def test_a_host_that_is_alone_does_not_fight_for_the_address(cloud: Cloud, hetzner: AnnouncerSettings) -> None:
-    Path(hetzner.alone).write_text("1\n")
+    Path(hetzner.alone_file).write_text("1\n")
     assert announce.try_announce(hetzner)
     assert not announce.try_announce(hetzner)
     assert len(cloud.orders) == 1
-    os.utime(Path(hetzner.state, "done"), (0, time.time() - announce.RECLAIM_DELAY_S))
+    os.utime(Path(hetzner.state_dir, "done"), (0, time.time() - announce.RECLAIM_DELAY_S))
     assert announce.try_announce(hetzner)
-    Path(hetzner.alone).write_text("0\n")
+    Path(hetzner.alone_file).write_text("0\n")
     assert announce.try_announce(hetzner)
     assert len(cloud.orders) == 3
 
 
 def test_an_address_that_was_not_won_by_election_is_not_claimed(hetzner: AnnouncerSettings, tmp_path: Path) -> None:
-    settings = replace(hetzner, holder=str(tmp_path / "holder"), addresses=["127.0.0.1"])
+    settings = replace(hetzner, holder_file=str(tmp_path / "holder"), addresses=["127.0.0.1"])
     assert announce.current_claim(settings) is None
     (tmp_path / "holder").write_text("0\n")
     assert announce.current_claim(settings) is None
@@ -171,9 +171,9 @@ def test_a_dry_run_moves_nothing_and_keeps_the_token_to_itself(
     cloud.answers[LIST].insert(0, 503)
     assert announce.dry_run(hetzner) == ""
     assert cloud.orders == []
-    Path(hetzner.key).write_text("a-token-that-has-expired")
+    Path(hetzner.key_file).write_text("a-token-that-has-expired")
     assert announce.dry_run(hetzner).endswith('answers 401: {"message": "Bearer *** is unknown"}')
-    Path(hetzner.key).write_text(f"Authorization: Bearer {TOKEN}")
+    Path(hetzner.key_file).write_text(f"Authorization: Bearer {TOKEN}")
     assert announce.dry_run(hetzner) == "the key file must hold the API token, and nothing else"
 
 

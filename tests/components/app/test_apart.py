@@ -96,7 +96,7 @@ def test_an_application_may_name_one_cache_or_none() -> None:
 def test_a_queue_in_a_cache_that_drops_any_key_is_foreseen(more: str, told: bool) -> None:
     text = TEXT.replace("python3 -m news}\n", f"python3 -m news{WORKERS}") + more
     spec = build_spec(text)
-    found = [each.what for each in weaknesses(spec) if "jobs" in each.what]
+    found = [each.message for each in weaknesses(spec) if "jobs" in each.message]
     assert found == ["cache may evict any key when it is full, including jobs queued for news"] * told
 
 
@@ -121,10 +121,10 @@ def test_a_cache_says_that_jobs_may_be_gone_or_find_no_room(facts: str, told: st
 def test_who_shares_a_cache_without_passwords_is_told() -> None:
     text = TEXT.replace("cache: {}", "cache: {engine: memcached}")
     shared = "app, news share cache, which has no password: each can read and change the others' data"
-    assert shared in [each.what for each in weaknesses(build_spec(text))]
+    assert shared in [each.message for each in weaknesses(build_spec(text))]
     apart = with_news(cache="none").replace("  cache: {}", "  cache: {engine: memcached}")
     made = design(apart)
-    assert "share" not in " ".join(each.what for each in weaknesses(made.spec))
+    assert "share" not in " ".join(each.message for each in weaknesses(made.spec))
     assert "CACHE_SERVERS" not in variables(made, "news")
     closed = re.search(r'11211 \} meta skuid != \{ 0, "app" \}', texts(made, "firewall")[OUTGOING_RULES])
     assert closed
@@ -139,7 +139,7 @@ def test_an_application_reaches_its_own_data_and_no_port_of_others() -> None:
     made = design(TEXT + "  database: {}\n")
     port = {name: made.declarations[Member(name, "a")].offers[0].port for name in ("app", "news", "cache.news")}
     accepted = re.findall(r"ip daddr (\S+) tcp dport (\d+) accept", chain(made, "app-news"))
-    (cache,) = (each.offer.port for each in made.contexts[Member("news", "a")].bound(LocalCacheTerms))
+    (cache,) = (each.offer.port for each in made.contexts[Member("news", "a")].bindings_of(LocalCacheTerms))
     assert sorted(accepted) == [("127.0.0.1", str(each)) for each in sorted((cache, 5000, 5001), key=str)]
     assert f"tcp dport {{ {port['news']} }} accept" in chain(made, "app-news")
     closed = re.search(r"set closed .* = \{ (.*) \};", texts(made, "firewall")[OUTGOING_RULES])
@@ -169,7 +169,7 @@ def test_names_are_resolved_where_keys_are_refused() -> None:
 def test_the_guard_of_single_workers_gives_its_way_to_no_application() -> None:
     """It asks the lock broker as root; the application does not."""
     made = design(TEXT.replace("python3 -m news}\n", "python3 -m news, schedule: {a: {command: x, at: hourly}}}\n"))
-    assert made.contexts[Member("news", "a")].bound(LockTerms)
+    assert made.contexts[Member("news", "a")].bindings_of(LockTerms)
     assert "2378" not in chain(made, "app-news")
 
 

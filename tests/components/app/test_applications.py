@@ -119,8 +119,8 @@ def test_a_server_is_drained_for_one_application_only() -> None:
     assert drain
     found = drain(made.contexts[Member("haproxy", "c")], Member("news", "b"))
     assert found
-    assert (found.out[2], found.back[2]) == ("news.b", "news.b")
-    assert found.out[3] == f"10.5.0.2:{made.declarations[Member('news', 'b')].offers[0].port}"
+    assert (found.drain_argv[2], found.undrain_argv[2]) == ("news.b", "news.b")
+    assert found.drain_argv[3] == f"10.5.0.2:{made.declarations[Member('news', 'b')].offers[0].port}"
 
 
 @pytest.mark.parametrize(
@@ -163,10 +163,10 @@ def test_applications_share_mariadb_only_if_they_are_said_to_trust_each_other() 
     text = TEXT.replace("database: {}", "database: {engine: galera}")
     assert "app and news and wiki share database" in refused(text)
     trusting = design(text.replace("galera", "galera, mutual_trust: true"))
-    assert any("superuser" in each.what for each in weaknesses(trusting.spec))
+    assert any("superuser" in each.message for each in weaknesses(trusting.spec))
     assert "max_user_connections = 400" in "".join(getattr(each, "content", "") for each in trusting.parts[GALERA])
     alone = design(text.replace("kind: app,", "kind: app, database: none,"))
-    assert not any("superuser" in each.what for each in weaknesses(alone.spec))
+    assert not any("superuser" in each.message for each in weaknesses(alone.spec))
     assert "DB_PASSWORD" not in file(alone, "wiki@a", "/etc/holdfast/app-wiki.env")
 
 
@@ -190,7 +190,7 @@ def test_a_layer_without_value_is_never_passed_over() -> None:
 def test_a_name_of_the_edge_that_no_application_has_is_foreseen() -> None:
     def found(name: str) -> list[str]:
         text = TEXT.replace("edge: {", f"edge: {{server_name: {name}, ")
-        return [each.what for each in weaknesses(design(text).spec) if "edge" in each.where]
+        return [each.message for each in weaknesses(design(text).spec) if "edge" in each.location]
 
     assert found("Shop.example.org") == []
     assert found("old.example.org") == ["visitors of old.example.org get a 404: no application has this domain"]
@@ -199,7 +199,7 @@ def test_a_name_of_the_edge_that_no_application_has_is_foreseen() -> None:
 def test_a_drill_visits_each_by_its_own_domain(tmp_path: Path) -> None:
     authority = tmp_path / "ca.crt"
     authority.write_text(new_authority("office", datetime.now(UTC)).certificate)
-    found = {each.name: (each.client.name, each.page) for each in applications(design(), authority)}
+    found = {each.name: (each.client.host_header, each.page) for each in applications(design(), authority)}
     assert found == {
         "app": ("shop.example.org", "/"),
         "news": ("news.example.org", "/"),

@@ -32,7 +32,9 @@ layers:
 """
 RELEASE = "a" * 64
 DATABASE = "  database: {}\n"
-SETTINGS = BeforeReleaseSettings("app", "app", "runner", "environment", database="", file="", longest_lock_s=1)
+SETTINGS = BeforeReleaseSettings(
+    "app", "app", "runner", "environment", database_program="", history_file="", longest_lock_s=1
+)
 
 
 def design(more: str = "") -> Design:
@@ -42,7 +44,7 @@ def design(more: str = "") -> Design:
 
 def test_no_unit_reads_what_the_next_release_needs_before_it_is_live() -> None:
     made = design(DATABASE)
-    own = made.parts[made.of("app")[0]]
+    own = made.parts[made.members_of("app")[0]]
     (once,) = (part for part in own if isinstance(part, Once))
     assert (once.argv[-1], once.argv[2:4]) == ("python3 migrate.py", ("run", RELEASE))
     needed = [part for part in own if isinstance(part, parts.File) and "before-release" in part.path]
@@ -54,10 +56,10 @@ def test_no_unit_reads_what_the_next_release_needs_before_it_is_live() -> None:
 def test_the_database_knows_it_or_the_files_of_an_application_without_one() -> None:
     def known_by(more: str) -> str:
         made = design(more)
-        ask = made.components["app"].releases.prepared
+        ask = made.components["app"].releases.prepared_query
         assert ask
-        found = ask(made.contexts[made.of("app")[0]])
-        return found.data if found else ""
+        found = ask(made.contexts[made.members_of("app")[0]])
+        return found.data_component if found else ""
 
     assert (known_by(DATABASE), known_by("")) == ("postgres", "app")
 
@@ -124,7 +126,7 @@ def test_a_database_that_hangs_has_not_said_that_it_is_still_to_do(
     monkeypatch.setattr(before_release, "QUERY_TIMEOUT_S", 0.2 if code == 124 else 60)
     database, settings = tmp_path / "database", tmp_path / "settings"
     files.replace(database, f"#!/bin/sh\n{answer}\n", 0o755)
-    records.write(settings, replace(SETTINGS, database=str(database)))
+    records.write(settings, replace(SETTINGS, database_program=str(database)))
     with pytest.raises(SystemExit) as end:
         before_release.main(str(settings), "known", "new")
     assert end.value.code == code

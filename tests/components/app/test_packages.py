@@ -62,7 +62,7 @@ def test_a_package_is_prepared_with_its_settings_once_for_each_command() -> None
         parts = design(TEXT.replace("wiki, hosts", more)).parts[Member("app", "a")]
         return next(each for each in parts if isinstance(each, Once))
 
-    assert (once("up").argv[-2:], once("up").reads) == (("/var/lib/app", "up"), ("/etc/my-wiki/a",))
+    assert (once("up").argv[-2:], once("up").required_files) == (("/var/lib/app", "up"), ("/etc/my-wiki/a",))
     assert once("up").unless != once("further").unless
 
 
@@ -124,9 +124,9 @@ def test_a_relay_runs_only_for_those_who_ask_and_they_may_reach_it() -> None:
     environment = file(plain, "app@a", "/etc/holdfast/app.env")
     assert 'DB_PORT="5003"\nDB_USER=' in environment
     assert ":5004/app?sslmode=disable" in environment
-    rules = plain.contexts[Member("app", "a")].outgoing
-    assert ("127.0.0.1", 5003) in next(each.uses for each in rules.allowed if each.untrusted.user.name == "app")
-    assert {5003, 5004} <= {*rules.closed}
+    rules = plain.contexts[Member("app", "a")].egress
+    assert ("127.0.0.1", 5003) in next(each.endpoints for each in rules.allowed if each.untrusted.user.name == "app")
+    assert {5003, 5004} <= {*rules.private_ports}
 
 
 def test_the_example_has_a_relay_for_each_engine() -> None:

@@ -28,7 +28,7 @@ PLAIN = build_spec(TEXT)
 
 def found(files: dict[str, str], cluster: Spec = PLAIN) -> list[str]:
     every = site_weaknesses(cluster, cluster.layers["app"], Tree(tuple(files), files.__getitem__))
-    return [f"{each.where}: {each.what} → {each.remedy}" for each in every]
+    return [f"{each.location}: {each.message} → {each.remedy}" for each in every]
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ def test_the_cures_cure() -> None:
 
 def test_folders_that_each_host_has_for_itself_are_named() -> None:
     apart = build_spec(TEXT.replace("  uploads: {kind: files}\n", ""))
-    assert any("up are missing on the others" in each.what for each in weaknesses(apart, apart.layers["app"]))
+    assert any("up are missing on the others" in each.message for each in weaknesses(apart, apart.layers["app"]))
     local = build_spec(TEXT.replace("[up]", "[up, wp-content/cache], local: [wp-content/cache]"))
     assert "the others show the old page" in found({}, local)[0]
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.app.readings import read_single, read_workers
+from holdfast.components.app.readings import read_single_workers, read_worker_states
 from holdfast.components.app.service import single
 from holdfast.components.app.service.single import end_record, next_due, start_record
 from holdfast.design.design import Design
@@ -36,7 +36,7 @@ def test_what_runs_once_is_started_by_the_guard_only() -> None:
         assert "PartOf=app-single.target\n" in found[name]
         assert "[Install]" not in found[name]
     assert "PartOf=app.service\n" in found["app-worker-mail.service"]
-    assert made.of("etcd")
+    assert made.members_of("etcd")
 
 
 def test_two_applications_have_guards_of_their_own() -> None:
@@ -54,7 +54,7 @@ def made_settings(made: Design) -> list[File]:
 def test_without_single_workers_nobody_has_to_agree() -> None:
     made = design(TEXT.partition("    workers:")[0] + "    workers: {mail: {command: python3 mail.py}}\n")
     assert "app-single.service" not in files(made)
-    assert not made.of("etcd")
+    assert not made.members_of("etcd")
 
 
 @pytest.mark.parametrize(
@@ -76,20 +76,20 @@ def told(**words: object) -> Output:
 
 
 def test_the_host_that_runs_them_says_how_they_are() -> None:
-    assert (read_single(told()).state, read_single(told()).role) == (State.OK, "workers")
-    assert read_single(told(here=False)).role == ""
-    assert read_single(told(host="")).state is State.DEGRADED
+    assert (read_single_workers(told()).state, read_single_workers(told()).role) == (State.OK, "workers")
+    assert read_single_workers(told(here=False)).role == ""
+    assert read_single_workers(told(host="")).state is State.DEGRADED
     failed = {"began": "2026-12-24T03:00:01+00:00", "ended": "x", "result": "success", "status": "1", "host": "b"}
-    assert read_single(told(jobs={"clean": failed})).warning == (
+    assert read_single_workers(told(jobs={"clean": failed})).warning == (
         "job clean failed at 2026-12-24 03:00 UTC on b (exit code 1)"
     )
-    cut = read_single(told(jobs={"clean": failed | {"result": "cut off"}}))
+    cut = read_single_workers(told(jobs={"clean": failed | {"result": "cut off"}}))
     assert (cut.state, "was interrupted on b" in cut.warning) == (State.OK, True)
 
 
 def test_a_worker_that_does_not_run_is_named() -> None:
     output = "Id=app-worker-mail.service\nActiveState=activating\nSubState=auto-restart\n"
-    found = read_workers(Output(0, output))
+    found = read_worker_states(Output(0, output))
     assert (found.state, found.reason) == (State.DEGRADED, "app-worker-mail.service does not run (auto-restart)")
 
 
@@ -97,7 +97,7 @@ def test_one_that_ends_again_and_again_is_called_ill() -> None:
     output = (
         "Id=app-worker-mail.service\nActiveState=activating\nSubState=auto-restart\nNRestarts=9\nExecMainStatus=3\n"
     )
-    assert "it has exited 9 times, last with status 3" in read_workers(Output(0, output)).reason
+    assert "it has exited 9 times, last with status 3" in read_worker_states(Output(0, output)).reason
     text = files(design())["app-worker-mail.service"]
     assert "RestartSteps=8\nRestartMaxDelaySec=1min\n" in text
 
@@ -113,7 +113,7 @@ def test_each_says_how_long_it_needs_to_end() -> None:
     assert patience == {420.0}
     with pytest.raises(SpecError, match="a time such as 30s, 5min or 2h"):
         design(text.replace("2h", "2 days"))
-    assert read_single(told(busy={"clean": 7200})).busy == {"job clean": 7200.0}
+    assert read_single_workers(told(busy={"clean": 7200})).restart_waits_s == {"job clean": 7200.0}
 
 
 def test_a_guard_that_cannot_kill_its_workers_ends(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -173,7 +173,7 @@ def test_late_and_overlapping_runs_are_told(monkeypatch: pytest.MonkeyPatch) -> 
     late = start_record({"due": eight.isoformat()}, "hourly", nine)
     assert late["late_s"] == 7 * 60
     end = late | end_record(late, "hourly", eleven) | {"result": "success", "status": "0", "host": "a"}
-    assert read_single(told(jobs={"clean": end})).warning == (
+    assert read_single_workers(told(jobs={"clean": end})).warning == (
         "job clean was still running when it was due at 2026-12-24 10:00 UTC; "
         "job clean started 7 min late, at 2026-12-24 09:07 UTC"
     )

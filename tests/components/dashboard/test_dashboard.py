@@ -95,8 +95,8 @@ def test_a_disk_that_fills_is_told_with_how_sure_that_is() -> None:
     assert exact.days == pytest.approx((1 - 0.64) / 0.01, abs=0.1)
     rough = forecast_exhaustion(curve(14, 0.5, 0.01, noise=0.05))
     assert rough
-    assert rough.earliest < rough.days < rough.latest
-    assert rough.latest - rough.earliest > exact.latest - exact.earliest
+    assert rough.earliest_days < rough.days < rough.latest_days
+    assert rough.latest_days - rough.earliest_days > exact.latest_days - exact.earliest_days
 
 
 @pytest.mark.parametrize(

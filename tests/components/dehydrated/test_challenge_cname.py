@@ -22,7 +22,7 @@ def changed(cnames: dict[str, str], event: str, monkeypatch: pytest.MonkeyPatch)
     names: list[str] = []
     monkeypatch.setattr(dns01, "_dig", dig)
     monkeypatch.setattr(dns01, "_change_record", lambda _dns, _action, record: names.append(record.name))
-    dns01.hook(DnsSettings("192.0.2.53", "", Path("key")), event, ("example.org", "token", "proof"))
+    dns01.handle_hook_event(DnsSettings("192.0.2.53", "", Path("key")), event, ("example.org", "token", "proof"))
     return names
 
 

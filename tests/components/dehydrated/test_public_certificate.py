@@ -94,7 +94,7 @@ class Edges:
         if "elsewhere" in names:
             raise HostError("it leads elsewhere")
         time.sleep(0.3)
-        made, folder = bundle(*names.split()), settings.state / "certs" / words[words.index("--alias") + 1]
+        made, folder = bundle(*names.split()), settings.state_dir / "certs" / words[words.index("--alias") + 1]
         folder.mkdir(parents=True, exist_ok=True)
         (folder / "privkey.pem").write_text(made.key)
         (folder / "fullchain.pem").write_text(made.chain)
@@ -105,7 +105,7 @@ class Edges:
 
     def give(self, made: Bundle) -> None:
         for each in self.hosts.values():
-            store.adopt(each, [made])
+            store.install_best_certificate(each, [made])
 
     def want(self, hosts: str, *names: str) -> None:
         self.hosts |= {each: replace(self.hosts[each], names=names) for each in hosts}
@@ -198,8 +198,8 @@ def test_hosts_with_a_certificate_each_from_the_former_version_keep_the_newest(e
     former = {host: bundle(SHOP, age_days=age) for host, age in zip("abc", (9, 3, 6), strict=True)}
     for host, made in former.items():
         own = edges.hosts[host]
-        files.replace(own.state / "certs/edge/fullchain.pem", made.chain)
-        files.replace(own.state / "certs/edge/privkey.pem", made.key)
+        files.replace(own.state_dir / "certs/edge/fullchain.pem", made.chain)
+        files.replace(own.state_dir / "certs/edge/privkey.pem", made.key)
         own.edge.certificate.write_text(made.chain)
         own.edge.key.write_text(made.key)
     # The apply reaches one host after the other.
@@ -213,22 +213,22 @@ def test_hosts_with_a_certificate_each_from_the_former_version_keep_the_newest(e
 
 
 def test_the_same_certificate_is_not_ordered_again_soon(edges: Edges) -> None:
-    authority.order(edges.hosts["a"], (SHOP,))
+    authority.order_certificate(edges.hosts["a"], (SHOP,))
     with pytest.raises(HostError, match="is the clock right"):
-        authority.order(edges.hosts["a"], (SHOP,))
+        authority.order_certificate(edges.hosts["a"], (SHOP,))
 
 
 @pytest.mark.parametrize("shows_one", [True, False])
 def test_a_stranger_gets_no_key(edges: Edges, tmp_path: Path, shows_one: bool) -> None:
     own = edges.hosts["a"]
-    store.adopt(own, [bundle(SHOP)])
-    context = peers.anonymous_tls_context(own.tls)
+    store.install_best_certificate(own, [bundle(SHOP)])
+    context = peers.anonymous_tls_context(own.tls_dir)
     if shows_one:
         other = identity(tmp_path / "stranger", pki.new_authority("other", pki.now()), ADDRESSES["b"])
         context.load_cert_chain(other / "host.crt", other / "host.key")
 
     def ask() -> exchange.Message:
-        with peers.dial((ADDRESSES["a"], own.port), ADDRESSES["a"], context, 10) as link:
+        with peers.open_tls_socket((ADDRESSES["a"], own.port), ADDRESSES["a"], context, 10) as link:
             peers.send(link, exchange.Message(None))
             return next(peers.receive(exchange.Message, link, 10))
 
@@ -241,7 +241,7 @@ def test_a_bundle_counts_only_when_it_is_whole() -> None:
     found = parse_bundle(whole)
     assert found
     assert found.names == {SHOP, "*.example.org"}
-    assert found.end - found.begin == 45 * DAY_S
+    assert found.not_after_s - found.not_before_s == 45 * DAY_S
     assert not any(map(parse_bundle, (replace(whole, key=bundle(SHOP).key), replace(whole, chain=whole.chain[:200]))))
     assert "PRIVATE" not in repr(found)
 
@@ -294,9 +294,9 @@ def test_a_command_is_told_each_record_and_its_failure_shows_no_token(
     monkeypatch.setattr(dns01, "_dig", lambda *_: [])
     (key := tmp_path / "key").write_text("token-of-the-provider\n")
     command = 'echo "$HOLDFAST_ACTION $HOLDFAST_RECORD $HOLDFAST_VALUE $(cat "$HOLDFAST_KEY_FILE")"; exit 1'
-    dns01.hook(DnsSettings("", command, key), "startup_hook", ())
+    dns01.handle_hook_event(DnsSettings("", command, key), "startup_hook", ())
     with pytest.raises(HostError, match=r": remove _acme-challenge.example.org proof \*\*\*$"):
-        dns01.hook(DnsSettings("", command, key), "clean_challenge", ("example.org", "token", "proof"))
+        dns01.handle_hook_event(DnsSettings("", command, key), "clean_challenge", ("example.org", "token", "proof"))
 
 
 def test_the_edge_hosts_of_both_sites_know_and_reach_each_other() -> None:
@@ -335,6 +335,6 @@ def test_the_generation_changes_only_in_the_last_phase_of_a_rotation(tmp_path: P
         generations.append(
             records.parse(AcmeSettings, fill_values(text, vault.values_for(design, pki.now()))).generation
         )
-        vault.advance(design, pki.now())
+        vault.advance_rotation(design, pki.now())
     assert generations[:3] == ["", "", ""]
     assert generations[3] == generations[4] != ""

@@ -27,14 +27,14 @@ def test_a_name_that_does_not_exist_any_more_is_given_up_only_before_it_costs_al
 
 
 def test_only_a_new_name_or_the_calendar_leads_to_an_order() -> None:
-    assert NameSelection((SHOP,), (), (NEW,)).orders(is_due=False) == ()
-    assert NameSelection((SHOP,), (WWW,), ()).orders(is_due=False) == ((SHOP, WWW),)
-    assert NameSelection((SHOP,), (WWW,), ()).orders(is_due=True) == ((SHOP, WWW), (SHOP,))
+    assert NameSelection((SHOP,), (), (NEW,)).plan_orders(is_due=False) == ()
+    assert NameSelection((SHOP,), (WWW,), ()).plan_orders(is_due=False) == ((SHOP, WWW),)
+    assert NameSelection((SHOP,), (WWW,), ()).plan_orders(is_due=True) == ((SHOP, WWW), (SHOP,))
 
 
 def test_a_name_is_not_ordered_beside_its_wildcard() -> None:
     others = ("example.org", "*.example.org", "a.b.example.org")
-    assert NameSelection((SHOP,), others, ()).orders(is_due=True) == (others, (SHOP,))
+    assert NameSelection((SHOP,), others, ()).plan_orders(is_due=True) == (others, (SHOP,))
 
 
 def test_a_name_is_looked_up_as_every_program_here_does() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.etcd.service.locks import BURST, WRITES_PER_S, Broker, RateLimit, RefusedError, Request
+from holdfast.components.etcd.service.locks import WRITE_BURST, WRITES_PER_S, Broker, RateLimit, RefusedError, Request
 from holdfast.design.design import Design, weaknesses
 from holdfast.host.dcs import DcsError
 from holdfast.model.member import Member
@@ -85,7 +85,7 @@ def test_a_flood_of_writes_is_limited_for_its_host_alone() -> None:
         with suppress(RefusedError):
             limit.spend("d", tick / 100)
             passed += 1
-    assert passed == pytest.approx(BURST + 100 * WRITES_PER_S, abs=1)
+    assert passed == pytest.approx(WRITE_BURST + 100 * WRITES_PER_S, abs=1)
     limit.spend("e", 99.99)
 
 
@@ -93,7 +93,7 @@ def test_a_flood_of_writes_is_limited_for_its_host_alone() -> None:
 def test_a_restart_refills_no_bucket_and_empties_none(tmp_path: Path) -> None:
     for host in "de":
         limit = RateLimit(tmp_path / "notes")
-        for tick in range(BURST):
+        for tick in range(WRITE_BURST):
             limit.spend(host, tick / 10_000)
         with pytest.raises(RefusedError):
             RateLimit(tmp_path / "notes").spend(host, 0.1)
@@ -101,7 +101,9 @@ def test_a_restart_refills_no_bucket_and_empties_none(tmp_path: Path) -> None:
 
 def test_check_names_a_tie_breaker_on_a_host_of_applications(made: Design) -> None:
     def found(one: Design) -> list[str]:
-        return [each.what.partition(" can ")[0] for each in weaknesses(one.spec) if "member of etcd" in each.what]
+        return [
+            each.message.partition(" can ")[0] for each in weaknesses(one.spec) if "member of etcd" in each.message
+        ]
 
     assert found(made) == []
     two = TEXT.replace("[a, b, c], early_failover: true", "[a, b]").replace("c: 10.5.0.3, ", "")

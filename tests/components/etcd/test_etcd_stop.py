@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.etcd.service.stop import STATUS, TRANSFER, transfer_leadership
+from holdfast.components.etcd.service.stop import STATUS_PATH, TRANSFER_PATH, transfer_leadership
 
 OWN, B, C = "https://a:2379", "https://b:2379", "https://c:2379"
 
@@ -21,10 +21,10 @@ class Members:
         leader = self.leaders[url]
         if leader is None:
             raise ConnectionRefusedError(url)
-        if path == TRANSFER:
+        if path == TRANSFER_PATH:
             self.moved.append((url, body["targetID"]))
             return {}
-        assert path == STATUS
+        assert path == STATUS_PATH
         own = {"header": {"member_id": f"number of {url}"}, "leader": f"number of https://{leader}:2379"}
         return own | ({"isLearner": True} if url in self.learners else {})
 

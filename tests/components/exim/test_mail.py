@@ -69,13 +69,13 @@ RCPT TO:<nobody@bakery.example>: 550 no such mailbox
 
 
 def files_on(text: str, host: str) -> dict[str, File]:
-    parts = (part for member in build_design(text).on(host) for part in build_design(text).parts[member])
+    parts = (part for member in build_design(text).members_on(host) for part in build_design(text).parts[member])
     return {part.path: part for part in parts if isinstance(part, File)}
 
 
 def test_only_hosts_of_applications_with_mail_have_a_relay() -> None:
-    assert [each.host for each in build_design(CLUSTER + SERVICE).of("exim")] == ["a", "b"]
-    assert [each.host for each in build_design(CLUSTER).of("exim")] == ["b"]
+    assert [each.host for each in build_design(CLUSTER + SERVICE).members_of("exim")] == ["a", "b"]
+    assert [each.host for each in build_design(CLUSTER).members_of("exim")] == ["b"]
     assert "driver = smtp" not in files_on(CLUSTER, "b")["/etc/exim4/exim4.conf"].content
 
 
@@ -185,8 +185,8 @@ def test_the_spool_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
 
 def test_held_mail_is_sent_only_when_asked_for_and_caught_mail_never() -> None:
     found = [("a", QueuedMail(state, "app", state, 0.0, (), "", "")) for state in MailState]
-    assert [mail.id for _, mail in select_for_retry(found, named=False)] == ["waiting", "refused"]
-    assert [mail.id for _, mail in select_for_retry(found, named=True)] == ["waiting", "refused", "held"]
+    assert [mail.id for _, mail in select_for_retry(found, include_held=False)] == ["waiting", "refused"]
+    assert [mail.id for _, mail in select_for_retry(found, include_held=True)] == ["waiting", "refused", "held"]
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,7 @@ from holdfast.components.galera.service.roles import (
     role_of,
     should_claim,
 )
-from holdfast.components.galera.service.state import MemberState, state_from_answer
+from holdfast.components.galera.service.state import MemberState, build_waiting_state
 from holdfast.model.probes import Output, State
 from tests.support.effort import tries
 from tests.support.galera import CLUSTER, ORDER, ready, starters
@@ -132,7 +132,7 @@ class Machines:
 
     def answer(self, member: str) -> BootstrapState:
         note = self.notes[member]
-        was_synced = note is not None and note.view == self.synced_in[member]
+        was_synced = note is not None and note.view_id == self.synced_in[member]
         return BootstrapState(READY, CLUSTER, self.positions[member], note, was_synced=was_synced)
 
     def starters(self) -> set[str]:
@@ -193,7 +193,7 @@ def test_joiners_that_outlived_their_donor_wait_for_it(joiner: BootstrapState) -
 def test_the_last_members_need_nobody_else_when_one_of_them_was_synced() -> None:
     b, c = (LastView(name, "9", frozenset("bc")) for name in "bc")
     told = {"b": BootstrapState(READY, last_view=b), "c": replace(ready(14), last_view=c, was_synced=True)}
-    assert starters({name: state_from_answer(each, None).answer for name, each in told.items()}) == ["c"]
+    assert starters({name: build_waiting_state(each, None).bootstrap_state for name, each in told.items()}) == ["c"]
 
 
 def test_a_member_without_data_never_starts_what_others_have() -> None:
@@ -202,10 +202,10 @@ def test_a_member_without_data_never_starts_what_others_have() -> None:
 
 def test_it_waits_for_who_is_missing_and_says_for_whom() -> None:
     decision = decide("a", ORDER, {"a": ready(9), "b": ready(3)})
-    assert (decision.action, decision.why) == ("wait", "waits for c, which does not answer")
-    busy = BootstrapState(BUSY, why="runs without a majority")
+    assert (decision.action, decision.reason) == ("wait", "waits for c, which does not answer")
+    busy = BootstrapState(BUSY, reason="runs without a majority")
     assert (
-        decide("a", ORDER, {"a": ready(9), "b": ready(3), "c": busy}).why
+        decide("a", ORDER, {"a": ready(9), "b": ready(3), "c": busy}).reason
         == "waits for c, which runs without a majority"
     )
 
@@ -223,18 +223,18 @@ def test_who_finds_a_running_cluster_joins_it() -> None:
 def test_data_of_two_clusters_are_for_a_person_to_judge() -> None:
     decision = decide("a", ORDER, {"a": ready(9), "b": ready(9), "c": BootstrapState(READY, "another", 4)})
     assert decision.action == "wait"
-    assert "different clusters" in decision.why
+    assert "different clusters" in decision.reason
 
 
 def test_nobody_starts_or_joins_while_a_member_gets_the_data_of_an_earlier_moment() -> None:
     restoring = BootstrapState(RESTORES)
     for other in (ready(9), BootstrapState(RUNS, CLUSTER, 9)):
         decision = decide("b", ORDER, {"a": restoring, "b": ready(9), "c": other})
-        assert (decision.action, "waits for a" in decision.why) == ("wait", True)
+        assert (decision.action, "waits for a" in decision.reason) == ("wait", True)
 
 
 def test_restored_data_win_over_newer_ones_that_were_left() -> None:
-    restored = BootstrapState(READY, "restored 1", 3, ended=frozenset({CLUSTER}))
+    restored = BootstrapState(READY, "restored 1", 3, ended_histories=frozenset({CLUSTER}))
     assert starters({"a": restored, "b": ready(900), "c": ready(901)}) == ["a"]
     # Whoever ran the former cluster last may have a note that would allow it to start alone.
     note = LastView("run 1", "7", frozenset({"run 1"}))
@@ -242,15 +242,17 @@ def test_restored_data_win_over_newer_ones_that_were_left() -> None:
     assert starters({"a": restored, "b": last, "c": ready(901)}) == ["a"]
     # A power cut of all before the others had their copy, and the one with these data is away or has lost them.
     gone = BootstrapState(READY)
-    assert starters({"a": gone, "b": replace(ready(900), ended=frozenset({CLUSTER})), "c": ready(901)}) == []
+    assert (
+        starters({"a": gone, "b": replace(ready(900), ended_histories=frozenset({CLUSTER})), "c": ready(901)}) == []
+    )
     # The one with these data is away: the others wait for it, also once they have heard of the restore.
-    heard = replace(ready(900), ended=frozenset({CLUSTER}))
+    heard = replace(ready(900), ended_histories=frozenset({CLUSTER}))
     assert starters({"b": heard, "c": ready(901)}) == []
-    assert decide("b", ORDER, {"b": heard, "c": ready(901)}).why == "waits for a, which does not answer"
+    assert decide("b", ORDER, {"b": heard, "c": ready(901)}).reason == "waits for a, which does not answer"
 
 
 def test_who_still_runs_with_data_that_were_left_is_nobody_to_join() -> None:
-    restored = BootstrapState(READY, "restored 1", 3, ended=frozenset({CLUSTER}))
+    restored = BootstrapState(READY, "restored 1", 3, ended_histories=frozenset({CLUSTER}))
     assert (
         decide("a", ORDER, {"a": restored, "b": BootstrapState(RUNS, CLUSTER, 900), "c": ready(9)}).action == "wait"
     )
@@ -259,7 +261,7 @@ def test_who_still_runs_with_data_that_were_left_is_nobody_to_join() -> None:
 
 def view(writer: str, members: tuple[str, ...] = ORDER, *, primary: bool = True, state: int = 4) -> ServerStatus:
     return ServerStatus(
-        primary, ready=primary, state=state, members=members, cluster=CLUSTER, position=1, writer=writer
+        primary, is_ready=primary, wsrep_state=state, members=members, cluster=CLUSTER, position=1, writer=writer
     )
 
 
@@ -306,7 +308,7 @@ def test_a_member_is_left_out_when_others_serve_and_do_not_count_it() -> None:
     ],
 )
 def test_status_says_why_a_member_does_not_serve(said: str, state: State, words: str) -> None:
-    reading = read_member(Output(0, said), force="FORCE")
+    reading = read_member(Output(0, said), force_command="FORCE")
     assert reading.state is state
     assert words in reading.reason
     assert ("FORCE" in reading.remedy) == ("waits for c" in words)

@@ -40,7 +40,7 @@ DAY = 86400.0
 def test_the_log_of_one_member_goes_on_where_that_of_another_ends() -> None:
     kept = (full(100, 5), log(5, 20, 110), log(0, 30, 120, "b"), log(30, 40, 130, "b"), log(50, 60, 150, "b"))
     chain = binlogs_after(kept, kept[0], 8)
-    assert [(each.host, each.upto) for each in chain] == [("c", 20), ("b", 30), ("b", 40)]
+    assert [(each.host, each.last_number) for each in chain] == [("c", 20), ("b", 30), ("b", 40)]
     assert find_archive_position(kept, "one", 0) == 40
     assert find_archive_position(kept[1:], "one", 0) is None
 
@@ -55,30 +55,36 @@ def test_log_goes_on_behind_the_oldest_backup_that_it_can_still_be_joined_to() -
 
 def test_a_backup_fits_only_if_it_ended_before_the_moment_and_is_of_its_history() -> None:
     kept = (full(100, 5), full(200, 9), full(300, 7, "two"))
-    assert choose_base_backup(kept, RecoveryTarget("one", at=250)).ended == 200
-    assert choose_base_backup(kept, RecoveryTarget("one", at=150)).ended == 100
-    assert choose_base_backup(kept, RecoveryTarget("one")).ended == 200
+    assert choose_base_backup(kept, RecoveryTarget("one", before_time=250)).ended_at == 200
+    assert choose_base_backup(kept, RecoveryTarget("one", before_time=150)).ended_at == 100
+    assert choose_base_backup(kept, RecoveryTarget("one")).ended_at == 200
     assert [history_at(kept, {}, at) for at in (250, 295)] == ["one", "two"]
     with pytest.raises(NoBackupError, match="no backup ended before"):
-        choose_base_backup(kept, RecoveryTarget("two", at=250))
+        choose_base_backup(kept, RecoveryTarget("two", before_time=250))
     with pytest.raises(NoBackupError, match="no backup is that old; c does not answer"):
         history_at(kept, {"c": "c does not answer"}, 50)
 
 
 def test_a_goal_ends_before_what_it_must_not_have() -> None:
-    assert [RecoveryTarget("one", at=9, before=7).includes(number, 1) for number in (6, 7)] == [True, False]
-    assert [RecoveryTarget("one", at=9).includes(1, began) for began in (8, 9)] == [True, False]
+    assert [RecoveryTarget("one", before_time=9, before_number=7).includes(number, 1) for number in (6, 7)] == [
+        True,
+        False,
+    ]
+    assert [RecoveryTarget("one", before_time=9).includes(1, began) for began in (8, 9)] == [True, False]
     assert RecoveryTarget("one").includes(10**9, NOON)
 
 
 def test_a_moment_behind_missing_log_is_not_taken_for_reached() -> None:
     kept = (full(100, 5), log(5, 20, 140), log(30, 40, 200))
-    assert [lacks_binlog(kept, kept[0], RecoveryTarget("one", at=at), 20) for at in (130, 170)] == [False, True]
+    assert [lacks_binlog(kept, kept[0], RecoveryTarget("one", before_time=at), 20) for at in (130, 170)] == [
+        False,
+        True,
+    ]
     assert [lacks_binlog(kept, kept[0], RecoveryTarget("one", 130, before), 20) for before in (21, 22)] == [
         False,
         True,
     ]
-    assert not lacks_binlog(kept[:2], kept[0], RecoveryTarget("one", at=170), 20), "nobody wrote since"
+    assert not lacks_binlog(kept[:2], kept[0], RecoveryTarget("one", before_time=170), 20), "nobody wrote since"
 
 
 def test_a_restore_leaves_a_gap_until_the_next_backup() -> None:
@@ -102,8 +108,8 @@ def test_binlog_that_goes_on_behind_a_gap_is_cut() -> None:
 
 def test_a_backup_is_due_once_a_day_and_when_log_is_missing() -> None:
     def is_due(now: float, **changes: Any) -> bool:
-        known = replace(RepositoryState(backup=last_scheduled(NOON, "02:30") + 60), **changes)
-        return due_repositories(now, "02:30", ArchiveProgress(places={"b": known})) == ["b"]
+        known = replace(RepositoryState(last_backup_at=last_scheduled(NOON, "02:30") + 60), **changes)
+        return due_repositories(now, "02:30", ArchiveProgress(repositories={"b": known})) == ["b"]
 
     assert not is_due(NOON)
     assert is_due(NOON + DAY)
@@ -125,7 +131,7 @@ def test_the_writer_archives_when_all_others_are_joining(
     b: str, archives: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        archive, "states", lambda *_: {"b": MemberState("runs", b), "c": MemberState("runs", state=1)}
+        archive, "fetch_states", lambda *_: {"b": MemberState("runs", b), "c": MemberState("runs", wsrep_state=1)}
     )
     writer = MemberState("runs", "writer", members=("a", "b", "c"), writer="a")
     assert archive.is_archivist(member_a(Path("/")), writer) is archives
@@ -154,7 +160,7 @@ def test_an_answer_ends_with_the_error_that_quotes_the_word_whatever_came_before
 
 def test_only_what_leads_to_a_moment_that_is_kept_stays_in_a_place() -> None:
     def stored(what: str, name: str, begun: float, number: str) -> Snapshot:
-        return Snapshot(number, "c", begun, begun, of="galera", what=what, name=name)
+        return Snapshot(number, "c", begun, begun, database="galera", kind=what, name=name)
 
     found = [
         stored("log", "1", 10, "too old"),
@@ -207,6 +213,6 @@ def test_a_backup_of_another_place_is_as_good() -> None:
 
 def test_a_repository_that_never_failed_is_listed_again_after_an_hour() -> None:
     now = time.time()
-    known = RepositoryState("history", at=now, reach=7, listed=now - 3000)
+    known = RepositoryState("history", updated_at=now, last_archived=7, listed_at=now - 3000)
     assert not archive.is_stale(known, "history", 7)
-    assert archive.is_stale(replace(known, listed=now - 4000), "history", 7)
+    assert archive.is_stale(replace(known, listed_at=now - 4000), "history", 7)

@@ -38,11 +38,11 @@ def test_two_snapshots_give_way_to_a_newer_member() -> None:
 
 @pytest.mark.parametrize(("position", "expected"), [(9, "b"), (10, "a")])
 def test_a_corrupt_member_bootstraps_only_to_save_commits(position: int, expected: str) -> None:
-    assert starters({"a": replace(ready(position), corrupt="a page"), "b": ready(9), "c": ready(9)}) == [expected]
+    assert starters({"a": replace(ready(position), damage="a page"), "b": ready(9), "c": ready(9)}) == [expected]
 
 
 def test_a_corrupt_member_is_the_last_donor_writer_and_backup_source() -> None:
-    corrupt = replace(REPLICA, corrupt="a page", position=9)
+    corrupt = replace(REPLICA, damage="a page", position=9)
     assert run.donor_options({"b": corrupt, "c": WRITER}) == ["--wsrep-sst-donor=c"]
     assert run.donor_options({"b": corrupt}) == []
     assert choose_archivist(ORDER, "a", corrupt_members=("b", "c")) == "a"
@@ -92,7 +92,7 @@ def test_interrupted_transfers_leave_one_whole_copy_in_quarantine(
 
 
 def test_a_drift_check_that_keeps_failing_is_unknown_and_no_alarm(tmp_path: Path) -> None:
-    check = drift.DriftCheck(replace(member_a(tmp_path), parameters=tmp_path / "missing"))
+    check = drift.DriftCheck(replace(member_a(tmp_path), parameters_file=tmp_path / "missing"))
     states = [replace(WRITER, drift=check.run()) for _ in range(drift.MAX_FAILURES)]
     readings = [read_member(Output(0, records.to_json(dump_without_none(state)))) for state in states]
     assert [(reading.state, reading.warnings) for reading in readings[-2:]] == [(State.OK, {}), (State.UNKNOWN, {})]
@@ -113,7 +113,7 @@ def test_an_account_that_only_looks_like_ours_is_drift() -> None:
         (Heartbeat(7, "north", 3, origin="former"), True, False, "present standby"),
         (Heartbeat(7, "north", 3, origin="former"), False, False, "present standby"),
         (Heartbeat(7, "north", 1, origin="shop"), False, False, "read-only"),
-        (Heartbeat(7, "north", 2, final=True, origin="shop"), True, False, "read-only"),
+        (Heartbeat(7, "north", 2, is_final=True, origin="shop"), True, False, "read-only"),
         (Heartbeat(7, "north", 1, origin="shop"), True, False, ""),
         (Heartbeat(7, "south", 2, origin="shop"), False, True, ""),
         (Heartbeat(7, "north", 3, origin="shop"), False, False, ""),

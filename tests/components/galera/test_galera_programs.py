@@ -14,7 +14,7 @@ import pytest
 
 from holdfast.components.galera.service import certification, facts, force, guard, reload, status, switchover
 from holdfast.components.galera.service.decision import BUSY, READY, RUNS
-from holdfast.components.galera.service.session import Disconnected, NotRunning, Session, SqlError
+from holdfast.components.galera.service.session import DisconnectedError, NotRunningError, Session, SqlError
 from holdfast.components.galera.service.state import MemberState, Restore, SeedingProgress, dump_without_none
 from holdfast.host import peers, records
 from holdfast.host.activity import Activity
@@ -43,7 +43,7 @@ def hanging(tmp_path: Path) -> Iterator[Session]:
 def test_a_server_that_hangs_is_told_from_one_that_does_not_run(hanging: Session, tmp_path: Path) -> None:
     with pytest.raises(TimedOutError, match=r"within 0\.05 s"):
         hanging.query("SELECT 1", timeout_s=0.05)
-    with pytest.raises(NotRunning):
+    with pytest.raises(NotRunningError):
         Session(str(tmp_path / "nothing")).query("SELECT 1")
 
 
@@ -58,7 +58,7 @@ def test_a_reload_fails_if_it_is_refused_but_not_if_the_server_will_read_its_fil
     with pytest.raises(SystemExit, match="ERROR 1231"):
         reload.main(Scripted({"max_connections": SqlError(1231, "wrong value")}), path, {})
     reload.main(Session(str(tmp_path / "nothing")), path, {})
-    reload.main(Scripted({"FLUSH": Disconnected("shutdown in progress")}), path, {})
+    reload.main(Scripted({"FLUSH": DisconnectedError("shutdown in progress")}), path, {})
 
 
 # What members tell each other
@@ -67,7 +67,7 @@ def test_a_reload_fails_if_it_is_refused_but_not_if_the_server_will_read_its_fil
 def test_a_state_has_no_key_for_what_is_not_there() -> None:
     """Readers, and members of an older version, ask whether these keys exist."""
     assert not {"seed", "restore", "handed_over", "joiner_pid"} & dump_without_none(MemberState(READY)).keys()
-    told = dump_without_none(MemberState(READY, seed=SeedingProgress(), restore=Restore(since="7")))
+    told = dump_without_none(MemberState(READY, seed=SeedingProgress(), restore=Restore(planned_at="7")))
     assert told["seed"] == {}
     assert not {"host", "former", "until", "past"} & told["restore"].keys()
 
@@ -76,10 +76,10 @@ def test_the_state_of_an_older_member_is_understood() -> None:
     journal = {"wanted": "latest", "since": "7.0", "at": 0, "goal": {"history": "one"}, "phase": "done", "past": {}}
     told = {"phase": "ready", "position": 9, "note": ["x", "3 y 5", ["x", "y"]], "restore": journal, "seed": {}}
     state = records.load(MemberState, told)
-    assert state.answer.last_view
-    assert state.answer.last_view.members == {"x", "y"}
+    assert state.bootstrap_state.last_view
+    assert state.bootstrap_state.last_view.members == {"x", "y"}
     assert state.restore
-    assert state.restore.goal.history == "one"
+    assert state.restore.target.history == "one"
 
 
 # Fencing and the choice of the writer
@@ -108,7 +108,7 @@ def test_only_a_writer_that_has_left_is_replaced(own: facts.GaleraFacts, writer:
 
 @pytest.mark.usefixtures("killed")
 @pytest.mark.parametrize(
-    ("error", "why"), [(TimedOutError("late"), "hangs: it does not answer"), (NotRunning(), "does not run")]
+    ("error", "why"), [(TimedOutError("late"), "hangs: it does not answer"), (NotRunningError(), "does not run")]
 )
 def test_a_writer_that_stops_answering_has_no_role(own: facts.GaleraFacts, error: HostError, why: str) -> None:
     member = status.MemberMonitor(own, session := server())
@@ -116,7 +116,7 @@ def test_a_writer_that_stops_answering_has_no_role(own: facts.GaleraFacts, error
     assert member.role() == "writer"
     session.script = {"": error}
     member.reconcile()
-    assert (member.role(), member.state().why) == ("", why)
+    assert (member.role(), member.state().reason) == ("", why)
 
 
 @pytest.mark.usefixtures("killed")
@@ -149,7 +149,7 @@ def test_a_writer_keeps_its_role_while_it_certifies_a_large_transaction(
 def test_a_member_without_a_quorum_serves_nobody_and_is_restarted_only_if_that_helps(
     own: facts.GaleraFacts, killed: list[str], monkeypatch: pytest.MonkeyPatch, others: object, kills: list[int]
 ) -> None:
-    monkeypatch.setattr(status, "states", lambda *_: others)
+    monkeypatch.setattr(status, "fetch_states", lambda *_: others)
     member = status.MemberMonitor(own, session := server("non-Primary", writer="c"))
     for expected in kills:
         member.reconcile()
@@ -178,12 +178,12 @@ def test_a_joiner_without_a_donor_is_restarted_unless_its_transfer_has_arrived(
     present: tuple[str],
     is_killed: bool,
 ) -> None:
-    monkeypatch.setattr(status, "states", lambda *_: {"b": MemberState(other)})
+    monkeypatch.setattr(status, "fetch_states", lambda *_: {"b": MemberState(other)})
     own, now_s = member_a(tmp_path), time.monotonic()
-    records.write(own.starting, MemberState(BUSY, begun_s=now_s, joiner_pid=77))
+    records.write(own.starting_file, MemberState(BUSY, started_s=now_s, joiner_pid=77))
     for name in present:
         (tmp_path / name).write_text("77")
-    member = status.MemberMonitor(own, Scripted({"": NotRunning()}))
+    member = status.MemberMonitor(own, Scripted({"": NotRunningError()}))
     member.reconcile()
     assert not killed
     monkeypatch.setattr(status, "time", SimpleNamespace(monotonic=lambda: now_s + 20.0))
@@ -200,7 +200,7 @@ def test_routers_and_peers_are_answered_over_https(own: facts.GaleraFacts, tmp_p
     def get(path: str) -> tuple[int, bytes]:
         with (
             one_call(listener) as address,
-            peers.dial(address, "a", peers.anonymous_tls_context(tmp_path), 5.0) as link,
+            peers.open_tls_socket(address, "a", peers.anonymous_tls_context(tmp_path), 5.0) as link,
         ):
             link.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
             with HTTPResponse(link) as response:
@@ -209,7 +209,7 @@ def test_routers_and_peers_are_answered_over_https(own: facts.GaleraFacts, tmp_p
 
     assert [get(path)[0] for path in ("/writer", "/serves", "/replica")] == [200, 200, 503]
     assert records.parse(MemberState, get("/state")[1]) == member.state()
-    records.write(own.leaving, facts.DrainMarker(time.monotonic() + 60.0))
+    records.write(own.drain_file, facts.DrainMarker(time.monotonic() + 60.0))
     assert get("/writer")[0] == 404
 
 
@@ -217,7 +217,11 @@ def test_routers_and_peers_are_answered_over_https(own: facts.GaleraFacts, tmp_p
 
 
 def test_the_next_writer_is_synced_and_the_most_advanced() -> None:
-    others = {"b": replace(REPLICA, position=8), "c": replace(REPLICA, position=9), "d": replace(REPLICA, state=2)}
+    others = {
+        "b": replace(REPLICA, position=8),
+        "c": replace(REPLICA, position=9),
+        "d": replace(REPLICA, wsrep_state=2),
+    }
     assert (switchover.choose_successor(others, ""), switchover.choose_successor(others, "b")) == ("c", "b")
     with pytest.raises(HostError, match="d cannot take over"):
         switchover.choose_successor(others, "d")
@@ -229,8 +233,8 @@ def test_the_next_writer_is_synced_and_the_most_advanced() -> None:
 def cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, MemberState]:
     """What the members say during a switchover from a to b, which waits for nothing."""
     found = {"a": WRITER, "b": WRITER}
-    monkeypatch.setattr(switchover, "state_of", lambda _, name: found[name])
-    monkeypatch.setattr(switchover, "states", lambda *_: {"b": REPLICA})
+    monkeypatch.setattr(switchover, "fetch_state", lambda _, name: found[name])
+    monkeypatch.setattr(switchover, "fetch_states", lambda *_: {"b": REPLICA})
     for name in ("ROUTERS_S", "DRAIN_S", "TIMEOUT_S"):
         monkeypatch.setattr(switchover, name, 0.0)
     return found
@@ -247,7 +251,7 @@ def test_a_switchover_kills_idle_sessions_only_and_then_changes_the_writer(own: 
 def test_a_writer_takes_sessions_again_when_its_switchover_fails(own: facts.GaleraFacts) -> None:
     with pytest.raises(SqlError):
         switchover.switch_over(own, Scripted({"UPDATE": SqlError(1213, "Deadlock")}), "")
-    assert not own.leaving.exists()
+    assert not own.drain_file.exists()
 
 
 def test_a_switchover_needs_a_writer_before_and_after(
@@ -270,8 +274,8 @@ def test_forcing_says_when_only_the_missing_member_has_data(
 ) -> None:
     """What a member has noted of the others outlives its own data."""
     own: Any = SimpleNamespace(host="b", members=dict.fromkeys("abc"), membership_file=tmp_path / "seen.json")
-    records.write(own.membership_file, facts.MembershipRecord(last={"a": 1.0, "b": 2.0, "c": 2.0}))
-    monkeypatch.setattr(force, "states", lambda *_: dict.fromkeys("bc", MemberState(READY, cluster=cluster)))
+    records.write(own.membership_file, facts.MembershipRecord(last_seen={"a": 1.0, "b": 2.0, "c": 2.0}))
+    monkeypatch.setattr(force, "fetch_states", lambda *_: dict.fromkeys("bc", MemberState(READY, cluster=cluster)))
     with pytest.raises(SystemExit, match="nothing was done"):
         force.main(own, [])
     assert words in capsys.readouterr().out

@@ -18,7 +18,7 @@ from holdfast.host import commands, files
 from holdfast.host.errors import HostError
 from tests.support.galera import member_a, server
 
-JOB = Restore("latest", "7.0", left="one", goal=RecoveryTarget("one"), host="a", former="b")
+JOB = Restore("latest", "7.0", old_history="one", target=RecoveryTarget("one"), host="a", last_host="b")
 
 
 @dataclass
@@ -91,7 +91,7 @@ def test_the_journal_is_ahead_of_every_start_and_a_finished_restore_is_not_undon
 
 
 def test_data_from_the_other_site_do_not_go_on_under_its_uuid(host: Host) -> None:
-    restore.put_in_place(host.facts, replace(JOB, goal=RecoveryTarget("theirs", folder="shop")))
+    restore.put_in_place(host.facts, replace(JOB, target=RecoveryTarget("theirs", folder="shop")))
     assert host.ended() == {"one", "theirs"}
 
 
@@ -112,7 +112,7 @@ def test_no_data_are_replaced_under_a_server_that_did_not_stop(host: Host) -> No
 
 
 def test_restored_data_that_do_not_start_are_rolled_back_with_their_journal(host: Host) -> None:
-    restore.record_phase(replace(JOB, since="3.0"), DONE)
+    restore.record_phase(replace(JOB, planned_at="3.0"), DONE)
     earlier = read_last_restore()
     restore.record_phase(JOB, PREPARED)
     restore.hold(host.facts, JOB)
@@ -129,7 +129,11 @@ def test_one_member_does_not_roll_back_what_the_others_serve(host: Host) -> None
     host.others["c"] = MemberState(RUNS, "replica")
     with pytest.raises(HostError, match="are on c already"):
         restore.undo(host.facts, JOB)
-    assert (host.has(), read_last_restore().phase, (restore.FORMER / "old").exists()) == (["new"], RESTORED, True)
+    assert (host.has(), read_last_restore().phase, (restore.FORMER_DATA / "old").exists()) == (
+        ["new"],
+        RESTORED,
+        True,
+    )
 
 
 @pytest.mark.parametrize(("repositories", "kept"), [(["full", "c"], []), (["full"], ["before-7.0"])])
@@ -162,19 +166,19 @@ def test_the_former_data_of_a_member_that_was_down_stay(host: Host, monkeypatch:
 def test_a_restore_ends_the_history_of_a_cluster_that_is_down(
     monkeypatch: pytest.MonkeyPatch, told: str, left: str
 ) -> None:
-    down = MemberState(BUSY, cluster=told, ended=frozenset({"one"}))
-    backup = CatalogEntry("c", "1", "all.mbstream", "a", 1, 2, 1, 1, full=True, history="saved", after=5)
-    monkeypatch.setattr(recovery_target, "states", lambda *_: {"a": down})
+    down = MemberState(BUSY, cluster=told, ended_histories=frozenset({"one"}))
+    backup = CatalogEntry("c", "1", "all.mbstream", "a", 1, 2, 1, 1, is_full=True, history="saved", after_number=5)
+    monkeypatch.setattr(recovery_target, "fetch_states", lambda *_: {"a": down})
     monkeypatch.setattr(recovery_target, "read_catalog", lambda _: ((backup,), {}))
     (new,) = recovery_target.list_choices(member_a(Path("/")), "latest")
-    assert (new.left, new.goal) == (left, RecoveryTarget(left))
+    assert (new.old_history, new.target) == (left, RecoveryTarget(left))
 
 
 def test_undoing_a_prepared_restore_stops_nothing(host: Host) -> None:
     restore.record_phase(JOB, PREPARED)
     restore.undo(host.facts, JOB)
     assert (host.calls, host.has(), read_last_restore()) == ([], ["old"], Restore())
-    assert not restore.COPY.exists()
+    assert not restore.RESTORED_DATA.exists()
 
 
 def test_the_last_writer_says_that_its_binlog_is_archived_only_when_it_is(
@@ -183,7 +187,7 @@ def test_the_last_writer_says_that_its_binlog_is_archived_only_when_it_is(
     def fails(*_: object, **__: object) -> None:
         raise HostError("the binlog cannot be read")
 
-    job, archived = replace(JOB, host="b", former="a"), host.data.parent / "archived"
+    job, archived = replace(JOB, host="b", last_host="a"), host.data.parent / "archived"
     monkeypatch.setattr(restore, "archive_binlogs", fails)
     with pytest.raises(HostError, match="cannot be read"):
         restore.hold(host.facts, job)
@@ -191,7 +195,7 @@ def test_the_last_writer_says_that_its_binlog_is_archived_only_when_it_is(
     monkeypatch.setattr(restore, "archive_binlogs", lambda *_, **__: {})
     restore.hold(host.facts, job)
     assert archived.read_text() == '{"since": "7.0"}'
-    lacking = {"b": RepositoryState(reach=9, gap=True), "c": RepositoryState(reach=None)}
+    lacking = {"b": RepositoryState(last_archived=9, has_gap=True), "c": RepositoryState(last_archived=None)}
     monkeypatch.setattr(restore, "archive_binlogs", lambda *_, **__: lacking)
     restore.hold(host.facts, job)
     assert "incomplete" in archived.read_text()
@@ -199,7 +203,7 @@ def test_the_last_writer_says_that_its_binlog_is_archived_only_when_it_is(
 
 def choices(monkeypatch: pytest.MonkeyPatch, last: Restore | None, wanted: str) -> list[Restore]:
     serving = MemberState(RUNS, "writer", cluster="two", restore=last)
-    monkeypatch.setattr(recovery_target, "states", lambda *_: {"a": serving})
+    monkeypatch.setattr(recovery_target, "fetch_states", lambda *_: {"a": serving})
     return recovery_target.list_choices(member_a(Path("/")), wanted)
 
 
@@ -207,12 +211,12 @@ def choices(monkeypatch: pytest.MonkeyPatch, last: Restore | None, wanted: str) 
     "text", ["", "{}", "[]", '{"since": 7, "phase": "restores"}', '{"since": "7", "phase": "x"}']
 )
 def test_a_damaged_journal_never_passes_for_none(host: Host, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
-    files.replace(former := restore.FORMER / "only copy", "")
-    restore_journal.RESTORE.write_text(text)
+    files.replace(former := restore.FORMER_DATA / "only copy", "")
+    restore_journal.JOURNAL_FILE.write_text(text)
     member = status.MemberMonitor(host.facts, server())
     acts: tuple[Callable[[], object], ...] = (
         lambda: run.wait_for_restore(host.facts),
-        lambda: restore.recover_beside_database(host.facts, JOB.goal, ()),
+        lambda: restore.recover_beside_database(host.facts, JOB.target, ()),
         lambda: choices(monkeypatch, member.state().restore, "latest"),
         *(partial(step, host.facts, JOB) for step in (restore.hold, restore.finish, restore.undo)),
     )
@@ -220,11 +224,11 @@ def test_a_damaged_journal_never_passes_for_none(host: Host, monkeypatch: pytest
         with pytest.raises(HostError, match=r"RESTORE\.json is damaged"):
             act()
     assert (host.calls, host.has(), former.exists()) == ([], ["old"], True)
-    assert restore_journal.RESTORE.read_text() == text
+    assert restore_journal.JOURNAL_FILE.read_text() == text
 
 
 def test_a_damaged_record_of_ended_histories_revives_none(host: Host) -> None:
-    restore_journal.ENDED.write_text('{"ended": ["on')
+    restore_journal.ENDED_HISTORIES_FILE.write_text('{"ended": ["on')
     with pytest.raises(HostError, match=r"ENDED\.json is damaged"):
         host.ended()
 
@@ -232,20 +236,20 @@ def test_a_damaged_record_of_ended_histories_revives_none(host: Host) -> None:
 def test_an_unfinished_restore_is_resumed_or_rolled_back_but_not_overtaken(monkeypatch: pytest.MonkeyPatch) -> None:
     begun = replace(JOB, phase=RESTORED)
     assert choices(monkeypatch, begun, "latest") == [begun]
-    assert choices(monkeypatch, begun, "undo") == [replace(begun, given_up=True)]
+    assert choices(monkeypatch, begun, "undo") == [replace(begun, is_abandoned=True)]
     with pytest.raises(HostError, match="unfinished"):
         choices(monkeypatch, begun, "before-drop")
 
 
 def test_a_restore_that_was_only_prepared_gives_way_on_the_same_host(monkeypatch: pytest.MonkeyPatch) -> None:
-    (new,) = choices(monkeypatch, replace(JOB, wanted="before-drop", phase=PREPARED), "latest")
-    assert (new.host, new.phase, new.goal) == ("a", "", RecoveryTarget("two"))
+    (new,) = choices(monkeypatch, replace(JOB, request="before-drop", phase=PREPARED), "latest")
+    assert (new.host, new.phase, new.target) == ("a", "", RecoveryTarget("two"))
 
 
 def test_undo_goes_to_the_end_of_the_history_that_the_last_restore_left(monkeypatch: pytest.MonkeyPatch) -> None:
-    done = replace(JOB, phase=DONE, until="9.0")
+    done = replace(JOB, phase=DONE, finished_at="9.0")
     (new,) = choices(monkeypatch, done, "undo")
-    assert (new.goal, new.left, new.at) == (RecoveryTarget("one"), "two", 9.0)
-    for last in (None, replace(done, wanted="seed")):
+    assert (new.target, new.old_history, new.target_time) == (RecoveryTarget("one"), "two", 9.0)
+    for last in (None, replace(done, request="seed")):
         with pytest.raises(HostError, match="nothing to undo"):
             choices(monkeypatch, last, "undo")

@@ -42,7 +42,7 @@ def in_north(
 def knows(monkeypatch: pytest.MonkeyPatch, term: Term, *, in_charge: bool = False, fenced: str = "") -> None:
     report = Report(term.number, False, True, False, [7], 0.0, {})
     hosts = {name: Message(term, False, {"database": report}) for name in fenced}
-    monkeypatch.setattr(sites, "view", lambda: SiteView(time.time(), term, in_charge, hosts))
+    monkeypatch.setattr(sites, "read_view", lambda: SiteView(time.time(), term, in_charge, hosts))
 
 
 def test_a_member_that_lost_its_term_is_fenced_first_even_without_a_quorum(
@@ -92,7 +92,7 @@ def test_a_member_becomes_writable_only_with_an_open_gate_and_its_own_heartbeat(
 ) -> None:
     knows(monkeypatch, Term(1, "north"), in_charge=in_charge)
     member, session = in_north(own, beat, writable=False)
-    assert site.reconcile(member).writes == writes
+    assert site.reconcile(member).accepts_writes == writes
     assert session.ran("SET GLOBAL") == ["SET GLOBAL read_only = 0"] * writes
 
 
@@ -107,7 +107,7 @@ def dumps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
         return replication.FetchedDump(file, (), 9)
 
     monkeypatch.setattr(site, "COPIES", tmp_path)
-    monkeypatch.setattr(site, "last_logged", lambda *_: 0)
+    monkeypatch.setattr(site, "read_last_logged_number", lambda *_: 0)
     monkeypatch.setattr(replication, "fetch", fetch)
     monkeypatch.setattr(replication, "dump", lambda _: None)
     monkeypatch.setattr(site, "move_to_quarantine", lambda _, folder: done.append(f"keep {folder.name}"))
@@ -137,7 +137,7 @@ def test_half_a_load_stays_marked_as_incomplete(own: facts.GaleraFacts, monkeypa
     member, session = in_north(own)
     with pytest.raises(HostError, match="disk full"):
         site.copy_other_site(member, "z", FAR_WRITER)
-    assert records.to_json(Lineage(copying=True)) in session.ran("REPLACE")[-1]
+    assert records.to_json(Lineage(is_copying=True)) in session.ran("REPLACE")[-1]
 
 
 @pytest.mark.parametrize(("exit_code", "left"), [(0, ["dump.gz"]), (2, [])])

@@ -24,8 +24,8 @@ class Site:
     @property
     def report(self) -> Report:
         writes = self.term.site == self.name and standby.may_write(self.name, self.term, self.log[-1], self.lineage)
-        history = f"{self.name}/{self.lineage.opened}" if self.log[-1].site == self.name else None
-        details = {"history": history, "token": self.lineage.token}
+        history = f"{self.name}/{self.lineage.takeover_number}" if self.log[-1].site == self.name else None
+        details = {"history": history, "token": self.lineage.takeover_token}
         return Report(self.term.number, writes, not writes, False, [], 0.0, details)
 
 
@@ -35,21 +35,21 @@ def stepped(own: Site, far: Site, *, heard: bool, lossy: bool) -> Site:
     if own.term.site == own.name:
         step = standby.leading_step(own.name, own.term, last, own.lineage, {far.name: told} if heard else {})
     else:
-        writer = told if heard and told.writes and far.term == own.term else None
+        writer = told if heard and told.accepts_writes and far.term == own.term else None
         step = standby.standby_step(own.name, own.term, last, own.lineage, writer)
     log = (*own.log, Heartbeat(last.number + 1, own.name, own.term.number, step is Step.CLOSE))
     if step is Step.OPEN:
         assert lossy or own.log == far.log, "takes over without all data"
         return replace(own, log=log, lineage=Lineage(len(own.log), last.token))
     if step is Step.CLOSE or (step is Step.BEAT and [each.term for each in own.log].count(own.term.number) < 2):
-        return replace(own, log=log, lineage=replace(own.lineage, source=""))
+        return replace(own, log=log, lineage=replace(own.lineage, source_history=""))
     if step is Step.COPY:
         assert lossy, "a planned switch needs no copy"
-        return replace(own, log=far.log, lineage=Lineage(source=history))
+        return replace(own, log=far.log, lineage=Lineage(source_history=history))
     if step is Step.TURN:
-        assert own.log == far.log[: far.lineage.opened]
-        return replace(own, lineage=replace(own.lineage, source=history))
-    if step is Step.FOLLOW and heard and own.lineage.source == history:
+        assert own.log == far.log[: far.lineage.takeover_number]
+        return replace(own, lineage=replace(own.lineage, source_history=history))
+    if step is Step.FOLLOW and heard and own.lineage.source_history == history:
         assert own.log == far.log[: len(own.log)], "mixes two histories"
         return replace(own, log=far.log[: len(own.log) + 1])
     return own
@@ -64,7 +64,7 @@ def explore(*terms: Term) -> set[frozenset[Site]]:
         return (frozenset((each, far)) for each in (*learned, *acted))
 
     north = Site("north", Term(1, "north"), (Heartbeat(1, "north", 1),), Lineage())
-    seen, fresh = set(), {frozenset((north, replace(north, name="south", lineage=Lineage(source="north/0"))))}
+    seen, fresh = set(), {frozenset((north, replace(north, name="south", lineage=Lineage(source_history="north/0"))))}
     while fresh:
         seen |= fresh
         fresh = {state for one, other in fresh for state in (*after(one, other), *after(other, one))} - seen
@@ -73,8 +73,8 @@ def explore(*terms: Term) -> set[frozenset[Site]]:
 
 def test_planned_switches_lose_nothing_and_never_have_two_writers() -> None:
     states = explore(Term(2, "south"), Term(3, "north"), Term(4, "south"))
-    assert not any(one.report.writes and other.report.writes for one, other in states)
-    assert any(each.report.writes and each.term.number == 4 for state in states for each in state)
+    assert not any(one.report.accepts_writes and other.report.accepts_writes for one, other in states)
+    assert any(each.report.accepts_writes and each.term.number == 4 for state in states for each in state)
 
 
 @pytest.mark.parametrize("lost", [(True, False, True), (False, True, True), (True, True, False)])
@@ -106,5 +106,6 @@ def test_a_site_writes_on_the_other_ones_backup_unless_that_one_may_have_more(
 ) -> None:
     far = {"a": Report(2, False, True, False, [9], 0, {"history": history})}
     assert (
-        standby.leading_step("south", Term(2, "south"), Heartbeat(5, "north", 1), Lineage(source=source), far) is step
+        standby.leading_step("south", Term(2, "south"), Heartbeat(5, "north", 1), Lineage(source_history=source), far)
+        is step
     )

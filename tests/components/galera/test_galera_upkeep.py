@@ -176,9 +176,9 @@ ALONE = (
 )
 def test_a_line_that_was_recorded_is_explained(line: str, what: str, remedy: str) -> None:
     at = datetime(2026, 12, 24, tzinfo=UTC)
-    found = diagnose([LogLine(at, "b", "mariadb.service", 3, line)], SYMPTOMS, at).first
+    found = diagnose([LogLine(at, "b", "mariadb.service", 3, line)], SYMPTOMS, at).first_cause
     assert found
-    assert found.what.startswith(what)
+    assert found.description.startswith(what)
     assert remedy in found.remedy
 
 
@@ -192,11 +192,11 @@ def test_a_server_that_cannot_start_says_why_in_its_own_words() -> None:
 def test_a_server_that_ends_again_and_again_is_no_longer_said_to_start() -> None:
     failed = 0
     for _ in range(4):
-        failed = count_failed_starts(MemberState(failed=failed, begun_s=100.0), now_s=110.0)
+        failed = count_failed_starts(MemberState(failed_starts=failed, started_s=100.0), now_s=110.0)
     assert "4 times" in describe_start(failed)
-    assert describe_start(count_failed_starts(MemberState(failed=4, begun_s=100.0), now_s=5000.0)).startswith(
-        "starts"
-    )
+    assert describe_start(
+        count_failed_starts(MemberState(failed_starts=4, started_s=100.0), now_s=5000.0)
+    ).startswith("starts")
     assert count_failed_starts(MemberState(), now_s=10.0) == 0
 
 
@@ -231,12 +231,12 @@ def test_an_arbitrator_is_one_of_the_hosts() -> None:
 @pytest.mark.slow
 def test_backups_belong_to_the_layer_by_its_own_name_and_no_arbitrator_makes_them() -> None:
     design = make_design(parse(WITH_ARBITRATOR, "cluster.yaml", lambda *_: ""))
-    contexts = tuple(design.contexts[each] for each in design.of("sitedb"))
+    contexts = tuple(design.contexts[each] for each in design.members_of("sitedb"))
     (found,) = inventory(contexts[0], False).read(Output(0, json.dumps([describe_repository("b", [], "")])))
     assert found.database == "sitedb"
     assert [task.member.host for task in back_up(contexts, datetime.now(UTC))] == ["b"]
     steps = operation.plan_backup(
-        design, datetime.now(UTC), frozenset(), leaders=frozenset(design.of("sitedb")[1:2])
+        design, datetime.now(UTC), frozenset(), leaders=frozenset(design.members_of("sitedb")[1:2])
     ).steps
     assert [each.member for each in steps if isinstance(each, Task)] == [contexts[0].member], "not on the writer"
 

@@ -11,16 +11,16 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.gluster.service import handles
-from holdfast.components.gluster.service.entries import ROOT_GFID, TIMES_XATTR, locate, read_entry
-from holdfast.components.gluster.service.loading import measure_tree, pack
+from holdfast.components.gluster.service.entries import ROOT_GFID, TIMES_XATTR, locate_entry, read_entry
+from holdfast.components.gluster.service.loading import measure_tree, pack_tree
 from holdfast.components.gluster.service.receiving import (
-    END,
-    LANDING,
-    TREE,
+    END_LINE,
+    LANDING_FOLDER,
+    TREE_NAME,
     WORKSPACE,
     LoadAnnouncement,
     TreeItem,
-    store,
+    store_tree,
 )
 from holdfast.host import records
 from holdfast.host.errors import HostError
@@ -32,24 +32,24 @@ LOAD = LoadAnnouncement(hosts=("a",), disk_bytes=0, uid=450, gid=451, changed_ns
 
 def make_brick(brick: Path) -> Path:
     (brick / ".glusterfs").mkdir(parents=True)
-    (brick / LANDING).mkdir()
+    (brick / LANDING_FOLDER).mkdir()
     try:
-        os.setxattr(brick, handles.GFID, uuid.UUID(ROOT_GFID).bytes)
+        os.setxattr(brick, handles.GFID_XATTR, uuid.UUID(ROOT_GFID).bytes)
     except OSError as error:
         pytest.skip(f"this file system has no trusted attributes: {error}")
-    os.setxattr(brick / LANDING, handles.GFID, uuid.UUID(int=2).bytes)
-    handles.create(brick / LANDING, handles.handle_of(brick, str(uuid.UUID(int=2))), ROOT_GFID)
+    os.setxattr(brick / LANDING_FOLDER, handles.GFID_XATTR, uuid.UUID(int=2).bytes)
+    handles.create(brick / LANDING_FOLDER, handles.handle_of(brick, str(uuid.UUID(int=2))), ROOT_GFID)
     return brick
 
 
 def receive(brick: Path, stream: bytes, load: LoadAnnouncement = LOAD) -> None:
-    list(store(brick, load, io.BytesIO(stream), reserve_percent=0))
+    list(store_tree(brick, load, io.BytesIO(stream), reserve_percent=0))
 
 
 def leftovers(brick: Path) -> list[Path]:
     handle_paths = brick.glob(".glusterfs/??/??/*")
     others = [path for path in handle_paths if path.name != str(uuid.UUID(int=2))]
-    return [*others, *brick.glob(WORKSPACE), *(brick / LANDING).iterdir()]
+    return [*others, *brick.glob(WORKSPACE), *(brick / LANDING_FOLDER).iterdir()]
 
 
 @pytest.fixture
@@ -64,15 +64,15 @@ def source(tmp_path: Path) -> Path:
 
 
 def test_all_bricks_get_the_same_entries(source: Path, tmp_path: Path) -> None:
-    stream, bricks = b"".join(pack(source)) + END, [make_brick(tmp_path / host) for host in "ab"]
+    stream, bricks = b"".join(pack_tree(source)) + END_LINE, [make_brick(tmp_path / host) for host in "ab"]
     for brick in bricks:
         receive(brick, stream)
     for path in source.rglob("*"):
-        first, second = (brick / LANDING / TREE / path.relative_to(source) for brick in bricks)
+        first, second = (brick / LANDING_FOLDER / TREE_NAME / path.relative_to(source) for brick in bricks)
         entry, status = read_entry(bricks[0], first), first.lstat()
         assert entry == read_entry(bricks[1], second)
         assert entry.changed_ns == LOAD.changed_ns
-        assert os.path.samestat(locate(bricks[0], entry.gfid).lstat(), status)
+        assert os.path.samestat(locate_entry(bricks[0], entry.gfid).lstat(), status)
         assert (status.st_uid, status.st_gid) == (LOAD.uid, LOAD.gid)
         assert (status.st_mode, status.st_mtime_ns) == (path.lstat().st_mode, path.lstat().st_mtime_ns)
         if path.is_symlink():
@@ -92,14 +92,16 @@ def ext4_hash(value: bytes) -> int:
 def test_the_times_of_different_files_do_not_collide_in_ext4(source: Path, tmp_path: Path) -> None:
     """With equal hashes, the time of a load grows with the square of the number of files."""
     brick = make_brick(tmp_path / "a")
-    receive(brick, b"".join(pack(source)) + END)
-    old, new = (os.getxattr(brick / LANDING / TREE / name, TIMES_XATTR) for name in ("empty", "2026/01/video"))
+    receive(brick, b"".join(pack_tree(source)) + END_LINE)
+    old, new = (
+        os.getxattr(brick / LANDING_FOLDER / TREE_NAME / name, TIMES_XATTR) for name in ("empty", "2026/01/video")
+    )
     assert ext4_hash(old) != ext4_hash(new)
 
 
 @pytest.mark.parametrize("share", [0.0, 0.5, 1.0])
 def test_a_load_that_is_not_committed_leaves_nothing(source: Path, tmp_path: Path, share: float) -> None:
-    stream, brick = b"".join(pack(source)), make_brick(tmp_path / "a")
+    stream, brick = b"".join(pack_tree(source)), make_brick(tmp_path / "a")
     with pytest.raises(HostError):
         receive(brick, stream[: round(len(stream) * share)])
     assert leftovers(brick) == []
@@ -110,7 +112,7 @@ def test_a_load_that_is_not_committed_leaves_nothing(source: Path, tmp_path: Pat
 )
 def test_a_peer_cannot_write_outside_the_tree(tmp_path: Path, change: dict[str, object]) -> None:
     brick = make_brick(tmp_path / "a")
-    top = TreeItem(0, TREE, str(uuid.uuid4()), stat.S_IFDIR | 0o755, 0, 0)
+    top = TreeItem(0, TREE_NAME, str(uuid.uuid4()), stat.S_IFDIR | 0o755, 0, 0)
     link = TreeItem(1, "link", str(uuid.uuid4()), stat.S_IFLNK, 0, len(str(tmp_path)))
     file = records.dump(TreeItem(1, "x", str(uuid.uuid4()), stat.S_IFREG, 0, 0)) | change
     stream = f"{records.to_json(top)}\n{records.to_json(link)}\n{tmp_path}{records.to_json(file)}\n\n\n"

@@ -16,8 +16,8 @@ from holdfast.host.errors import HostError
 def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The first folder of PATH, on a server that knows its volume."""
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    monkeypatch.setattr(facts, "FACTS", tmp_path / "facts")
-    records.write(facts.FACTS, facts.VolumeSettings("uploads", "a", {"a": "1"}, "/brick", "/mounted", {}))
+    monkeypatch.setattr(facts, "SETTINGS_FILE", tmp_path / "facts")
+    records.write(facts.SETTINGS_FILE, facts.VolumeSettings("uploads", "a", {"a": "1"}, "/brick", "/mounted", {}))
     return tmp_path
 
 
@@ -55,23 +55,23 @@ def test_the_client_is_restarted_until_it_has_the_folder(path: Path, monkeypatch
 def test_options_for_replicas_wait_for_the_second_brick(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     options = {"cluster.quorum-type": "auto", "client.ssl": "on"}
     records.write(
-        facts.FACTS, facts.VolumeSettings("uploads", "a", {"a": "1", "b": "2"}, "/brick", "/mounted", options)
+        facts.SETTINGS_FILE, facts.VolumeSettings("uploads", "a", {"a": "1", "b": "2"}, "/brick", "/mounted", options)
     )
-    monkeypatch.setattr(facts, "STATE", path)
+    monkeypatch.setattr(facts, "STATE_FOLDER", path)
     info = path / "vols/uploads/info"
     info.parent.mkdir(parents=True)
     info.write_text("client.ssl=on\nbrick-0=a:-brick\n")
-    assert volume.missing_options() == []
+    assert volume.find_missing_options() == []
     info.write_text(f"{info.read_text()}brick-1=b:-brick\n")
-    assert volume.missing_options() == [("cluster.quorum-type", "auto")]
+    assert volume.find_missing_options() == [("cluster.quorum-type", "auto")]
 
 
 def test_only_a_transient_refusal_is_tried_again(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("time.sleep", lambda _: None)
     once = '[ -e "$0.asked" ] && echo done && exit; touch "$0.asked"; echo {} >&2; exit 1'
     fake(path / "gluster", once.format("Another transaction is in progress"))
-    assert facts.gluster("volume", "start") == "done\n"
+    assert facts.run_gluster("volume", "start") == "done\n"
     (path / "gluster.asked").unlink()
     fake(path / "gluster", once.format("it already exists"))
     with pytest.raises(HostError, match="gluster volume create: it already exists"):
-        facts.gluster("volume", "create")
+        facts.run_gluster("volume", "create")

@@ -15,7 +15,7 @@ from holdfast.components.gluster.service.comparison import (
     Mounts,
     Version,
     find_differences,
-    find_outvoted,
+    find_outvoted_bricks,
     list_children,
 )
 from holdfast.host import disks, quarantine
@@ -95,7 +95,7 @@ WHOLE, CHANGED, OTHER, EMPTY = (Version("file", len(text), text) for text in ("w
     ],
 )
 def test_a_majority_outvotes_a_copy_unless_it_is_empty(versions: tuple[Version, ...], wrong: list[str]) -> None:
-    assert find_outvoted(dict(zip("abc", versions, strict=True))) == wrong
+    assert find_outvoted_bricks(dict(zip("abc", versions, strict=True))) == wrong
 
 
 def last(**found: object) -> dict[str, object]:
@@ -110,11 +110,11 @@ def due(cause: str, for_s: int) -> dict[str, object]:
     ("found", "state", "words"),
     [
         (last(), State.OK, ""),
-        (last(healed=2, cause=scrubbing.UNCLEAN), State.OK, ""),
+        (last(healed=2, cause=scrubbing.UNCLEAN_STOP), State.OK, ""),
         (last(healed=2), State.OK, "check the disks"),
         (last(differing=1, example="'app/x'"), State.DEGRADED, "app/x"),
-        (due(scrubbing.UNCLEAN, 5), State.STARTING, "being compared"),
-        (due(scrubbing.UNCLEAN, 900), State.OK, "being compared"),
+        (due(scrubbing.UNCLEAN_STOP, 5), State.STARTING, "being compared"),
+        (due(scrubbing.UNCLEAN_STOP, 900), State.OK, "being compared"),
         (due(scrubbing.ROUTINE, 900), State.OK, ""),
         (last(cause=scrubbing.FIRST, healed=28), State.OK, ""),
         (due(scrubbing.ROUTINE, 3 * 86400), State.OK, "overdue"),
@@ -125,7 +125,7 @@ def due(cause: str, for_s: int) -> dict[str, object]:
 )
 def test_status_tells_of_scrubs_and_of_durability(found: dict[str, object], state: State, words: str) -> None:
     answer = {"mounted": True, "copies": dict.fromkeys("abc", True), "waiting": 0, **found}
-    reading = read_folder(Output(0, json.dumps(answer)), own="a")
+    reading = read_folder(Output(0, json.dumps(answer)), brick_host="a")
     said = reading.reason or reading.warning
     assert reading.state is state
     assert words in said if words else not said
@@ -138,7 +138,7 @@ def test_what_one_brick_alone_has_is_removed_if_the_quarantine_takes_it(
     monkeypatch.setattr(disks, "UPLOADS_REFUSED_PERCENT", 100 if has_space else 0)
     monkeypatch.setattr(comparison, "PAUSE_S", 0)
     monkeypatch.setattr(comparison, "HEAL_TIMEOUT_S", 0)
-    monkeypatch.setattr(handles, "GFID", "user.gfid")
+    monkeypatch.setattr(handles, "GFID_XATTR", "user.gfid")
     own, other = mounts.bricks["a"] / "app", mounts.bricks["b"] / "app"
     for folder in ("folder", "full-folder"):
         (own / folder).mkdir()
@@ -151,7 +151,7 @@ def test_what_one_brick_alone_has_is_removed_if_the_quarantine_takes_it(
     os.setxattr(own / "with-id", "user.gfid", uuid.uuid4().bytes)
     removed, left = ([Path(each).name for each in paths] for paths in comparison.scrub(mounts))
     unfinished, outvoted_names = {"file", "folder", "new-link"}, {"elsewhere", "full-folder", "with-id", "written"}
-    kept = {path.name for path in quarantine.default_path(mounts.folder).glob("*/*/app/*")}
+    kept = {path.name for path in quarantine.default_path(mounts.local_brick_path).glob("*/*/app/*")}
     assert kept == (outvoted_names if has_space else set())
     assert set(removed) == unfinished | kept
     assert set(left) == {"on-two"} | (outvoted_names - kept)
@@ -160,7 +160,7 @@ def test_what_one_brick_alone_has_is_removed_if_the_quarantine_takes_it(
 def test_an_entry_gets_back_the_handle_that_a_power_cut_took(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(handles, "SETTLE_S", 0)
     # Only root may set the engine's own attribute.
-    monkeypatch.setattr(handles, "GFID", "user.gfid")
+    monkeypatch.setattr(handles, "GFID_XATTR", "user.gfid")
     (tmp_path / "app").mkdir()
     for name in ("app/picture", "app/without-an-id"):
         (tmp_path / name).write_text("whole")

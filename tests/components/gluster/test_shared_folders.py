@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.components.app.service import sharing
 from holdfast.components.gluster.readings import read_folder
-from holdfast.components.gluster.service.healing import INDEX, index_marked_files
+from holdfast.components.gluster.service.healing import HEAL_INDEX, index_marked_files
 from holdfast.components.restic.service import restoring
 from holdfast.components.restic.service.settings import Application
 from holdfast.design.design import Design
@@ -48,7 +48,7 @@ def text_of(made: Design, member: Member, path: str) -> str:
 
 
 def test_three_hosts_keep_the_files_and_those_of_applications_mount_them(design: Design) -> None:
-    assert [each.host for each in design.of("uploads")] == ["a", "b", "c", "d"]
+    assert [each.host for each in design.members_of("uploads")] == ["a", "b", "c", "d"]
     ports = {flow.target for flow in design.flows if flow.reason == "uploads peers: shared files"}
     assert ports == {"a", "b", "c"}, "nobody connects to a host that only mounts them"
 
@@ -79,10 +79,11 @@ def test_a_shared_folder_is_saved_by_one_host_and_all_others_by_each(design: Des
     }
     assert saved == {"b": (own, "/srv/files/uploads/app"), "d": (own,)}
     alone = build_design(TEXT.replace(", keys], local: [keys", ""))
-    kept = {each.host: alone.contexts[each].bound(KeptFilesTerms) for each in alone.of("restic")}
+    kept = {each.host: alone.contexts[each].bindings_of(KeptFilesTerms) for each in alone.members_of("restic")}
     uploads = ("/srv/files/uploads/app",)
     found = {
-        host: [(each.offer.terms.folders, each.offer.terms.standby) for each in own] for host, own in kept.items()
+        host: [(each.offer.terms.folders, each.offer.terms.fallback_folders) for each in own]
+        for host, own in kept.items()
     }
     assert found == {"a": [], "b": [(uploads, ())], "d": [((), uploads)]}
 
@@ -91,7 +92,7 @@ def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
     found = {
         part for parts in design.parts.values() for part in parts if isinstance(part, User) if part.name == "app"
     }
-    assert [each.number for each in found] == [application_uid(design.spec.layers["app"])]
+    assert [each.uid for each in found] == [application_uid(design.spec.layers["app"])]
 
 
 @pytest.mark.parametrize(
@@ -135,7 +136,7 @@ def test_two_applications_whose_users_would_be_one_are_refused(design: Design) -
 )
 def test_status_says_when_files_are_not_whole(reached: tuple[bool, ...], state: State, why: str) -> None:
     answer = {"mounted": True, "copies": dict(zip("abc", reached, strict=True)), "waiting": 11}
-    reading = read_folder(Output(0, json.dumps(answer)), own="a")
+    reading = read_folder(Output(0, json.dumps(answer)), brick_host="a")
     assert reading.state is state
     assert reading.reason.startswith(why)
 
@@ -143,7 +144,7 @@ def test_status_says_when_files_are_not_whole(reached: tuple[bool, ...], state: 
 @pytest.mark.parametrize("waiting", [0, 11])
 def test_status_says_when_a_change_of_hosts_has_left_healing_paused(waiting: int) -> None:
     answer = {"mounted": True, "copies": dict.fromkeys("abc", True), "waiting": waiting, "paused": True}
-    reading = read_folder(Output(0, json.dumps(answer)), own="a")
+    reading = read_folder(Output(0, json.dumps(answer)), brick_host="a")
     assert (reading.reason or reading.warning).endswith("run holdfast apply")
 
 
@@ -151,7 +152,7 @@ def test_a_file_that_only_a_former_copy_lacked_does_not_wait_for_ever(tmp_path: 
     """The healer never drops a file that it has finished before: `status` would count it, and `apply` wait for it."""
     former, new = "user.afr.uploads-client-0", "user.afr.uploads-client-3"
     files = {"lacked": {former: 1, new: 1}, "healed": {former: 1, new: 0}, "whole": {}}
-    for folder in (".glusterfs/0a/1b", INDEX):
+    for folder in (".glusterfs/0a/1b", HEAL_INDEX):
         (tmp_path / folder).mkdir(parents=True)
     for name, marks in files.items():
         file = tmp_path / ".glusterfs/0a/1b" / name
@@ -162,7 +163,7 @@ def test_a_file_that_only_a_former_copy_lacked_does_not_wait_for_ever(tmp_path: 
             except OSError as error:
                 pytest.skip(f"this file system has no attributes: {error}")
     index_marked_files(tmp_path, {new})
-    assert [each.name for each in (tmp_path / INDEX).iterdir()] == ["lacked"]
+    assert [each.name for each in (tmp_path / HEAL_INDEX).iterdir()] == ["lacked"]
 
 
 @pytest.fixture

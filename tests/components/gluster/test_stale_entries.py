@@ -9,7 +9,7 @@ from holdfast.components.gluster.service import witness
 from holdfast.components.gluster.service.entries import Entry
 from holdfast.components.gluster.service.healing import PendingCounters
 from holdfast.components.gluster.service.staleness import choose_sources
-from holdfast.components.gluster.service.witness import Witness
+from holdfast.components.gluster.service.witness import WitnessReply
 from holdfast.host.errors import HostError
 
 OLD, NEW, NEWEST = (Entry("file", changed_ns, "644", size_bytes=5) for changed_ns in (1, 2, 3))
@@ -30,7 +30,7 @@ def blaming(entry: Entry, bricks: str) -> Entry:
 
 
 def sources(own: Entry, *others: Entry, serving: bool = True) -> str:
-    answers = {Witness(brick, "a", serving): entry for brick, entry in zip("bc", others, strict=False)}
+    answers = {WitnessReply(brick, "a", serving): entry for brick, entry in zip("bc", others, strict=False)}
     return "".join(peer.brick for peer in choose_sources(own, answers))
 
 
@@ -68,4 +68,4 @@ def test_a_brick_whose_old_marks_would_overwrite_a_newer_file_is_held_back() -> 
 
 
 def test_the_program_and_its_units_agree_on_the_witness() -> None:
-    assert (witness.PORT, witness.TLS) == (WITNESS_PORT, WITNESS_TLS)
+    assert (witness.PORT, witness.TLS_FOLDER) == (WITNESS_PORT, WITNESS_TLS)

@@ -5,7 +5,7 @@ import re
 from holdfast.design.design import Design, make_design
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from holdfast.runner.drain import folder_users
+from holdfast.runner.drain import find_folder_clients
 from tests.support.cluster_files import build_design, cluster_file
 from tests.support.lab.soak_files import PLAIN, PROGRAM, SoakFile
 
@@ -61,8 +61,8 @@ def test_a_drain_names_host_and_address() -> None:
     assert drain
     found = drain(made.contexts[Member("haproxy", "c")], Member("app", "b"))
     assert found
-    assert found.out[1:] == ("out", "b", "10.5.0.2:8000")
-    assert found.back[1:] == ("back", "b")
+    assert found.drain_argv[1:] == ("out", "b", "10.5.0.2:8000")
+    assert found.undrain_argv[1:] == ("back", "b")
 
 
 def test_every_client_can_be_asked_to_drain_whatever_it_uses() -> None:
@@ -77,5 +77,5 @@ def test_every_client_can_be_asked_to_drain_whatever_it_uses() -> None:
 
 def test_only_members_beside_a_mount_lose_its_folder() -> None:
     made = make_design(SoakFile(PLAIN, 3, PROGRAM, "postgres files").spec)
-    found = {member.host: users for member in made.members if (users := folder_users(made, member))}
+    found = {member.host: users for member in made.members if (users := find_folder_clients(made, member))}
     assert found == {host: (Member("app", host), Member("restic", host)) for host in "abc"}

@@ -10,7 +10,7 @@ from rich.console import Console
 from holdfast.components.hardware.readings import read_report
 from holdfast.components.hardware.service import history, smart, sysfs
 from holdfast.components.hardware.service.device import Device
-from holdfast.components.prometheus.service.members import metrics
+from holdfast.components.prometheus.service.members import format_metrics
 from holdfast.design.cluster_status import Status, derive_status
 from holdfast.model.probes import Output, Reading, State
 from holdfast.views.status import StatusView
@@ -24,8 +24,10 @@ def after(*days: Sequence[Device], age_s: int = 0) -> Reading:
     kept: list[history.Snapshot] = []
     for day, devices in enumerate(days):
         now_s = day * history.DAY_S
-        kept = history.add_snapshot(kept, history.snapshot(devices, now_s))
-    return read_report(Output(0, f"none\n{now_s + age_s}\n{json.dumps(history.report(days[-1], kept, now_s))}\n"))
+        kept = history.add_snapshot(kept, history.take_snapshot(devices, now_s))
+    return read_report(
+        Output(0, f"none\n{now_s + age_s}\n{json.dumps(history.build_report(days[-1], kept, now_s))}\n")
+    )
 
 
 def disk_after(*days: Json) -> Reading:
@@ -110,7 +112,7 @@ def test_values_become_metrics() -> None:
     clock = Device("clock", gauges={"offset in seconds": 2e-05, "drift in ppm": -300.0})
     reading = after([smart.parse_disk("nvme0", nvme()), clock])
     assert reading.warning == "clock drifts by -300 ppm"
-    lines = "".join(metrics({"hardware": reading}, {"hardware": False}))
+    lines = "".join(format_metrics({"hardware": reading}, {"hardware": False}))
     for end in ('media errors"} 0', 'share of rated writes (disk nvme0)"} 0.03', 'in seconds"} 0.00002'):
         assert f"{end}\n" in lines
 

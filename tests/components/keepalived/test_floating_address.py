@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.keepalived.build import INTERFACE, INTERFACE_FILE, RUN_DIR
+from holdfast.components.keepalived.build import INTERFACE_FILE, INTERFACE_SCRIPT, RUN_DIR
 from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.failures import cost_of, single_failures
@@ -49,7 +49,7 @@ def test_adverts_stay_on_the_private_interface_wherever_the_address_lies(
     tmp_path: Path, edge: str, carrier: str
 ) -> None:
     parts = make_design(cluster(edge)).parts[Member("keepalived", "a")]
-    (script,) = (each.content for each in parts if isinstance(each, File) and each.path == INTERFACE)
+    (script,) = (each.content for each in parts if isinstance(each, File) and each.path == INTERFACE_SCRIPT)
     for path in (INTERFACE_FILE, RUN_DIR, "/sys/class/net", "/run/systemd"):
         script = script.replace(f" {path}", f" {tmp_path}{path}").replace(f'"{path}', f'"{tmp_path}{path}')
     (tmp_path / "sys/class/net" / carrier).mkdir(parents=True)

@@ -20,7 +20,7 @@ from holdfast.components.keepalived.build import (
     arp_interval_s,
     priority,
 )
-from holdfast.components.keepalived.service.gateway import UPLINK_S, Gateway, RoutedGateway, Uplink
+from holdfast.components.keepalived.service.gateway import UPLINK_SETTLE_S, Gateway, RoutedGateway, Uplink
 from holdfast.components.keepalived.service.peers import ADVERT_POLL_S, HOLDER_QUERY_S, Peers, Situation
 
 GATEWAY, VIP = "g", "vip"
@@ -46,7 +46,7 @@ class Host:
                 name, VIP, world.provider_s + 3, Uplink(0.0), lambda: self.taken_s is not None
             )
         self.peers = Peers(name, others, self.held_s, PEER_MEMORY_S, self.gateway)
-        self.peers.since_s = 0.0
+        self.peers.situation_since_s = 0.0
 
     @property
     def patience_s(self) -> float:
@@ -73,7 +73,7 @@ class Host:
             self.watch(now_s)
 
     def tell(self, points: int) -> None:
-        for other in self.peers.others:
+        for other in self.peers.peer_names:
             self.world.send(self.name, other, "advert", partial(self.world.hosts[other].hear, self.name, points))
 
     def hear(self, sender: str, points: int) -> None:
@@ -86,7 +86,7 @@ class Host:
 
     def watch(self, now_s: float) -> None:
         """As `poll_peers_forever` does."""
-        found = self.peers.judge(now_s)
+        found = self.peers.find_reason_to_yield(now_s)
         if found is not None and bool(found) != self.yields:
             self.yields, self.due_s = bool(found), self.patience_s
             if self.yields and self.taken_s is not None:
@@ -101,7 +101,7 @@ class Host:
         )
 
     def ask(self) -> None:
-        for other in self.peers.others:
+        for other in self.peers.peer_names:
             self.world.send(self.name, other, "ask", partial(self.world.hosts[other].answer, self))
         silent = self.peers.situation is Situation.SILENT
         for name, (_, target) in self.gateway.pings_to_send(GATEWAY, self.taken_s is not None, silent).items():
@@ -110,7 +110,7 @@ class Host:
             self.world.send(self.name, GATEWAY, "ping", arrive)
 
     def answer(self, asker: "Host") -> None:
-        text = self.peers.answer(self.world.now_s)
+        text = self.peers.make_answer(self.world.now_s)
         self.world.send(
             self.name, asker.name, "ask", lambda: asker.peers.record_answer(self.name, text, self.world.now_s)
         )
@@ -266,7 +266,7 @@ def test_a_providers_address_moves_once_at_most(names: str, line: Line, holders:
     world.line = line
     seen = world.run(PEER_MEMORY_S + 10)
     world.line = cut()
-    seen += world.run(2 * UPLINK_S)
+    seen += world.run(2 * UPLINK_SETTLE_S)
     assert [each for each, _ in groupby(filter(None, seen))] == holders
     assert longest_s(seen, lambda each: not each) <= 0.4
 

@@ -8,13 +8,13 @@ from collections.abc import Callable, Mapping
 import pytest
 
 from holdfast.components.keepalived.build import PEER_MEMORY_S
-from holdfast.components.keepalived.service.gateway import TAKEOVER_S, Gateway, Witness, parse_default_gateway
+from holdfast.components.keepalived.service.gateway import TAKEOVER_S, Gateway, GatewayVerdict, parse_default_gateway
 from holdfast.components.keepalived.service.peers import (
+    ADVERT_SILENCE_S,
+    ADVERT_VALID_S,
     FAST_QUERY_S,
-    FRESH_S,
     HOLDER_GRACE_S,
     RESIGN_PRIORITY,
-    SILENT_S,
     STANDBY_GRACE_S,
     Peers,
     PeerSockets,
@@ -61,13 +61,13 @@ def test_a_host_that_is_cut_off_from_two_others_neither_takes_nor_keeps_the_addr
 
 @pytest.mark.parametrize("known", [1, 2, 3])
 def test_who_reaches_nobody_believes_the_gateway(known: int) -> None:
-    def why(witness: Witness, held_s: float | None) -> str:
+    def why(witness: GatewayVerdict, held_s: float | None) -> str:
         return reason_to_yield(B, EdgeView(held_s, False, {}, known, witness))
 
     for held_s in (None, 50.0):
-        assert why(Witness.WELL, held_s) == "", "the others are dead: this one serves at once"
-        assert "neither another edge host nor the gateway" in why(Witness.SILENT, held_s)
-        assert "routes the address elsewhere" in why(Witness.ELSEWHERE, held_s)
+        assert why(GatewayVerdict.WELL, held_s) == "", "the others are dead: this one serves at once"
+        assert "neither another edge host nor the gateway" in why(GatewayVerdict.SILENT, held_s)
+        assert "routes the address elsewhere" in why(GatewayVerdict.ELSEWHERE, held_s)
 
 
 @pytest.mark.parametrize("known", [1, 2])
@@ -106,7 +106,7 @@ class Host:
                 self.peers.record_advert(adverts_of, 220, self.now_s)
             for name, text in answers.items():
                 self.peers.record_answer(name, text, self.now_s)
-            found = self.peers.judge(self.now_s)
+            found = self.peers.find_reason_to_yield(self.now_s)
         return found
 
 
@@ -116,8 +116,8 @@ def host(monkeypatch: pytest.MonkeyPatch) -> Host:
 
 
 def test_the_verdict_is_there_before_a_standby_takes_over(host: Host) -> None:
-    assert SILENT_S + STANDBY_GRACE_S + FAST_QUERY_S < 0.24
-    assert host.pass_by(SILENT_S - 0.02, c=f"holds {A}=50") == ""
+    assert ADVERT_SILENCE_S + STANDBY_GRACE_S + FAST_QUERY_S < 0.24
+    assert host.pass_by(ADVERT_SILENCE_S - 0.02, c=f"holds {A}=50") == ""
     assert host.pass_by(0.1, c=f"holds {A}=50") not in ("", None)
     assert host.pass_by(0.02, adverts_of=A) == ""
 
@@ -128,12 +128,12 @@ def test_answers_of_before_the_silence_say_nothing(host: Host) -> None:
 
 
 def test_nobody_tells_of_a_holder_that_has_fallen_silent(host: Host) -> None:
-    assert host.peers.holders(host.now_s).keys() == {A}
-    host.pass_by(FRESH_S + 0.01)
-    assert host.peers.holders(host.now_s) == {}
+    assert host.peers.observed_holders(host.now_s).keys() == {A}
+    host.pass_by(ADVERT_VALID_S + 0.01)
+    assert host.peers.observed_holders(host.now_s) == {}
     host.peers.record_advert(A, 220, host.now_s)
     host.peers.record_advert(A, RESIGN_PRIORITY, host.now_s)
-    assert host.peers.holders(host.now_s) == {}
+    assert host.peers.observed_holders(host.now_s) == {}
 
 
 def test_a_holder_that_nobody_answers_gives_up(host: Host) -> None:
@@ -166,7 +166,7 @@ class Alone:
             self.gateway.record_reply(VIP, self.now_s - 1)
         self.gateway.reset(self.now_s)
 
-    def ping(self, for_s: float, *answered: str, one_in: int = 1) -> Witness:
+    def ping(self, for_s: float, *answered: str, one_in: int = 1) -> GatewayVerdict:
         """Ping for some time; each address misses all answers but one in so many, not the same ones."""
         for number in range(round(for_s * 50)):
             self.now_s += 0.02
@@ -179,31 +179,35 @@ class Alone:
 
 
 def test_the_gateway_leads_to_the_last_living_holder() -> None:
-    assert Alone(50.0).ping(20.0, OWN, VIP) is Witness.WELL
-    assert Alone(50.0).ping(5.0, OWN, VIP, one_in=2) is Witness.WELL, "half of all packets are lost"
-    assert Alone(None).ping(0.06, OWN) is Witness.WELL, "a standby takes over without delay"
+    assert Alone(50.0).ping(20.0, OWN, VIP) is GatewayVerdict.WELL
+    assert Alone(50.0).ping(5.0, OWN, VIP, one_in=2) is GatewayVerdict.WELL, "half of all packets are lost"
+    assert Alone(None).ping(0.06, OWN) is GatewayVerdict.WELL, "a standby takes over without delay"
 
 
 def test_the_gateway_leads_to_another_holder_as_soon_as_there_is_one() -> None:
     host = Alone(50.0)
-    assert host.ping(0.2, OWN) is Witness.ELSEWHERE
+    assert host.ping(0.2, OWN) is GatewayVerdict.ELSEWHERE
     host.held_s = None
-    assert host.ping(PEER_MEMORY_S - 1, OWN) is Witness.ELSEWHERE, "what was given up is not taken back at once"
+    assert host.ping(PEER_MEMORY_S - 1, OWN) is GatewayVerdict.ELSEWHERE, (
+        "what was given up is not taken back at once"
+    )
     host.gateway.reset(host.now_s)
-    assert host.ping(0.2, OWN) is Witness.WELL
+    assert host.ping(0.2, OWN) is GatewayVerdict.WELL
 
 
 def test_who_is_alone_for_longer_keeps_the_address_whatever_the_gateway_does() -> None:
     host = Alone(50.0)
     host.ping(TAKEOVER_S + 0.1, OWN, VIP)
-    assert host.ping(5.0, OWN) is Witness.WELL
-    assert host.ping(5.0) is Witness.UNKNOWN, "it restarts"
+    assert host.ping(5.0, OWN) is GatewayVerdict.WELL
+    assert host.ping(5.0) is GatewayVerdict.UNKNOWN, "it restarts"
 
 
 def test_who_reaches_neither_others_nor_the_gateway_is_cut_off_for_as_long_as_that_lasts() -> None:
-    assert Alone(50.0).ping(0.7) is Witness.SILENT
-    assert Alone(None).ping(600.0) is Witness.SILENT
-    assert Gateway(OWN, VIP, PEER_MEMORY_S).verdict(1000.0, 999.0, None) is Witness.UNKNOWN, "it never answers pings"
+    assert Alone(50.0).ping(0.7) is GatewayVerdict.SILENT
+    assert Alone(None).ping(600.0) is GatewayVerdict.SILENT
+    assert Gateway(OWN, VIP, PEER_MEMORY_S).verdict(1000.0, 999.0, None) is GatewayVerdict.UNKNOWN, (
+        "it never answers pings"
+    )
 
 
 def test_the_gateway_is_that_of_the_default_route() -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from holdfast.components.memcached.faults import read_flushed
+from holdfast.components.memcached.faults import read_flush_count
 from holdfast.design.cluster_status import DEGRADED, derive_status
 from holdfast.design.design import Design, weaknesses
 from holdfast.design.errors import SpecError
@@ -39,9 +39,9 @@ def test_memory_is_a_size() -> None:
 
 
 def test_check_says_what_a_server_takes_with_it() -> None:
-    (found,) = (each for each in weaknesses(build_design(TEXT).spec) if "no copies" in each.what)
-    assert "loses 1/2 of the keys" in found.what
-    assert found.where == "b, c"
+    (found,) = (each for each in weaknesses(build_design(TEXT).spec) if "no copies" in each.message)
+    assert "loses 1/2 of the keys" in found.message
+    assert found.location == "b, c"
 
 
 def test_a_cluster_without_it_is_degraded_and_not_down() -> None:
@@ -67,4 +67,4 @@ def test_the_drill_empties_every_server_and_no_other_host() -> None:
     ],
 )
 def test_only_a_server_that_was_emptied_is_evidence(output: Output, evidence: str) -> None:
-    assert read_flushed(output) == evidence
+    assert read_flush_count(output) == evidence

@@ -174,7 +174,7 @@ def test_a_wildcard_stands_for_one_label_and_an_exact_name_comes_first(asked: st
 @pytest.mark.parametrize(("domains", "host"), [("", "any.example.org"), (", example.org", "example.org")])
 def test_no_health_check_asks_for_a_star(domains: str, host: str) -> None:
     context = design(site=f"domains: ['*.example.org'{domains}], ").contexts[Member("nginx", "a")]
-    assert context.bound(HttpTerms)[0].offer.terms.health_host == host
+    assert context.bindings_of(HttpTerms)[0].offer.terms.health_host == host
 
 
 @pytest.mark.parametrize(

@@ -76,13 +76,13 @@ def refused(file: Path) -> str:
 def test_a_certificate_must_have_the_names_of_all_sites(file: Path) -> None:
     file.write_text(TEXT.replace("source: src", "source: src, domains: [shop.example.org, news.example.org]"))
     (finding,) = weaknesses(file, load(file))
-    assert finding.what.startswith("the certificate is for shop.example.org, not for news.example.org")
+    assert finding.message.startswith("the certificate is for shop.example.org, not for news.example.org")
 
 
 def test_a_self_signed_certificate_is_fine_only_behind_a_load_balancer(file: Path) -> None:
     (file.parent / "crt").write_bytes(certificate(OWN, by="self"))
     (finding,) = weaknesses(file, load(file))
-    assert "self-signed" in finding.what
+    assert "self-signed" in finding.message
     file.write_text(TEXT.replace("vip: 192.0.2.100", "trusted_proxies: [192.0.2.5]"))
     assert weaknesses(file, load(file)) == ()
 
@@ -150,8 +150,8 @@ def test_what_is_no_file_is_never_waited_for(file: Path, kind: str, said: str) -
 def test_a_certificate_that_browsers_refuse_is_a_weakness(file: Path, content: bytes, said: str) -> None:
     (file.parent / "crt").write_bytes(content)
     (finding,) = weaknesses(file, load(file))
-    assert finding.what.startswith(said)
-    assert finding.where == "layers.edge.certificate"
+    assert finding.message.startswith(said)
+    assert finding.location == "layers.edge.certificate"
 
 
 def test_a_wildcard_certificate_is_for_every_name_below(file: Path) -> None:
@@ -161,7 +161,7 @@ def test_a_wildcard_certificate_is_for_every_name_below(file: Path) -> None:
 
 def test_a_key_for_logging_in_may_lie_on_another_computer(file: Path) -> None:
     file.write_text(TEXT + "ssh: {key: id}\n")
-    assert [each.where for each in weaknesses(file, load(file))] == ["ssh.key"]
+    assert [each.location for each in weaknesses(file, load(file))] == ["ssh.key"]
     (file.parent / "id").symlink_to("/dev/zero")
     assert refused(file).startswith("cluster.yaml:6:12: ssh.key: 'id' is a device or pipe")
 
@@ -177,6 +177,6 @@ def test_no_release_has_the_cluster_file_or_a_key_that_it_names(file: Path) -> N
     tree = tree_of(file, spec, spec.sources["app"])
     assert [name for name, _, _ in tree] == ["src/monkey.bak", "src/x.py"]
     (finding,) = weaknesses(file, spec)
-    assert finding.where == "layers.app.source"
+    assert finding.location == "layers.app.source"
     file.write_text(file.read_text() + "# It says more now.\n")
     assert load(file).sources == spec.sources, "what is no part of a release makes no new one"

@@ -16,12 +16,12 @@ from holdfast.host import records
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.updates import Order, Pending, Phase, Turn, Update, read_updates
+from holdfast.model.updates import PatchOrder, PendingUpdates, Phase, Turn, Update, read_updates
 from holdfast.runner.patching import find_hosts_to_roll_back, plan_patch_steps
 from tests.support.patching import design
 
 TLS, ZONES = Update("libssl3t64", "1", "2"), Update("tzdata", "1", "2")
-WELL = ClusterHealth("a", [MemberHealth("sql", host, True, "ok", standby=host != "a") for host in "abc"])
+WELL = ClusterHealth("a", [MemberHealth("sql", host, True, "ok", is_standby=host != "a") for host in "abc"])
 
 
 def down(*hosts: str) -> ClusterHealth:
@@ -37,7 +37,7 @@ def test_a_simulation_of_apt_is_read() -> None:
             "Conf tzdata (2 Debian:13.8/stable [all])",
         ]
     )
-    assert [(each.old, each.new, each.security) for each in found] == [
+    assert [(each.old, each.new, each.is_security_update) for each in found] == [
         ("1", "2", True),
         ("", "6.1", False),
         ("1.8", "", False),
@@ -49,14 +49,14 @@ def test_an_unfinished_host_goes_first_and_the_leader_last() -> None:
     made = design()
     readings = dict.fromkeys(made.members, Reading(State.OK)) | {Member("postgres", "a"): Reading(State.OK, "leader")}
     pending = {
-        "a": Pending((TLS,)),
-        "b": Pending((TLS,)),
-        "c": Pending(last=Turn("first", 1, Phase.FAILED)),
-        "d": Pending(),
+        "a": PendingUpdates((TLS,)),
+        "b": PendingUpdates((TLS,)),
+        "c": PendingUpdates(last_turn=Turn("first", 1, Phase.FAILED)),
+        "d": PendingUpdates(),
     }
-    found = plan_patch_steps(made, pending, readings, Order("second"))
-    assert [(each.host, bool(each.interrupts)) for each in found] == [("c", False), ("b", False), ("a", True)]
-    assert found[-1].order == Order("first", ("libssl3t64=2",))
+    found = plan_patch_steps(made, pending, readings, PatchOrder("second"))
+    assert [(each.host, bool(each.interruption)) for each in found] == [("c", False), ("b", False), ("a", True)]
+    assert found[-1].order == PatchOrder("first", ("libssl3t64=2",))
 
 
 def test_a_schedule_gives_no_further_host_access_to_the_dcs() -> None:
@@ -77,10 +77,10 @@ def test_a_rollback_covers_the_latest_run_and_no_earlier_one() -> None:
         "old": Turn("last week", 1, updates=(ZONES,)),
         "before the cut": Turn("today", 2, updates=(TLS,)),
         "after the cut": Turn("again", 3, updates=(TLS,)),
-        "back already": Turn("again", 4, updates=(TLS,), back=True),
+        "back already": Turn("again", 4, updates=(TLS,), is_rollback=True),
         "never": Turn(),
     }
-    assert find_hosts_to_roll_back({host: Pending(last=turn) for host, turn in turns.items()}) == [
+    assert find_hosts_to_roll_back({host: PendingUpdates(last_turn=turn) for host, turn in turns.items()}) == [
         "before the cut",
         "after the cut",
     ]
@@ -91,10 +91,14 @@ def test_a_second_try_keeps_the_way_back_to_before_the_first() -> None:
 
 
 def test_a_turn_begins_only_in_a_healthy_cluster_where_nobody_else_works() -> None:
-    locked = replace(WELL, locked=["b"])
+    locked = replace(WELL, locked_hosts=["b"])
     assert not gate.objections_to_begin(WELL, scheduled=True)
     assert not gate.objections_to_begin(locked, scheduled=False)
-    others = (replace(WELL, silent=["b is silent"]), replace(WELL, patching=["b"]), replace(WELL, failed=["b"]))
+    others = (
+        replace(WELL, host_errors=["b is silent"]),
+        replace(WELL, patching_hosts=["b"]),
+        replace(WELL, failed_hosts=["b"]),
+    )
     assert all(gate.objections_to_begin(view, scheduled=True) for view in (locked, down("b"), *others))
 
 
@@ -105,9 +109,9 @@ def test_a_broken_host_may_leave_but_not_one_that_stands_in_for_another() -> Non
 
 
 def test_a_turn_ends_when_the_host_counts_again() -> None:
-    assert not gate.objections_to_finish(WELL, Turn(standbys={"sql": 2}))
-    assert gate.objections_to_finish(WELL, Turn(standbys={"sql": 3})) == ["sql has 2 of 3 standbys"]
-    rollback = Turn(excused=gate.find_excused(down("a", "b"), Turn()))
+    assert not gate.objections_to_finish(WELL, Turn(standby_counts={"sql": 2}))
+    assert gate.objections_to_finish(WELL, Turn(standby_counts={"sql": 3})) == ["sql has 2 of 3 standbys"]
+    rollback = Turn(ignored_members=gate.find_excused(down("a", "b"), Turn()))
     assert gate.objections_to_finish(down("a", "b"), rollback) == ["sql@a: down"]
 
 
@@ -117,7 +121,11 @@ def wiki(states: str) -> ClusterHealth:
 
 
 def begun(view: ClusterHealth) -> Turn:
-    return Turn(updates=(TLS,), excused=gate.find_excused(view, Turn()), ailing=view.unhealthy_applications)
+    return Turn(
+        updates=(TLS,),
+        ignored_members=gate.find_excused(view, Turn()),
+        unhealthy_applications=view.unhealthy_applications,
+    )
 
 
 @pytest.mark.parametrize("states", ["down down down", "unknown unknown unknown", "ok down ok", "degraded ok ok"])
@@ -128,7 +136,7 @@ def test_an_application_that_was_sick_blocks_nothing(states: str) -> None:
         + gate.objections_to_leave(view)
         + gate.objections_to_finish(view, turn)
     )
-    assert gate.find_excused(view, turn, is_rollback=True) == turn.excused
+    assert gate.find_excused(view, turn, is_rollback=True) == turn.ignored_members
     assert gate.with_suspects(view.members, turn) == view.members
 
 
@@ -140,17 +148,18 @@ def test_a_broken_worker_may_move() -> None:
 def test_only_the_operator_excuses_what_an_update_broke(before: str) -> None:
     turn, view = replace(begun(wiki(before)), phase=Phase.FAILED), wiki("down ok ok")
     assert (
-        "--despite wiki" in gate.objections_to_finish(view, replace(turn, excused=gate.find_excused(view, turn)))[0]
+        "--despite wiki"
+        in gate.objections_to_finish(view, replace(turn, ignored_members=gate.find_excused(view, turn)))[0]
     )
     assert not gate.objections_to_finish(
-        view, replace(turn, excused=gate.find_excused(view, turn, ignored_apps=["wiki"]))
+        view, replace(turn, ignored_members=gate.find_excused(view, turn, ignored_apps=["wiki"]))
     )
 
 
 def test_harm_that_shows_late_keeps_that_update_from_the_next_host() -> None:
     view = ClusterHealth("b", gate.with_suspects(wiki("down ok ok").members, begun(wiki("ok ok ok"))))
-    assert gate.objections_to_begin(view, True, versions=[TLS.pinned])
-    assert not gate.objections_to_begin(view, True, versions=[ZONES.pinned])
+    assert gate.objections_to_begin(view, True, versions=[TLS.apt_argument])
+    assert not gate.objections_to_begin(view, True, versions=[ZONES.apt_argument])
 
 
 def test_the_last_server_of_an_application_leaves_only_at_the_operators_word() -> None:
@@ -182,7 +191,14 @@ def test_status_says_what_is_open_and_that_old_lists_tell_nothing() -> None:
 def test_only_the_units_that_had_failed_before_are_excused() -> None:
     def host(failed: str, disk: str = "") -> ClusterHealth:
         found = read_host(Output(0, f"container=lxc\nfailed={failed}\ndisk={disk}"))
-        return ClusterHealth("a", [MemberHealth("base", "a", not found.minor, found.state, minor=found.minor)])
+        return ClusterHealth(
+            "a",
+            [
+                MemberHealth(
+                    "base", "a", not found.minor_failed_units, found.state, minor_units=found.minor_failed_units
+                )
+            ],
+        )
 
     turn = begun(host("old.service older.service"))
     assert not gate.objections_to_finish(host("old.service"), turn)

@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 
 from holdfast.components.patcher.service import apt, patch_steps, queries, restarts, state
-from holdfast.components.patcher.service.state import Drain, LocalMember, Outcome, PatcherSettings, SavedOrder
+from holdfast.components.patcher.service.state import Drain, LocalMember, Outcome, PatcherSettings, SavedRequest
 from holdfast.host import commands, files, peers, records
 from holdfast.host.errors import HostError
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Reading, State
-from holdfast.model.updates import Order, Phase, Turn
+from holdfast.model.updates import PatchOrder, Phase, Turn
 from tests.support.patching import design
 from tests.support.tls import certified
 
@@ -32,7 +32,9 @@ class Host:
 
     def __init__(self, folder: Path) -> None:
         (folder / "probes").write_text("[]")
-        self.facts = replace(designed(), addresses={"a": "127.0.0.1"}, dcs={}, probes=str(folder / "probes"))
+        self.facts = replace(
+            designed(), addresses={"a": "127.0.0.1"}, dcs_endpoints={}, probes_file=str(folder / "probes")
+        )
         self.database = next(each for each in self.facts.members if each.name == "postgres")
         self.ran, self.failing, self.role = list[str](), "nothing fails", self.database.roles[0]
 
@@ -45,7 +47,7 @@ class Host:
         return commands.Result(argv[0], 0, "".join(text for word, text in answers.items() if word in line))
 
     def patch(self) -> Outcome | None:
-        patch_steps.run_order(self.facts, SavedOrder(Order("today", ("tzdata=2",)), 0.0))
+        patch_steps.run_request(self.facts, SavedRequest(PatchOrder("today", ("tzdata=2",)), 0.0))
         return state.load_state(Outcome, "result")
 
 
@@ -75,7 +77,7 @@ def test_the_schedule_leaves_out_an_update_that_would_remove_a_package(
 ) -> None:
     said = {"ssl=2": "Inst ssl [1] (2 Debian [all])\n", "toy=2": "Remv other [1]\nInst toy [1] (2 Debian [all])\n"}
     monkeypatch.setattr(commands, "output", lambda argv, _: "".join(said.get(each, "") for each in argv))
-    assert [each.pinned for each in apt.filter_feasible(apt.resolve(list(said)))] == ["ssl=2"]
+    assert [each.apt_argument for each in apt.filter_feasible(apt.resolve_changes(list(said)))] == ["ssl=2"]
 
 
 def test_a_leader_switches_over_before_it_installs_and_restarts(host: Host) -> None:
@@ -105,7 +107,7 @@ def test_after_a_failure_nothing_is_stopped_and_others_keep_off(host: Host, fail
     assert outcome
     assert "no luck" in outcome.failure
     assert not any("systemctl stop" in line for line in host.ran)
-    assert queries.query_host(queries.PatchStatus, host.facts, "a", "progress").failed == (phase is Phase.FAILED)
+    assert queries.query_host(queries.PatchStatus, host.facts, "a", "progress").has_failed == (phase is Phase.FAILED)
 
 
 def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -124,7 +126,7 @@ def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypa
         for thread in threads:
             thread.start()
         other = replace(host.facts, host="b", port=listener.getsockname()[1])
-        assert queries.health(other).members == queries.health(host.facts).members != []
+        assert queries.query_health(other).members == queries.query_health(host.facts).members != []
         with pytest.raises(HostError, match="a: unknown query"):
             queries.query_host(queries.PatchStatus, other, "a", "lock")
         for thread in threads:

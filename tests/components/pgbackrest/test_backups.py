@@ -20,7 +20,7 @@ from holdfast.design.design import Design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest, least_recently_tested
-from holdfast.model.backup import Backup, Backups, merge_inventories
+from holdfast.model.backup import Backup, BackupListing, merge_inventories
 from holdfast.model.finding import Severity
 from holdfast.model.member import Member
 from holdfast.model.parts import File
@@ -67,7 +67,9 @@ def test_a_web_server_apart_from_the_database_is_the_last_choice(
 ) -> None:
     text = TEXT.replace("database: {}", f"database: {{hosts: [{databases}]}}\n  app: {{source: s, command: x}}")
     assert homes(text) == kept
-    found = (each.what for each in weaknesses(build_design(text).spec) if "trust the hosts that keep" in each.what)
+    found = (
+        each.message for each in weaknesses(build_design(text).spec) if "trust the hosts that keep" in each.message
+    )
     assert [what.split()[2] for what in found] == warned
 
 
@@ -112,15 +114,15 @@ def test_places_are_hosts_of_the_file_each_once(to: str, message: str) -> None:
 
 def test_check_says_when_one_failure_takes_all_backups() -> None:
     one = build_design(TEXT.replace("backup: {}", "backup: {to: [{hosts: [c]}]}"))
-    assert "all backups are on c" in " ".join(each.what for each in weaknesses(one.spec))
+    assert "all backups are on c" in " ".join(each.message for each in weaknesses(one.spec))
     same = build_design(TEXT.replace("rack3", "rack2").replace("backup: {}", "backup: {to: [{hosts: [b, c]}]}"))
-    assert "all backups are in zone rack2" in " ".join(each.what for each in weaknesses(same.spec))
+    assert "all backups are in zone rack2" in " ".join(each.message for each in weaknesses(same.spec))
 
 
 def test_check_reminds_that_the_store_elsewhere_has_to_keep_what_a_thief_deletes() -> None:
     box = 'sftp: {server: "box:23", user: me, path: /b, key: k, known_hosts: h}'
     found = weaknesses(build_design(TEXT.replace("backup: {}", f"backup: {{to: [{{hosts: [c]}}, {{{box}}}]}}")).spec)
-    (reminder,) = (each for each in found if "sftp:box:23" in each.what)
+    (reminder,) = (each for each in found if "sftp:box:23" in each.message)
     assert (reminder.severity, "snapshots" in reminder.remedy) == (Severity.LOW, True)
 
 
@@ -151,15 +153,15 @@ def test_before_its_time_todays_backup_is_not_due() -> None:
 
 def test_who_reaches_a_repository_knows_more_and_the_earlier_moment_is_certain() -> None:
     one = Backup("20261218-023000F", "full", NOW, NOW, 1, 1)
-    early, late = (Backups("database", "c", (one,), NOW.replace(second=each)) for each in (1, 2))
-    silent = Backups("database", "c", problem="no answer")
-    torn = Backups("database", "c", (one,), NOW, problem="new log does not arrive")
+    early, late = (BackupListing("database", "c", (one,), NOW.replace(second=each)) for each in (1, 2))
+    silent = BackupListing("database", "c", problem="no answer")
+    torn = BackupListing("database", "c", (one,), NOW, problem="new log does not arrive")
     assert merge_inventories(((silent,), (late,), (early,))) == (early,)
     assert merge_inventories(((early,), (torn,))) == (torn,)
 
 
 def test_of_several_repositories_the_one_is_tried_that_was_tried_longest_ago() -> None:
-    earlier = {"1": RestoreTest(at=5), "3": RestoreTest(at=4)}
+    earlier = {"1": RestoreTest(started_at=5), "3": RestoreTest(started_at=4)}
     assert least_recently_tested(("1", "2", "3"), earlier) == "2"
     assert least_recently_tested(("1", "3"), earlier) == "3"
 
@@ -171,8 +173,8 @@ def test_a_database_at_rest_is_as_new_as_its_backup() -> None:
 
 
 def test_each_host_knows_its_own_proofs_and_the_newest_counts() -> None:
-    old, new = (Backups("database", "c", newest=NOW, proven=NOW.replace(day=each)) for each in (3, 17))
-    assert merge_inventories(((old,), (new,)))[0].proven == new.proven
+    old, new = (BackupListing("database", "c", newest=NOW, tested_at=NOW.replace(day=each)) for each in (3, 17))
+    assert merge_inventories(((old,), (new,)))[0].tested_at == new.tested_at
 
 
 def test_every_host_tries_backups_on_a_night_of_its_own() -> None:
@@ -269,9 +271,9 @@ def test_a_restore_test_stays_with_its_repository_when_numbers_change(
     config.write_text("[global]\nrepo1-host=10.0.0.3\n")
     tests = restore_test.test_next_repository("shop", [listing.Listing("shop", 1, 0, backups=[{}])], {})
     monkeypatch.setattr(listing, "read_restore_tests", lambda: {"shop": tests})
-    monkeypatch.setattr(listing, "info", lambda *_: [])
+    monkeypatch.setattr(listing, "query_info", lambda *_: [])
     config.write_text("[global]\nrepo1-s3-bucket=new\nrepo2-host=10.0.0.3\n")
-    assert [bool(listing.list_repository(config, "shop", number).proven) for number in (1, 2)] == [False, True]
+    assert [bool(listing.list_repository(config, "shop", number).tested_at) for number in (1, 2)] == [False, True]
 
 
 @pytest.mark.parametrize(
@@ -287,8 +289,8 @@ def test_a_new_database_is_made_only_when_every_repository_says_that_it_has_no_b
             raise HostError("no answer")
         return [{"status": {"code": code, "message": "words"}}]
 
-    monkeypatch.setattr(restoring, "info", info)
-    monkeypatch.setattr(restoring, "repositories", lambda _path: range(1, len(codes) + 1))
+    monkeypatch.setattr(restoring, "query_info", info)
+    monkeypatch.setattr(restoring, "read_repo_numbers", lambda _path: range(1, len(codes) + 1))
     monkeypatch.setattr(restoring, "stanza_of", lambda _data: "postgres")
     monkeypatch.setattr(restoring, "location_of", lambda number: f"place {number}")
     if found is None:

@@ -30,7 +30,7 @@ def test_status_tells_why_a_repository_lacks_the_state(notes: object, expected: 
 
 
 def test_the_probe_reads_the_note_that_the_program_writes() -> None:
-    assert str(state.SENT) == UPLOAD_RESULTS
+    assert str(state.UPLOAD_RESULTS_FILE) == UPLOAD_RESULTS
 
 
 # With the real engine
@@ -55,14 +55,14 @@ def upkeep(repository: Path, key: str, **contents: str) -> state.UploadResult:
 
 
 def recorded() -> state.UploadResult:
-    return records.read(dict[int, state.UploadResult], state.SENT)[1]
+    return records.read(dict[int, state.UploadResult], state.UPLOAD_RESULTS_FILE)[1]
 
 
 def test_a_vault_replaces_its_own_state_and_no_other(repository: Path) -> None:
     upkeep(repository, "ours", current="first", old="a release")
     rotated = {"current": "sealed with a new recovery key", "new": "the release, sealed anew"}
     assert upkeep(repository, "ours", **rotated).version
-    assert upkeep(repository, "theirs", current="set up without join") == state.UploadResult(foreign=True)
+    assert upkeep(repository, "theirs", current="set up without join") == state.UploadResult(is_foreign=True)
     assert read(repository / "state") == rotated
 
 
@@ -71,7 +71,7 @@ def test_a_repository_of_an_older_version_belongs_to_the_key_of_its_backups(repo
     (repository / "backup/postgres").mkdir(parents=True)
     (repository / state.OWNER_FILE).rename(repository / "backup/postgres/backup.info.copy")
     (repository / "backup/postgres/backup.info").write_text("damaged")
-    assert upkeep(repository, "theirs", current="set up without join") == state.UploadResult(foreign=True)
+    assert upkeep(repository, "theirs", current="set up without join") == state.UploadResult(is_foreign=True)
     assert read(repository / "state") == {"current": "first", "old": "a release"}
     assert upkeep(repository, "ours", current="second").version
     assert read(repository / "state") == {"current": "second"}
@@ -80,8 +80,8 @@ def test_a_repository_of_an_older_version_belongs_to_the_key_of_its_backups(repo
 def test_a_failed_copy_is_noted_and_tried_again(repository: Path) -> None:
     repository.mkdir()
     (repository / "state").touch()
-    assert "Not a directory" in upkeep(repository, "ours", current="first").why
+    assert "Not a directory" in upkeep(repository, "ours", current="first").error
     (repository / "state").unlink()
     state.upload_state()
     assert read(repository / "state") == {"current": "first"}
-    assert not recorded().why
+    assert not recorded().error

@@ -8,7 +8,7 @@ from threading import Event
 
 import pytest
 
-from holdfast.components.pgbackrest.service.wal import LAST_SEGMENT, history_status_files, segments
+from holdfast.components.pgbackrest.service.wal import LAST_SEGMENT, history_status_files, list_segments
 from holdfast.components.pgbackrest.storage import storage_settings
 from holdfast.host.errors import HostError
 from holdfast.model.storage import Sftp
@@ -44,7 +44,7 @@ def store(config: Path, archive_id: str, name: str, at: int = 1) -> None:
 
 @pytest.mark.slow
 def test_whole_segments_of_the_newest_database_are_listed_with_their_times(config: Path) -> None:
-    assert segments(config, "postgres", 2) == {}
+    assert list_segments(config, "postgres", 2) == {}
     # More than a server sends in one answer, in three folders.
     stored = {f"00000001{each // 2048:08X}{each % 2048:08X}": each for each in range(1900, 2200)}
     stored["000000020000000100000098"] = 2200
@@ -54,8 +54,8 @@ def test_whole_segments_of_the_newest_database_are_listed_with_their_times(confi
     store(config, "17-9", f"{other}-{CHECKSUM}.zst")
     for end in (f".partial-{CHECKSUM}.zst", ".00000028.backup", f"-{CHECKSUM}.zst.pgbackrest.tmp"):
         store(config, "17-10", other + end)
-    assert list(segments(config, "postgres", 2).items()) == list(stored.items())
-    assert list(segments(config, "postgres", 2, since=list(stored)[-3])) == list(stored)[-3:]
+    assert list(list_segments(config, "postgres", 2).items()) == list(stored.items())
+    assert list(list_segments(config, "postgres", 2, first_segment=list(stored)[-3])) == list(stored)[-3:]
 
 
 def test_a_repository_needs_the_history_files_of_the_segments_that_are_left(tmp_path: Path) -> None:
@@ -70,4 +70,4 @@ def test_a_repository_needs_the_history_files_of_the_segments_that_are_left(tmp_
 def test_a_server_that_hangs_up_is_no_empty_archive(config: Path, silent: Event) -> None:
     silent.set()
     with pytest.raises(HostError, match="Connection"):
-        segments(config, "postgres", 2, since=LAST_SEGMENT)
+        list_segments(config, "postgres", 2, first_segment=LAST_SEGMENT)

@@ -15,7 +15,7 @@ from holdfast.components.pki.service import renew
 from holdfast.host import certificates as stored
 from holdfast.host.errors import HostError
 from holdfast.host.files import digest_of
-from holdfast.model.parts import Certificate, File, value
+from holdfast.model.parts import Certificate, File, value_mark
 from holdfast.runner import authority
 from holdfast.runner.authority import (
     CertifiedKey,
@@ -123,11 +123,11 @@ class Host:
         self.ca = folder / "ca.crt"
         self.ca.write_text(self.root.certificate)
         self.reloaded: list[str] = []
-        pem = File(str(folder / "host.pem"), f"{value('pki/host/a.crt')}\n{value('pki/host/a.key')}\n")
+        pem = File(str(folder / "host.pem"), f"{value_mark('pki/host/a.crt')}\n{value_mark('pki/host/a.key')}\n")
         self.parts = (WANTED, pem)
 
     def values(self, made: datetime) -> dict[str, str]:
-        marks = {f"pki/host/a.{kind}": value(f"pki/host/a.{kind}") for kind in ("crt", "key")}
+        marks = {f"pki/host/a.{kind}": value_mark(f"pki/host/a.{kind}") for kind in ("crt", "key")}
         fresh = issue(self.root, WANTED, made)
         return marks | {"pki/host/a.pem": fresh.pem, f"{WANTED.issuer}.pem": self.issuer.pem}
 
@@ -227,7 +227,7 @@ def test_each_certificate_is_judged_by_its_own_end(host: Host, tmp_path: Path, d
     parts = []
     for name, age_days in (("good", 1), ("due", 61), ("ended", 91)):
         pem = issue(host.root, WANTED, now() - timedelta(days=age_days))
-        own, issuer = stored.paths_of(name)
+        own, issuer = stored.certificate_paths(name)
         own.parent.mkdir(parents=True, exist_ok=True)
         own.write_text("junk" if damaged and name == "ended" else pem.key + pem.certificate)
         issuer.write_text("issuer")
@@ -264,11 +264,11 @@ def test_a_reload_that_failed_is_told_and_tried_again(host: Host, monkeypatch: p
 
     monkeypatch.setattr(renew, "reload", refuse)
     assert renew.main() == 1
-    assert "it does not want to" in renew.FAILURE.read_text()
+    assert "it does not want to" in renew.FAILURE_FILE.read_text()
     monkeypatch.setattr(renew, "reload", good)
     assert renew.main() == 0
     assert host.reloaded == ["reload"]
-    assert not renew.FAILURE.exists()
+    assert not renew.FAILURE_FILE.exists()
 
 
 def test_a_file_that_somebody_else_changed_is_left_to_an_apply(host: Host) -> None:
@@ -285,4 +285,4 @@ def test_a_certificate_that_nobody_would_accept_is_not_used(host: Host) -> None:
     host.ca.write_text(new_authority("toy", now()).certificate)
     assert renew.main() == 1
     assert host.served() == before
-    assert "openssl verify" in json.dumps(renew.FAILURE.read_text())
+    assert "openssl verify" in json.dumps(renew.FAILURE_FILE.read_text())

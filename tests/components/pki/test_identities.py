@@ -46,7 +46,7 @@ def design() -> Design:
 def test_a_host_has_identities_for_what_its_members_need_only(design: Design) -> None:
     held = {
         member.host: {part.purpose for part in design.parts[member] if isinstance(part, Certificate) and part.purpose}
-        for member in design.of("pki")
+        for member in design.members_of("pki")
     }
     assert held == {
         "a": {"archive", "dcs", "lock", "metrics", "patch", "saved-files", "sql"},

@@ -34,7 +34,7 @@ def test_programs_are_told_which_database_is_meant(
     told = read_facts(str(tmp_path / "facts.json"))
     assert (told.name, told.unit) == ("b", unit)
     assert told.conninfo.startswith(conninfo)
-    assert told.dcs[0].startswith("127.0.0.1:")
+    assert told.dcs_endpoints[0].startswith("127.0.0.1:")
 
 
 # Who may start
@@ -79,19 +79,19 @@ def test_half_of_the_first_data_is_made_anew(tmp_path: Path) -> None:
 
 # The notes of a restore
 
-BEGUN = RestoreRecord("latest", ("latest",), host="b", former="a", before=4)
-ENDED = replace(BEGUN, leads="b", until="2026-12-18T12:00:00+00:00")
+BEGUN = RestoreRecord("latest", ("latest",), host="b", former_leader="a", former_timeline=4)
+ENDED = replace(BEGUN, next_leader="b", accepted_at="2026-12-18T12:00:00+00:00")
 
 
 def test_what_was_begun_comes_before_anything_new() -> None:
     assert recovery_target.list_restore_choices(facts(), "latest", BEGUN, []) == [BEGUN]
-    assert recovery_target.list_restore_choices(facts(), "undo", BEGUN, []) == [replace(BEGUN, given_up=True)]
+    assert recovery_target.list_restore_choices(facts(), "undo", BEGUN, []) == [replace(BEGUN, is_cancelled=True)]
 
 
 def test_another_target_still_knows_who_led_before_the_first_try() -> None:
     (other,) = recovery_target.list_restore_choices(facts(), "2026-12-18T11:00:00+00:00", BEGUN, [])
-    assert (other.host, other.former, other.before) == ("b", "a", 4)
-    assert other.to == ("time", "2026-12-18 11:00:00.000000+00")
+    assert (other.host, other.former_leader, other.former_timeline) == ("b", "a", 4)
+    assert other.target_args == ("time", "2026-12-18 11:00:00.000000+00")
 
 
 def test_a_restore_that_has_ended_can_be_gone_on_with_or_done_again() -> None:
@@ -103,16 +103,16 @@ def test_a_restore_that_has_ended_can_be_gone_on_with_or_done_again() -> None:
 
 
 def test_a_restore_is_accepted_once() -> None:
-    keys = restore.build_acceptance_keys("b", BEGUN, {"ttl": 20}, [replace(ENDED, before=2)])
+    keys = restore.build_acceptance_keys("b", BEGUN, {"ttl": 20}, [replace(ENDED, former_timeline=2)])
     assert json.loads(keys["restore"])["leads"] == "b"
     assert [each["before"] for each in json.loads(keys["restores"])] == [2, 4]
     assert restore.is_accepted(Keys(keys), BEGUN)
-    assert not restore.is_accepted(Keys(keys), replace(BEGUN, before=5))
+    assert not restore.is_accepted(Keys(keys), replace(BEGUN, former_timeline=5))
 
 
 def test_a_restore_without_former_data_is_not_rolled_back() -> None:
     dcs = Keys({"restore": BEGUN.as_text()})
-    said = restore.roll_back(facts(name="b"), dcs, replace(BEGUN, former="", irreversible=True))
+    said = restore.roll_back(facts(name="b"), dcs, replace(BEGUN, former_leader="", is_irreversible=True))
     assert "no member can lead with the former data" in said
     assert dcs.keys == {"restore": BEGUN.as_text()}
 
@@ -122,12 +122,14 @@ def test_a_restore_without_former_data_is_not_rolled_back() -> None:
 
 def test_a_role_gets_what_it_lacks_and_its_password_is_never_said() -> None:
     role = roles.Role("app", "secret", "LOGIN", database="app")
-    nothing = roles.Catalogue(replica=False, roles={}, owners={}, open=[])
+    nothing = roles.Catalogue(is_replica=False, verifiers={}, database_owners={}, public_databases=[])
     made, owned = roles.plan_role_statements(role, nothing)
     assert made.startswith('CREATE ROLE "app" LOGIN PASSWORD \'SCRAM-SHA-256$4096:')
     assert "secret" not in made
     assert owned == 'CREATE DATABASE "app" OWNER "app"; REVOKE ALL ON DATABASE "app" FROM PUBLIC;'
-    there = replace(nothing, roles={"app": roles.make_verifier("secret", b"salt")}, owners={"app": "postgres"})
+    there = replace(
+        nothing, verifiers={"app": roles.make_verifier("secret", b"salt")}, database_owners={"app": "postgres"}
+    )
     assert roles.plan_role_statements(role, there) == [
         'ALTER DATABASE "app" OWNER TO "app"; REVOKE ALL ON DATABASE "app" FROM PUBLIC;'
     ]
@@ -135,9 +137,14 @@ def test_a_role_gets_what_it_lacks_and_its_password_is_never_said() -> None:
 
 def test_a_role_gets_and_loses_its_connection_limit() -> None:
     role = roles.Role("app", "secret", "LOGIN", connection_limit=160)
-    there = roles.Catalogue(replica=False, roles={"app": roles.make_verifier("secret", b"salt")}, owners={}, open=[])
+    there = roles.Catalogue(
+        is_replica=False,
+        verifiers={"app": roles.make_verifier("secret", b"salt")},
+        database_owners={},
+        public_databases=[],
+    )
     assert roles.plan_role_statements(role, there) == ['ALTER ROLE "app" CONNECTION LIMIT 160;']
-    assert roles.is_up_to_date([role], limited := replace(there, limits={"app": 160}))
+    assert roles.is_up_to_date([role], limited := replace(there, connection_limits={"app": 160}))
     assert not roles.is_up_to_date([replace(role, connection_limit=-1)], limited)
 
 

@@ -63,7 +63,7 @@ def found(
     monkeypatch.setattr(dropped_tables, "stream_output_lines", answer)
     drop = find_last_drop(folder, "pg_waldump", lambda _, tables: ["products"] if "16394" in tables else [])
     if drop:
-        assert (drop.at, drop.previous_lsn) == ("2026-12-18 14:03:00.25", "0/00BE9FC0")
+        assert (drop.committed_at, drop.previous_lsn) == ("2026-12-18 14:03:00.25", "0/00BE9FC0")
     return drop.description if drop else ""
 
 

@@ -38,7 +38,7 @@ DONE = b"-- PostgreSQL database dump complete\n"
 
 def members(options: str) -> list[tuple[Part, ...]]:
     design = make_design(parsed(f"postgres, {options}"))
-    return [design.parts[each] for each in design.of("postgres")]
+    return [design.parts[each] for each in design.members_of("postgres")]
 
 
 def content(parts: tuple[Part, ...], name: str) -> Any:
@@ -46,7 +46,7 @@ def content(parts: tuple[Part, ...], name: str) -> Any:
 
 
 def test_the_catalogue_has_all_that_is_required_or_preloaded() -> None:
-    assert {name for each in catalogue().values() for name in each.requires} | _PRELOADED <= catalogue().keys()
+    assert {name for each in catalogue().values() for name in each.dependencies} | _PRELOADED <= catalogue().keys()
 
 
 def test_what_is_required_comes_first_and_once() -> None:
@@ -109,7 +109,7 @@ def test_an_extension_is_created_updated_and_granted(found: ExtensionStatus, beg
     assert change
     assert begins in change.sql
     assert change.role == role
-    assert ("CREATE SCHEMA public" in change.sql) == (role == "postgres" and not found.lacking)
+    assert ("CREATE SCHEMA public" in change.sql) == (role == "postgres" and not found.missing_privileges)
 
 
 def test_a_leader_with_an_older_package_downgrades_nothing() -> None:
@@ -146,7 +146,7 @@ def test_an_import_says_what_an_extension_lacks(statement: bytes, words: str) ->
 
 def test_a_dump_names_the_extensions_that_its_application_cannot_create() -> None:
     text = b'CREATE EXTENSION "uuid-ossp";\nCREATE EXTENSION vector;\nCREATE EXTENSION plperl;\n' + DONE
-    assert {"vector": None, "plperl": None} in dump_loading.read_contents([text]).changed.values()
+    assert {"vector": None, "plperl": None} in dump_loading.read_contents([text]).changes.values()
 
 
 def test_rows_for_a_closed_table_of_an_extension_are_neither_loaded_nor_counted() -> None:

@@ -166,11 +166,11 @@ def test_the_plan_says_when_the_leader_restarts_without_a_switchover(name: str, 
     file = Change(leader, "file:", "~", Effect.NONE, "", "\n".join(unified_diff(old.splitlines(), new.splitlines())))
     plan = Plan("shop", "", (file, Change(leader, "step:", "~", Effect.RESTART, "")))
     step = with_roles(plan, designs[1], {leader: Reading(State.OK, "leader")}).changes[1]
-    assert (name in step.what, step.effect) == (in_place, Effect.RESTART if in_place else Effect.FAILOVER)
+    assert (name in step.description, step.effect) == (in_place, Effect.RESTART if in_place else Effect.FAILOVER)
 
 
 def test_the_plan_promises_no_switchover_of_a_single_server() -> None:
     only = Member("postgres", "a")
     plan = Plan("shop", "", (Change(only, "step:", "~", Effect.RESTART, ""),))
     (step,) = with_roles(plan, make_design(spec(apart("a"), "a")), {only: Reading(State.OK, "leader")}).changes
-    assert (step.effect, "no other member" in step.what) == (Effect.RESTART, True)
+    assert (step.effect, "no other member" in step.description) == (Effect.RESTART, True)

@@ -9,7 +9,7 @@ import pytest
 from holdfast.components.pgbackrest.service import restoring
 from holdfast.components.postgres.service import recovery, replay, restored_copy
 from holdfast.components.postgres.service.replay import ArchiveEnd, describe_missing_wal, stop_at_last_record
-from holdfast.model.backup import Backup, Backups
+from holdfast.model.backup import Backup, BackupListing
 from holdfast.workflows.restore import restore_warnings
 
 NINTH, TENTH = "000000010000000000000009", "00000001000000000000000A"
@@ -46,7 +46,7 @@ def test_a_second_replay_ends_where_the_first_did() -> None:
     assert [text for _, text in others] == [""] * 4, "a backup of a replica sets every kind of target"
 
 
-@pytest.mark.parametrize("settings", [recovery.ISOLATED_SETTINGS, restored_copy.ISOLATED])
+@pytest.mark.parametrize("settings", [recovery.ISOLATED_SETTINGS, restored_copy.COPY_SETTINGS])
 def test_no_parameter_of_the_user_hides_the_log_of_a_replay(settings: dict[str, str]) -> None:
     names = ("logging_collector", "log_destination", "log_min_messages", "log_error_verbosity", "lc_messages")
     assert [settings.get(name) for name in names] == ["off", "stderr", "warning", "default", "C"]
@@ -68,7 +68,7 @@ def test_the_wal_of_an_abandoned_timeline_ends_with_its_newest_whole_segment(
 
 
 def test_both_programs_mean_the_same_file() -> None:
-    assert restoring.ARCHIVE_END == replay.ARCHIVE_END
+    assert restoring.ARCHIVE_END_FILE == replay.ARCHIVE_END
 
 
 @pytest.mark.parametrize(("codes", "status"), [("1 1", 1), ("49 0", 0), ("49 1", 200), ("1 49", 200)])
@@ -114,20 +114,23 @@ def test_the_newest_backup_before_the_target_comes_first(target: Any, order: lis
 def test_the_operator_is_told_of_gaps_and_dead_repositories() -> None:
     hours = [datetime(2026, 12, 18, tzinfo=UTC) + timedelta(hours=each) for each in range(5)]
     made = (Backup("x", "full", hours[0], hours[0], 1, 1),)
-    holed = Backups("database", "b", made, hours[4], ((hours[1], hours[3]),))
-    cut = Backups("database", "c", made, hours[1], is_cut=True)
+    holed = BackupListing("database", "b", made, hours[4], ((hours[1], hours[3]),))
+    cut = BackupListing("database", "c", made, hours[1], ends_at_gap=True)
     assert "every repository has a gap" in restore_warnings(hours[2], [holed, cut])[0]
     assert "every repository has a gap" in restore_warnings(None, [cut])[0]
     assert not restore_warnings(hours[1], [holed, cut])
     assert not restore_warnings(None, [holed, cut])
-    assert "s3 cannot be used" in restore_warnings(None, [holed, Backups("database", "s3", problem="no answer")])[0]
+    assert (
+        "s3 cannot be used"
+        in restore_warnings(None, [holed, BackupListing("database", "s3", problem="no answer")])[0]
+    )
 
 
 @pytest.mark.parametrize(("ends_s", "chosen"), [((10, 15, 20), 10), ((10, 30), 30), ((10, 29), 29)])
 def test_no_backup_is_taken_that_an_earlier_restore_has_abandoned(ends_s: tuple[int, ...], chosen: int) -> None:
     histories = {
         1: restoring.TimelineHistory(),
-        2: restoring.TimelineHistory(3, "1\t0/C\tbefore 2026-12-18\n", until=25),
+        2: restoring.TimelineHistory(3, "1\t0/C\tbefore 2026-12-18\n", valid_until=25),
     }
     found = restoring.candidate_backups({1: repository(*ends_s), 2: repository()}, "latest", "", None, histories)
     assert found[1]["label"] == chosen

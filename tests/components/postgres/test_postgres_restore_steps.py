@@ -24,7 +24,7 @@ from holdfast.host.errors import HostError, TimedOutError
 from holdfast.model.probes import Output
 from tests.support.databases import Keys, facts
 
-NOTE = RestoreRecord("latest", ("latest",), host="b", former="a", before=4)
+NOTE = RestoreRecord("latest", ("latest",), host="b", former_leader="a", former_timeline=4)
 CONFIG = {"synchronous_mode": "quorum", "synchronous_mode_strict": False}
 
 
@@ -56,8 +56,8 @@ class Cluster(Keys):
 
     def change(self, put: Mapping[str, str], delete: Any = ()) -> None:
         super().change(put, delete)
-        if (note := self.pending_restore()) and note.leads:
-            super().change({"leader": note.leads})
+        if (note := self.pending_restore()) and note.next_leader:
+            super().change({"leader": note.next_leader})
 
 
 class Patroni:
@@ -99,7 +99,7 @@ def test_a_restore_ends_with_a_new_leader_and_the_old_configuration(
     restore.restore(own, dcs, NOTE)
     assert set(dcs.all()) == {"config", "initialize", "restores", "leader"}
     assert json.loads(dcs.all()["config"])["synchronous_mode_strict"], "commits waited for a replica"
-    assert (patroni.patches, Path(own.strict).exists()) == ([{"synchronous_mode_strict": False}], False)
+    assert (patroni.patches, Path(own.strict_marker).exists()) == ([{"synchronous_mode_strict": False}], False)
     restore.hold(own, dcs, NOTE)
     restore.restore(own, dcs, NOTE)
     assert deeds == ["recover", "passwords", "passwords"], "run again, it loses nothing that was written since"
@@ -125,13 +125,13 @@ def test_a_failed_recovery_gives_the_lead_back_and_removes_its_data(
     assert (dcs.keys, Path(own.data).exists()) == ({"config": "{}", "leader": "a"}, False)
 
 
-ALONE = replace(NOTE, former="b", since="2026-12-18T14:03:00+00:00")
+ALONE = replace(NOTE, former_leader="b", planned_at="2026-12-18T14:03:00+00:00")
 
 
 def test_a_restore_of_a_database_that_was_down_can_be_undone(
     own: MemberFacts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    dcs, note = Cluster({"config": "{}"}), replace(ALONE, former="", before=0)
+    dcs, note = Cluster({"config": "{}"}), replace(ALONE, former_leader="", former_timeline=0)
     segment = Path(own.data, "pg_wal/000000050000000000000009")
     monkeypatch.setattr(restore, "recover", lambda *_: files.replace(segment, ""))
     for name in ("set_passwords", "wait_for_replica"):
@@ -139,7 +139,7 @@ def test_a_restore_of_a_database_that_was_down_can_be_undone(
     restore.restore(own, dcs, note)
     assert plan_restore(own, "undo", dcs.past_restores()).timeline == 4
     assert restore.is_accepted(dcs, note)
-    assert not restore.is_accepted(dcs, replace(note, since="2027-01-01T00:00:00+00:00"))
+    assert not restore.is_accepted(dcs, replace(note, planned_at="2027-01-01T00:00:00+00:00"))
 
 
 def test_the_only_member_waits_for_no_replica(own: MemberFacts, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -147,7 +147,7 @@ def test_the_only_member_waits_for_no_replica(own: MemberFacts, monkeypatch: pyt
     monkeypatch.setattr(restore, "recover", lambda *_: files.replace(Path(own.data, "PG_VERSION"), ""))
     monkeypatch.setattr(restore, "set_passwords", lambda *_: None)
     monkeypatch.setattr(restore, "wait_for_replica", fail)
-    restore.restore(own, dcs, replace(ALONE, alone=True))
+    restore.restore(own, dcs, replace(ALONE, is_only_member=True))
     assert (json.loads(dcs.read_keys("config")["config"]), dcs.pending_restore()) == (CONFIG, None)
 
 
@@ -165,7 +165,7 @@ def test_a_failed_recovery_leaves_the_only_server_its_data(
     monkeypatch.setattr(restore, "recover", overwrite)
     dcs = Cluster({"config": "{}"})
     with pytest.raises(HostError, match=f"zst error; {outcome}"):
-        restore.restore(own, dcs, replace(ALONE, former=former))
+        restore.restore(own, dcs, replace(ALONE, former_leader=former))
     assert start.may_start(own, dcs)
     assert [each.name for each in Path(own.data).iterdir()] == ["base"]
 
@@ -200,7 +200,7 @@ def test_after_a_crash_the_restored_data_counts_only_if_it_was_accepted(
 def test_without_room_the_only_data_is_overwritten_only_on_request(
     own: MemberFacts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(former_data, "require_room", fail)
+    monkeypatch.setattr(former_data, "require_free_space", fail)
     monkeypatch.setattr(restore, "recover", overwrite)
     with pytest.raises(HostError, match=r"no room.*--without-undo.*as it was before"):
         restore.restore(own, Cluster({"config": "{}"}), ALONE)
@@ -213,7 +213,7 @@ def test_a_leader_whose_last_wal_is_not_archived_leads_again(
     own: MemberFacts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def stop_and_hold(*_: str) -> commands.Result:
-        Path(own.held).touch()
+        Path(own.hold_file).touch()
         return commands.Result("systemctl", 0)
 
     monkeypatch.setattr(commands, "systemctl", stop_and_hold)
@@ -227,7 +227,7 @@ def test_a_leader_whose_last_wal_is_not_archived_leads_again(
 def test_all_others_stay_held_until_the_former_leader_is_back(own: MemberFacts) -> None:
     dcs = Keys({})
     assert "does not lead yet" in restore.roll_back(own, dcs, NOTE)
-    assert dcs.pending_restore() == replace(NOTE, leads="a")
+    assert dcs.pending_restore() == replace(NOTE, next_leader="a")
 
 
 def test_a_rollback_on_another_member_removes_no_data(own: MemberFacts) -> None:
@@ -262,15 +262,15 @@ def test_a_held_leader_claims_all_wal_only_if_none_waits_for_the_archive(
     monkeypatch.setattr(Recovery, "_server", lambda _: nullcontext(True))
     restore.hold(own, dcs, NOTE)
     assert not start.may_start(own, dcs)
-    found = read_postgres(Output(0, Path(own.held).read_text()))
+    found = read_postgres(Output(0, Path(own.hold_file).read_text()))
     assert (found.facts["archived"], "no repository has accepted 0007" in found.reason) == (fact, waiting)
 
 
 def test_the_marker_of_strict_mode_stays_until_patroni_has_taken_the_change(own: MemberFacts) -> None:
-    Path(own.strict).write_text('{"synchronous_mode_strict": false}')
+    Path(own.strict_marker).write_text('{"synchronous_mode_strict": false}')
     with pytest.raises(ConnectionRefusedError):
         maintenance.leave_strict_mode(own, Patroni(refuses=True))  # type: ignore[arg-type]
-    assert Path(own.strict).exists()
+    assert Path(own.strict_marker).exists()
 
 
 # The recovery

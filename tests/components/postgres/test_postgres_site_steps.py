@@ -17,10 +17,12 @@ from holdfast.model.site_state import Message, Report, SiteView, Term
 from tests.support.databases import Keys, facts
 
 HISTORY = {"system": "7", "authors": {"1": "a"}, "forks": {}, "oldest": 100}
-REPLICA = Report(2, writes=False, fenced=False, follows=True, position=[1, 500], until=0.0, details=HISTORY)
-WRITER, FENCED = replace(REPLICA, writes=True), replace(REPLICA, fenced=True)
+REPLICA = Report(
+    2, accepts_writes=False, fenced=False, is_following=True, position=[1, 500], complete_until=0.0, details=HISTORY
+)
+WRITER, FENCED = replace(REPLICA, accepts_writes=True), replace(REPLICA, fenced=True)
 OURS, THEIRS = Term(2, "north"), Term(2, "south")
-WRITING, STANDBY = {"ttl": 20}, {"ttl": 20, "standby_cluster": site.FENCE}
+WRITING, STANDBY = {"ttl": 20}, {"ttl": 20, "standby_cluster": site.FENCED_CONFIG}
 
 
 class North:
@@ -118,7 +120,7 @@ def test_a_standby_follows_the_writer_or_is_rebuilt(
 ) -> None:
     north.has(STANDBY)
     writer = replace(WRITER, position=[timeline, 1000], details=HISTORY | theirs)
-    north.step(THEIRS, replace(REPLICA, follows=False), writer)
+    north.step(THEIRS, replace(REPLICA, is_following=False), writer)
     assert (north.deeds, north.follows) == (deeds, follows)
 
 
@@ -140,7 +142,7 @@ def test_a_fenced_member_reports_a_position_from_behind_the_fence(
 ) -> None:
     beats, reports = iter((REPLICA, replace(REPLICA, position=[1, 600]), REPLICA)), []
     monkeypatch.setattr(site, "beat_and_report", lambda *_: next(beats))
-    monkeypatch.setattr(sites, "report", lambda _, own: reports.append(own))
+    monkeypatch.setattr(sites, "publish_report", lambda _, own: reports.append(own))
     north.has(STANDBY)
     site.reconcile(north.member, view(THEIRS, None), 0.0)
     north.dcs.keys = None
@@ -183,7 +185,9 @@ def test_a_segment_that_is_complete_here_is_not_fetched_from_the_other_site(
     for (timeline, number), holds in here.items():
         (wal / f"{timeline:08X}{number:016X}").write_bytes(bytes(8) + (holds << 24).to_bytes(8, sys.byteorder))
     member = replace(north.member, facts=replace(north.member.facts, segment_mb=16))
-    monkeypatch.setattr(sites, "view", lambda: view(THEIRS, replace(WRITER, details=HISTORY | {"oldest": 9 << 24})))
+    monkeypatch.setattr(
+        sites, "read_view", lambda: view(THEIRS, replace(WRITER, details=HISTORY | {"oldest": 9 << 24}))
+    )
     monkeypatch.setattr(remote_archive, "fetch", lambda *_: north.deeds.append("fetch"))
     assert site.fetch(member, f"{1:08X}{5:016X}", tmp_path / "segment") is fetched
     assert north.deeds == ["fetch"] * fetched

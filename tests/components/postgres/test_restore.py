@@ -15,7 +15,7 @@ from holdfast.components.postgres.service.partial_restore import resolve_table_n
 from holdfast.components.postgres.service.restore_note import RestoreRecord
 from holdfast.host import records
 from holdfast.host.errors import HostError
-from holdfast.model.backup import Backup, Backups
+from holdfast.model.backup import Backup, BackupListing
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
@@ -63,15 +63,18 @@ def test_what_is_no_moment_of_the_past_is_refused(text: str, words: str) -> None
 
 
 def test_nothing_stops_while_the_backups_lack_the_present() -> None:
-    lacking = [Backups("database", "b", is_cut=True), Backups("database", "c", problem="its disk is full")]
+    lacking = [
+        BackupListing("database", "b", ends_at_gap=True),
+        BackupListing("database", "c", problem="its disk is full"),
+    ]
     with pytest.raises(KnownError, match=r"b: its archive has a gap\nc: its disk is full\n.*--without-undo"):
         refuse_irreversible(lacking)
-    refuse_irreversible([*lacking, Backups("database", "s3", (Backup("F", "full", NOW, NOW, 1, 1),))])
+    refuse_irreversible([*lacking, BackupListing("database", "s3", (Backup("F", "full", NOW, NOW, 1, 1),))])
 
 
 def test_nothing_stops_when_no_backup_reaches_back_so_far() -> None:
     made = datetime(2026, 12, 1, 2, 30, tzinfo=UTC)
-    kept = Backups("database", "b", (Backup("x", "full", made, made, 1, 1),), NOW)
+    kept = BackupListing("database", "b", (Backup("x", "full", made, made, 1, 1),), NOW)
     refuse_target_outside_backups("2026-12-01T02:31:00+00:00", [kept])
     refuse_target_outside_backups("latest", [kept])
     with pytest.raises(KnownError, match="the oldest backup is from 2026-12-01"):
@@ -79,7 +82,7 @@ def test_nothing_stops_when_no_backup_reaches_back_so_far() -> None:
     with pytest.raises(KnownError, match="add backup"):
         refuse_target_outside_backups("latest", [])
     with pytest.raises(KnownError, match="b has no backup: no answer within 15 s"):
-        refuse_target_outside_backups("latest", [Backups("database", "b", problem="no answer within 15 s")])
+        refuse_target_outside_backups("latest", [BackupListing("database", "b", problem="no answer within 15 s")])
 
 
 # Who may start
@@ -115,13 +118,16 @@ def test_after_a_site_switch_a_time_is_refused_without_heartbeats(
     term: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     records.write(tmp_path / "term.json", Term(term, "north"))
-    monkeypatch.setattr(recovery_target, "KEPT", str(tmp_path / "term.json"))
-    assert note_of("latest", []).to == ("latest",)
+    monkeypatch.setattr(recovery_target, "TERM_FILE", str(tmp_path / "term.json"))
+    assert note_of("latest", []).target_args == ("latest",)
     with pytest.raises(HostError, match="--latest first") if term > 1 else nullcontext():
         note_of("2026-12-18T11:00:00+00:00", [])
 
 
-PAST = [RestoreRecord(until=f"2026-12-18T{hour}:00:00+00:00", before=before) for hour, before in ((12, 3), (14, 6))]
+PAST = [
+    RestoreRecord(accepted_at=f"2026-12-18T{hour}:00:00+00:00", former_timeline=before)
+    for hour, before in ((12, 3), (14, 6))
+]
 
 
 @pytest.mark.parametrize(
@@ -138,7 +144,7 @@ def test_a_moment_lies_on_the_timeline_that_was_in_use(wanted: str, timeline: in
 
 
 def test_undo_is_the_last_moment_before_the_last_restore() -> None:
-    assert note_of("undo", PAST).to == ("time", "2026-12-18 14:00:00.000000+00")
+    assert note_of("undo", PAST).target_args == ("time", "2026-12-18 14:00:00.000000+00")
 
 
 # The operation
@@ -161,7 +167,7 @@ def runs(role: str, timeline: int) -> Reading:
     return Reading(State.OK, role, facts={"timeline": str(timeline)})
 
 
-BEING_COPIED = Reading(State.STARTING, lasting=True)
+BEING_COPIED = Reading(State.STARTING, is_full_copy=True)
 HELD = Reading(State.DOWN, facts={"held": "b", "archived": "all WAL"})
 BEFORE = readings(a=runs("leader", 4), b=runs("sync standby", 4), c=runs("replica", 4))
 
@@ -263,7 +269,7 @@ def test_a_search_on_a_host_with_older_programs_says_to_apply_first() -> None:
 def test_a_restore_test_runs_on_a_healthy_replica_whatever_else_the_hosts_lead() -> None:
     whole = build_design(f"{CLUSTER}  cache: {{}}\n")
     now = BEFORE | {
-        each: Reading(State.OK, whole.components["valkey"].leading.roles[0]) for each in whole.of("valkey")
+        each: Reading(State.OK, whole.components["valkey"].leading.roles[0]) for each in whole.members_of("valkey")
     }
 
     def host(changes: dict[Member, Reading]) -> str:

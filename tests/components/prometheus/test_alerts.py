@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from ruamel.yaml import YAML
 
-from holdfast.components.prometheus.service.members import metrics
+from holdfast.components.prometheus.service.members import format_metrics
 from holdfast.design.errors import SpecError
-from holdfast.host.probing import probe_of
+from holdfast.host.probing import probe_from_settings
 from holdfast.model.component import Neighbour
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State, reading_of
@@ -58,7 +58,7 @@ def test_somebody_is_told_in_one_way() -> None:
 def test_a_server_understands_an_answer_as_the_operator_does(component: str, sample: Any) -> None:
     probe = probes(component)[probe_of_sample(sample)]
     member = Member(component, "a")
-    travelled = probe_of(
+    travelled = probe_from_settings(
         json.loads(json.dumps(_serialize_probe(Neighbour(member, True, (probe,), (), (), (), None, None), probe)))
     )
     data = json.loads(sample.read_text())
@@ -81,7 +81,7 @@ def test_what_a_member_says_is_one_line_of_metrics() -> None:
         "x": Reading(State.DOWN, "leader", 'it "hangs"\nfor\t5 s', {"lag": "7", "at": "b"}, remedy="wait"),
         "y": Reading(State.OK, warnings={Code.JOB_FAILED: "one", Code.JOB_DELAYED: "two"}),
     }
-    lines = list(metrics(found, {"x": True, "y": False}))
+    lines = list(format_metrics(found, {"x": True, "y": False}))
     assert lines == [
         'holdfast_member_state{member="x",vital="true"} 4\n',
         'holdfast_member_role{member="x",vital="true",role="leader"} 1\n',

@@ -13,7 +13,7 @@ from holdfast.design.design import weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.host.commands import Result
 from holdfast.host.errors import HostError
-from holdfast.model.backup import Backups
+from holdfast.model.backup import BackupListing
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output
@@ -23,12 +23,12 @@ from tests.support.file_backups import TEXT, design, settings
 
 def test_hosts_with_files_save_them_and_only_those_that_keep_backups_are_there_besides() -> None:
     made = design()
-    assert [each.host for each in made.of("restic")] == ["a", "d"]
+    assert [each.host for each in made.members_of("restic")] == ["a", "d"]
     folders = ["/var/lib/app-wiki/uploads", "/var/lib/app-wiki/keys"]
     wiki = {"folders": folders, "user": "app-wiki", "shared": [], "standby": [], "bulk_load": []}
     assert settings(made, "a")["applications"] == {"wiki": wiki | {"has_outsiders": False}}
     assert not settings(made, "d")["applications"]
-    assert not design(TEXT.replace(", files: [uploads/, keys]", "")).of("restic")
+    assert not design(TEXT.replace(", files: [uploads/, keys]", "")).members_of("restic")
 
 
 def test_they_go_where_the_backups_of_databases_go_and_one_host_looks_after_each_place() -> None:
@@ -44,7 +44,7 @@ def test_they_go_where_the_backups_of_databases_go_and_one_host_looks_after_each
 
 def test_a_storage_elsewhere_is_looked_after_by_a_host_that_has_files() -> None:
     made = design(TEXT.replace("{hosts: [d]}, ", ""))
-    assert [each.host for each in made.of("restic")] == ["a"]
+    assert [each.host for each in made.members_of("restic")] == ["a"]
     assert [each["kept"] for each in settings(made, "a")["places"]] == [True, True]
 
 
@@ -66,14 +66,14 @@ def test_a_web_host_has_no_way_to_the_backups_of_databases(text: str) -> None:
 
 def test_files_that_nobody_saves_are_a_finding() -> None:
     alone = design(TEXT[: TEXT.index("  backup:")].replace("hosts: [b]", "hosts: [b, d]"))
-    assert "these files have no backup" in [each.what for each in weaknesses(alone.spec)]
-    assert "these files have no backup" not in [each.what for each in weaknesses(design().spec)]
+    assert "these files have no backup" in [each.message for each in weaknesses(alone.spec)]
+    assert "these files have no backup" not in [each.message for each in weaknesses(design().spec)]
 
 
 def test_a_query_for_a_mistyped_database_is_a_finding() -> None:
     def unasked(name: str) -> list[str]:
         spec = design(TEXT.replace("backup: {", f"backup: {{check: {{{name}: SELECT 1}}, ")).spec
-        return [each.remedy for each in weaknesses(spec) if each.where == "layers.backup.check"]
+        return [each.remedy for each in weaknesses(spec) if each.location == "layers.backup.check"]
 
     assert (unasked("app_wiki"), unasked("wiki")) == ([], ["write one of app, app_wiki"])
 
@@ -111,7 +111,7 @@ def test_an_empty_repository_falls_short() -> None:
 @pytest.mark.parametrize("engine", ["postgres", "galera, mutual_trust: true"])
 def test_what_no_repository_lists_is_missed(engine: str) -> None:
     made = design(TEXT.replace("database: {", f"database: {{engine: {engine}, "))
-    database, files = Backups("database", "d"), Backups("files of wiki on a", "d")
+    database, files = BackupListing("database", "d"), BackupListing("files of wiki on a", "d")
     assert find_unlisted_backups(made, frozenset(), [database, files]) == []
     assert find_unlisted_backups(made, frozenset(), [database]) == [files.database]
     assert find_unlisted_backups(made, frozenset(), [files]) == [database.database]
@@ -124,7 +124,7 @@ def test_the_newest_backup_before_a_moment_is_taken_wherever_it_is(monkeypatch: 
     )
 
     def backup(begun: float, application: str = "wiki", host: str = "a", undo: bool = False) -> Snapshot:
-        return Snapshot("", host, begun, begun, application=application, undo=undo)
+        return Snapshot("", host, begun, begun, application=application, is_undo=undo)
 
     near, far, dead = (Repository(name, "") for name in ("near", "far", "dead"))
     answers = [

@@ -24,13 +24,13 @@ pytestmark = [pytest.mark.slow, WITH_RESTIC]
 def place(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> settings.Repository:
     """The repository, to which hosts of other applications can write. Each clean backup replaces all earlier ones."""
     config = settings.read_settings()
-    application = replace(config.applications["app"], has_outsiders=True)
-    records.write(settings.SETTINGS, replace(config, days=0, applications={"app": application}))
+    application = replace(config.applications["app"], has_untrusted_writers=True)
+    records.write(settings.SETTINGS, replace(config, retention_days=0, applications={"app": application}))
     monkeypatch.setattr(retention, "KEEP_ALL_S", 0)
     monkeypatch.setattr(restoring, "ROOT", uploads.parent)
     monkeypatch.setattr(restoring, "UNREACHABLE_TIMEOUT_S", 0)
     monkeypatch.setattr(restoring, "start_upkeep", lambda: None)
-    return config.places[0]
+    return config.file_repositories[0]
 
 
 def files_of_new_server(uploads: Path, may_be_empty: bool = False) -> dict[str, str]:
@@ -42,7 +42,7 @@ def files_of_new_server(uploads: Path, may_be_empty: bool = False) -> dict[str, 
 def test_a_forged_backup_is_not_restored_and_displaces_nothing(uploads: Path, place: settings.Repository) -> None:
     genuine_id = records.read(str, repository.parent_file(place, "app", "a"))
     restic(place, "backup", "--host=a", "--tag=app", str(uploads))
-    forged_id = max(Path(place.repository, "snapshots").iterdir(), key=os.path.getmtime).name
+    forged_id = max(Path(place.location, "snapshots").iterdir(), key=os.path.getmtime).name
     copied_receipt = receipts.sign("app", genuine_id, is_complete=True) | {"receipt": forged_id}
     for tags in (copied_receipt, receipts.sign("a-slow-one", forged_id, is_complete=True)):
         backups.add_receipt(place, SHORT_LOCK_WAIT, tags)
@@ -51,7 +51,7 @@ def test_a_forged_backup_is_not_restored_and_displaces_nothing(uploads: Path, pl
     assert backups.back_up("app", [place], lock_wait=SHORT_LOCK_WAIT) == {}
     assert f'"parent":"{genuine_id}"' in restic(place, "snapshots", "--json", "latest")
     retention.expire(place)
-    assert len(list(Path(place.repository, "snapshots").iterdir())) == 2, "the new backup and its receipt"
+    assert len(list(Path(place.location, "snapshots").iterdir())) == 2, "the new backup and its receipt"
 
 
 def test_an_unsigned_backup_is_restored_once_it_is_accepted(uploads: Path, place: settings.Repository) -> None:
@@ -74,14 +74,14 @@ def test_an_incomplete_backup_is_flagged_and_replaces_no_complete_one(
         patch.setattr(backups, "no_symlinks_wrapper", lambda _: ("setpriv", "--bounding-set=-all"))
         assert "uploads/old: permission denied" in backups.back_up("app", [place], lock_wait=SHORT_LOCK_WAIT)["b"]
     (listed,) = read_inventory(Output(0, records.to_json(backups.list_backups())))
-    assert receipts.INCOMPLETE in listed.fault
+    assert receipts.INCOMPLETE in listed.newest_backup_problem
     retention.expire(place)
     assert files_of_new_server(uploads) == {"old": "1", "edited": "after", "new": "2"}
 
 
 def test_a_new_server_waits_for_a_repository_that_may_be_newer(uploads: Path, place: settings.Repository) -> None:
     silent = settings.Repository("far", "rest:https://127.0.0.1:1/", address=("127.0.0.1", 1))
-    records.write(settings.SETTINGS, replace(settings.read_settings(), places=(place, silent)))
+    records.write(settings.SETTINGS, replace(settings.read_settings(), file_repositories=(place, silent)))
     with pytest.raises(HostError, match="far does not answer"):
         files_of_new_server(uploads)
     assert files_of_new_server(uploads, may_be_empty=True) == {"old": "1"}
@@ -94,10 +94,10 @@ def test_a_new_server_whose_clock_is_behind_gets_its_files(uploads: Path, monkey
 
 
 def test_backups_go_on_into_a_repository_that_went_back_in_time(uploads: Path, place: settings.Repository) -> None:
-    earlier = shutil.copytree(place.repository, uploads.parent / "earlier")
+    earlier = shutil.copytree(place.location, uploads.parent / "earlier")
     assert backups.back_up("app", [place], lock_wait=SHORT_LOCK_WAIT) == {}
-    shutil.rmtree(place.repository)
-    earlier.rename(place.repository)
+    shutil.rmtree(place.location)
+    earlier.rename(place.location)
     assert backups.back_up("app", [place], lock_wait=SHORT_LOCK_WAIT) == {}
     shutil.rmtree(repository.CACHE)
     assert files_of_new_server(uploads) == {"new": "2"}
@@ -108,11 +108,11 @@ def test_no_stream_expires_while_the_last_restore_test_has_failed(
 ) -> None:
     store = replace(place, is_store=True)
     monkeypatch.setattr(repository, "STORE_KEY", repository.KEY)
-    records.write(settings.SETTINGS, replace(settings.read_settings(), stores=(store,)))
+    records.write(settings.SETTINGS, replace(settings.read_settings(), database_repositories=(store,)))
     for _ in range(3):
         streams.upload("b", "galera", streams.FULL, "all", (), ("echo",))
     *_, second, third = list_snapshots(store)
     for backup, passed, faults in ((second, "no", ["", FAILED_TEST, ""]), (third, "yes", [""])):
         streams.upload("b", "galera", "test", backup.id, (f"passed={passed}",), ("echo",))
         retention.expire(store)
-        assert [stream.fault for stream in list_snapshots(store) if stream.of] == faults
+        assert [stream.fault for stream in list_snapshots(store) if stream.database] == faults

@@ -135,14 +135,14 @@ def test_the_second_host_backs_up_a_shared_folder_while_the_first_one_does_not(u
     second = replace(first, host="b", applications={"app": settings.Application((), "app-of-a-test", (), shared)})
 
     def hosts_after_a_backup(late_s: float) -> list[str]:
-        assert back_up_all(second.places, late_s) == {}
-        return [each.host for each in repository.list_snapshots(second.places[0])]
+        assert back_up_all(second.file_repositories, late_s) == {}
+        return [each.host for each in repository.list_snapshots(second.file_repositories[0])]
 
     records.write(settings.SETTINGS, second)
     progress.set_restore_status("app")
-    assert "only the first host" in back_up_all(second.places, 0)["b"]
+    assert "only the first host" in back_up_all(second.file_repositories, 0)["b"]
     records.write(settings.SETTINGS, first)
-    assert back_up_all(first.places) == {}
+    assert back_up_all(first.file_repositories) == {}
     records.write(settings.SETTINGS, second)
     (uploads / "later").write_text("3")
     assert hosts_after_a_backup(600) == ["a", "a"]
@@ -170,7 +170,7 @@ def share(folder: Path) -> settings.Application:
 def test_a_new_server_follows_no_link_that_another_host_puts_into_a_shared_folder(
     uploads: Path, tmp_path: Path
 ) -> None:
-    own, (place,) = share(uploads), settings.read_settings().places
+    own, (place,) = share(uploads), settings.read_settings().file_repositories
     write(tmp_path / "programs", program="genuine")
     write(uploads / "a", **{str(each): os.urandom(50_000).hex() for each in range(300)})
     write(uploads / "z", program="of the application")
@@ -197,7 +197,11 @@ def test_a_new_server_follows_no_link_that_another_host_puts_into_a_shared_folde
 
 def reading() -> Reading:
     """Return what `status` makes of the record."""
-    answer = {"now": progress.read_progress().at, "note": json.loads(progress.PROGRESS.read_text()), "checks": {}}
+    answer = {
+        "now": progress.read_progress().round_started_at,
+        "note": json.loads(progress.PROGRESS.read_text()),
+        "checks": {},
+    }
     return read_files(Output(0, json.dumps(answer), ""), has_files=True)
 
 
@@ -216,7 +220,7 @@ def test_a_backup_that_outlasts_its_turn_holds_up_no_other_one_and_still_ends(
     monkeypatch.setattr(rounds, "TURN_S", 0)
     running = dict[str, rounds.RunningBackup]()
     with locks.hold_lock(progress.application_lock("a-slow-one"), 0):
-        assert rounds.run_round(running, known.places) == {}
+        assert rounds.run_round(running, known.file_repositories) == {}
         wait_until("the other backup", lambda: "app" not in running or running["app"].outcome.done(), 600)
         assert rounds.run_round(running, ()) == {}
         assert list(running) == ["a-slow-one"]
@@ -227,19 +231,19 @@ def test_a_backup_that_outlasts_its_turn_holds_up_no_other_one_and_still_ends(
     running["a-slow-one"].outcome.result(600)
     assert rounds.run_round(running, ()) == {}
     assert Code.BACKUP_OVERDUE not in reading().warnings
-    made = [(each.application, each.files) for each in repository.list_snapshots(known.places[0])]
+    made = [(each.application, each.file_count) for each in repository.list_snapshots(known.file_repositories[0])]
     assert made == [("app", 1), ("app", 1), ("a-slow-one", 1)]
 
 
 @WITH_RESTIC
 def test_forged_duplicates_make_prune_delete_no_real_data(uploads: Path, tmp_path: Path) -> None:
-    place = replace(settings.read_settings().places[0], here=True)
-    root = Path(place.repository)
+    place = replace(settings.read_settings().file_repositories[0], is_local=True)
+    root = Path(place.location)
     assert not pruning.has_duplicates(repository.restic(place, "prune", "--verbose"))
     twins = [shutil.copytree(root, tmp_path / f"twin{number}") for number in range(5)]
     (uploads / "new").write_text(text := os.urandom(50_000).hex())
     for each in (root, *twins):
-        back_up("app", [replace(place, repository=str(each))], lock_wait=repository.SHORT_LOCK_WAIT)
+        back_up("app", [replace(place, location=str(each))], lock_wait=repository.SHORT_LOCK_WAIT)
     for twin in twins:
         with max(twin.glob("data/*/*"), key=lambda each: each.stat().st_size).open("r+b") as pack:
             pack.write(bytes(1000))
@@ -268,10 +272,10 @@ def test_files_are_not_called_restored_when_the_process_that_moves_them_is_kille
 
 @WITH_RESTIC
 def test_files_that_do_not_fit_are_refused(uploads: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (place,) = settings.read_settings().places
+    (place,) = settings.read_settings().file_repositories
     write(tmp_path / "restoring-killed", half="1")
     monkeypatch.setattr(placing, "ROOT", tmp_path)
-    monkeypatch.setattr(disks, "ROOM_MIB", shutil.disk_usage(uploads).total // disks.MIB)
+    monkeypatch.setattr(disks, "START_FREE_MIB", shutil.disk_usage(uploads).total // disks.MIB)
     with pytest.raises(HostError, match="free disk space, and run it again"):
         placing.restore_via_staging(place, ("restore", f"latest:{uploads}"), uploads, ("--delete",), uploads.stat())
     assert (read(uploads), (tmp_path / "restoring-killed").exists()) == ({"new": "2"}, False)
@@ -287,7 +291,7 @@ def test_a_restore_of_missing_files_says_how_many_came(uploads: Path, capsys: py
 @WITH_RESTIC
 def test_files_that_the_last_round_lacked_do_not_wait_for_an_hour(uploads: Path) -> None:
     """When backups are added, the timer may come before the application's files are known to be here."""
-    (place,) = settings.read_settings().places
+    (place,) = settings.read_settings().file_repositories
     assert back_up_all([place]) == {}
     progress.set_restore_status("app")
     assert rounds.due_repositories() == [place]
@@ -297,7 +301,7 @@ def test_files_that_the_last_round_lacked_do_not_wait_for_an_hour(uploads: Path)
 
 @WITH_RESTIC
 def test_retention_gives_way_to_a_lock_that_stays(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    place = replace(settings.read_settings().places[0], here=True)
+    place = replace(settings.read_settings().file_repositories[0], is_local=True)
     repository.run(place, "backup", "--stdin-from-command", "--", "sh", "-c", "kill -KILL $PPID")
     monkeypatch.setattr(retention, "find_expired", lambda found, *_, **__: [each.id for each in found])
     with ThreadPoolExecutor() as pool:
@@ -306,4 +310,4 @@ def test_retention_gives_way_to_a_lock_that_stays(uploads: Path, monkeypatch: py
                 assert isinstance(each.exception(timeout=60), repository.LockedError)
         finally:
             shutil.rmtree(uploads.parent / "repository/locks")
-    assert not Path(f"{place.repository}.pruned").exists()
+    assert not Path(f"{place.location}.pruned").exists()

@@ -11,32 +11,52 @@ from holdfast.components.rsync.service.steps import FolderState, Step, next_step
 from holdfast.host import disks, quarantine
 from holdfast.model.site_state import Term
 
-FOLLOWING = FolderState(1, is_open=False, follows=True)
+FOLLOWING = FolderState(1, is_open=False, is_following=True)
 
 
 @pytest.mark.parametrize(
     ("term", "own", "far", "step"),
     [
-        pytest.param(Term(1, "there"), FolderState(), FolderState(1, opened=1), Step.CLOSE, id="a new standby"),
-        pytest.param(Term(1, "there"), FOLLOWING, FolderState(1, opened=1), Step.COPY, id="following"),
         pytest.param(
-            Term(2, "here"), FOLLOWING, FolderState(1, opened=1), Step.WAIT, id="the old site is still open"
+            Term(1, "there"), FolderState(), FolderState(1, last_open_term=1), Step.CLOSE, id="a new standby"
+        ),
+        pytest.param(Term(1, "there"), FOLLOWING, FolderState(1, last_open_term=1), Step.COPY, id="following"),
+        pytest.param(
+            Term(2, "here"), FOLLOWING, FolderState(1, last_open_term=1), Step.WAIT, id="the old site is still open"
         ),
         pytest.param(
-            Term(2, "here"), FOLLOWING, FolderState(2, False, opened=1), Step.COPY_AND_OPEN, id="it has closed"
-        ),
-        pytest.param(Term(2, "there"), FolderState(2, False, opened=1), FOLLOWING, Step.WAIT, id="handing over"),
-        pytest.param(
-            Term(3, "here"), FolderState(2, False, opened=1), FolderState(3, False), Step.OPEN, id="taken back"
-        ),
-        pytest.param(
-            Term(2, "here", True), FOLLOWING, FolderState(1, opened=1), Step.OPEN, id="the other site is lost"
+            Term(2, "here"),
+            FOLLOWING,
+            FolderState(2, False, last_open_term=1),
+            Step.COPY_AND_OPEN,
+            id="it has closed",
         ),
         pytest.param(
-            Term(1, "there"), FolderState(2, opened=2), FolderState(1, opened=1), Step.WAIT, id="this host is late"
+            Term(2, "there"), FolderState(2, False, last_open_term=1), FOLLOWING, Step.WAIT, id="handing over"
         ),
         pytest.param(
-            Term(2, "here"), FolderState(2, opened=2), FolderState(2, False, opened=1), Step.WAIT, id="in charge"
+            Term(3, "here"),
+            FolderState(2, False, last_open_term=1),
+            FolderState(3, False),
+            Step.OPEN,
+            id="taken back",
+        ),
+        pytest.param(
+            Term(2, "here", True), FOLLOWING, FolderState(1, last_open_term=1), Step.OPEN, id="the other site is lost"
+        ),
+        pytest.param(
+            Term(1, "there"),
+            FolderState(2, last_open_term=2),
+            FolderState(1, last_open_term=1),
+            Step.WAIT,
+            id="this host is late",
+        ),
+        pytest.param(
+            Term(2, "here"),
+            FolderState(2, last_open_term=2),
+            FolderState(2, False, last_open_term=1),
+            Step.WAIT,
+            id="in charge",
         ),
     ],
 )
@@ -48,10 +68,10 @@ def test_the_next_step(term: Term, own: FolderState, far: FolderState, step: Ste
     ("own", "origin", "may"),
     [
         pytest.param(FolderState(origin="new"), "first", True, id="a new standby"),
-        pytest.param(FolderState(until=5, origin="first"), "first", True, id="following"),
-        pytest.param(FolderState(until=5, origin="first"), "new", False, id="the other folder was made again"),
-        pytest.param(FolderState(opened=1, origin="first"), "new", False, id="the same, after a switch"),
-        pytest.param(FolderState(until=5), "new", False, id="the same, after an upgrade"),
+        pytest.param(FolderState(copied_until=5, origin="first"), "first", True, id="following"),
+        pytest.param(FolderState(copied_until=5, origin="first"), "new", False, id="the other folder was made again"),
+        pytest.param(FolderState(last_open_term=1, origin="first"), "new", False, id="the same, after a switch"),
+        pytest.param(FolderState(copied_until=5), "new", False, id="the same, after an upgrade"),
     ],
 )
 def test_files_are_replaced_only_from_their_own_origin(own: FolderState, origin: str, may: bool) -> None:
@@ -61,7 +81,7 @@ def test_files_are_replaced_only_from_their_own_origin(own: FolderState, origin:
 @pytest.mark.parametrize(("copied", "counts_on"), [(6, False), (7, True), (8, False)])
 def test_a_source_that_went_back_in_time_never_catches_up(copied: int, counts_on: bool) -> None:
     standby = [replace(FOLLOWING, generation=(0, passes)).report() for passes in (copied, copied - 1)]
-    assert FolderState(1, opened=1, generation=(0, 7)).is_copied(standby) is counts_on
+    assert FolderState(1, last_open_term=1, generation=(0, 7)).is_copied(standby) is counts_on
 
 
 @pytest.mark.parametrize(
@@ -73,16 +93,16 @@ def test_the_oldest_replaced_files_give_way(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(quarantine, "limit_bytes", lambda _: limit_mib * 2**20 - 1)
     monkeypatch.setattr(disks, "UPLOADS_REFUSED_PERCENT", 0 if disk_is_full else 100)
-    hours = [copying.REPLACED / copying._format_hour(time.time() - age_h * 3600) for age_h in (70, 50, 5, 2)]
+    hours = [copying.REPLACED_FOLDER / copying._format_hour(time.time() - age_h * 3600) for age_h in (70, 50, 5, 2)]
     for folder in hours:
         folder.mkdir(parents=True)
         (folder / "upload").write_bytes(b"x" * 2**20)
     copying._prune_replaced(lambda: None)
-    assert sorted(copying.REPLACED.iterdir()) == hours[-kept:]
+    assert sorted(copying.REPLACED_FOLDER.iterdir()) == hours[-kept:]
 
 
 def test_a_new_folder_is_no_second_writer() -> None:
     new = FolderState().report()
-    assert not new.writes
+    assert not new.accepts_writes
     assert not new.fenced
-    assert FolderState(term=1).report().writes
+    assert FolderState(term=1).report().accepts_writes

@@ -11,7 +11,7 @@ from holdfast.components.sitekeeper.service import __main__ as keeper
 from holdfast.host import records, sites
 from holdfast.host.errors import HostError
 from holdfast.model.probes import Output
-from holdfast.model.site_state import FRESH_S, WRITING, Message, Report, SiteView, Term
+from holdfast.model.site_state import FRESH_S, WRITING_FACT, Message, Report, SiteView, Term
 
 NEAR, FAR = dict.fromkeys("abc", ""), dict.fromkeys("xyz", "")
 SETTINGS = keeper.SitekeeperSettings("a", "north", ["north", "south"], NEAR, FAR, ["database"], 8470, "")
@@ -23,8 +23,8 @@ REPORT = Report(1, True, False, False, [1, 2], 0.0, {"system": "7"})
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("OPERATOR_TERM_FILE", "KEPT", "IN_CHARGE", "STANDBY"):
         monkeypatch.setattr(keeper, name, tmp_path / name)
-    monkeypatch.setattr(sites, "VIEW", str(tmp_path / "view.json"))
-    monkeypatch.setattr(sites, "REPORTS", str(tmp_path))
+    monkeypatch.setattr(sites, "VIEW_FILE", str(tmp_path / "view.json"))
+    monkeypatch.setattr(sites, "REPORTS_FOLDER", str(tmp_path))
 
 
 def knowing(term: Term, hosts: str) -> dict[str, Message]:
@@ -59,7 +59,7 @@ def test_a_disk_that_takes_no_term_does_not_keep_the_gate_open() -> None:
 
 def test_only_an_order_since_the_boot_opens_the_gate_without_the_other_site() -> None:
     assert not keeper.reconcile(SETTINGS, ALONE, knowing(ALONE, "bc")).in_charge
-    records.write(keeper.ORDER, ALONE)
+    records.write(keeper.OPERATOR_TERM_FILE, ALONE)
     assert not keeper.reconcile(SETTINGS, SOUTH, {}).in_charge
     assert keeper.reconcile(SETTINGS, SOUTH, knowing(ALONE, "b")).in_charge
     assert keeper.IN_CHARGE.read_text() == "3\n"
@@ -77,13 +77,13 @@ def test_a_damaged_term_is_not_taken_for_the_first() -> None:
 
 def test_a_report_is_passed_on_until_it_expires_or_is_withdrawn(tmp_path: Path) -> None:
     path = tmp_path / "database" / "report.json"
-    sites.report("database", REPORT)
+    sites.publish_report("database", REPORT)
     assert keeper.reconcile(SETTINGS, NORTH, {}).reports == {"database": REPORT}
     os.utime(path, (0, time.time() - FRESH_S))
     assert sites.read_fresh_report("database") is None
     path.write_text("{}")
     assert sites.read_fresh_report("database") is None
-    sites.report("database", None)
+    sites.publish_report("database", None)
     assert not path.exists()
 
 
@@ -96,9 +96,9 @@ def test_programs_refuse_a_view_that_is_missing_damaged_or_old(tmp_path: Path) -
         if text:
             path.write_text(text)
         with pytest.raises(HostError, match="does not report which site is in charge"):
-            sites.view()
+            sites.read_view()
     records.write(path, view)
-    assert sites.view() == view
+    assert sites.read_view() == view
 
 
 @pytest.mark.parametrize(("lost", "writing"), [(True, "database"), (False, "database, files")])
@@ -106,4 +106,4 @@ def test_the_open_folder_of_a_lost_site_is_no_second_writer(lost: bool, writing:
     term, near = Term(2, "south", lost), {"database": "a", "files": "a"}
     view = SiteView(1.0, term, False, {"a": Message(term, False, dict.fromkeys(near, REPORT))})
     output = Output(0, f"1\n{records.to_json(view)}", "")
-    assert read_site(output, "north", near, {}, ["files"]).facts[WRITING] == writing
+    assert read_site(output, "north", near, {}, ["files"]).facts[WRITING_FACT] == writing

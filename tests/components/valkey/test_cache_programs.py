@@ -14,19 +14,19 @@ from holdfast.host.errors import HostError
 
 FACTS = CacheSettings(
     group="cache",
-    own="10.5.0.1",
+    local_address="10.5.0.1",
     port=6379,
     sentinel_port=26379,
-    data=["10.5.0.1", "10.5.0.2", "10.5.0.3"],
+    servers=["10.5.0.1", "10.5.0.2", "10.5.0.3"],
     sentinels=["10.5.0.1", "10.5.0.2", "10.5.0.3"],
     quorum=2,
-    tls="/nowhere",
+    tls_folder="/nowhere",
     passwords={"operator": "x", "probe": "y"},
-    folder="/etc/valkey",
-    state="/nowhere",
-    server="valkey-server.service",
+    config_folder="/etc/valkey",
+    data_folder="/nowhere",
+    server_unit="valkey-server.service",
     sentinel_settings="/nowhere",
-    put_aside="true",
+    quarantine_program="true",
 )
 
 
@@ -35,7 +35,7 @@ class Tool(Cache):
 
     def __init__(self, folder: Path) -> None:
         (folder / "base.conf").write_text("port 0\n")
-        super().__init__(replace(FACTS, state=str(folder), sentinel_settings=str(folder / "base.conf")))
+        super().__init__(replace(FACTS, data_folder=str(folder), sentinel_settings=str(folder / "base.conf")))
         self.folder = folder
         self.manifest = folder / "appendonlydir/appendonly.aof.manifest"
         self.manifest.parent.mkdir(exist_ok=True)
@@ -77,12 +77,12 @@ def tool(tmp_path: Path) -> Tool:
 
 def test_the_first_host_leads_when_nobody_knows_anything(tool: Tool) -> None:
     assert tool.follows() == ""
-    tool.facts = replace(tool.facts, data=["10.5.0.2", "10.5.0.1"])
+    tool.settings = replace(tool.settings, servers=["10.5.0.2", "10.5.0.1"])
     assert tool.follows() == "10.5.0.2"
 
 
 def test_a_single_server_keeps_the_lead_when_others_join(tool: Tool) -> None:
-    tool.facts = replace(tool.facts, data=["10.5.0.2", "10.5.0.1", "10.5.0.3"])
+    tool.settings = replace(tool.settings, servers=["10.5.0.2", "10.5.0.1", "10.5.0.3"])
     tool.servers["10.5.0.3"] = {"role": "master"}
     assert tool.follows() == "10.5.0.3"
     assert " 10.5.0.3 " in tool.sentinel_lines()[0]
@@ -131,7 +131,7 @@ def test_an_empty_server_does_not_lead_while_another_may_have_data(
 ) -> None:
     monkeypatch.setattr(server, "PEERS_TIMEOUT_S", 0.1)
     tool.manifest.unlink()
-    tool.servers = dict(zip(FACTS.data[1:], others, strict=True))
+    tool.servers = dict(zip(FACTS.servers[1:], others, strict=True))
     with pytest.raises(HostError, match="this server is empty"):
         tool.follows()
     tool.servers = {"10.5.0.2": EMPTY_REPLICA}

@@ -55,7 +55,7 @@ def test_sentinels_can_form_a_majority(data: str, sentinels: str, majority: int,
     ],
 )
 def test_weak_caches_are_foreseen(data: str, what: str) -> None:
-    assert any(what in finding.what for finding in weaknesses_of(valkey.component, cached(data)))
+    assert any(what in finding.message for finding in weaknesses_of(valkey.component, cached(data)))
 
 
 def test_a_cache_over_three_zones_has_no_weakness() -> None:

@@ -77,7 +77,7 @@ def test_an_answer_is_read_to_the_microsecond() -> None:
 
 def test_two_hosts_keep_what_every_host_sends() -> None:
     made = build_design(TEXT)
-    assert [member.host for member in made.of("victorialogs")] == ["b", "c"]
+    assert [member.host for member in made.members_of("victorialogs")] == ["b", "c"]
     for host in "abc":
         parts = {part.path: part for part in made.parts[Member("syslogng", host)] if isinstance(part, File)}
         for server in "bc":

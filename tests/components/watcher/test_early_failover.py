@@ -21,7 +21,7 @@ def design(hosts: str, options: str = "", promises: str = "", standby: str = "")
 
 
 def watched(made: Design) -> str:
-    return "".join(member.host for member in made.of("watcher"))
+    return "".join(member.host for member in made.members_of("watcher"))
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_it_comes_and_goes_with_the_hosts(options: str) -> None:
 def test_an_upgrade_that_brings_it_moves_nothing_and_leaves_the_engines_alone() -> None:
     before, after = design("abc", OFF, standby="z"), design("abc", standby="z")
     assert not plan_phases(layout_of(before), after, frozenset())
-    members = (*after.of("postgres"), *after.of("etcd"))
+    members = (*after.members_of("postgres"), *after.members_of("etcd"))
     pairs = (pair for member in members for pair in zip(before.parts[member], after.parts[member], strict=True))
     changed = {(new.path, new.unit) if isinstance(new, File) else new for old, new in pairs if old != new}
     # The facts tell the guard to leave a hung postmaster to the watcher. Only Holdfast's own site daemon restarts.

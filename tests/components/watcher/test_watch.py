@@ -40,7 +40,7 @@ LEAD = LeaderKey("a", 40)
 SYNC = SyncKey("a", ("b", "c"), 1, 50, '{"leader":"a","quorum":1,"sync_standby":"b,c"}')
 DOUBTS = {name: WatcherKey("a", 40, 60) for name in ("b", "c")}
 VIEW = Snapshot(LEAD, SYNC, {}, DOUBTS)
-GONE = Observations(frozenset("a"), frozenset("a"), waited=True)
+GONE = Observations(frozenset("a"), frozenset("a"), is_answer_overdue=True)
 FENCE = Fence("a", 40)
 
 
@@ -52,15 +52,15 @@ def test_a_silent_leader_is_doubted_first_and_only_under_its_present_revision() 
     decision = decide(ME, replace(VIEW, doubts={"b": WatcherKey("a", 39, 9)}), None, GONE)
     assert decision.action == "doubt"
     assert decision.txn
-    assert decision.txn.leased, "the doubt of a host that falls silent itself must end"
+    assert decision.txn.uses_lease, "the doubt of a host that falls silent itself must end"
     assert decision.txn.guards == (Compare("db:leader", 40),)
 
 
 @pytest.mark.parametrize(
     ("me", "view", "why"),
     [
-        (replace(ME, synchronous=False), VIEW, "commits wait for no replica"),
-        (ME, replace(VIEW, paused=True), "paused"),
+        (replace(ME, is_synchronous=False), VIEW, "commits wait for no replica"),
+        (ME, replace(VIEW, is_paused=True), "paused"),
         (ME, replace(VIEW, sync=replace(SYNC, voters=())), "it wrote alone"),
         (ME, replace(VIEW, sync=replace(SYNC, leader="c")), "has not yet published"),
         (ME, replace(VIEW, sync=None), "it wrote alone"),
@@ -104,9 +104,9 @@ def five(quorum: int) -> Snapshot:
         # The others are enough for commits, or it is paused, or no replica has everything.
         (ME, replace(ANSWERED, doubts={"b": DOUBTS["b"]}), "rest"),
         (ME, replace(ANSWERED, doubts={"b": DOUBTS["b"], "z": DOUBTS["c"]}), "rest"),
-        (ME, replace(ANSWERED, paused=True), "rest"),
+        (ME, replace(ANSWERED, is_paused=True), "rest"),
         (ME, replace(ANSWERED, sync=replace(SYNC, voters=())), "rest"),
-        (replace(ME, synchronous=False), ANSWERED, "rest"),
+        (replace(ME, is_synchronous=False), ANSWERED, "rest"),
         # Of four voters three doubt: a commit that waits for two cannot end, one that waits for one can.
         (FIVE, five(quorum=2), "resign"),
         (FIVE, five(quorum=3), "rest"),
@@ -116,13 +116,13 @@ def test_a_leader_that_only_the_dcs_reaches_gives_the_lead_up_when_commits_are_s
     me: HostIdentity, view: Snapshot, act: str
 ) -> None:
     accused = replace(me, name="a")
-    assert decide(accused, view, None, Observations(isolated=True)).action == act
+    assert decide(accused, view, None, Observations(is_isolated=True)).action == act
     assert decide(accused, view, None, Observations()).action in ("rest", "answer"), "not at once"
 
 
 def test_an_answer_that_was_taken_back_keeps_nobody_from_deposing() -> None:
     accused = replace(ME, name="a")
-    given_up = decide(accused, ANSWERED, None, Observations(isolated=True)).txn
+    given_up = decide(accused, ANSWERED, None, Observations(is_isolated=True)).txn
     assert given_up == Txn((Compare("our:answer/a", 61),), (), ("our:answer/a",))
     assert decide(ME, ANSWERED, None, GONE).action == "rest"
     assert decide(ME, replace(ANSWERED, answers={}), None, GONE).action == "fence"
@@ -131,7 +131,7 @@ def test_an_answer_that_was_taken_back_keeps_nobody_from_deposing() -> None:
 def test_it_fences_then_promises_then_deposes() -> None:
     assert decide(ME, VIEW, None, GONE).action == "fence"
     assert decide(ME, VIEW, FENCE, GONE).action == "fence", "the rules are not seen in force yet"
-    asked = decide(ME, VIEW, FENCE, replace(GONE, secured=True))
+    asked = decide(ME, VIEW, FENCE, replace(GONE, is_fence_verified=True))
     assert asked.action == "promise"
     alone = replace(VIEW, promises={"b": WatcherKey("a", 40, 70)})
     assert decide(ME, alone, FENCE, GONE).reason == "1 of 2 needed voters have fenced a"
@@ -161,14 +161,18 @@ def test_the_promise_goes_before_the_fence() -> None:
     assert taken.action == "retract"
     assert taken.txn
     assert Compare("db:leader", 40) in taken.txn.guards, "not after it helped to depose"
-    assert decide(ME, VIEW, replace(FENCE, asked=0), heard).action == "retract", "a request may be under way"
+    assert decide(ME, VIEW, replace(FENCE, promise_revision=0), heard).action == "retract", (
+        "a request may be under way"
+    )
     written = replace(VIEW, promises={"b": WatcherKey("", 0, 72)})
-    assert decide(ME, written, replace(FENCE, asked=0), heard).action == "unfence"
-    assert decide(ME, written, replace(FENCE, asked=900_000), heard).action == "unfence", "the dcs was emptied"
+    assert decide(ME, written, replace(FENCE, promise_revision=0), heard).action == "unfence"
+    assert decide(ME, written, replace(FENCE, promise_revision=900_000), heard).action == "unfence", (
+        "the dcs was emptied"
+    )
 
 
 def test_an_unused_fence_ends_in_time() -> None:
-    assert decide(ME, VIEW, FENCE, replace(GONE, expired=True)).action == "unfence"
+    assert decide(ME, VIEW, FENCE, replace(GONE, is_fence_expired=True)).action == "unfence"
 
 
 @pytest.mark.parametrize(
@@ -231,7 +235,7 @@ def test_a_look_is_read() -> None:
         "/our/",
     )
     standing = {"b": MemberKey("replica", "streaming", 3, 77)}
-    assert found == Snapshot(LEAD, SYNC, standing, {"b": WatcherKey("a", 40, 60)}, {}, {}, paused=True)
+    assert found == Snapshot(LEAD, SYNC, standing, {"b": WatcherKey("a", 40, 60)}, {}, {}, is_paused=True)
 
 
 def test_an_empty_store_shows_nobody() -> None:
@@ -247,7 +251,7 @@ def test_a_look_is_one_transaction_over_all_keys() -> None:
 
 
 def test_a_transaction_compares_revisions_and_hangs_on_its_lease() -> None:
-    txn = Txn((Compare("db:leader", 40),), (("our:doubt/b", "{}"),), ("db:leader",), leased=True)
+    txn = Txn((Compare("db:leader", 40),), (("our:doubt/b", "{}"),), ("db:leader",), uses_lease=True)
     asked = txn_request(txn, "/db/", "/our/", "77")
     assert asked["compare"] == [{"key": text("/db/leader"), "target": "MOD", "result": "EQUAL", "mod_revision": "40"}]
     assert asked["success"] == [

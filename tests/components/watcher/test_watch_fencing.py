@@ -28,7 +28,7 @@ from tests.support.watcher import HOSTS, settings_of
 DOUBTED = Snapshot(
     LeaderKey("a", 40), SyncKey("a", ("b", "c"), 1, 50), doubts=dict.fromkeys("bc", WatcherKey("a", 40, 60))
 )
-GONE = Observations(frozenset("a"), frozenset("a"), waited=True)
+GONE = Observations(frozenset("a"), frozenset("a"), is_answer_overdue=True)
 
 
 class Voter(Dcs):
@@ -68,7 +68,7 @@ class Voter(Dcs):
         return f"ip daddr {HOSTS['a']} " in self.rules
 
     def step(self) -> str:
-        return self.watcher._step(replace(GONE, secured=self.watcher.secured)).action
+        return self.watcher._step(replace(GONE, is_fence_verified=self.watcher.is_fence_verified)).action
 
 
 @pytest.fixture
@@ -76,7 +76,7 @@ def voter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Voter:
     made = Voter()
     monkeypatch.setattr(fencing, "FENCE_FILE", tmp_path / "fence.json")
     monkeypatch.setattr(fencing, "find_processes", lambda _word: ())
-    monkeypatch.setattr(watcher, "RUN", tmp_path)
+    monkeypatch.setattr(watcher, "RUNTIME_DIR", tmp_path)
     monkeypatch.setattr(commands, "run", made.nft)
     return made
 
@@ -110,7 +110,7 @@ def test_nothing_is_promised_while_a_wal_receiver_lives(voter: Voter, monkeypatc
 def test_a_promise_that_may_still_arrive_is_on_disk(voter: Voter) -> None:
     voter.silent = {"run"}
     assert [voter.step(), voter.step()] == ["fence", "rest"]
-    assert saved() == Fence("a", 40, asked=0)
+    assert saved() == Fence("a", 40, promise_revision=0)
 
 
 def test_without_the_dcs_a_fence_is_neither_set_nor_lifted(voter: Voter) -> None:

@@ -25,7 +25,7 @@ from holdfast.model.probes import Output, State
 from tests.support.watcher import settings_of
 
 NOW = 1000.0
-LEADER = DatabaseRole("a", leads=True, spare=True, at=NOW - 1)
+LEADER = DatabaseRole("a", is_leader=True, is_dispensable=True, observed_at=NOW - 1)
 KNOCK = bytes.fromhex("0000000804d2162f")
 # Starts three children that wait for ever, one of them stopped, and says who they are.
 FAMILY = """
@@ -45,12 +45,12 @@ time.sleep(600)
     ("role", "why"),
     [
         (LEADER, ""),
-        (replace(LEADER, leads=False), ""),
-        (replace(LEADER, paused=True), "paused"),
-        (replace(LEADER, spare=False), "no replica could take over"),
-        (replace(LEADER, leads=False, spare=False), "commits depend on"),
-        (replace(LEADER, leader="", leads=False), "there is no leader"),
-        (replace(LEADER, at=NOW - 7), "the dcs does not answer"),
+        (replace(LEADER, is_leader=False), ""),
+        (replace(LEADER, is_paused=True), "paused"),
+        (replace(LEADER, is_dispensable=False), "no replica could take over"),
+        (replace(LEADER, is_leader=False, is_dispensable=False), "commits depend on"),
+        (replace(LEADER, leader="", is_leader=False), "there is no leader"),
+        (replace(LEADER, observed_at=NOW - 7), "the dcs does not answer"),
         (DatabaseRole(), "the dcs does not answer"),
     ],
 )
@@ -87,7 +87,9 @@ def test_what_a_database_is_to_the_cluster(
     me: str, voters: tuple[str, ...], quorum: int, leads: bool, spare: bool
 ) -> None:
     view = Snapshot(LeaderKey("a", 4), SyncKey("a", voters, quorum, 5))
-    assert determine_role(HostIdentity(me, ("a", "b", "c")), view, NOW) == DatabaseRole("a", leads, spare, at=NOW)
+    assert determine_role(HostIdentity(me, ("a", "b", "c")), view, NOW) == DatabaseRole(
+        "a", leads, spare, observed_at=NOW
+    )
 
 
 # Greetings
@@ -146,7 +148,7 @@ class Bench:
 
     def __init__(self, folder: Path) -> None:
         self.settings = settings_of(pid_file=str(folder / "pid"))
-        self.role = replace(LEADER, at=time.monotonic())
+        self.role = replace(LEADER, observed_at=time.monotonic())
         self.failing_checks: dict[str, tuple[float, str]] = {}
         self.kill_count = 0
         self.said: list[str] = []
@@ -155,14 +157,14 @@ class Bench:
 
 @pytest.fixture
 def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Bench:
-    monkeypatch.setattr(hangs, "STATE", tmp_path)
+    monkeypatch.setattr(hangs, "STATE_DIR", tmp_path)
     monkeypatch.setattr(hangs, "KILL_FILE", tmp_path / "killed.json")
     return Bench(tmp_path)
 
 
 def test_a_database_that_is_left_alone_is_spoken_of_once_and_shown(bench: Bench) -> None:
     local = cast(LocalDatabase, bench)
-    bench.role = replace(bench.role, paused=True)
+    bench.role = replace(bench.role, is_paused=True)
     for _ in range(2):
         hangs.kill_database(local, 1, "greeting", "has greeted nobody for 6 s")
     (sentence,) = bench.said
@@ -175,7 +177,7 @@ def test_a_database_that_is_left_alone_is_spoken_of_once_and_shown(bench: Bench)
 
 
 def test_a_slow_host_is_no_reason_to_kill(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hangs, "SLOW_S", 0.0)
+    monkeypatch.setattr(hangs, "SLOW_CPU_S", 0.0)
     hangs.kill_database(cast(LocalDatabase, bench), 1, "greeting", "has greeted nobody for 6 s")
     assert "CPU is overloaded" in bench.said[0]
     assert bench.kill_count == 0

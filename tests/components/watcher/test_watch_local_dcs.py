@@ -71,9 +71,9 @@ class Host:
         self.away, self.well, self.loaded, self.said = frozenset({B}), True, list[str](), list[str]()
         self.looks, self.slept, self.stubborn, self.strays_at = 0, list[float](), False, set[int]()
         store = DcsSettings("", [], "https://127.0.0.1:2379", ["https://10.78.3.12:2379", "https://10.78.3.13:2379"])
-        settings = settings_of(pid_file=str(tmp_path / "postmaster.pid"))._replace(store=store)
+        settings = settings_of(pid_file=str(tmp_path / "postmaster.pid"))._replace(dcs=store)
         self.local = LocalDatabase(settings, cast("Any", None), self.said.append)
-        self.local.role = DatabaseRole(at=time.monotonic(), leader="c")
+        self.local.role = DatabaseRole(observed_at=time.monotonic(), leader="c")
         monkeypatch.setattr(local_dcs, "find_members_in_use", lambda *_: self.away)
         monkeypatch.setattr(local_dcs, "_is_member_healthy", lambda *_: self.well)
         monkeypatch.setattr(local_dcs, "load_rules", self.load)
@@ -129,7 +129,10 @@ def test_it_is_left_alone_in_an_election_and_while_its_own_member_is_not_well(
     host = Host(monkeypatch, tmp_path)
     host.well = False
     assert host.watched().loaded == []
-    for role in (DatabaseRole(at=time.monotonic(), leader=""), DatabaseRole(at=time.monotonic() - 60, leader="c")):
+    for role in (
+        DatabaseRole(observed_at=time.monotonic(), leader=""),
+        DatabaseRole(observed_at=time.monotonic() - 60, leader="c"),
+    ):
         host = Host(monkeypatch, tmp_path)
         host.local.role = role
         assert host.watched().loaded == []
@@ -139,7 +142,7 @@ def test_a_host_without_a_member_of_its_own_has_nowhere_to_turn_to(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     host = Host(monkeypatch, tmp_path)
-    host.local.settings = host.local.settings._replace(store=host.local.settings.store._replace(near=""))
+    host.local.settings = host.local.settings._replace(dcs=host.local.settings.dcs._replace(local_endpoint=""))
     local_dcs.keep_manager_local(host.local)
     assert host.loaded == []
 

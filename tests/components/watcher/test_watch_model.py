@@ -92,7 +92,7 @@ def test_a_deposed_leader_must_not_be_able_to_give_the_waiting_up() -> None:
 def hasty(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observations) -> Decision:
     """Decide as the protocol does, but lift a fence while a request to promise it may still be on its way."""
     decision = decide(me, view, fence, observed)
-    if decision.action == "retract" and fence and not view.promises[me.name].about:
+    if decision.action == "retract" and fence and not view.promises[me.name].leader_name:
         return Decision("unfence", "hasty", None, fence.target, fence.leader_revision)
     return decision
 

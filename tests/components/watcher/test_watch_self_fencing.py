@@ -9,7 +9,7 @@ import pytest
 from holdfast.components.watcher.service import self_fencing
 from holdfast.components.watcher.service.fencing import removal_rules
 from holdfast.components.watcher.service.heartbeats import GONE_S, LISTED_WITHIN_S, SUSPECT_S, Heartbeats
-from holdfast.components.watcher.service.self_fencing import ALONE_S, TABLE, SelfFencing, self_fence_rules
+from holdfast.components.watcher.service.self_fencing import NO_MAJORITY_S, TABLE, SelfFencing, self_fence_rules
 from tests.support.watcher import settings_of
 
 NOW = 1000.0
@@ -69,7 +69,7 @@ def place(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Place:
 
 def test_a_leader_that_reaches_nobody_keeps_clients_waiting_before_another_can_lead(place: Place) -> None:
     place.leads()
-    place.passes(ALONE_S - 0.1)
+    place.passes(NO_MAJORITY_S - 0.1)
     assert not place.own.blocked_since
     place.passes(0.2)
     assert place.own.blocked_since
@@ -81,7 +81,7 @@ def test_a_leader_that_reaches_nobody_keeps_clients_waiting_before_another_can_l
 def test_one_other_host_of_three_is_enough(place: Place) -> None:
     place.leads()
     for _ in range(30):
-        place.heartbeats.record_datagram("b", "holdfast-watch well a c", late=False)
+        place.heartbeats.record_datagram("b", "holdfast-watch well a c", is_late=False)
         place.passes(0.1)
     assert not place.own.blocked_since
 
@@ -99,7 +99,7 @@ def test_who_is_heard_but_does_not_hear_us_is_not_reached(place: Place, text: st
 def test_a_truncated_datagram_is_no_sign_of_life(place: Place, text: str) -> None:
     heard_at = place.heartbeats.alive_at["b"]
     place.passes(0.1)
-    place.heartbeats.record_datagram("b", text, late=False)
+    place.heartbeats.record_datagram("b", text, is_late=False)
     assert place.heartbeats.alive_at["b"] == heard_at
 
 
@@ -123,7 +123,7 @@ def test_a_leader_that_only_the_dcs_reaches_is_shunned_after_a_while_of_its_own_
     place.heartbeats.discount_pause(5.0)
     assert not goes_on(self_fencing.ISOLATED_S - 0.2), "while it was stopped it could reach nobody"
     place.heartbeats.record_reply("b")
-    assert not goes_on(self_fencing.ISOLATED_S + ALONE_S - 0.2)
+    assert not goes_on(self_fencing.ISOLATED_S + NO_MAJORITY_S - 0.2)
     assert goes_on(0.4)
     place.heartbeats.record_reply("b")
     place.passes(0.1)
@@ -190,7 +190,7 @@ def test_a_database_that_nobody_stops_though_it_was_deposed_is_stopped(
         place.database.pid = process.pid
         place.leads()
         place.own.record_dcs_read(place.clock.now, leader="b", is_enabled=True)
-        place.passes(self_fencing.DEPOSED_S - 0.1)
+        place.passes(self_fencing.DEPOSED_GRACE_S - 0.1)
         assert process.poll() is None, "its manager is given the time to do it"
         place.passes(0.2)
         if ended:
@@ -215,7 +215,7 @@ def test_a_leader_that_slept_while_another_was_elected_is_stopped_at_once(
     place.own.record_dcs_read(place.clock.now, leader=leader, is_enabled=True)
     place.passes(self_fencing.STEP_S)
     assert len(stopped) == at_once, "its manager slept as well, and needs a second or more"
-    place.passes(self_fencing.DEPOSED_S)
+    place.passes(self_fencing.DEPOSED_GRACE_S)
     assert sum("no longer leads" in why for why in stopped) == 1
 
 
@@ -226,12 +226,12 @@ def test_a_leader_that_nobody_answers_stops_its_database_before_another_is_elect
     stopped: list[str] = []
     monkeypatch.setattr(SelfFencing, "_stop", lambda _self, why: stopped.append(why))
     place.leads()
-    place.passes(ALONE_S + 0.1)
+    place.passes(NO_MAJORITY_S + 0.1)
     assert place.own.blocked_since
     if hindrance == "stopped itself":
         place.heartbeats.discount_pause(1.0)
     elif hindrance == "reached":
-        place.heartbeats.record_datagram("b", "holdfast-watch well a", late=False)
+        place.heartbeats.record_datagram("b", "holdfast-watch well a", is_late=False)
     elif hindrance == "led on":
         place.leads()
     place.passes(self_fencing.STOP_AFTER_S)
@@ -248,9 +248,9 @@ def test_a_mute_leader_stops_its_database_as_early_as_one_that_is_cut_off(
     place.leads()
     while place.clock.now < NOW + 3:
         named = "a c" if place.clock.now <= NOW + LISTED_WITHIN_S else "c"
-        place.heartbeats.record_datagram("b", f"holdfast-watch well {named}", late=False)
+        place.heartbeats.record_datagram("b", f"holdfast-watch well {named}", is_late=False)
         place.passes(0.01)
-    assert stopped[0] - NOW <= ALONE_S + self_fencing.STOP_AFTER_S + 2 * self_fencing.STEP_S
+    assert stopped[0] - NOW <= NO_MAJORITY_S + self_fencing.STOP_AFTER_S + 2 * self_fencing.STEP_S
 
 
 def test_it_stays_out_where_early_failover_does(place: Place) -> None:
@@ -263,7 +263,7 @@ def test_a_host_that_is_alone_is_heard_as_silence(place: Place) -> None:
     place.heartbeats.last_loop_at = place.clock.now + 100
     for _ in range(20):
         place.clock.now += 0.1
-        place.heartbeats.record_datagram("b", "holdfast-watch alone a", late=False)
+        place.heartbeats.record_datagram("b", "holdfast-watch alone a", is_late=False)
     assert "b" in place.heartbeats.silent_peers(GONE_S)
     assert place.heartbeats.build_datagram() == "holdfast-watch well b", (
         "it hears of it all the same, so both find together again"

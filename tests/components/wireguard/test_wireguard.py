@@ -9,13 +9,13 @@ import pytest
 
 from holdfast.audit import ports
 from holdfast.components.firewall.build import render_incoming_table
-from holdfast.components.wireguard.build import FOLLOWER, SETTINGS
+from holdfast.components.wireguard.build import FOLLOWER_UNIT, SETTINGS
 from holdfast.components.wireguard.readings import read_tunnel
 from holdfast.components.wireguard.service import tunnel
 from holdfast.design.layout import layout_of
 from holdfast.design.site_findings import site_findings
 from holdfast.model.member import Member
-from holdfast.model.preflight import Reach, Route
+from holdfast.model.preflight import Connectivity, Route
 from holdfast.model.probes import Output, State
 from holdfast.model.rotation import Phase
 from holdfast.model.warnings import Code
@@ -39,7 +39,7 @@ def test_only_the_tunnel_is_open_to_the_public_addresses_of_hosts() -> None:
     assert [line.split()[:6] for line in table if "203.0.113." in line] == [
         ["ip", "saddr", f"203.0.113.{number}", "udp", "dport", "51820"] for number in (2, 3, 4)
     ]
-    assert "they connect to each other at 51820/udp" in [each.what for each in site_findings(build_design(SITES))]
+    assert "they connect to each other at 51820/udp" in [each.message for each in site_findings(build_design(SITES))]
 
 
 def test_an_audit_tries_public_addresses_and_expects_there_what_everybody_gets() -> None:
@@ -92,20 +92,20 @@ def mesh(tmp_path: Path) -> Mesh:
 
 def test_a_plan_makes_no_key(tmp_path: Path) -> None:
     mesh = Mesh(tmp_path)
-    assert not mesh.plan(meshed()).empty
+    assert not mesh.plan(meshed()).is_empty
     assert not any(each.keys for each in mesh.keyed.values())
 
 
 @pytest.mark.slow
 def test_one_apply_introduces_all_hosts(mesh: Mesh) -> None:
     mesh.assert_all_know_each_other()
-    assert mesh.plan(meshed()).empty
+    assert mesh.plan(meshed()).is_empty
 
 
 @pytest.mark.slow
 def test_the_key_of_a_host_that_is_away_stays(mesh: Mesh) -> None:
     mesh.down.add("c")
-    assert asyncio.run(replace(mesh.cluster(meshed()), without=frozenset("c")).plan()).empty
+    assert asyncio.run(replace(mesh.cluster(meshed()), excluded_hosts=frozenset("c")).plan()).is_empty
 
 
 @pytest.mark.slow
@@ -113,14 +113,14 @@ def test_a_new_host_does_not_wait_for_those_that_are_left_out(
     mesh: Mesh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     mesh.rent("b")
-    cluster = replace(mesh.cluster(meshed()), without=frozenset("ac"))
+    cluster = replace(mesh.cluster(meshed()), excluded_hosts=frozenset("ac"))
     asyncio.run(cluster.apply(asyncio.run(cluster.plan())))
     for name in ("SETTINGS", "FOLDER", "SKIPPED_HOSTS_FILE", "PEERS_REACHED_MARKER"):
         monkeypatch.setattr(tunnel, name, tmp_path / name)
     tunnel.SETTINGS.write_text(mesh.keyed["b"].files[SETTINGS])
     tunnel.generate_keys(mesh.keyed["b"].left_out)
     tunnel.greet()
-    assert tunnel.GREETED.exists()
+    assert tunnel.PEERS_REACHED_MARKER.exists()
 
 
 @pytest.mark.slow
@@ -136,7 +136,7 @@ def test_hosts_that_come_and_go_are_learnt_and_forgotten(mesh: Mesh) -> None:
     mesh.rent("d")
     mesh.apply(meshed("bcd"))
     mesh.assert_all_know_each_other("bcd")
-    assert mesh.plan(meshed("bcd")).empty
+    assert mesh.plan(meshed("bcd")).is_empty
 
 
 @pytest.mark.slow
@@ -148,12 +148,12 @@ def test_a_rotation_that_is_cut_off_goes_on_one_host_at_a_time(mesh: Mesh) -> No
     with pytest.raises(RunError):
         mesh.apply(meshed(phase=Phase.SWITCH))
     assert [len(each.keys) for each in mesh.keyed.values()] == [1, 2, 2]
-    assert all(FOLLOWER in each.running for each in mesh.keyed.values())
+    assert all(FOLLOWER_UNIT in each.running for each in mesh.keyed.values())
     mesh.keyed["b"].fails_at = ""
     mesh.apply(meshed(phase=Phase.SWITCH))
     mesh.apply(meshed(phase=Phase.REVOKE))
     mesh.assert_all_know_each_other()
-    assert not any(old[host] in each.keys or FOLLOWER in each.running for host, each in mesh.keyed.items())
+    assert not any(old[host] in each.keys or FOLLOWER_UNIT in each.running for host, each in mesh.keyed.items())
 
 
 @pytest.mark.slow
@@ -168,7 +168,7 @@ def test_a_host_cannot_write_what_it_likes_into_the_files_of_others(mesh: Mesh, 
 def test_a_host_cannot_claim_the_key_of_an_absent_one(mesh: Mesh) -> None:
     mesh.keyed["c"].keys = mesh.keyed["b"].keys
     with pytest.raises(RunError, match="b and c have the same key"):
-        asyncio.run(replace(mesh.cluster(meshed()), without=frozenset("b")).plan())
+        asyncio.run(replace(mesh.cluster(meshed()), excluded_hosts=frozenset("b")).plan())
 
 
 @pytest.mark.slow
@@ -184,5 +184,5 @@ def test_a_running_cluster_cannot_get_a_tunnel() -> None:
 
 @pytest.mark.parametrize(("passes_bytes", "refuses"), [(1400, False), (1380, True)])
 def test_the_preflight_refuses_only_a_way_too_narrow_for_the_tunnel(passes_bytes: int, refuses: bool) -> None:
-    reaches = {"a": Reach((), (Route("z", 1500, passes_bytes, 0.02, 30, 0),))}
+    reaches = {"a": Connectivity((), (Route("z", 1500, passes_bytes, 0.02, 30, 0),))}
     assert [each.fails_preflight for each in check_mtu_black_holes(build_design(SITES).spec, reaches)] == [refuses]

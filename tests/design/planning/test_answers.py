@@ -206,7 +206,7 @@ ASKED_BACK = {
 @pytest.mark.parametrize(("text", "meaning"), UNDERSTOOD.items())
 def test_an_answer_is_understood(text: str, meaning: str) -> None:
     answers = read_answers(text, "a.yaml")
-    assert [format_answer(answers, key) for key in answers.given] == [meaning]
+    assert [format_answer(answers, key) for key in answers.texts] == [meaning]
 
 
 @pytest.mark.parametrize(("text", "words"), ASKED_BACK.items(), ids=lambda each: ascii(each[:30]))
@@ -252,7 +252,7 @@ def test_kept_answers_mean_the_same(given: dict[str, str]) -> None:
 def test_what_is_assumed_can_be_given_as_an_answer() -> None:
     usual = interpret_answers({})
     again = interpret_answers({key: validate_answer(key, format_answer(usual, key)) for key in QUESTIONS})
-    assert replace(again, given=usual.given) == usual
+    assert replace(again, texts=usual.texts) == usual
 
 
 @pytest.mark.slow

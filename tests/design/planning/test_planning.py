@@ -175,7 +175,7 @@ def test_with_an_agency_the_bakery_gets_the_example_that_runs_and_backups_of_its
     assert all(spec.layers[each] == example.layers[each] for each in ("database", "uploads"))
     assert spec.sources["app"].digest == example.sources["app"].digest
     design = make_design(spec)
-    assert any("uploads" in str(design.parts[each]) for each in design.of("restic"))
+    assert any("uploads" in str(design.parts[each]) for each in design.members_of("restic"))
 
 
 @pytest.mark.slow

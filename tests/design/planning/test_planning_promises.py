@@ -39,7 +39,7 @@ def test_the_suggested_bucket_moves_no_repository(count: int, database: str) -> 
 @pytest.mark.slow
 def test_giving_the_assumed_processor_time_changes_nothing() -> None:
     assumed = interpret_answers({"traffic": "80 requests a second"})
-    given = interpret_answers({**assumed.given, "page_ms": f"{assumed.page_ms:g}"})
+    given = interpret_answers({**assumed.texts, "page_ms": f"{assumed.page_ms:g}"})
     assert propose(given, PRICES, "plan", None)[0].cluster == propose(assumed, PRICES, "plan", None)[0].cluster
 
 

@@ -2,20 +2,20 @@
 
 import pytest
 
-from holdfast.drills.check.files import CHANGED, ORIGINAL, FileChange, FileHistory, Listing, check_files
+from holdfast.drills.check.files import CHANGED_TEXT, ORIGINAL_TEXT, FileChange, FileHistory, Listing, check_files
 from holdfast.drills.record import Verdict
 
-CHANGES = (FileChange("shortened", CHANGED, 10.0), FileChange("deleted", None, 10.0))
+CHANGES = (FileChange("shortened", CHANGED_TEXT, 10.0), FileChange("deleted", None, 10.0))
 
 
 @pytest.mark.parametrize(
     ("started_s", "contents", "verdict"),
     [
-        (20.0, {"shortened": CHANGED}, Verdict.KEPT),
-        (20.0, {"shortened": ORIGINAL}, Verdict.BROKEN),
-        (20.0, {"shortened": CHANGED, "deleted": ORIGINAL}, Verdict.BROKEN),
+        (20.0, {"shortened": CHANGED_TEXT}, Verdict.KEPT),
+        (20.0, {"shortened": ORIGINAL_TEXT}, Verdict.BROKEN),
+        (20.0, {"shortened": CHANGED_TEXT, "deleted": ORIGINAL_TEXT}, Verdict.BROKEN),
         (20.0, {}, Verdict.BROKEN),
-        (9.0, {"shortened": ORIGINAL, "deleted": ORIGINAL}, Verdict.UNKNOWN),
+        (9.0, {"shortened": ORIGINAL_TEXT, "deleted": ORIGINAL_TEXT}, Verdict.UNKNOWN),
     ],
 )
 def test_a_listing_must_show_earlier_changes(started_s: float, contents: dict[str, str], verdict: Verdict) -> None:

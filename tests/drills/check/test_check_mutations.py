@@ -49,7 +49,7 @@ def with_write(history: LedgerHistory, old: Request, new: Request) -> LedgerHist
 
 
 def with_final(history: LedgerHistory, change: Callable[[tuple[str, ...]], Iterable[str]]) -> LedgerHistory:
-    return replace(history, final={member: tuple(change(keys)) for member, keys in history.final.items()})
+    return replace(history, final_keys={member: tuple(change(keys)) for member, keys in history.final_keys.items()})
 
 
 def without(keys: Iterable[str], gone: str) -> tuple[str, ...]:
@@ -65,8 +65,8 @@ def lose_a_key(dice: random.Random, good: LedgerHistory) -> LedgerHistory:
 
 
 def lose_a_key_on_one_member(dice: random.Random, good: LedgerHistory) -> LedgerHistory:
-    key, member = dice.choice(writes_that(good, OK)).key, dice.choice(sorted(good.final))
-    return replace(good, final={**good.final, member: without(good.final[member], key)})
+    key, member = dice.choice(writes_that(good, OK)).key, dice.choice(sorted(good.final_keys))
+    return replace(good, final_keys={**good.final_keys, member: without(good.final_keys[member], key)})
 
 
 def acknowledge_what_was_refused(dice: random.Random, good: LedgerHistory) -> LedgerHistory:
@@ -75,7 +75,7 @@ def acknowledge_what_was_refused(dice: random.Random, good: LedgerHistory) -> Le
 
 
 def acknowledge_what_never_happened(dice: random.Random, good: LedgerHistory) -> LedgerHistory:
-    old = dice.choice([each for each in writes_that(good, DOUBT) if each.key not in good.final["a"]])
+    old = dice.choice([each for each in writes_that(good, DOUBT) if each.key not in good.final_keys["a"]])
     return with_write(good, old, replace(old, outcome=OK))
 
 
@@ -104,7 +104,7 @@ def refuse_what_happened(dice: random.Random, good: LedgerHistory) -> LedgerHist
 
 
 def end_with_a_key_twice(dice: random.Random, good: LedgerHistory) -> LedgerHistory:
-    key = dice.choice(good.final["a"])
+    key = dice.choice(good.final_keys["a"])
     return with_final(good, lambda keys: (*keys, key))
 
 
@@ -195,9 +195,9 @@ def acknowledge_on_an_old_timeline(dice: random.Random, good: LedgerHistory) -> 
 
 def exchange_a_key_on_one_member(dice: random.Random, good: LedgerHistory) -> LedgerHistory:
     """One key less and another one twice: as many as the others have."""
-    member = dice.choice(sorted(good.final))
-    gone, twice = dice.sample(good.final[member], 2)
-    return replace(good, final={**good.final, member: (*without(good.final[member], gone), twice)})
+    member = dice.choice(sorted(good.final_keys))
+    gone, twice = dice.sample(good.final_keys[member], 2)
+    return replace(good, final_keys={**good.final_keys, member: (*without(good.final_keys[member], gone), twice)})
 
 
 MUTATIONS: list[tuple[str, Mutation]] = [
@@ -304,7 +304,7 @@ def read_the_beginning(dice: random.Random, good: RegisterHistory) -> RegisterHi
         if any(made.key == each.key and made.ended_s < each.started_s for made in acked(good))
     ]
     old = dice.choice(late)
-    value, number = good.initial[old.key]
+    value, number = good.initial_states[old.key]
     new = replace(old, value=value, version=number)
     return replace(good, reads=tuple(new if each is old else each for each in good.reads))
 
@@ -324,29 +324,31 @@ def exchange_two_versions(dice: random.Random, good: RegisterHistory) -> Registe
 def replace_what_was_not_there(dice: random.Random, good: RegisterHistory) -> RegisterHistory:
     there = {(each.key, version(each)) for each in acked(good)}
     old = dice.choice([each for each in acked(good) if (each.key, version(each) - 1) in there])
-    new = replace(old, expected="other")
+    new = replace(old, expected_value="other")
     return replace(good, writes=tuple(new if each is old else each for each in good.writes))
 
 
 def end_as_before(dice: random.Random, good: RegisterHistory) -> RegisterHistory:
     newest = {each.key: version(each) for each in sorted(acked(good), key=version)}
     old = dice.choice([each for each in acked(good) if version(each) < newest[each.key]])
-    return replace(good, final={**good.final, old.key: (old.value, version(old))})
+    return replace(good, final_states={**good.final_states, old.key: (old.value, version(old))})
 
 
 def end_with_another_value(dice: random.Random, good: RegisterHistory) -> RegisterHistory:
-    key = dice.choice(sorted(good.final))
-    return replace(good, final={**good.final, key: ("other", good.final[key][1])})
+    key = dice.choice(sorted(good.final_states))
+    return replace(good, final_states={**good.final_states, key: ("other", good.final_states[key][1])})
 
 
 def end_without_a_register(dice: random.Random, good: RegisterHistory) -> RegisterHistory:
-    gone = dice.choice(sorted(good.final))
-    return replace(good, final={key: value for key, value in good.final.items() if key != gone})
+    gone = dice.choice(sorted(good.final_states))
+    return replace(good, final_states={key: value for key, value in good.final_states.items() if key != gone})
 
 
 def end_far_ahead(dice: random.Random, good: RegisterHistory) -> RegisterHistory:
-    key = dice.choice(sorted(good.final))
-    return replace(good, final={**good.final, key: (good.final[key][0], good.final[key][1] + 1000)})
+    key = dice.choice(sorted(good.final_states))
+    return replace(
+        good, final_states={**good.final_states, key: (good.final_states[key][0], good.final_states[key][1] + 1000)}
+    )
 
 
 def deny_an_update(dice: random.Random, good: RegisterHistory) -> RegisterHistory:

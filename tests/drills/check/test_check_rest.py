@@ -39,8 +39,8 @@ def test_bits_are_the_places_they_were_made_of(found: set[int], size: int) -> No
 @given(some.lists(some.sampled_from("abcdyz")))
 def test_a_multiset_of_keys_keeps_all_that_matters(keys: list[str]) -> None:
     made = encode_keys(keys, {key: place for place, key in enumerate("abcd")})
-    assert {"abcd"[place] for place in bit_positions(made.bits)} | set(made.unexpected) == set(keys)
-    assert set(made.unexpected) <= set("yz")
+    assert {"abcd"[place] for place in bit_positions(made.bits)} | set(made.unexpected_keys) == set(keys)
+    assert set(made.unexpected_keys) <= set("yz")
     assert set(made.duplicates) == {key for key in keys if keys.count(key) > 1}
 
 

@@ -64,7 +64,7 @@ class FakeDoor(CacheConnector):
         )
         object.__setattr__(self, "store", store)
 
-    async def primary(self, host: str) -> CacheSession:
+    async def open_primary(self, host: str) -> CacheSession:
         store: Store = getattr(self, "store")  # noqa: B009
         if store.down:
             raise NotSentError("connection refused")
@@ -93,7 +93,7 @@ def test_keys_are_fresh_expire_and_are_read_back() -> None:
     assert len(history.writes) >= 5
     assert {each.outcome for each in history.writes} == {Outcome.OK}
     assert len({each.key for each in history.writes}) == len(history.writes)
-    assert history.final == frozenset(each.key for each in history.writes)
+    assert history.final_keys == frozenset(each.key for each in history.writes)
     assert all(store.keys[each.key] >= 600 for each in history.writes)
     assert (history.bound_s, history.failures_s) == (1.0, ((2.0, 3.0),))
     assert {each.session[0] for each in history.writes} == {"a", "b"}

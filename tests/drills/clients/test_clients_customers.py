@@ -36,13 +36,13 @@ def test_orders_become_a_ledger_that_was_read_while_it_grew() -> None:
     assert history is not None
     assert len(history.writes) >= 5
     assert {each.outcome for each in history.writes} == {Outcome.OK}
-    assert sorted(history.final[EDGE]) == sorted(each.key for each in history.writes)
+    assert sorted(history.final_keys[EDGE]) == sorted(each.key for each in history.writes)
     assert {each.host for each in history.writes} == {"b"}
     assert all(each.session == each.key for each in history.writes)
     sizes = [len(each.keys) for each in history.reads]
     assert sizes == sorted(sizes)
     assert len(set(sizes)) > 1
-    assert front.final_keys == {WRITE: frozenset(history.final[EDGE])}
+    assert front.final_keys == {WRITE: frozenset(history.final_keys[EDGE])}
 
 
 def test_the_paths_have_names() -> None:
@@ -96,4 +96,4 @@ def test_orders_in_doubt_stay_in_doubt() -> None:
     assert history is not None
     assert history.writes
     assert {each.outcome for each in history.writes} == {Outcome.INDETERMINATE}
-    assert history.final == {}
+    assert history.final_keys == {}

@@ -23,14 +23,19 @@ def design() -> Design:
 def test_the_routes_and_the_members_come_from_the_design(design: Design) -> None:
     found = sql_endpoints(design)
     assert found is not None
-    assert found.clients == ("a", "b", "c")
+    assert found.client_hosts == ("a", "b", "c")
     assert (found.port, found.replica_port) == (5000, 5001)
     assert found.servers[0] == MemberEndpoint("postgres@a", "a", "10.77.0.11", 5432)
-    assert (found.database, found.user, found.secret) == ("app", "app", "database/app")
+    assert (found.database, found.user, found.secret_name) == ("app", "app", "database/app")
     assert found.host_name("10.77.0.12") == "b"
     cache = cache_endpoints(design)
     assert cache is not None
-    assert (cache.clients, cache.port, cache.user, cache.secret) == (("a", "b", "c"), 5002, "app", "cache/app")
+    assert (cache.client_hosts, cache.port, cache.user, cache.secret_name) == (
+        ("a", "b", "c"),
+        5002,
+        "app",
+        "cache/app",
+    )
 
 
 def test_a_layer_that_is_not_there_has_no_load(tmp_path: Path) -> None:
@@ -50,7 +55,7 @@ layers:
     assert sql_endpoints(plain) is None
     assert cache_endpoints(plain) is None
     loads = Loads(plain, {}, no_wire, (), Path("ca.crt"), "run-1")
-    assert loads.all == ()
+    assert loads.active_loads == ()
 
 
 def test_a_run_is_named_by_what_fits_into_keys(design: Design) -> None:

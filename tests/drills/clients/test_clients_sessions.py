@@ -88,7 +88,7 @@ def test_a_busy_session_is_joined_by_another_up_to_the_limit() -> None:
     assert first.session.startswith("a.")
     assert found.take("a") is None
     assert found.take("b") is not None
-    assert found.skipped == 1
+    assert found.skipped_requests == 1
 
 
 def test_nobody_begins_another_login_while_enough_are_under_way() -> None:
@@ -98,7 +98,7 @@ def test_nobody_begins_another_login_while_enough_are_under_way() -> None:
         first = asyncio.create_task(found.use(taken(found), fine))
         await asyncio.sleep(0.01)
         assert found.take("a") is None
-        refused = found.skipped
+        refused = found.skipped_requests
         await first
         host.dead = False
         await found.use(taken(found), fine)
@@ -116,7 +116,7 @@ def test_a_session_in_doubt_ends_and_the_next_has_another_name() -> None:
     done = used(found, slot, fails(UnansweredError("reset by peer")))
     assert (done.outcome, done.reason) == (Outcome.INDETERMINATE, "reset by peer")
     assert slot.session != before
-    assert (slot.write_count, slot.busy, slot.connection) == (0, False, None)
+    assert (slot.write_count, slot.is_busy, slot.connection) == (0, False, None)
     assert host.lines[0].broken
     assert host.lines[0].closed
 
@@ -151,7 +151,7 @@ def test_without_a_connection_nothing_was_sent() -> None:
         done = used(found, slot, fine)
         assert done.outcome is Outcome.FAIL
         assert done.reason
-        assert not slot.busy
+        assert not slot.is_busy
 
 
 def test_closing_breaks_only_busy_lines_first_and_closes_all() -> None:

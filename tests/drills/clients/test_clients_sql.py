@@ -50,11 +50,11 @@ class Database:
                 return Rows(((3, "10.0.0.1"),))
             case DIALECT.keys:
                 return Rows(((" ".join(f"{run}/{name}/{seq}" for run, name, seq in self.rows), "10.0.0.2"),))
-            case register.GET:
+            case register.SELECT_ONE:
                 return Rows((self.register[values[0]],))
             case DIALECT.compare_and_set:
                 return self.compare_and_set(*values)
-            case register.ALL:
+            case register.SELECT_ALL:
                 return Rows(tuple((key, *each) for key, each in self.register.items()))
             case bank.ADD:
                 pending.append((values[1], values[0]))
@@ -67,7 +67,7 @@ class Database:
                 return Rows(tuple((each, "10.0.0.1") for each in self.balances))
             case DIALECT.position:
                 return Rows((("0/30",),))
-            case DIALECT.replayed:
+            case DIALECT.has_replayed:
                 self.replayed_after -= 1
                 return Rows(((self.replayed_after < 0,),))
         return Rows()
@@ -120,13 +120,13 @@ class FakeDoor(SqlConnector):
         database.opened += 1
         return Session(database)
 
-    async def leader(self, host: str) -> SqlSession:
+    async def open_leader(self, host: str) -> SqlSession:
         return self._session(0)
 
-    async def replica(self, host: str) -> SqlSession:
+    async def open_replica(self, host: str) -> SqlSession:
         return self._session(1)
 
-    async def member(self, server: MemberEndpoint) -> SqlSession:
+    async def open_member(self, server: MemberEndpoint) -> SqlSession:
         return self._session(SERVERS.index(server))
 
 
@@ -134,7 +134,7 @@ PACE = LoadPace(
     sql_writes_per_s=100,
     sql_reads_per_s=50,
     sql_replica_reads_per_s=50,
-    sql_kept_reads_per_s=50,
+    sql_long_lived_reads_per_s=50,
     register_per_s=100,
     transfers_per_s=100,
     bank_reads_per_s=50,
@@ -198,9 +198,9 @@ def test_the_ledger_writes_down_keys_leaders_and_reads() -> None:
 def test_the_final_read_asks_every_member_and_says_which_did_not_answer() -> None:
     load = ledger_on(Database(), Database())
     history = load.history
-    assert set(history.final) == {"db@a", "db@b"}
+    assert set(history.final_keys) == {"db@a", "db@b"}
     # In this fake the second member is no replica of the first, and that must show.
-    assert history.final["db@b"] == ()
+    assert history.final_keys["db@b"] == ()
     assert load.final_keys == {ledger.WRITE: frozenset()}
 
 
@@ -248,7 +248,7 @@ def test_a_hanging_database_is_joined_by_more_sessions_until_the_limit_refuses()
     # 20 are inside at any time, where 6 may be: the limit is met on the slowest computer too.
     load = ledger_on(Database(rule=hang), for_s=0.4, pace=replace(PACE, max_sessions_per_host=2))
     assert {each.outcome for each in load.history.writes} == {Outcome.INDETERMINATE}
-    assert load.skipped > 0
+    assert load.skipped_requests > 0
     latencies = [each.ended_s - each.intended_s for each in load.histories[ledger.WRITE]]
     assert min(latencies) >= 0.19
 
@@ -310,10 +310,12 @@ def test_registers_are_set_from_what_was_read() -> None:
     database = Database()
     history = registers_on(database).history
     set_well = [each for each in history.writes if each.outcome is Outcome.OK]
-    assert set(history.initial) == set(history.final) == {each.key for each in set_well} == {"x", "y", "z"}
+    assert (
+        set(history.initial_states) == set(history.final_states) == {each.key for each in set_well} == {"x", "y", "z"}
+    )
     assert all(each.version for each in set_well)
     assert len({each.value for each in history.writes}) == len(history.writes)
-    assert history.final == database.register
+    assert history.final_states == database.register
     assert len({(each.key, each.version) for each in set_well}) == len(set_well)
 
 
@@ -327,7 +329,7 @@ def test_a_register_that_somebody_else_set_was_not_set() -> None:
 
     database.rule = other
     history = registers_on(database).history
-    assert {each.outcome for each in history.writes if each.expected == "0"} == {Outcome.FAIL}
+    assert {each.outcome for each in history.writes if each.expected_value == "0"} == {Outcome.FAIL}
     assert all(each.version is None for each in history.writes if each.outcome is Outcome.FAIL)
 
 
@@ -349,8 +351,8 @@ def test_transfers_leave_the_sum_alone() -> None:
     database = Database()
     load = bank_on(database)
     assert load.history.transfers_ok >= 5
-    assert load.history.total == sum(load.history.final) == 500
-    assert load.history.final != (100,) * 5
+    assert load.history.total == sum(load.history.final_balances) == 500
+    assert load.history.final_balances != (100,) * 5
     assert {sum(each.balances) for each in load.history.reads} == {500}
     assert {each.node for each in load.history.reads} == {"a"}
 
@@ -366,7 +368,7 @@ def test_a_transfer_whose_commit_got_no_answer_is_in_doubt() -> None:
     during = bank_on(Database(after=only_on(bank.COMMIT, raising(broken))))
     assert {each.outcome for each in during.histories[bank.TRANSFER]} == {Outcome.INDETERMINATE}
     assert during.history.transfers_ok == 0
-    assert sum(during.history.final) == 500
+    assert sum(during.history.final_balances) == 500
 
 
 def test_accounts_are_always_locked_in_the_same_order() -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.drills.clients.base import CustomerPace, LoadError, LoadPace
 from holdfast.drills.clients.customers import MAX_CONCURRENT_RETRIES, READ, WRITE, CustomerLoad
-from holdfast.drills.clients.shop import all_orders, judge_order, judge_read, judge_visit
+from holdfast.drills.clients.shop import judge_order, judge_read, judge_visit, read_all_orders
 from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpResponse
@@ -237,13 +237,13 @@ def test_all_orders_are_read_back_page_by_page_and_failures_are_repeated() -> No
         return None
 
     shop = FakeShop(before=fail_at_first, orders={f"k{number}": number for number in range(1, 11)})
-    assert dict(asyncio.run(all_orders(shop, pause_s=0.001))) == shop.orders
+    assert dict(asyncio.run(read_all_orders(shop, pause_s=0.001))) == shop.orders
 
 
 def test_a_list_that_cannot_be_read_is_no_empty_list() -> None:
     broken = FakeShop(before=lambda _method, _key: answer(500, b""))
     with pytest.raises(LoadError, match="HTTP 500"):
-        asyncio.run(all_orders(broken, timeout_s=0.05, pause_s=0.01))
+        asyncio.run(read_all_orders(broken, timeout_s=0.05, pause_s=0.01))
     unsorted = FakeShop(before=lambda _m, _k: answer(200, {"orders": [{"id": 2, "idempotency_key": "a"}] * 2}))
     with pytest.raises(LoadError, match="order of their numbers"):
-        asyncio.run(all_orders(unsorted))
+        asyncio.run(read_all_orders(unsorted))

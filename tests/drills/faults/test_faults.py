@@ -30,7 +30,7 @@ IDEMPOTENT = {
 class FakeHypervisor:
     """A hypervisor that can do everything, on paper."""
 
-    def lacks(self, power: str) -> str:
+    def unavailable_reason(self, power: str) -> str:
         return ""
 
     def power_off(self, *hosts: str) -> Injection:
@@ -48,7 +48,7 @@ class FakeHypervisor:
     def cut(self, directions: tuple[tuple[str, str], ...]) -> Injection:
         return paper("cut", *(f"{one}>{other}" for one, other in directions))
 
-    def lose(self, hosts: Sequence[str], percent: int) -> Injection:
+    def drop_frames(self, hosts: Sequence[str], percent: int) -> Injection:
         return paper("lose", *hosts, str(percent))
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
@@ -107,7 +107,7 @@ def test_blows_are_commands_with_evidence(name: str) -> None:
     injections = injected(faults()[name])
     assert injections
     for injection in injections:
-        assert injection.place in (*everyone("three"), HYPERVISOR)
+        assert injection.host in (*everyone("three"), HYPERVISOR)
         assert injection.inject
         assert injection.evidence, "a fault without evidence proves nothing"
         for argv in (*injection.inject, *injection.heal, *(each.argv for each in injection.evidence)):
@@ -120,7 +120,7 @@ def test_blows_are_commands_with_evidence(name: str) -> None:
 def test_over_ssh_nothing_lies_underneath(name: str) -> None:
     injections = faults()[name].injections(Targets(everyone("three"), everyone("three")), None)
     assert injections
-    assert HYPERVISOR not in {injection.place for injection in injections}
+    assert HYPERVISOR not in {injection.host for injection in injections}
 
 
 @pytest.mark.parametrize("name", SSH_NAMES)
@@ -145,7 +145,7 @@ def test_scripts_are_constants(name: str) -> None:
 def scripts(fault: Fault, host: str) -> Iterator[str]:
     for injection in injected(fault, "three", host, *(each for each in everyone("three") if each != host)):
         for argv in (*injection.inject, *injection.heal, *(each.argv for each in injection.evidence)):
-            if injection.place == host and ("-c" in argv[:3] and argv[0] in ("sh", "python3")):
+            if injection.host == host and ("-c" in argv[:3] and argv[0] in ("sh", "python3")):
                 yield argv[argv.index("-c") + 1]
 
 
@@ -188,7 +188,7 @@ def test_without_a_hypervisor_its_faults_do_nothing() -> None:
 
 def test_a_member_is_hit_where_it_runs() -> None:
     kill = faults("nine")["postgres-kill"]
-    assert [injection.place for injection in injected(kill, "nine")] == ["db1", "db2", "db3"]
+    assert [injection.host for injection in injected(kill, "nine")] == ["db1", "db2", "db3"]
     assert injected(kill, "nine", "edge1") == ()
     sentinel = faults("nine")["valkey-sentinels-down"]
     assert len(injected(sentinel, "nine")) == 2

@@ -44,7 +44,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """Where faults are remembered; units are systemd's business, here the switch is a process."""
     place = tmp_path / "state"
-    monkeypatch.setattr(fault, "STATE", place)
+    monkeypatch.setattr(fault, "FAULTS_DIR", place)
     monkeypatch.setattr(fault, "SYSTEMD", tmp_path / "no-systemd")
     monkeypatch.setattr(switch, "PAUSES_S", (0.0, 0.0, 0.0))
     yield place
@@ -68,7 +68,7 @@ def python(code: str, *arguments: Path) -> list[str]:
 
 
 def has_fired(state: Path) -> bool:
-    return (state / "one" / switch.FIRED).exists()
+    return (state / "one" / switch.FIRED_FILE).exists()
 
 
 def eventually(true: Callable[[], bool]) -> bool:
@@ -83,7 +83,7 @@ def test_the_switch_waits_before_anything_is_broken(state: Path, tmp_path: Path)
     answer = fault.answer(a_request(tmp_path / "broken", inject=[look]))
     assert answer["took_s"] >= 0
     assert (tmp_path / "seen").read_text() == (state / "one/pid").read_text()
-    assert fault.is_alive(state / "one")
+    assert fault.is_switch_running(state / "one")
 
 
 def test_a_fault_is_undone_though_who_injected_it_was_killed(state: Path, tmp_path: Path) -> None:
@@ -104,14 +104,14 @@ def test_the_switch_holds_no_pipe_of_who_injected(state: Path, tmp_path: Path) -
     argv = [sys.executable, "-c", KILLED_INJECTOR, str(state), json.dumps(a_request(tmp_path / "broken"))]
     # With a pipe held open this would wait for the end of the switch, in a minute.
     subprocess.run(argv, capture_output=True, check=False, timeout=30)
-    assert fault.is_alive(state / "one")
+    assert fault.is_switch_running(state / "one")
 
 
 def test_healing_undoes_disarms_and_may_be_repeated(state: Path, tmp_path: Path) -> None:
     broken = tmp_path / "broken"
     request = a_request(broken)
     fault.answer(request)
-    assert fault.is_alive(state / "one")
+    assert fault.is_switch_running(state / "one")
     assert not has_fired(state)
     process = switch.read_optional_json(state / "one/pid")
     for _ in range(2):
@@ -140,10 +140,10 @@ def test_what_cannot_be_undone_stays_armed_and_is_told(state: Path, tmp_path: Pa
     fault.answer(a_request(tmp_path / "broken", heal=[["ls", "/does/not/exist"]]))
     with pytest.raises(HostError, match="No such file"):
         fault.heal({"id": "one", "heal": []})
-    assert fault.is_alive(state / "one")
+    assert fault.is_switch_running(state / "one")
     with pytest.raises(HostError, match="false: exit code 1; undoing it failed too: ls /does/not/exist"):
         fault.answer(a_request(tmp_path / "x", id="two", inject=[["false"]], heal=[["ls", "/does/not/exist"]]))
-    assert fault.is_alive(state / "two")
+    assert fault.is_switch_running(state / "two")
 
 
 def test_a_healing_command_that_fails_is_tried_again(state: Path, tmp_path: Path) -> None:
@@ -160,7 +160,7 @@ def test_the_switch_itself_insists_and_goes_on_after_a_failure(state: Path, tmp_
     fault.answer(a_request(broken, undo_after_s=0.2, heal=heal, switch=text))
     assert eventually(lambda: has_fired(state))
     assert not broken.exists()
-    assert "No such file" in switch.read_optional_json(state / "one" / switch.FIRED)["complaints"][0]
+    assert "No such file" in switch.read_optional_json(state / "one" / switch.FIRED_FILE)["complaints"][0]
 
 
 def test_nothing_is_broken_without_a_switch(state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -185,24 +185,24 @@ def test_what_an_earlier_drill_left_is_undone_before_the_next(state: Path, tmp_p
     broken, first = tmp_path / "broken", tmp_path / "first"
     fault.answer(a_request(first, undo_after_s=0.1))
     assert eventually(lambda: has_fired(state))
-    assert eventually(lambda: not fault.is_alive(state / "one"))
+    assert eventually(lambda: not fault.is_switch_running(state / "one"))
     fault.answer(a_request(broken))
     assert not has_fired(state)
     # A switch that was killed undid nothing: what it would have undone is, and then the next fault is armed.
     killed = int((state / "one" / "pid").read_text())
     os.kill(killed, signal.SIGKILL)
-    assert eventually(lambda: not fault.is_alive(state / "one"))
+    assert eventually(lambda: not fault.is_switch_running(state / "one"))
     fault.answer(a_request(first))
     assert first.exists()
     assert not broken.exists()
-    assert fault.is_alive(state / "one")
+    assert fault.is_switch_running(state / "one")
 
 
 def test_what_an_earlier_drill_left_and_cannot_be_undone_stops_the_next(state: Path, tmp_path: Path) -> None:
     heal = [["ls", "/does/not/exist"]]
     fault.answer(a_request(tmp_path / "first", heal=heal))
     os.kill(int((state / "one" / "pid").read_text()), signal.SIGKILL)
-    assert eventually(lambda: not fault.is_alive(state / "one"))
+    assert eventually(lambda: not fault.is_switch_running(state / "one"))
     with pytest.raises(HostError, match="No such file"):
         fault.answer(a_request(tmp_path / "broken"))
     assert not (tmp_path / "broken").exists()
@@ -308,7 +308,7 @@ def test_an_injection_has_evidence_and_is_undone() -> None:
         assert await injector.evidence(an_injection("a", shown("broken"), shown("other"))) == ()
         assert await injector.heal(injection, "x") is False
         assert await injector.heal(injection, "x") is True
-        assert injector.active == ()
+        assert injector.active_injections == ()
         await injector.close()
 
     asyncio.run(story())
@@ -348,7 +348,7 @@ def test_healing_gives_up_after_the_limit_and_say_where() -> None:
         places["a"].refuses = "heal"
         with pytest.raises(InjectionError, match="a: x not undone after 20 s: it is stuck"):
             await injector.heal(an_injection("a"), "x")
-        assert injector.active == (("a", "x"),)
+        assert injector.active_injections == (("a", "x"),)
 
     asyncio.run(story())
 
@@ -365,7 +365,7 @@ def test_the_hypervisor_is_healed_before_the_hosts() -> None:
         places["b"].refuses = "heal"
         with pytest.raises(InjectionError, match=r"^b: x not undone"):
             await injector.heal_all()
-        assert injector.active == (("b", "x"),)
+        assert injector.active_injections == (("b", "x"),)
         places["b"].refuses = ""
         await injector.heal_all()
 

@@ -33,7 +33,7 @@ def status(made: Design, roles: Mapping[str, Sequence[str]]) -> Status:
     """Every member is well; those of a component have its roles, in the order of their hosts."""
     readings = {member: Reading(State.OK) for member in made.members}
     for component, own in roles.items():
-        for member, role in zip(made.of(component), own, strict=True):
+        for member, role in zip(made.members_of(component), own, strict=True):
             readings[member] = Reading(State.OK, role)
     return derive_status(made, readings)
 
@@ -146,7 +146,7 @@ def test_the_minority_has_the_leader_and_the_majority_the_quorum(leader: int) ->
     dcs = ["leader", *["follower"] * 4]
     now = status(made, {"postgres": sql, "etcd": dcs})
     few, many = resolve_target("minority", made, now, last), resolve_target("majority", made, now, last)
-    voters = {member.host for member in made.of("etcd")}
+    voters = {member.host for member in made.members_of("etcd")}
     assert "vwxyz"[leader] in few
     assert len(few) == (len(voters) - 1) // 2
     assert set(few) | set(many) == voters

@@ -31,7 +31,7 @@ def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path = tmp_path / "state" / "ledger.json"
     monkeypatch.setattr("holdfast.host.ledger.LEDGER", path)
     monkeypatch.setattr("holdfast.runner.onhost.turn.LOCK", tmp_path / "act.lock")
-    monkeypatch.setattr(act, "FORMER", tmp_path / "former")
+    monkeypatch.setattr(act, "FORMER_FILES_DIR", tmp_path / "former")
     monkeypatch.setattr(act, "apply_units", lambda ledger, *_: write_ledger(ledger))  # Units are systemd's business.
     return path
 

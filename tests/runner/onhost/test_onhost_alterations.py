@@ -55,6 +55,6 @@ def test_only_what_has_a_namesake_in_debian_shadows(tmp_path: Path) -> None:
 
 def test_an_alteration_is_a_warning_that_names_it() -> None:
     assert not list(check_alterations("b", Alterations()))
-    (found,) = check_alterations("b", Alterations(damaged=("/var/log/nginx",)))
+    (found,) = check_alterations("b", Alterations(damaged_files=("/var/log/nginx",)))
     assert not found.fails_preflight
-    assert found.what.endswith("missing or changed: /var/log/nginx")
+    assert found.message.endswith("missing or changed: /var/log/nginx")

@@ -64,13 +64,13 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "hard_link": lambda place: files.hard_link(place, a_source(place)),
     "hard_link to": lambda place: files.hard_link(place.parent.parent / "name", place),
     "remove": files.remove,
-    "remove_empty": files.remove_empty,
+    "remove_empty": files.remove_empty_folder,
     "move": lambda place: files.move(a_source(place), place),
     "move away": lambda place: files.move(place, place.parent.parent / "moved"),
     "discard": files.discard,
-    "scratch": lambda place: entered(files.scratch(place)),
+    "scratch": lambda place: entered(files.temporary_folder(place)),
     "give": lambda place: archives.chown_tree(place, ME + 1 if ME == 0 else ME),
-    "locking": lambda place: entered(files.locking(place)),
+    "locking": lambda place: entered(files.open_lock_file(place)),
     "received": lambda place: entered(archives.receive_stdin(place, 0)),
     "extract": extracted,
 }
@@ -223,12 +223,12 @@ def test_a_device_is_neither_read_nor_written_nor_given_away(writer: str, tmp_pa
 
 def test_links_of_root_itself_are_followed(tmp_path: Path) -> None:
     """Debian's /var/run is one; so may be that of an administrator whose database has a disk of its own."""
-    found = files.status(Path("/var/run"))
+    found = files.stat_path(Path("/var/run"))
     assert found
     assert stat.S_ISDIR(found.st_mode)
     (tmp_path / "own").symlink_to("/etc")
     with pytest.raises(HostError, match=rf"{tmp_path}/own is a link to /etc .*remove it \(rm {tmp_path}/own\)"):
-        files.status(tmp_path / "own" / "passwd")
+        files.stat_path(tmp_path / "own" / "passwd")
 
 
 # Links that lead outside, by themselves or by way of others; nothing is to be written through them either.

@@ -99,7 +99,7 @@ class Record:
 
 
 def _door(cluster: LabCluster, till: Till, connect_timeout_s: float = HASTY_S) -> HttpClient:
-    return HttpClient(f"https://{cluster.vip}", cluster.authority, connect_timeout_s, name=till.domain)
+    return HttpClient(f"https://{cluster.vip}", cluster.authority, connect_timeout_s, host_header=till.domain)
 
 
 def sql(cluster: LabCluster, till: Till, *statements: str) -> list[str]:

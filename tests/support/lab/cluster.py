@@ -81,7 +81,7 @@ class LabCluster:
     @property
     def vip(self) -> str:
         """The floating address."""
-        return self.design.spec.entry.vip or ""
+        return self.design.spec.edge.vip or ""
 
     @property
     def authority(self) -> Path:
@@ -195,7 +195,7 @@ class LabCluster:
     @contextmanager
     def cut_between(self, one: Sequence[str], other: Sequence[str]) -> Iterator[None]:
         """Drop all frames between two groups of machines while the block runs; this computer reaches both."""
-        cut = partitions.cut(self.lab.plan, [*product(one, other), *product(other, one)])
+        cut = partitions.cut_links(self.lab.plan, [*product(one, other), *product(other, one)])
         subprocess.run(cut.inject, check=True)
         try:
             yield
@@ -259,7 +259,7 @@ class LabCluster:
         return "\n".join([describe(status), *journals, *taken_out])
 
     def _journal(self, host: str, component: str) -> str:
-        member = next(each for each in self.design.of(component) if each.host == host)
+        member = next(each for each in self.design.members_of(component) if each.host == host)
         probes = self.design.components[component].probes(self.design.contexts[member])
         units = dict.fromkeys(unit for probe in probes for unit in probe.units)
         argv = ("journalctl", "--no-pager", "-n", "15", *(word for unit in units for word in ("-u", unit)))

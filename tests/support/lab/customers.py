@@ -175,7 +175,7 @@ class Customers:
 
     async def _open(self) -> None:
         raise_priority()
-        self._door = HttpClient(self._url, self._authority, self._connect_timeout_s, name=self._domain)
+        self._door = HttpClient(self._url, self._authority, self._connect_timeout_s, host_header=self._domain)
         self._front = CustomerLoad(self._door, self._pace, "test")
         self._front.is_shop = True
         self._begun_s = time.monotonic()

@@ -85,7 +85,7 @@ def emulated(plan: LabPlan, folder: Path) -> Iterator[Emulated]:
         stack.enter_context(_time_server(gateway(plan)))
         for number, machine in enumerate(plan.machines):
             disk, tap, mac = folder / machine.name, f"hq-{machine.name}", f"52:54:00:00:00:{number + 1:02x}"
-            _seed(root / guest.SEED, plan, machine, mac)
+            _seed(root / guest.CLOUD_INIT_SEED_DIR, plan, machine, mac)
             run(["mkfs.ext4", "-q", "-d", str(root), str(disk), "8G"])
             stack.callback(network.remove_link, tap)
             run(["ip", "tuntap", "add", tap, "mode", "tap"])

@@ -72,7 +72,7 @@ class Lists(SqlLoad):
     def __init__(self, connector: SqlConnector, seed: int) -> None:
         super().__init__(connector, LoadPace(max_sessions_per_host=3), "lists")
         # Their own sessions: writers hang on a member that is cut off, where reads may still be answered.
-        self._readers = self._add_pool(connector.leader, 1, 2)
+        self._readers = self._add_pool(connector.open_leader, 1, 2)
         self._dice = random.Random(seed)
         self._final: dict[str, dict[int, tuple[str, ...]]] = {}
         self.reads: defaultdict[int, list[SetRead]] = defaultdict(list)
@@ -125,7 +125,7 @@ async def appended(cluster: LabCluster, seed: int, meanwhile: Callable[[Lists], 
     made, endpoints = cluster_of(cluster.file, cluster.design), sql_endpoints(cluster.design)
     assert endpoints
     dialect = replace(endpoints.dialect, settings=(*endpoints.dialect.settings, *settings.items()))
-    password = made.vault.values_for(made.design, authority.now())[endpoints.secret]
+    password = made.vault.values_for(made.design, authority.now())[endpoints.secret_name]
     connector = SqlConnector(replace(endpoints, dialect=dialect), Tunnels(made.connect), cluster.authority, password)
     lists = Lists(connector, seed)
     try:

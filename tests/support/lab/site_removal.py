@@ -3,8 +3,8 @@
 from typing import NamedTuple
 
 from holdfast.components.wireguard.build import PROGRAM
-from holdfast.model.component import TUNNEL
-from holdfast.model.site_state import IN_CHARGE, KEPT
+from holdfast.model.component import TUNNEL_INTERFACE
+from holdfast.model.site_state import IN_CHARGE, TERM_FILE
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.engines import GALERA, POSTGRES, Database
 from tests.support.lab.host_changes import assert_cleared
@@ -12,7 +12,7 @@ from tests.support.lab.host_changes import assert_cleared
 SHARED_FOLDER = "/srv/files/uploads"
 LEFT_ON_HOST = f"""
 systemctl list-units --all --no-legend '*-site*' '*-mirror*'
-ls -d /etc/systemd/system/*-site* {KEPT} {IN_CHARGE} {SHARED_FOLDER}/.mirror.*
+ls -d /etc/systemd/system/*-site* {TERM_FILE} {IN_CHARGE} {SHARED_FOLDER}/.mirror.*
 """
 
 
@@ -53,10 +53,10 @@ def left_of_sites(database: Database, host: str) -> str:
 def assert_gone(cluster: LabCluster, gone: str) -> None:
     """A host is cleared, and only those of the file are let into the tunnel."""
     assert_cleared(cluster, gone)
-    cluster.inside(gone, "test", "!", "-e", KEPT)
-    assert TUNNEL not in cluster.inside(gone, "ip", "link")
+    cluster.inside(gone, "test", "!", "-e", TERM_FILE)
+    assert TUNNEL_INTERFACE not in cluster.inside(gone, "ip", "link")
     if not cluster.design.spec.wireguard:
         return
     keys = {host: cluster.inside(host, PROGRAM, "show").strip() for host in cluster.hosts}
     for host, own in keys.items():
-        assert {own, *cluster.inside(host, "wg", "show", TUNNEL, "peers").split()} == set(keys.values())
+        assert {own, *cluster.inside(host, "wg", "show", TUNNEL_INTERFACE, "peers").split()} == set(keys.values())

@@ -360,10 +360,10 @@ def injections(cluster: LabCluster, name: str, *hosts: str) -> tuple[Injection, 
 def inject(cluster: LabCluster, found: tuple[Injection, ...]) -> None:
     for injection in found:
         for argv in injection.inject:
-            cluster.inside(injection.place, *argv)
+            cluster.inside(injection.host, *argv)
 
 
 def heal(cluster: LabCluster, found: tuple[Injection, ...]) -> None:
     for injection in found:
         for argv in injection.heal:
-            cluster.inside(injection.place, *argv)
+            cluster.inside(injection.host, *argv)

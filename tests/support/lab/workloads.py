@@ -122,7 +122,7 @@ class Orders(Workload):
 def orders(database: Database, site: str = "") -> Iterator[Orders]:
     """Shop at the floating address; fewer customers come to that of a site."""
     cluster = database.cluster
-    vip = cluster.design.spec.at(site).entry.vip
+    vip = cluster.design.spec.at(site).edge.vip
     with Customers(f"https://{vip}", cluster.authority, 5, 5) if site else cluster.customers() as customers:
         yield Orders(database, customers)
 

@@ -8,7 +8,7 @@ from holdfast.model.contract import Component, Rules
 component = Component(
     name="announcer",
     purpose="tells your provider or name server where visitors must go",
-    beside="edge",
+    beside_kind="edge",
     vital=False,
     place=place,
     declare=declare,

@@ -4,54 +4,56 @@ import json
 
 from holdfast.model.announce import ALONE_FILE, HOLDER_FILE, Announce
 from holdfast.model.component import Context, Declaration, Need
-from holdfast.model.parts import Effect, File, Package, Part, Secret, literal, running_unit, value
-from holdfast.model.programs import LIBRARY, launcher, package
+from holdfast.model.parts import Effect, File, Package, Part, Secret, escape_marks, running_unit, value_mark
+from holdfast.model.programs import LIBRARY, launcher_file, program_parts
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 
 PACKAGE, LAUNCHER = "announcer", "announce"
-SETTINGS, KEY = "/etc/holdfast/announce.json", "/etc/holdfast/announce.key"
-STATE = "/run/holdfast-announce"
-ANNOUNCE, DRY_RUN = "holdfast-announce", "holdfast-announce-dry-run"
-TRIGGER = "holdfast-announce-trigger.service"
+SETTINGS_FILE, KEY_FILE = "/etc/holdfast/announce.json", "/etc/holdfast/announce.key"
+STATE_DIR = "/run/holdfast-announce"
+ANNOUNCE_UNIT, DRY_RUN_UNIT = "holdfast-announce", "holdfast-announce-dry-run"
+TRIGGER_UNIT = "holdfast-announce-trigger.service"
 SECRET = "edge/announce"  # noqa: S105
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return all edge hosts if the cluster file configures ``announce``, else none."""
-    return layer.hosts if spec.entry.announce else ()
+    return layer.hosts if spec.edge.announce else ()
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Declare that the announcer starts after the edge, so that the first apply sends no traffic to a closed port."""
-    return Declaration(needs=(Need("entry", flow=False),))
+    return Declaration(needs=(Need("entry", connects=False),))
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
-    announce = context.spec.entry.announce
+    announce = context.spec.edge.announce
     assert announce is not None
     packages = ["python3", "iproute2", *announce.packages]
     if announce.dns:
         packages.append("bind9-dnsutils")
     elif announce.provider:
         packages.append("ca-certificates")
-    path_unit = render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE), trigger=TRIGGER)
-    trigger = render(__package__, "trigger.service.j2", service=f"{ANNOUNCE}.service")
+    path_unit = render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE), trigger=TRIGGER_UNIT)
+    trigger = render(__package__, "trigger.service.j2", service=f"{ANNOUNCE_UNIT}.service")
     return (
         *map(Package, dict.fromkeys(packages)),
         *((Secret(SECRET, file=announce.key),) if announce.key else ()),
-        *package(__package__, PACKAGE),
-        launcher(LAUNCHER, f"{PACKAGE}.announce "),
-        _config_file(KEY, value(SECRET) if announce.key else "", sensitive=True),
-        _config_file(SETTINGS, literal(json.dumps(settings(context, announce), indent=2) + "\n")),
-        _service_file(ANNOUNCE, "announce"),
-        _service_file(DRY_RUN, "dry-run"),
-        File(f"/etc/systemd/system/{TRIGGER}", trigger),
-        *running_unit(f"{ANNOUNCE}.path", path_unit),
-        *running_unit(f"{ANNOUNCE}.timer", render(__package__, "announce.timer.j2", every=check_interval(announce))),
-        *running_unit(f"{DRY_RUN}.timer", render(__package__, "announce.timer.j2", every="1d")),
+        *program_parts(__package__, PACKAGE),
+        launcher_file(LAUNCHER, f"{PACKAGE}.announce "),
+        _config_file(KEY_FILE, value_mark(SECRET) if announce.key else "", sensitive=True),
+        _config_file(SETTINGS_FILE, escape_marks(json.dumps(make_settings(context, announce), indent=2) + "\n")),
+        _service_file(ANNOUNCE_UNIT, "announce"),
+        _service_file(DRY_RUN_UNIT, "dry-run"),
+        File(f"/etc/systemd/system/{TRIGGER_UNIT}", trigger),
+        *running_unit(f"{ANNOUNCE_UNIT}.path", path_unit),
+        *running_unit(
+            f"{ANNOUNCE_UNIT}.timer", render(__package__, "announce.timer.j2", every=check_interval(announce))
+        ),
+        *running_unit(f"{DRY_RUN_UNIT}.timer", render(__package__, "announce.timer.j2", every="1d")),
     )
 
 
@@ -62,15 +64,15 @@ def check_interval(announce: Announce) -> str:
     return "60s" if announce.is_here else "30s"
 
 
-def settings(context: Context, announce: Announce) -> dict[str, object]:
+def make_settings(context: Context, announce: Announce) -> dict[str, object]:
     """Return the JSON form of the program's `AnnouncerSettings`."""
-    vip, other_site = context.spec.entry.vip, context.spec.other
+    vip, other_site = context.spec.edge.vip, context.spec.other_site
     # Normally only the site in charge announces. But if each site has its own floating address at a provider, each
     # site announces its address, even while it is the standby.
-    follows_term = other_site and not (announce.provider and other_site.entry.vip != vip)
+    follows_term = other_site and not (announce.provider and other_site.edge.vip != vip)
     return {
-        "state": STATE,
-        "key": KEY,
+        "state": STATE_DIR,
+        "key": KEY_FILE,
         "site": context.host.site,
         "in_charge": IN_CHARGE if follows_term else "",
         "holder": HOLDER_FILE if not announce.dns and len(context.peers) > 1 else "",
@@ -90,9 +92,11 @@ def settings(context: Context, announce: Announce) -> dict[str, object]:
 
 def _config_file(path: str, content: str, sensitive: bool = False) -> File:
     """Return a file that triggers a dry run when it changes."""
-    return File(path, content, mode=0o600, unit=f"{DRY_RUN}.timer", effect=Effect.RESTART, sensitive=sensitive)
+    return File(path, content, mode=0o600, unit=f"{DRY_RUN_UNIT}.timer", effect=Effect.RESTART, sensitive=sensitive)
 
 
 def _service_file(name: str, verb: str) -> File:
-    text = render(__package__, "announce.service.j2", program=f"{LIBRARY}/{LAUNCHER}", verb=verb, settings=SETTINGS)
+    text = render(
+        __package__, "announce.service.j2", program=f"{LIBRARY}/{LAUNCHER}", verb=verb, settings=SETTINGS_FILE
+    )
     return File(f"/etc/systemd/system/{name}.service", text)

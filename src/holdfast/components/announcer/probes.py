@@ -1,18 +1,23 @@
 """The announcer's probe: whether traffic was directed to this host, and whether it could be."""
 
-from holdfast.components.announcer.build import ANNOUNCE, DRY_RUN, STATE
-from holdfast.components.announcer.readings import read_hook
+from holdfast.components.announcer.build import ANNOUNCE_UNIT, DRY_RUN_UNIT, STATE_DIR
+from holdfast.components.announcer.readings import read_announcer_status
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
 _STATUS_SCRIPT = (
-    f'echo "triggers=$(systemctl is-active {ANNOUNCE}.path {ANNOUNCE}.timer {DRY_RUN}.timer | xargs)"; '
-    f'for verb in announce dry-run; do [ ! -f {STATE}/$verb ] || printf "%s=%s\\n" $verb "$(cat {STATE}/$verb)"; done'
+    f'echo "triggers=$(systemctl is-active {ANNOUNCE_UNIT}.path {ANNOUNCE_UNIT}.timer {DRY_RUN_UNIT}.timer | xargs)"; '
+    f'for verb in announce dry-run; do [ ! -f {STATE_DIR}/$verb ] || printf "%s=%s\\n" $verb "$(cat {STATE_DIR}/$verb)"; done'
 )
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the results of the last announcement and the last dry run."""
     return (
-        Probe("hook", ("sh", "-c", _STATUS_SCRIPT), read_hook, units=(f"{ANNOUNCE}.service", f"{DRY_RUN}.service")),
+        Probe(
+            "hook",
+            ("sh", "-c", _STATUS_SCRIPT),
+            read_announcer_status,
+            units=(f"{ANNOUNCE_UNIT}.service", f"{DRY_RUN_UNIT}.service"),
+        ),
     )

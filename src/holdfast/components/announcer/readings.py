@@ -6,7 +6,7 @@ from holdfast.model.warnings import Code
 _REMEDY = "check announce in the cluster file, and its key; then holdfast apply"
 
 
-def read_hook(output: Output) -> Reading:
+def read_announcer_status(output: Output) -> Reading:
     """Read the probe's ``key=value`` lines.
 
     - ``triggers``: the states of the timers and the path unit that start the announcer.

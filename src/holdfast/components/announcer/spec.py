@@ -6,10 +6,10 @@ from holdfast.model.spec import Layer, Problem, Spec
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse a command that several hosts would run against each other, and DNS updates that have no effect."""
     path = ("layers", layer.name, "announce")
-    if spec.entry.announce and spec.entry.announce.provider and not spec.entry.vip:
+    if spec.edge.announce and spec.edge.announce.provider and not spec.edge.vip:
         return (Problem((*path, "provider"), "the provider has no address to move", "set vip to the one you rent"),)
-    if spec.entry.moved_by_provider:
-        if len(layer.hosts) > 1 and not spec.entry.vip:
+    if spec.edge.moved_by_provider:
+        if len(layer.hosts) > 1 and not spec.edge.vip:
             message = f"without a vip, {' and '.join(layer.hosts)} would each direct traffic to themselves"
             return (Problem(path, message, "set vip: its holder runs the command", on_key=True),)
     elif not spec.sites:

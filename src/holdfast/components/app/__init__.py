@@ -1,14 +1,14 @@
 """The user's web application under systemd."""
 
 from holdfast.components.app.before_release import prepared_releases_query
-from holdfast.components.app.build import build, command, declare, host_command
+from holdfast.components.app.build import build, declare, wrap_command, wrap_host_command
 from holdfast.components.app.check import check
 from holdfast.components.app.faults import faults
-from holdfast.components.app.php import purge_cache
+from holdfast.components.app.php import purge_cache_command
 from holdfast.components.app.probes import probes
 from holdfast.components.app.recipes import recipe
 from holdfast.components.app.source_check import source_weaknesses
-from holdfast.components.app.spec import AppOptions, app_data_dir, files, source
+from holdfast.components.app.spec import AppOptions, app_data_dir, settings_files, source_location
 from holdfast.components.app.weaknesses import outage, weaknesses
 from holdfast.model.contract import Component, Drills, Membership, Releases, Rules
 
@@ -23,16 +23,16 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=lambda context: (app_data_dir(context.layer),)),
-    rules=Rules(check=check, weaknesses=weaknesses, files=files, outage=outage),
+    membership=Membership(data_folders=lambda context: (app_data_dir(context.layer),)),
+    rules=Rules(check=check, weaknesses=weaknesses, files=settings_files, outage=outage),
     releases=Releases(
-        source=source,
+        source=source_location,
         recipe=recipe,
-        prepared=prepared_releases_query,
-        command=command,
-        host_command=host_command,
+        prepared_query=prepared_releases_query,
+        command=wrap_command,
+        host_command=wrap_host_command,
         weaknesses=source_weaknesses,
-        purge_cache=purge_cache,
+        purge_cache=purge_cache_command,
     ),
     drills=Drills(faults=faults),
 )

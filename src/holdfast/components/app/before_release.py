@@ -19,7 +19,7 @@ from holdfast.model.terms import LocalSqlTerms
 
 
 def before_release_package_parts(context: Context, runner: str) -> Iterator[Part]:
-    """Yield the parts that run the ``before_release`` command of an application that is a Debian package.
+    """Yield the parts that run the ``before_release_parts`` command of an application that is a Debian package.
 
     A design does not know the package's version, so the command runs again only if it or the package's name changes.
     """
@@ -28,10 +28,10 @@ def before_release_package_parts(context: Context, runner: str) -> Iterator[Part
         digest = sha256(f"{options.package}\n{options.before_release}".encode()).hexdigest()
         # For the state file, in case the database does not record releases.
         yield Directory(install_dir(layer))
-        yield from before_release(context, digest, app_data_dir(layer), runner)
+        yield from before_release_parts(context, digest, app_data_dir(layer), runner)
 
 
-def before_release(context: Context, digest: str, folder: str, runner: str) -> Iterator[Part]:
+def before_release_parts(context: Context, digest: str, folder: str, runner: str) -> Iterator[Part]:
     """Yield the part that runs a release's command in ``folder``, and the files that it needs."""
     layer, options = context.layer, AppOptions.of(context.layer)
     if not options.before_release:
@@ -60,7 +60,7 @@ def before_release(context: Context, digest: str, folder: str, runner: str) -> I
         (_program(layer), settings_file, "run", digest, folder, options.before_release),
         unless=(_program(layer), settings_file, "known", digest),
         mark=(_program(layer), settings_file, "mark", digest),
-        reads=tuple(sorted(options.settings)),
+        required_files=tuple(sorted(options.settings)),
     )
 
 
@@ -69,11 +69,15 @@ def prepared_releases_query(context: Context) -> PreparedReleasesQuery | None:
     layer = context.layer
     if not AppOptions.of(layer).before_release or layer.name not in context.spec.sources:
         return None
-    data_component = context.bound(SqlTerms)[0].server.component if _migrations(context) else context.member.component
-    return PreparedReleasesQuery(data_component, (_program(layer), _settings_file(layer), "list"), read_prepared)
+    data_component = (
+        context.bindings_of(SqlTerms)[0].server.component if _migrations(context) else context.member.component
+    )
+    return PreparedReleasesQuery(
+        data_component, (_program(layer), _settings_file(layer), "list"), read_prepared_releases
+    )
 
 
-def read_prepared(output: Output) -> Mapping[str, datetime] | None:
+def read_prepared_releases(output: Output) -> Mapping[str, datetime] | None:
     """Read when each release's command ran. Return None if the query failed."""
     if output.exit_code:
         return None
@@ -84,7 +88,7 @@ def read_prepared(output: Output) -> Mapping[str, datetime] | None:
 
 def _migrations(context: Context) -> Migrations | None:
     """Return how the application's database records releases; None if it does not, or there is no route to it."""
-    databases = context.bound(SqlTerms) if context.bound(LocalSqlTerms) else ()
+    databases = context.bindings_of(SqlTerms) if context.bindings_of(LocalSqlTerms) else ()
     return databases[0].offer.terms.migrations if databases else None
 
 

@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Iterator
 
-from holdfast.components.app.before_release import before_release, before_release_package_parts
+from holdfast.components.app.before_release import before_release_package_parts, before_release_parts
 from holdfast.components.app.containers import PACKAGES as CONTAINER_PACKAGES
 from holdfast.components.app.containers import (
     as_volume_owner,
@@ -37,7 +37,7 @@ from holdfast.components.app.spec import (
 )
 from holdfast.components.app.units import (
     exit_hook_path,
-    pin_program_parts,
+    mount_program_parts,
     ports_drop_in,
     render_app_unit,
     render_runner_script,
@@ -59,9 +59,9 @@ from holdfast.model.parts import (
     Secret,
     Unit,
     User,
-    given,
+    operator_secret,
     systemd_unit,
-    value,
+    value_mark,
 )
 from holdfast.model.recipe import release_directories, split_release_name
 from holdfast.model.spec import Host, Layer, Spec
@@ -80,20 +80,23 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     # The application connects through the local router. From the servers themselves it needs only the login.
     database_needs = (
         Need("local-sql", options.database, scope="here", optional=True),
-        Need("sql", options.database, optional=True, flow=False, account=database_account(layer)),
+        Need("sql", options.database, optional=True, connects=False, account=database_account(layer)),
     )
     cache_needs = tuple(
         need
         for cache_layer in spec.caches_of(layer)
-        for need in (Need("local-cache", cache_layer.name, scope="here"), Need("cache", cache_layer.name, flow=False))
+        for need in (
+            Need("local-cache", cache_layer.name, scope="here"),
+            Need("cache", cache_layer.name, connects=False),
+        )
     )
     health_host, is_closed = health_check_host(spec, layer, host), is_awaiting_import(spec, layer)
     terms = HttpTerms(options.health, health_host, options.domains, options.path, is_closed, options.page_cache_s)
     shard_needs = tuple(Need("cache-shard", layer=name) for name in shard_layers_by_variable(spec, layer).values())
     # On a new server the application's files are restored before it starts.
-    file_needs = (Need("saved-files", scope="here", optional=True, flow=False),) if options.files else ()
+    file_needs = (Need("saved-files", scope="here", optional=True, connects=False),) if options.files else ()
     shared_layers = sorted({*options.shared_files(spec).values()})
-    shared_needs = tuple(Need("shared-folder", name, scope="here", flow=False) for name in shared_layers)
+    shared_needs = tuple(Need("shared-folder", name, scope="here", connects=False) for name in shared_layers)
     # The port is unauthenticated: the application believes the headers in which the edge describes the visitor.
     offers = (Offer(terms, port_of(layer), unauthenticated=True), *_backup_offers(spec, layer, host))
     worker_needs = lock_needs(layer)
@@ -102,7 +105,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         offers,
         (*database_needs, *cache_needs, *shard_needs, *file_needs, *shared_needs, *worker_needs, *mail_needs),
         user=app_name(layer),
-        untrusted=(_untrusted_user(spec, layer), BUILDER),
+        untrusted_users=(_untrusted_user(spec, layer), BUILDER),
         identities=tuple(need.kind for need in worker_needs),
     )
 
@@ -115,7 +118,7 @@ def _untrusted_user(spec: Spec, layer: Layer) -> UntrustedUser:
 
 def application_user(layer: Layer) -> User:
     """Return the system user that an application runs as."""
-    return User(app_name(layer), home=app_data_dir(layer), number=application_uid(layer))
+    return User(app_name(layer), home=app_data_dir(layer), uid=application_uid(layer))
 
 
 def _backup_offers(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFilesTerms], ...]:
@@ -148,7 +151,7 @@ def build(context: Context) -> tuple[Part, ...]:
         # For `holdfast app import`.
         *((Package("rsync"),) if options.files else ()),
         *(_generated_secret(layer, name) for name in options.secrets),
-        *(given(layer.name, name) for name in operator_variable_names(context)),
+        *(operator_secret(layer.name, name) for name in operator_variable_names(context)),
         application_user(layer),
         # Releases contain files that other users must not read, such as settings with passwords.
         *(
@@ -169,7 +172,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File(runner_path(layer), render_runner_script(context), mode=0o755),
         *_settings_parts(context),
         *shared_parts(context),
-        *pin_program_parts(context),
+        *mount_program_parts(context),
         *php_parts(context),
         *_release_parts(context),
         systemd_unit(app_unit(layer), web_unit_text),
@@ -194,7 +197,7 @@ def _web_unit(context: Context) -> Unit:
 def _generated_secret(layer: Layer, variable: str) -> Secret:
     command = f"holdfast secret set {variable} --app {layer.name}"
     reason = f"the application may have stored it, or encrypted data with it. If it can use a new value: {command}"
-    return Secret(generated_secret_name(layer, variable), kept=reason)
+    return Secret(generated_secret_name(layer, variable), no_rotation_reason=reason)
 
 
 def _settings_parts(context: Context) -> Iterator[Part]:
@@ -205,7 +208,7 @@ def _settings_parts(context: Context) -> Iterator[Part]:
         yield Secret(name, file=local_file, variables=settings_file_variables(context))
         yield File(
             path,
-            value(name),
+            value_mark(name),
             group=app_name(layer),
             mode=0o640,
             unit=app_unit(layer),
@@ -238,7 +241,7 @@ def _release_parts(context: Context) -> tuple[Part, ...]:
             else ()
         ),
         Archive(folder, source.name, source_digest, dependencies_folder, app_unit(context.layer)),
-        *before_release(context, source.digest, folder, runner_path(context.layer)),
+        *before_release_parts(context, source.digest, folder, runner_path(context.layer)),
         Link(f"{root}/current", folder, unit=app_unit(context.layer), effect=Effect.RESTART),
     )
 
@@ -248,13 +251,13 @@ def runner_path(layer: Layer) -> str:
     return f"/usr/local/lib/holdfast/{app_name(layer)}-run"
 
 
-def command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
+def wrap_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Wrap a command so that it runs with the application's files, environment and user."""
     return (runner_path(context.layer), working_dir(context.layer), *argv)
 
 
-def host_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
+def wrap_host_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Wrap a program of the host so that it runs on the application's files, as their owner."""
     if AppOptions.of(context.layer).image:
         return as_volume_owner(context.layer, argv)
-    return command(context, argv)
+    return wrap_command(context, argv)

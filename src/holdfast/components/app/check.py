@@ -11,7 +11,7 @@ from holdfast.components.app.spec import (
     container_id_range,
     port_of,
     shard_layers_by_variable,
-    source,
+    source_location,
 )
 from holdfast.components.app.writable import check_writable_paths
 from holdfast.model.fields import quote_input
@@ -104,10 +104,10 @@ def _check_container_ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 
 def _check_code_source(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     options = AppOptions.of(layer)
-    if options.package and source(layer):
+    if options.package and source_location(layer):
         other_key = "source" if options.source else "image"
         return (_problem_at(layer, "package", f"both {other_key} and package are given", "give one of them"),)
-    if not source(layer) and not options.package:
+    if not source_location(layer) and not options.package:
         hint = "source: a directory beside this file"
         return (Problem(("layers", layer.name), "neither source nor package is given", hint),)
     if options.image:

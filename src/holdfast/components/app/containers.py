@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator
 from holdfast.components.app.environment import CA_FILE, container_only_variables, environment_variables
 from holdfast.components.app.spec import (
     IDS_PER_APP,
-    PINNED_ROOT,
     REGISTRY_PASSWORD,
+    SAFE_MOUNT_ROOT,
     AppOptions,
     app_data_dir,
     app_name,
@@ -41,10 +41,10 @@ _CHECK = f"test -e {_CHECKED_FILE} || {{ {PODMAN} system check --repair --force;
 _LOADED_NAME_FILTER = "sed -n 's/^Loaded image[^:]*: //p'"
 
 
-def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
+def container_recipe(layer: Layer, read_file: Callable[[str], str]) -> Recipe:
     """Return the recipe that obtains an application's image. Raises ValueError if its Containerfile is missing."""
     options = AppOptions.of(layer)
-    if options.source and not options.image.endswith(ARCHIVE_SUFFIXES) and not read(options.image):
+    if options.source and not options.image.endswith(ARCHIVE_SUFFIXES) and not read_file(options.image):
         raise ValueError(f"it has no {options.image}")
     # Image layers are saved uncompressed. A server can then recognise the data that it already has.
     save = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_IMAGE_TAG}"
@@ -111,7 +111,7 @@ def container_command(context: Context, name: str, command: str) -> str:
 
 def nosymfollow_mount(layer: Layer) -> str:
     """Return the path at which an application's state folder is mounted with ``nosymfollow``."""
-    return f"{PINNED_ROOT}/{app_name(layer)}/volume"
+    return f"{SAFE_MOUNT_ROOT}/{app_name(layer)}/volume"
 
 
 def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from holdfast.components.app.spec import (
     shard_layers_by_variable,
 )
 from holdfast.model.component import Context
-from holdfast.model.parts import given, literal, value
+from holdfast.model.parts import escape_marks, operator_secret, value_mark
 from holdfast.model.quoting import systemd_value
 from holdfast.model.rotation import Phase, new_value_name
 from holdfast.model.spec import Layer
@@ -66,36 +66,44 @@ def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
 
 def _common_variables(context: Context) -> dict[str, str]:
     options, container_only = AppOptions.of(context.layer), container_only_variables(context.layer)
-    user_variables = {name: literal(text) for name, text in options.environment.items() if name not in container_only}
-    user_variables |= {name: value(generated_secret_name(context.layer, name)) for name in options.secrets}
+    user_variables = {
+        name: escape_marks(text) for name, text in options.environment.items() if name not in container_only
+    }
+    user_variables |= {name: value_mark(generated_secret_name(context.layer, name)) for name in options.secrets}
     # The database engine defines variables such as DB_HOST. The user's own values take precedence.
     return _database_variables(context) | user_variables
 
 
 def _operator_variables(context: Context) -> dict[str, str]:
-    return {name: value(given(context.layer.name, name).name) for name in operator_variable_names(context)}
+    return {
+        name: value_mark(operator_secret(context.layer.name, name).name) for name in operator_variable_names(context)
+    }
 
 
 def operator_variable_names(context: Context) -> tuple[str, ...]:
     """Return the variables whose values an operator has set, with `holdfast secret`."""
-    return tuple(name for name in context.spec.given.get(context.layer.name, ()) if name != REGISTRY_PASSWORD)
+    return tuple(
+        name for name in context.spec.secret_variables.get(context.layer.name, ()) if name != REGISTRY_PASSWORD
+    )
 
 
 def _database_variables(context: Context) -> dict[str, str]:
     """Return the variables with which the application connects to its database, as the engine defines them."""
-    servers, routes = context.bound(SqlTerms), context.bound(LocalSqlTerms)
+    servers, routes = context.bindings_of(SqlTerms), context.bindings_of(LocalSqlTerms)
     if not servers or not routes:
         return {}
     account, terms, route = servers[0].need.account, servers[0].offer.terms, routes[0].offer
-    login = SqlLogin(account, value(terms.secret(account)), route.port, route.terms.replica_port, CA_FILE)
+    login = SqlLogin(account, value_mark(terms.secret(account)), route.port, route.terms.replica_port, CA_FILE)
     if not AppOptions.of(context.layer).database_tls:
         leader_port, replica_port = route.terms.plain_ports
-        login = replace(login, leader_port=leader_port, replica_port=replica_port, authority="")
-    if terms.stand_in and context.spec.rotation is Phase.ACCEPT:
+        login = replace(login, leader_port=leader_port, replica_port=replica_port, ca_file="")
+    if terms.rotation_user and context.spec.rotation is Phase.ACCEPT:
         # The next phase of the rotation changes the account's password before it restarts the application. So the
         # application logs in with a substitute account for now, which already has the new password.
         login = replace(
-            login, stand_in=terms.stand_in(account), password=value(new_value_name(terms.secret(account)))
+            login,
+            rotation_user=terms.rotation_user(account),
+            password=value_mark(new_value_name(terms.secret(account))),
         )
     return dict(terms.environment(login))
 
@@ -104,19 +112,19 @@ def _cache_variables(context: Context) -> dict[str, str]:
     urls = {}
     for name, layer in cache_layers_by_variable(context.spec, context.layer).items():
         terms, port = cache_terms_and_port(context, layer)
-        login = f"{terms.user}:{value(terms.secret)}"
+        login = f"{terms.user}:{value_mark(terms.secret)}"
         urls[name] = f"{terms.scheme}://{login}@127.0.0.1:{port}/0?ssl_ca_certs={CA_FILE}"
     return urls
 
 
 def cache_terms_and_port(context: Context, layer: str) -> tuple[CacheTerms, int]:
     """Return the terms of one of the application's caches, and the local port that routes to it."""
-    server = next(binding for binding in context.bound(CacheTerms) if binding.need.layer == layer)
-    route = next(binding for binding in context.bound(LocalCacheTerms) if binding.need.layer == layer)
+    server = next(binding for binding in context.bindings_of(CacheTerms) if binding.need.layer == layer)
+    route = next(binding for binding in context.bindings_of(LocalCacheTerms) if binding.need.layer == layer)
     return server.offer.terms, route.offer.port
 
 
 def _shard_addresses(context: Context, layer: str) -> str:
     """Return the addresses of a layer's servers. All hosts get the same order, because clients shard keys by it."""
-    bindings = (binding for binding in context.bound(CacheShardTerms) if binding.need.layer == layer)
+    bindings = (binding for binding in context.bindings_of(CacheShardTerms) if binding.need.layer == layer)
     return ",".join(f"{binding.host.address}:{binding.offer.port}" for binding in bindings)

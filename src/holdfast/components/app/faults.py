@@ -51,10 +51,10 @@ def _starve(host: str, layer: Layer) -> Injection:
     starve, undo, limit = (
         shell_argv(script, app_unit(layer), app_name(layer)) for script in (_STARVE, _UNDO_STARVE, _SHOW_LIMIT)
     )
-    return Injection(host, (starve,), (undo,), (Evidence(limit, read_limit),))
+    return Injection(host, (starve,), (undo,), (Evidence(limit, read_memory_limit),))
 
 
-def read_limit(output: Output) -> str:
+def read_memory_limit(output: Output) -> str:
     """Describe the limit of the application's address space (printed in bytes), or return "" if there is none."""
     limit = output.stdout.strip()
     limited = output.exit_code == 0 and limit.isdigit()

@@ -24,7 +24,7 @@ from holdfast.model import memory_budget, programs
 from holdfast.model.component import Context
 from holdfast.model.folders import shared_folder_paths
 from holdfast.model.logs import SENSITIVE_PATH
-from holdfast.model.parts import Effect, File, Package, Part, value
+from holdfast.model.parts import Effect, File, Package, Part, value_mark
 from holdfast.model.recipe import release_directories
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.templates import program_source, render
@@ -124,7 +124,7 @@ def php_parts(context: Context) -> Iterator[Part]:
 
 def _ini_parts(context: Context) -> Iterator[Part]:
     """Yield PHP's ini file, and the extension that stores sessions in the cache, if there is one."""
-    layer, body_max = context.layer, context.spec.entry.max_body_size.upper()
+    layer, body_max = context.layer, context.spec.edge.max_body_size.upper()
     handler, path = _session_storage(context)
     if path:
         yield Package(f"php-{handler}", app_unit(layer), masked=True)
@@ -157,7 +157,7 @@ def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
     return ("sh", "-c", _REFUSE_LINKS, release_directories(install_dir(layer), source.digest)[0], *prefixes)
 
 
-def purge_cache(layer: Layer) -> tuple[str, ...]:
+def purge_cache_command(layer: Layer) -> tuple[str, ...]:
     """Return the command that deletes the pages in WordPress's page cache, or () if there is no such cache.
 
     Plugins also keep rules, scripts and fonts there, and an empty index.html that prevents directory listings. The
@@ -186,7 +186,7 @@ def _session_storage(context: Context) -> tuple[str, str]:
     if not cache_layers:
         return "files", ""
     terms, port = cache_terms_and_port(context, cache_layers["CACHE_URL"])
-    query = f"auth[]={terms.user}&auth[]={value(terms.secret)}&stream[cafile]={CA_FILE}"
+    query = f"auth[]={terms.user}&auth[]={value_mark(terms.secret)}&stream[cafile]={CA_FILE}"
     path = f"tls://127.0.0.1:{port}?{query}&prefix={app_name(context.layer)}:"
     # The extension is named after the URL scheme, without the trailing "s" for TLS.
     return terms.scheme.removesuffix("s"), path

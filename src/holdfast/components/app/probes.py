@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from holdfast.components.app.readings import read_health, read_page, read_single, read_workers
+from holdfast.components.app.readings import read_health, read_page, read_single_workers, read_worker_states
 from holdfast.components.app.spec import DEFAULT_HEALTH_PATH, AppOptions, app_unit, health_check_host, port_of
 from holdfast.components.app.workers import (
     guard_program,
@@ -52,7 +52,7 @@ def _worker_probes(layer: Layer) -> Iterator[Probe]:
     """Yield the probes of workers and jobs, if there are any."""
     if units := tuple(per_host_workers(layer)):
         argv = ("systemctl", "show", "--property=Id,ActiveState,SubState,NRestarts,ExecMainStatus", *units)
-        yield Probe("workers", argv, read_workers, units=units)
+        yield Probe("workers", argv, read_worker_states, units=units)
     if any(single_programs(layer)):
         argv = (guard_program(layer), guard_settings_path(layer), "status")
-        yield Probe("single", argv, read_single, units=(guard_unit_name(layer),))
+        yield Probe("single", argv, read_single_workers, units=(guard_unit_name(layer),))

@@ -58,7 +58,7 @@ def read_page(output: Output, host_header: str, path: str) -> Reading:
     return replace(reading, reason=reading.reason.replace("its health path", "its page"))
 
 
-def read_workers(output: Output) -> Reading:
+def read_worker_states(output: Output) -> Reading:
     """Read systemd's states of the workers that run on every host."""
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=f"systemd does not answer: {output.stderr.strip()}")
@@ -67,7 +67,7 @@ def read_workers(output: Output) -> Reading:
     return Reading(State.DEGRADED if problems else State.OK, reason=problems)
 
 
-def read_single(output: Output) -> Reading:
+def read_single_workers(output: Output) -> Reading:
     """Read which host runs the single workers and jobs, their states there, and each job's last result."""
     if output.exit_code:
         return Reading(
@@ -82,7 +82,11 @@ def read_single(output: Output) -> Reading:
     problems, warnings = "; ".join(_stopped_workers(status["units"])), by_code(_job_warnings(status["jobs"]))
     busy = {f"job {name}": float(limit_s) for name, limit_s in status.get("busy", {}).items()}
     return Reading(
-        State.DEGRADED if problems else State.OK, role="workers", reason=problems, warnings=warnings, busy=busy
+        State.DEGRADED if problems else State.OK,
+        role="workers",
+        reason=problems,
+        warnings=warnings,
+        restart_waits_s=busy,
     )
 
 

@@ -115,7 +115,7 @@ def _is_only_mentioned(text: str, position: int) -> bool:
 
 def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[SourceProblem]:
     """Yield the directives for PHP or Apache in a file that are ignored or harmful."""
-    limit = spec.entry.max_body_size
+    limit = spec.edge.max_body_size
     is_writable = any(name.startswith(f"{folder}/") for folder in AppOptions.of(layer).files)
     if is_writable:
         for line in htaccess.parse_directives(text):
@@ -131,15 +131,15 @@ def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterato
         if setting.name in htaccess.MANAGED_SETTINGS:
             yield (
                 name,
-                setting.number,
+                setting.line_number,
                 f"{setting.name} is ignored: the cluster takes care of that",
                 "remove the line",
             )
-        elif setting.partial:
-            yield name, setting.number, f"{setting.name} is ignored inside a section", "move the line out of it"
+        elif setting.is_conditional:
+            yield name, setting.line_number, f"{setting.name} is ignored inside a section", "move the line out of it"
         elif setting.name == "upload_max_filesize" and 0 < _parse_size(limit) < _parse_size(setting.value):
             message = f"the site allows uploads of {setting.value}, but the edge only {limit}"
-            yield name, setting.number, message, f"give the edge max_body_size: {setting.value.lower()}"
+            yield name, setting.line_number, message, f"give the edge max_body_size: {setting.value.lower()}"
 
 
 def _parse_size(size: str) -> int:

@@ -31,7 +31,7 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     # Assume that a PHP site uses sessions even if no file starts one: a framework does so in code that only the build
     # fetches. WordPress is the exception, because it keeps logins in cookies.
     is_wordpress = any(posixpath.basename(name) in ("wp-config.php", "wp-load.php") for name in tree.names)
-    is_reported = any(finding.what == LOCAL_SESSIONS for finding in site_findings)
+    is_reported = any(finding.message == LOCAL_SESSIONS for finding in site_findings)
     has_code = options.build or any(name.endswith(".php") for name in (*tree.names, *tree.links))
     if options.php and has_code and not (is_wordpress or is_reported) and (remedy := session_remedy(spec, layer)):
         yield Finding(LOCAL_SESSIONS, location, remedy)

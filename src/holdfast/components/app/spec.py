@@ -7,18 +7,18 @@ from pydantic import Field
 from holdfast.model.domains import requestable_names
 from holdfast.model.fields import (
     Command,
+    DocumentRoot,
     Duration,
     PackageName,
     Section,
     ShellCommand,
-    SiteFolder,
     Text,
     UrlPath,
     Variable,
     matching,
 )
 from holdfast.model.folders import shared_folder_paths
-from holdfast.model.spec import Host, Layer, ShardedOptions, SiteOptions, Spec
+from holdfast.model.spec import ApplicationOptions, Host, Layer, ShardedOptions, Spec
 
 PathPrefix = Annotated[
     str, matching(r"(/(?!\.{1,2}(/|$))[A-Za-z0-9._~-]+)+", "a path such as /wiki, without a / at its end")
@@ -55,7 +55,7 @@ Calendar = Annotated[str, matching(r"[A-Za-z0-9*:/,.~ -]+", "a time such as 03:0
 # The value of ``database`` for an application that needs none.
 NO_DATABASE = "none"
 # Root bind-mounts the data folders of applications here, where an application cannot replace them with symlinks.
-PINNED_ROOT = "/run/app-folders"
+SAFE_MOUNT_ROOT = "/run/app-folders"
 
 
 class Worker(Section):
@@ -89,7 +89,7 @@ class Job(Section):
     )
 
 
-class AppOptions(SiteOptions):
+class AppOptions(ApplicationOptions):
     """Options of an application: any program that speaks HTTP."""
 
     path: PathPrefix = Field(
@@ -117,7 +117,7 @@ class AppOptions(SiteOptions):
         default="",
         description="Command to run. It is split into words, but not run by a shell. Optional with an image.",
     )
-    php: SiteFolder = Field(
+    php: DocumentRoot = Field(
         default="",
         description="Document root of a PHP site (public, or . for all); replaces command. With a package, an "
         "absolute path (/usr/share/wordpress).",
@@ -249,7 +249,7 @@ def environment_file(layer: Layer) -> str:
 
 def working_dir(layer: Layer) -> str:
     """Return the directory in which an application runs."""
-    return f"{install_dir(layer)}/current" if source(layer) else app_data_dir(layer)
+    return f"{install_dir(layer)}/current" if source_location(layer) else app_data_dir(layer)
 
 
 def local_data_folders(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -272,7 +272,7 @@ def container_id_range(layer: Layer) -> tuple[int, int]:
 
 def is_awaiting_import(spec: Spec, layer: Layer) -> bool:
     """Return whether an application still waits for its import."""
-    return AppOptions.of(layer).closed_until_import and layer.name not in spec.imported
+    return AppOptions.of(layer).closed_until_import and layer.name not in spec.imported_layers
 
 
 def health_check_host(spec: Spec, layer: Layer, host: Host) -> str:
@@ -281,13 +281,13 @@ def health_check_host(spec: Spec, layer: Layer, host: Host) -> str:
     This is a name that visitors use, if one is known, because some applications refuse all other names.
     """
     names = requestable_names(AppOptions.of(layer).domains)
-    return next(iter(names), "") or spec.entry.visitor_host_header or f"{host.address}:{port_of(layer)}"
+    return next(iter(names), "") or spec.edge.visitor_host_header or f"{host.address}:{port_of(layer)}"
 
 
-def shard_layers_by_variable(spec: Spec, site: Layer) -> dict[str, str]:
+def shard_layers_by_variable(spec: Spec, app_layer: Layer) -> dict[str, str]:
     """Map each variable that lists the servers of a sharded cache to that cache's layer."""
     sharded = (layer.name for layer in spec.of_kind("cache") if isinstance(layer.options, ShardedOptions))
-    used = (name for name in sharded if AppOptions.of(site).uses(name))
+    used = (name for name in sharded if AppOptions.of(app_layer).uses_cache(name))
     return {f"{name.upper().replace('-', '_')}_SERVERS": name for name in used}
 
 
@@ -298,12 +298,12 @@ def cache_layers_by_variable(spec: Spec, layer: Layer) -> dict[str, str]:
     return {"CACHE_URL": cache_layers[0].name, **variables} if cache_layers else {}
 
 
-def source(layer: Layer) -> str:
+def source_location(layer: Layer) -> str:
     """Return the application's source directory or the URL of its image; "" for a package."""
     options = AppOptions.of(layer)
     return options.source or (f"docker://{options.image}" if options.image else "")
 
 
-def files(layer: Layer) -> dict[str, str]:
+def settings_files(layer: Layer) -> dict[str, str]:
     """Return the user's configuration files for a package, keyed by their option."""
     return {f"settings.{path}": local_file for path, local_file in AppOptions.of(layer).settings.items()}

@@ -13,7 +13,7 @@ from holdfast.components.app.php import SOCKET_DIR, php_mounts
 from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
 from holdfast.components.app.shared_folders import folder_wait_program, merge_command
 from holdfast.components.app.spec import (
-    PINNED_ROOT,
+    SAFE_MOUNT_ROOT,
     AppOptions,
     app_data_dir,
     app_name,
@@ -25,11 +25,11 @@ from holdfast.components.app.spec import (
 )
 from holdfast.components.app.writable import scratch_folders, writable_mounts
 from holdfast.model.component import Context
-from holdfast.model.folders import ROOT
-from holdfast.model.parts import File, literal
+from holdfast.model.folders import MOUNT_ROOT
+from holdfast.model.parts import File, escape_marks
 from holdfast.model.quoting import systemd_word
 from holdfast.model.recipe import split_release_name
-from holdfast.model.site_state import GATE, IN_CHARGE
+from holdfast.model.site_state import GATE_PROGRAM, IN_CHARGE
 from holdfast.model.spec import Layer
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
@@ -74,7 +74,7 @@ def render_app_unit(context: Context, name: str, command: str, **overrides: obje
         # Only the units of workers and jobs have an "owner". They must wait until their site is in charge.
         # A web server need not wait: at the standby site it gets no requests, and so does nothing.
         stop_s = float(str(overrides["stop_s"]))
-        command = f"{GATE} {stop_s + SWITCH_NOTICE_S if 'single' in overrides else 0:g} {stop_s:g} {command}"
+        command = f"{GATE_PROGRAM} {stop_s + SWITCH_NOTICE_S if 'single' in overrides else 0:g} {stop_s:g} {command}"
     title = f"The application{'' if layer.name == 'app' else f' {layer.name}'} (by Holdfast)"
     # The pause between restarts is short: a web server may exit while its database is down, and visitors wait.
     defaults = {"title": title, "stop_s": 10, "pause_max": "10s", "ended": exit_hook_path(layer)}
@@ -91,11 +91,11 @@ def render_app_unit(context: Context, name: str, command: str, **overrides: obje
         pins=_safe_mount_paths(context),
         pin=_mount_program(layer),
         shared=folder_wait_program(context),
-        shared_by=[binding.offer.terms.unit for binding in context.bound(SharedFolderTerms)],
-        shared_root=ROOT,
+        shared_by=[binding.offer.terms.unit for binding in context.bindings_of(SharedFolderTerms)],
+        shared_root=MOUNT_ROOT,
         sites=bool(context.spec.sites),
         merge=merge_command(context),
-        command=literal(quote_for_systemd(command)),
+        command=escape_marks(quote_for_systemd(command)),
         directory=working_dir(layer),
         release=working_dir(layer) if source else "",
         environment=environment_file(layer),
@@ -112,7 +112,7 @@ def ports_drop_in(context: Context, name: str) -> File:
 
     It is a separate file that applies from the next start, so adding a layer does not restart all applications.
     """
-    other_ports = [port for port in context.outgoing.ports if port != port_of(context.layer)]
+    other_ports = [port for port in context.egress.ports if port != port_of(context.layer)]
     return File(f"/etc/systemd/system/{name}.d/ports.conf", render(__package__, "ports.conf.j2", ports=other_ports))
 
 
@@ -128,11 +128,11 @@ def render_runner_script(context: Context) -> str:
     template_vars |= {"pin": _mount_program(layer)}
     if AppOptions.of(layer).image:
         template_vars["volume_check"] = shlex.join(volume_check_command(layer))
-        options = literal(" ".join(container_options(context)))
+        options = escape_marks(" ".join(container_options(context)))
         return render(
             __package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK_UNIT, **template_vars
         )
-    template_vars |= {"shared": folder_wait_program(context), "shared_root": ROOT, "sandbox": SANDBOX}
+    template_vars |= {"shared": folder_wait_program(context), "shared_root": MOUNT_ROOT, "sandbox": SANDBOX}
     mount_pairs = _mounts(context, "$directory")
     return render(
         __package__,
@@ -157,7 +157,7 @@ def _safe_mount_paths(context: Context) -> dict[str, str]:
     data_prefix = f"{app_data_dir(layer)}/"
     inner_folders = (folder for folder, _ in _mounts(context, "") if folder.startswith(data_prefix))
     return {
-        folder: f"{PINNED_ROOT}/{app_name(layer)}/{folder.removeprefix(data_prefix).replace('/', '+')}.d"
+        folder: f"{SAFE_MOUNT_ROOT}/{app_name(layer)}/{folder.removeprefix(data_prefix).replace('/', '+')}.d"
         for folder in inner_folders
     }
 
@@ -166,10 +166,10 @@ def _mount_program(layer: Layer) -> str:
     return f"/usr/local/lib/holdfast/{app_name(layer)}-mounts"
 
 
-def pin_program_parts(context: Context) -> tuple[File, ...]:
+def mount_program_parts(context: Context) -> tuple[File, ...]:
     """Return the program that bind-mounts the application's folders below `SAFE_MOUNT_ROOT`, if it has any."""
     layer, safe_paths = context.layer, _safe_mount_paths(context)
-    template_vars = {"name": app_name(layer), "pinned": f"{PINNED_ROOT}/{app_name(layer)}"}
+    template_vars = {"name": app_name(layer), "pinned": f"{SAFE_MOUNT_ROOT}/{app_name(layer)}"}
     if AppOptions.of(layer).image:
         volume_vars = {
             "own": app_data_dir(layer),

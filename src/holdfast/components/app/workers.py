@@ -11,8 +11,8 @@ from holdfast.components.app.spec import AppOptions, Job, Worker, app_name, app_
 from holdfast.components.app.units import ports_drop_in, render_app_unit
 from holdfast.model.component import Binding, Context, Need
 from holdfast.model.fields import duration_seconds
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value
-from holdfast.model.programs import digest
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
+from holdfast.model.programs import program_digest
 from holdfast.model.spec import Layer
 from holdfast.model.templates import program_source, render
 from holdfast.model.terms import LockTerms
@@ -139,7 +139,7 @@ def guard_parts(context: Context) -> Iterator[Part]:
         "endpoints": [f"{broker.host.address}:{broker.offer.port}" for broker in _brokers_local_first(context)],
         "target": target_name(layer),
         # The guard restarts when a module that it imports changes.
-        "program": digest((guard_file,)),
+        "program": program_digest((guard_file,)),
         "units": [*units, *(service_name(layer, "job", name) for name in jobs)],
         "jobs": {name: _job_settings(layer, name, job) for name, job in jobs.items()},
     }
@@ -189,8 +189,8 @@ def _certificates(host: str, folder: str) -> Iterator[Part]:
     yield Directory(folder, mode=0o700)
     for name, content in names.items():
         # The guard reads these files again for each connection, so a change needs no restart.
-        yield File(f"{folder}/{name}", value(content), mode=0o600, sensitive=name.endswith("key"))
+        yield File(f"{folder}/{name}", value_mark(content), mode=0o600, sensitive=name.endswith("key"))
 
 
 def _brokers_local_first(context: Context) -> list[Binding[LockTerms]]:
-    return sorted(context.bound(LockTerms), key=lambda broker: broker.host != context.host)
+    return sorted(context.bindings_of(LockTerms), key=lambda broker: broker.host != context.host)

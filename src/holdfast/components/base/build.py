@@ -17,9 +17,9 @@ from holdfast.model.parts import (
     Unit,
     running_unit,
     systemd_drop_in,
-    value,
+    value_mark,
 )
-from holdfast.model.programs import host_library, launcher
+from holdfast.model.programs import host_library, launcher_file
 from holdfast.model.spec import Host
 from holdfast.model.ssh import Ssh
 from holdfast.model.templates import program_source, render
@@ -72,7 +72,7 @@ def _memory_parts(context: Context) -> tuple[Part, ...]:
     A change restarts nothing: engines read the file when they start.
     """
     claims = json.dumps(memory_claims(context.spec, context.host.name), indent=2) + "\n"
-    return (File(CLAIMS_FILE, claims, early=True), launcher("memory", "holdfast.host.memory "))
+    return (File(CLAIMS_FILE, claims, early=True), launcher_file("memory", "holdfast.host.memory "))
 
 
 def _operator_key_parts(ssh: Ssh) -> tuple[Part, ...]:
@@ -80,7 +80,7 @@ def _operator_key_parts(ssh: Ssh) -> tuple[Part, ...]:
         return ()
     keys = "".join(f"{key} {name}\n" for name, key in ssh.operators.items())
     return (
-        File(KEYS, keys + value(LAB_KEY)),
+        File(KEYS, keys + value_mark(LAB_KEY)),
         File(OPERATORS, program_source(__package__, "operators"), mode=0o755),
         Step(
             f"SSH keys of {', '.join(ssh.operators)} only",
@@ -92,7 +92,7 @@ def _operator_key_parts(ssh: Ssh) -> tuple[Part, ...]:
 
 def _hosts_file_parts(hosts: tuple[Host, ...]) -> tuple[Part, ...]:
     """Return the hosts file, and the unit that restores it at each boot."""
-    text = render(__package__, "hosts.j2", hosts=hosts, own=value(OWN_NAMES))
+    text = render(__package__, "hosts.j2", hosts=hosts, own=value_mark(OWN_NAMES))
     unit = render(__package__, "hosts.service.j2", hosts=HOSTS, copy=HOSTS_COPY)
     return (File(HOSTS_COPY, text), File(HOSTS, text), *running_unit("holdfast-hosts.service", unit))
 

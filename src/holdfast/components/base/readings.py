@@ -34,7 +34,9 @@ def read_host(output: Output) -> Reading:
         # Failed units alone are a minor problem: if customers need a unit, its own member reports the failure.
         minor_units = tuple(facts["failed"].split()) if problems == [failed_units] else ()
         remedy = _FULL_DISK_REMEDY if full_disks else ""
-        return Reading(State.DEGRADED, reason="; ".join(problems), facts=facts, remedy=remedy, minor=minor_units)
+        return Reading(
+            State.DEGRADED, reason="; ".join(problems), facts=facts, remedy=remedy, minor_failed_units=minor_units
+        )
     return Reading(
         State.OK,
         "",

@@ -3,7 +3,7 @@
 from holdfast.model.diagnosis import Rank, Symptom
 
 SYMPTOMS = (
-    Symptom(Rank.MACHINE, r"^Journal started", "", unit="systemd-journald.service", is_host=True),
+    Symptom(Rank.MACHINE, r"^Journal started", "", unit="systemd-journald.service", reports_silent_host=True),
     Symptom(
         Rank.MACHINE,
         # Match only messages that report a measured full disk. When a host repeats another host's message, it puts

@@ -7,7 +7,7 @@ from holdfast.model.contract import Component, Monitoring
 component = Component(
     name="dashboard",
     purpose="shows the cluster's health on one page",
-    beside="metrics",
+    beside_kind="metrics",
     vital=False,
     place=place,
     declare=declare,

@@ -17,9 +17,9 @@ from holdfast.model.parts import (
     Secret,
     User,
     running_unit,
-    value,
+    value_mark,
 )
-from holdfast.model.programs import LIBRARY, package
+from holdfast.model.programs import LIBRARY, program_parts
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import AlertsTerms, LogStoreTerms, MetricsStoreTerms, PageTerms, Terms
@@ -29,8 +29,8 @@ NAME = "dashboard"
 LOCAL_PORT = 8442
 FOLDER = f"/etc/{NAME}"
 SERVICE, SOCKET = f"{NAME}.service", f"{NAME}.socket"
-CERTIFICATE, SESSIONS = f"pki/{NAME}", f"{NAME}/sessions"
-STATIC = ("index.html", "login.html", "page.css", "page.js")
+CERTIFICATE, SESSION_KEY_SECRET = f"pki/{NAME}", f"{NAME}/sessions"
+STATIC_FILES = ("index.html", "login.html", "page.css", "page.js")
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -57,10 +57,10 @@ def web_console(context: Context) -> WebConsole:
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Declare needs for the monitoring services that the page queries. None of them has to start first."""
     needs = (
-        Need("metrics-store", first=False),
-        Need("alerts", first=False),
-        Need("log-store", first=False, optional=True),
-        Need("metrics", first=False, flow=False),
+        Need("metrics-store", starts_first=False),
+        Need("alerts", starts_first=False),
+        Need("log-store", starts_first=False, optional=True),
+        Need("metrics", starts_first=False, connects=False),
     )
     offers = (Offer(PageTerms(), PAGE_PORT, public=True),) if page_of(layer).public else ()
     return Declaration(offers, needs, ports=(LOCAL_PORT,), identities=("metrics",))
@@ -74,17 +74,19 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("libjs-chart.js"),
         User(NAME),
         Directory(FOLDER),
-        _restarting_file(f"{FOLDER}/ca.crt", value("pki/ca.crt")),
-        _private_file("client.pem", f"{value(f'pki/metrics/{host}.crt')}\n{value(f'pki/metrics/{host}.key')}\n"),
+        _restarting_file(f"{FOLDER}/ca.crt", value_mark("pki/ca.crt")),
+        _private_file(
+            "client.pem", f"{value_mark(f'pki/metrics/{host}.crt')}\n{value_mark(f'pki/metrics/{host}.key')}\n"
+        ),
         *(_certificate_parts(context) if page.public else ()),
-        Secret(SESSIONS, length=48),
+        Secret(SESSION_KEY_SECRET, length=48),
         *(Secret(password_secret_name(user), length=24) for user in page.users),
         _private_file("settings.json", _settings_json(context, page)),
         # These files hold no secrets. They are private only so that plans do not show their long diffs.
-        _private_file("topology.svg", value(PICTURE)),
-        _private_file("runbook.html", value(RUNBOOK)),
-        *package(__package__, NAME, unit=SOCKET, effect=Effect.RESTART),
-        *(_restarting_file(f"{LIBRARY}/{NAME}/{name}", render(__package__, f"{name}.j2")) for name in STATIC),
+        _private_file("topology.svg", value_mark(PICTURE)),
+        _private_file("runbook.html", value_mark(RUNBOOK)),
+        *program_parts(__package__, NAME, unit=SOCKET, effect=Effect.RESTART),
+        *(_restarting_file(f"{LIBRARY}/{NAME}/{name}", render(__package__, f"{name}.j2")) for name in STATIC_FILES),
         *_unit_parts(page),
     )
 
@@ -100,35 +102,35 @@ def _restarting_file(path: str, content: str) -> File:
 def _certificate_parts(context: Context) -> Iterable[Part]:
     """Yield the page's certificate, which is valid for each of its hosts and for the floating address."""
     spec = context.spec
-    floating_addresses = (spec.entry.vip,) if spec.entry.vip else ()
+    floating_addresses = (spec.edge.vip,) if spec.edge.vip else ()
     hosts = place(spec, context.layer)
     addresses = (*floating_addresses, *(spec.host(name).address for name in hosts))
-    yield Certificate(CERTIFICATE, spec.name, (*hosts, *spec.domains), addresses, browsers=True)
-    yield _private_file("page.pem", f"{value(f'{CERTIFICATE}.crt')}\n{value(f'{CERTIFICATE}.key')}\n")
+    yield Certificate(CERTIFICATE, spec.name, (*hosts, *spec.domains), addresses, for_browsers=True)
+    yield _private_file("page.pem", f"{value_mark(f'{CERTIFICATE}.crt')}\n{value_mark(f'{CERTIFICATE}.key')}\n")
 
 
 def _settings_json(context: Context, page: Page) -> str:
     """Return the settings as JSON: what the page shows, and which servers it queries, local ones first."""
 
     def servers(kind: type[Terms]) -> list[str]:
-        bindings = sorted(context.bound(kind), key=lambda binding: binding.host != context.host)
+        bindings = sorted(context.bindings_of(kind), key=lambda binding: binding.host != context.host)
         return [f"{binding.host.name}:{binding.offer.port}" for binding in bindings]
 
     # All servers of a kind offer the same terms.
-    metrics = {binding.offer.port: binding.offer.terms for binding in context.bound(MetricsTerms)}.values()
-    stores = context.bound(LogStoreTerms)
+    metrics = {binding.offer.port: binding.offer.terms for binding in context.bindings_of(MetricsTerms)}.values()
+    stores = context.bindings_of(LogStoreTerms)
     settings = {
         "cluster": context.spec.name,
         "hosts": {host.name: host.zone for host in context.spec.hosts},
         "figures": servers(MetricsStoreTerms),
         "alerts": servers(AlertsTerms),
-        "receiver": context.bound(AlertsTerms)[0].offer.terms.receiver,
+        "receiver": context.bindings_of(AlertsTerms)[0].offer.terms.receiver,
         "logs": {"servers": servers(LogStoreTerms), "user": stores[0].offer.terms.user} if stores else {},
-        "log_password": value(stores[0].offer.terms.secret) if stores else "",
+        "log_password": value_mark(stores[0].offer.terms.secret) if stores else "",
         "charts": [[chart.title, chart.unit, chart.expression] for terms in metrics for chart in terms.charts],
-        "limits": [[limit.what, limit.used] for terms in metrics for limit in terms.limits],
-        "users": {user: value(password_secret_name(user)) for user in page.users},
-        "sessions": value(SESSIONS),
+        "limits": [[limit.title, limit.usage_expression] for terms in metrics for limit in terms.limits],
+        "users": {user: value_mark(password_secret_name(user)) for user in page.users},
+        "sessions": value_mark(SESSION_KEY_SECRET),
     }
     return json.dumps(settings, indent=1, ensure_ascii=False) + "\n"
 

@@ -7,7 +7,7 @@ from holdfast.model.contract import Component
 component = Component(
     name="dehydrated",
     purpose="gets a certificate that every browser trusts",
-    beside="edge",
+    beside_kind="edge",
     vital=False,
     place=place,
     declare=declare,

@@ -14,21 +14,21 @@ from holdfast.model.parts import (
     Part,
     Secret,
     Step,
-    literal,
+    escape_marks,
     running_unit,
-    value,
+    value_mark,
 )
-from holdfast.model.programs import LIBRARY, launcher, package, shared_modules
+from holdfast.model.programs import LIBRARY, launcher_file, program_parts, shared_modules
 from holdfast.model.quoting import quote_shell
-from holdfast.model.spec import EntryOptions, Host, Layer, Spec
+from holdfast.model.spec import EdgeOptions, Host, Layer, Spec
 from holdfast.model.templates import render
-from holdfast.model.terms import EntryTerms, PublicCertificateTerms
+from holdfast.model.terms import EdgeTerms, PublicCertificateTerms
 
 # The certificate that visitors see. Until a public one is issued, it links to the one from the cluster's own CA.
 FOLDER = "/etc/holdfast/public"
 CERTIFICATE, KEY = f"{FOLDER}/edge.crt", f"{FOLDER}/edge.key"
-STATE = "/var/lib/dehydrated"
-CHALLENGES, FAILURE_FILE = f"{STATE}/challenges", f"{STATE}/failure"
+STATE_DIR = "/var/lib/dehydrated"
+CHALLENGES_DIR, FAILURE_FILE = f"{STATE_DIR}/challenges", f"{STATE_DIR}/failure"
 CONFIG = "/etc/dehydrated/holdfast.sh"
 ACME_FOLDER = "/etc/holdfast/acme"
 SETTINGS, DNS_KEY = f"{ACME_FOLDER}/settings.json", f"{ACME_FOLDER}/dns.key"
@@ -41,31 +41,31 @@ SECRET = "edge/acme-dns"  # noqa: S105
 
 def place(_spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return every edge host if the cluster file has an ACME mail address: any of them may have to order."""
-    return layer.hosts if EntryOptions.of(layer).acme else ()
+    return layer.hosts if EdgeOptions.of(layer).acme else ()
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Offer the certificate to the edge on this host, and share it with the edge hosts of both sites."""
-    terms = PublicCertificateTerms(certificate=CERTIFICATE, key=KEY, challenges=CHALLENGES)
-    entry = Need("entry", scope="here", first=False, flow=False)
+    terms = PublicCertificateTerms(certificate=CERTIFICATE, key=KEY, challenges=CHALLENGES_DIR)
+    entry = Need("entry", scope="here", starts_first=False, connects=False)
     peer = Peer(PORT, "the public certificate", between_sites=True)
     return Declaration((Offer(terms, PORT),), (entry,), (peer,), identities=(PURPOSE,))
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
-    options = EntryOptions.of(context.layer)
-    text = literal(json.dumps(settings(context), indent=1) + "\n")
-    text = text.replace('"generation": ""', f'"generation": "{value(GENERATION)}"')
+    options = EdgeOptions.of(context.layer)
+    text = escape_marks(json.dumps(make_settings(context), indent=1) + "\n")
+    text = text.replace('"generation": ""', f'"generation": "{value_mark(GENERATION)}"')
     exists_check = ("test", "-e", CERTIFICATE, "-o", "-L", CERTIFICATE)
     return (
         *map(Package, ("dehydrated", "openssl", "python3")),
-        *map(Directory, ("/etc/dehydrated", STATE, CHALLENGES, FOLDER)),
+        *map(Directory, ("/etc/dehydrated", STATE_DIR, CHALLENGES_DIR, FOLDER)),
         Directory(ACME_FOLDER, mode=0o700),
         *_identity_parts(context.host),
-        *package(__package__, PACKAGE),
+        *program_parts(__package__, PACKAGE),
         *shared_modules("holdfast.model.domains"),
-        launcher(NAME, f"{PACKAGE} {SETTINGS} "),
+        launcher_file(NAME, f"{PACKAGE} {SETTINGS} "),
         *(_dns_parts(options.acme_dns) if options.acme_dns else ()),
         File(CONFIG, _render_config(options)),
         _renewal_trigger_file(SETTINGS, text),
@@ -74,11 +74,11 @@ def build(context: Context) -> tuple[Part, ...]:
     )
 
 
-def settings(context: Context) -> dict[str, object]:
+def make_settings(context: Context) -> dict[str, object]:
     """Return the JSON form of the program's `AcmeSettings`."""
-    spec, options = context.spec, EntryOptions.of(context.layer)
-    edge, dns = context.bound(EntryTerms)[0].offer.terms, options.acme_dns
-    hosts = (*context.peers, *map(spec.host, spec.other.hosts_of("edge") if spec.other else ()))
+    spec, options = context.spec, EdgeOptions.of(context.layer)
+    edge, dns = context.bindings_of(EdgeTerms)[0].offer.terms, options.acme_dns
+    hosts = (*context.peers, *map(spec.host, spec.other_site.hosts_of("edge") if spec.other_site else ()))
     return {
         "host": context.host.name,
         "peers": {host.name: host.address for host in hosts if host != context.host},
@@ -88,7 +88,7 @@ def settings(context: Context) -> dict[str, object]:
         "authority": options.acme_server,
         "generation": "",
         "config": CONFIG,
-        "state": STATE,
+        "state": STATE_DIR,
         "edge": {
             "unit": edge.unit,
             "certificate": CERTIFICATE,
@@ -100,27 +100,27 @@ def settings(context: Context) -> dict[str, object]:
     }
 
 
-def _render_config(options: EntryOptions) -> str:
+def _render_config(options: EdgeOptions) -> str:
     variables = {
-        "mail": literal(quote_shell(options.acme)),
-        "server": literal(quote_shell(options.acme_server or "letsencrypt")),
+        "mail": escape_marks(quote_shell(options.acme)),
+        "server": escape_marks(quote_shell(options.acme_server or "letsencrypt")),
     }
     hook = HOOK if options.acme_dns else ""
-    return render(__package__, "config.sh.j2", state=STATE, challenges=CHALLENGES, hook=hook, **variables)
+    return render(__package__, "config.sh.j2", state=STATE_DIR, challenges=CHALLENGES_DIR, hook=hook, **variables)
 
 
 def _identity_parts(host: Host) -> Iterator[Part]:
-    yield File(f"{ACME_FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt"))
-    yield File(f"{ACME_FOLDER}/host.crt", value(f"pki/{PURPOSE}/{host.name}.crt"))
-    yield File.private(f"{ACME_FOLDER}/host.key", value(f"pki/{PURPOSE}/{host.name}.key"), "root")
+    yield File(f"{ACME_FOLDER}/ca.crt", value_mark(f"pki/ca/{PURPOSE}.crt"))
+    yield File(f"{ACME_FOLDER}/host.crt", value_mark(f"pki/{PURPOSE}/{host.name}.crt"))
+    yield File.private(f"{ACME_FOLDER}/host.key", value_mark(f"pki/{PURPOSE}/{host.name}.key"), "root")
 
 
 def _dns_parts(dns: AcmeDns) -> Iterator[Part]:
     yield from map(Package, dict.fromkeys(("bind9-dnsutils", *dns.packages)))
     if dns.key:
         yield Secret(SECRET, file=dns.key)
-    yield _renewal_trigger_file(DNS_KEY, value(SECRET) if dns.key else "", sensitive=True)
-    yield launcher(f"{NAME}-hook", f"{PACKAGE} {SETTINGS} hook ")
+    yield _renewal_trigger_file(DNS_KEY, value_mark(SECRET) if dns.key else "", sensitive=True)
+    yield launcher_file(f"{NAME}-hook", f"{PACKAGE} {SETTINGS} hook ")
 
 
 def _renewal_trigger_file(path: str, content: str, sensitive: bool = False) -> File:
@@ -130,7 +130,7 @@ def _renewal_trigger_file(path: str, content: str, sensitive: bool = False) -> F
 
 def _unit_parts(host: Host) -> Iterator[Part]:
     for unit, template in ((SERVICE, "acme.service.j2"), (f"{NAME}-peers@.service", "peers@.service.j2")):
-        text = render(__package__, template, program=PROGRAM, writable=(STATE, FOLDER))
+        text = render(__package__, template, program=PROGRAM, writable=(STATE_DIR, FOLDER))
         yield File(f"/etc/systemd/system/{unit}", text)
     socket = render(__package__, "peers.socket.j2", address=host.address, port=PORT)
     yield from running_unit(f"{NAME}-peers.socket", socket)

@@ -1,7 +1,7 @@
 """The probe for whether visitors get a publicly trusted certificate."""
 
 from holdfast.components.dehydrated.build import CERTIFICATE, FAILURE_FILE, SERVICE
-from holdfast.components.dehydrated.readings import read_public
+from holdfast.components.dehydrated.readings import read_certificate_status
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
@@ -12,4 +12,4 @@ _PROBE_SCRIPT = f"readlink {CERTIFICATE} | grep -q / && echo own; cat {FAILURE_F
 
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return a probe that reports which certificate is installed, and why the last renewal failed."""
-    return (Probe("public", ("sh", "-c", _PROBE_SCRIPT), read_public, units=(SERVICE,)),)
+    return (Probe("public", ("sh", "-c", _PROBE_SCRIPT), read_certificate_status, units=(SERVICE,)),)

@@ -6,7 +6,7 @@ from holdfast.model.warnings import Code
 _RETRY_REMEDY = "it is tried again every hour; systemctl start edge-acme on that host does so now"
 
 
-def read_public(output: Output) -> Reading:
+def read_certificate_status(output: Output) -> Reading:
     """Read the probe's output.
 
     Its first line is ``own`` if the cluster's own CA signed the certificate. The rest is the last renewal's error.

@@ -18,15 +18,15 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(
-        data=lambda context: (data_folder(context),),
-        disposable=lambda context: (data_folder(context),),
+        data_folders=lambda context: (data_folder(context),),
+        disposable_folders=lambda context: (data_folder(context),),
         replicated=True,
         survive=survive,
         expel=expel,
     ),
     rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
     # The leader is restarted last: each restart of a leader causes an election, so there is one instead of three.
-    leading=Leading(roles=("leader",), violations=violations, irreplaceable=irreplaceable),
+    leading=Leading(roles=("leader",), violations=violations, irreplaceable_reason=irreplaceable),
     drills=Drills(faults=faults),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
 )

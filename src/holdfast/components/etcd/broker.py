@@ -7,8 +7,8 @@ import json
 from collections.abc import Iterator
 
 from holdfast.model.component import Context
-from holdfast.model.parts import Directory, File, Part, running_unit, value
-from holdfast.model.programs import LIBRARY, digest
+from holdfast.model.parts import Directory, File, Part, running_unit, value_mark
+from holdfast.model.programs import LIBRARY, program_digest
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.templates import program_source, render
 from holdfast.model.terms import LockTerms
@@ -25,7 +25,7 @@ def client_layers(spec: Spec) -> tuple[Layer, ...]:
 def broker_parts(context: Context, member: str, member_tls: str) -> Iterator[Part]:
     """Yield the broker's parts for one host. A change to them never restarts etcd.
 
-    ``member`` is the endpoint of the local etcd member, and ``member_tls`` the folder with the certificates for it.
+    ``member`` is the endpoint of the local etcd member, and ``etcd_tls_folder`` the folder with the certificates for it.
     """
     spec, certificate_secret = context.spec, f"pki/{PURPOSE}/{context.host.name}"
     if not client_layers(spec):
@@ -41,13 +41,13 @@ def broker_parts(context: Context, member: str, member_tls: str) -> Iterator[Par
     yield program_file
     yield Directory(FOLDER)
     # The broker picks up changes to these files without a restart.
-    yield File(f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt"))
-    yield File(f"{FOLDER}/host.crt", value(f"{certificate_secret}.crt"))
-    yield File.private(f"{FOLDER}/host.key", value(f"{certificate_secret}.key"), "etcd")
+    yield File(f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{PURPOSE}.crt"))
+    yield File(f"{FOLDER}/host.crt", value_mark(f"{certificate_secret}.crt"))
+    yield File.private(f"{FOLDER}/host.key", value_mark(f"{certificate_secret}.key"), "etcd")
     yield File(f"{FOLDER}/settings.json", json.dumps(settings, indent=1) + "\n")
     command = f"{program_file.path} {FOLDER}/settings.json"
     yield from running_unit(
-        UNIT, render(__package__, "locks.service.j2", command=command, digest=digest((program_file,)))
+        UNIT, render(__package__, "locks.service.j2", command=command, digest=program_digest((program_file,)))
     )
 
 

@@ -3,7 +3,7 @@
 from holdfast.components.etcd import broker
 from holdfast.components.etcd.readings import QUOTA_BYTES
 from holdfast.model.component import Context, Declaration, Offer, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_drop_in, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_drop_in, value_mark
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.survivor import Survival
 from holdfast.model.templates import program_source, render
@@ -13,9 +13,9 @@ CLIENT_PORT = 2379
 PEER_PORT = 2380
 UNIT = "etcd.service"
 TLS = "/etc/etcd/tls"
-START = "/usr/local/lib/holdfast/etcd-start"
-STOP = "/usr/local/lib/holdfast/etcd-stop"
-MEMBERS = "/usr/local/lib/holdfast/etcd-members"
+START_PROGRAM = "/usr/local/lib/holdfast/etcd-start"
+STOP_PROGRAM = "/usr/local/lib/holdfast/etcd-stop"
+MEMBERS_PROGRAM = "/usr/local/lib/holdfast/etcd-members"
 TERMS = DcsTerms(protocol="etcd3", client_package="python3-etcd", gateway="/v3")
 
 
@@ -40,9 +40,9 @@ def build(context: Context) -> tuple[Part, ...]:
         *_certificate_parts(context.host.name),
         File("/etc/default/etcd", _render_settings(context), unit=UNIT, effect=Effect.RESTART),
         Directory("/usr/local/lib/holdfast"),
-        File(START, program_source(__package__, "start"), mode=0o755),
-        File(MEMBERS, program_source(__package__, "members"), mode=0o755),
-        File(STOP, program_source(__package__, "stop"), mode=0o755),
+        File(START_PROGRAM, program_source(__package__, "start"), mode=0o755),
+        File(MEMBERS_PROGRAM, program_source(__package__, "members"), mode=0o755),
+        File(STOP_PROGRAM, program_source(__package__, "stop"), mode=0o755),
         systemd_drop_in(UNIT, _render_drop_in(context)),
         File("/etc/profile.d/holdfast-etcd.sh", render(__package__, "operator.sh.j2", port=CLIENT_PORT, tls=TLS)),
         Unit(UNIT),
@@ -54,9 +54,9 @@ def _certificate_parts(host: str) -> tuple[Part, ...]:
     # etcd rereads its certificate and key at every handshake, so rotating them needs no restart. It reads the CA
     # only at startup.
     return (
-        File(f"{TLS}/ca.crt", value("pki/ca/dcs.crt"), unit=UNIT, effect=Effect.RESTART),
-        File(f"{TLS}/host.crt", value(f"pki/dcs/{host}.crt"), owner="etcd", group="etcd"),
-        File.private(f"{TLS}/host.key", value(f"pki/dcs/{host}.key"), "etcd"),
+        File(f"{TLS}/ca.crt", value_mark("pki/ca/dcs.crt"), unit=UNIT, effect=Effect.RESTART),
+        File(f"{TLS}/host.crt", value_mark(f"pki/dcs/{host}.crt"), owner="etcd", group="etcd"),
+        File.private(f"{TLS}/host.key", value_mark(f"pki/dcs/{host}.key"), "etcd"),
     )
 
 
@@ -83,7 +83,7 @@ def data_folder(context: Context) -> str:
 
 def expel(context: Context, host: Host) -> tuple[str, ...]:
     """Return the command that removes a host from the member list."""
-    return (MEMBERS, "remove", _client_url(context.host), _peer_url(host))
+    return (MEMBERS_PROGRAM, "remove", _client_url(context.host), _peer_url(host))
 
 
 def _peer_url(host: Host) -> str:
@@ -98,9 +98,9 @@ def _render_drop_in(context: Context) -> str:
     return render(
         __package__,
         "etcd.service.j2",
-        start=START,
-        stop=STOP,
-        members=MEMBERS,
+        start=START_PROGRAM,
+        stop=STOP_PROGRAM,
+        members=MEMBERS_PROGRAM,
         data=data_folder(context),
         name=context.host.name,
         peer_url=_peer_url(context.host),

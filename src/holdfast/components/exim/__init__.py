@@ -12,5 +12,5 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=lambda _context: (SPOOL,)),
+    membership=Membership(data_folders=lambda _context: (SPOOL,)),
 )

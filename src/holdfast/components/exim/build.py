@@ -14,18 +14,18 @@ from holdfast.model.parts import (
     Part,
     Step,
     Unit,
-    literal,
+    escape_marks,
     running_unit,
     systemd_unit,
-    value,
+    value_mark,
 )
-from holdfast.model.programs import LIBRARY, launcher, package, shared_modules
+from holdfast.model.programs import LIBRARY, launcher_file, program_parts, shared_modules
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import MANAGED_HEADER, render
 
 USER, BINARY, SPOOL, FOLDER = "Debian-exim", "/usr/sbin/exim4", "/var/spool/exim4", "/etc/exim4"
-RELAY, RUNNER = "holdfast-mail", "holdfast-mail-queue"
-ADMIT, SENDMAIL = f"{LIBRARY}/mail-admit", f"{LIBRARY}/sendmail"
+RELAY, QUEUE_RUNNER = "holdfast-mail", "holdfast-mail-queue"
+ADMISSION_SCRIPT, SENDMAIL = f"{LIBRARY}/mail-admit", f"{LIBRARY}/sendmail"
 # The paths at which programs expect sendmail.
 SENDMAIL_PATHS = ("/usr/sbin/sendmail", "/usr/lib/sendmail")
 
@@ -64,38 +64,38 @@ def build(context: Context) -> tuple[Part, ...]:
         File(f"{FOLDER}/sender-domains", _render_sender_table(context.spec)),
         File(f"{FOLDER}/exim4.conf", _render_configuration(context), unit=relay, effect=Effect.RESTART),
         # Exim runs this script for each mail, so adding or removing an application needs no restart.
-        File(ADMIT, _render_admission_script(context), mode=0o755),
+        File(ADMISSION_SCRIPT, _render_admission_script(context), mode=0o755),
         File(SENDMAIL, render(__package__, "sendmail.sh.j2", port=SMTP_PORT), mode=0o755),
         *(Link(path, SENDMAIL) for path in SENDMAIL_PATHS),
         *shared_modules("holdfast.model.mail_queue"),
-        *package(__package__, "mail_relay"),
-        launcher("mail", "mail_relay.queues "),
+        *program_parts(__package__, "mail_relay"),
+        launcher_file("mail", "mail_relay.queues "),
         Unit("exim4.service", running=False),
         Unit("exim4-base.timer", running=False),
         *running_unit(f"{RELAY}.socket", render(__package__, "relay.socket.j2", **variables)),
         systemd_unit(relay, render(__package__, "relay.service.j2", **variables)),
         Unit(relay, verify=(BINARY, "-bV")),
-        File(f"/etc/systemd/system/{RUNNER}.service", render(__package__, "runner.service.j2", **variables)),
-        *running_unit(f"{RUNNER}.timer", render(__package__, "runner.timer.j2")),
+        File(f"/etc/systemd/system/{QUEUE_RUNNER}.service", render(__package__, "runner.service.j2", **variables)),
+        *running_unit(f"{QUEUE_RUNNER}.timer", render(__package__, "runner.timer.j2")),
     )
 
 
 def _unprivileged_steps() -> Iterator[Step]:
     """Yield the steps that remove Exim's setuid bit and divert its sendmail. Both survive package updates."""
     override = ("dpkg-statoverride", "--force-statoverride-add", "--update", "--add", "root", "root", "0755", BINARY)
-    yield Step("take the setuid bit from Exim", override, ("test", "!", "-u", BINARY), ahead=True)
+    yield Step("take the setuid bit from Exim", override, ("test", "!", "-u", BINARY), needs_only_packages=True)
     for path in SENDMAIL_PATHS:
         divert = ("dpkg-divert", "--quiet", "--local", "--rename", "--add", path)
-        yield Step(f"make room at {path}", divert, ("test", "-L", f"{path}.distrib"), ahead=True)
+        yield Step(f"make room at {path}", divert, ("test", "-L", f"{path}.distrib"), needs_only_packages=True)
 
 
 def _account_parts(service: MailService) -> Iterator[Part]:
     """Yield the credentials and the CA for the mail service. Exim reads them for each delivery."""
     if service.user:
-        yield File.private(f"{FOLDER}/service.user", literal(service.user), USER)
+        yield File.private(f"{FOLDER}/service.user", escape_marks(service.user), USER)
     for option, secret in service.secrets.items():
         yield secret
-        yield File.private(f"{FOLDER}/service.{option}", value(secret.name), USER)
+        yield File.private(f"{FOLDER}/service.{option}", value_mark(secret.name), USER)
 
 
 def _render_configuration(context: Context) -> str:
@@ -106,11 +106,11 @@ def _render_configuration(context: Context) -> str:
         host=context.host,
         service=service,
         implicit_tls=service and service.endpoint[1] == IMPLICIT_TLS_PORT,
-        admit=ADMIT,
+        admit=ADMISSION_SCRIPT,
         folder=FOLDER,
         host_itself=HOST_ITSELF,
     )
-    return literal(text)
+    return escape_marks(text)
 
 
 def _render_sender_table(spec: Spec) -> str:
@@ -124,7 +124,7 @@ def _render_sender_table(spec: Spec) -> str:
 
 def _render_admission_script(context: Context) -> str:
     """Return the script that identifies the application behind a connection."""
-    users = (reach.untrusted for reach in context.outgoing.allowed if MailTerms.kind in reach.untrusted.uses)
+    users = (reach.untrusted for reach in context.egress.allowed if MailTerms.kind in reach.untrusted.allowed_kinds)
     modes = {name: mail_mode_of(context.spec, layer) for name, layer in context.spec.layers.items()}
     # A staging copy is not a layer in the cluster file; its mail is caught.
     senders = [(user, modes.get(user.layer, "catch")) for user in users]

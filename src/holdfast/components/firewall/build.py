@@ -4,8 +4,8 @@ import re
 from zlib import crc32
 
 from holdfast.components.firewall.lockout import lockout_parts
-from holdfast.components.firewall.readings import RELOADED
-from holdfast.model.component import FIREWALL_TABLES, TUNNEL, Context, Flow
+from holdfast.components.firewall.readings import RELOADED_MARKER
+from holdfast.model.component import FIREWALL_TABLES, TUNNEL_INTERFACE, Context, Flow
 from holdfast.model.parts import Effect, File, Package, Part, Step, Unit, User, running_unit
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
@@ -27,7 +27,7 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("nftables"),
         # The rules name these users, so they must exist first.
-        *(allowance.untrusted.user for allowance in context.outgoing.allowed),
+        *(allowance.untrusted.user for allowance in context.egress.allowed),
         *_trusted_users(context),
         File(RULES, render_incoming_table(context), unit=UNIT, effect=Effect.RELOAD),
         File(DUPLICATION_RULES, render_duplication_table(context), unit=UNIT, effect=Effect.RELOAD),
@@ -67,7 +67,7 @@ def _repair_parts() -> tuple[Part, ...]:
         "twice": DUPLICATION_RULES,
         "outgoing": OUTGOING_RULES,
         "more": FIREWALL_TABLES,
-        "reloaded": RELOADED,
+        "reloaded": RELOADED_MARKER,
     }
     script = render(__package__, "repair.sh.j2", nft=NFT, unit=UNIT, outgoing_table=OUTGOING_TABLE, **paths)
     service = render(__package__, "repair.service.j2", unit=UNIT, program=REPAIR)
@@ -83,8 +83,8 @@ def _trusted_users(context: Context) -> tuple[User, ...]:
 
     They are created here, because the rules name them before their engines' packages are installed.
     """
-    untrusted_names = {allowance.untrusted.user.name for allowance in context.outgoing.allowed}
-    trusted_names = {name for trusting_port in context.outgoing.unauthenticated for name in trusting_port.users}
+    untrusted_names = {allowance.untrusted.user.name for allowance in context.egress.allowed}
+    trusted_names = {name for trusting_port in context.egress.unauthenticated for name in trusting_port.users}
     return tuple(User(name) for name in sorted(trusted_names - untrusted_names))
 
 
@@ -100,7 +100,7 @@ def render_incoming_table(context: Context) -> str:
         ssh_port=context.spec.ssh.port,
         members=[host.address for host in context.spec.hosts],
         others=[host.address for host in context.spec.hosts if host.name != context.host.name],
-        tunnel=TUNNEL,
+        tunnel=TUNNEL_INTERFACE,
         tunnelled=[str(site.network) for site in context.spec.sites or (context.spec,) if context.spec.wireguard],
         flows=[flow_rule for flow in incoming_flows for flow_rule in format_flow_rules(context.spec, flow)],
     )
@@ -122,7 +122,7 @@ def render_duplication_table(context: Context) -> str:
 
 def render_outgoing_table(context: Context) -> str:
     """Return the table that restricts the outgoing connections of one host's programs, in nft syntax."""
-    rules = context.outgoing
+    rules = context.egress
     return render(
         __package__,
         "outgoing.nft.j2",
@@ -140,8 +140,8 @@ def render_outgoing_table(context: Context) -> str:
 def _trusted_addresses(spec: Spec) -> list[str]:
     """Return the addresses at both sites that hosts trust as peers. With a tunnel, public ones are excluded."""
     addresses: list[str | None] = []
-    for site in (spec, spec.other) if spec.other else (spec,):
-        addresses += (*(host.address for host in site.hosts), site.entry.vip)
+    for site in (spec, spec.other_site) if spec.other_site else (spec,):
+        addresses += (*(host.address for host in site.hosts), site.edge.vip)
         addresses += (host.public for host in site.hosts if not spec.wireguard)
     return list(dict.fromkeys(filter(None, addresses)))
 
@@ -149,7 +149,7 @@ def _trusted_addresses(spec: Spec) -> list[str]:
 def _outgoing_load_steps(context: Context) -> tuple[Part, ...]:
     loaded_check = (NFT, "list", "table", "inet", OUTGOING_TABLE)
     load_step = Step("keep applications apart", ("systemctl", "reload", UNIT), unless=loaded_check)
-    return (load_step,) if context.outgoing.allowed else ()
+    return (load_step,) if context.egress.allowed else ()
 
 
 def _is_ssh(spec: Spec, flow: Flow) -> bool:

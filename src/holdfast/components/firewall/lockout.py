@@ -4,10 +4,10 @@ import json
 from collections.abc import Iterator
 
 from holdfast.model.component import Admission, Context, Declaration, Peer
-from holdfast.model.parts import Effect, File, Part, Secret, running_unit, value
+from holdfast.model.parts import Effect, File, Part, Secret, running_unit, value_mark
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.survivor import TOKENS
+from holdfast.model.survivor import TOKEN_PREFIX
 from holdfast.model.templates import program_source, render
 
 PORT, REASON = 7908, "which hosts were given up"
@@ -35,25 +35,25 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
 
 def lockout_parts(context: Context) -> Iterator[Part]:
     """Yield the program, its settings and its units. A cluster with two sites relies on its site terms instead."""
-    spec, token = context.spec, f"{TOKENS}{context.host.name}"
+    spec, token = context.spec, f"{TOKEN_PREFIX}{context.host.name}"
     if spec.sites:
         return
     peer_addresses = [_address(spec, host) for host in spec.hosts if host != context.host]
     settings = {
         "member": context.member.name,
         "port": PORT,
-        "token": value(token),
-        "revoked": [revoked_token for host in spec.lost for revoked_token in host.tokens],
+        "token": value_mark(token),
+        "revoked": [revoked_token for host in spec.lost_hosts for revoked_token in host.tokens],
         # The floating address leads to the cluster even when all its hosts have changed.
-        "peers": [*peer_addresses, spec.entry.vip] if peer_addresses and spec.entry.vip else peer_addresses,
+        "peers": [*peer_addresses, spec.edge.vip] if peer_addresses and spec.edge.vip else peer_addresses,
         "notify_until": _notify_until(spec),
-        "vip_if_alone": "" if peer_addresses else spec.entry.vip or "",
-        "grown_token": value(GROWN_TOKEN),
+        "vip_if_alone": "" if peer_addresses else spec.edge.vip or "",
+        "grown_token": value_mark(GROWN_TOKEN),
     }
     notifier = f"{NAME}-notify.service" if settings["notify_until"] else ""
     text, effect = json.dumps(settings, indent=2) + "\n", Effect.RESTART if notifier else Effect.NONE
     yield Secret(token)
-    yield Secret(GROWN_TOKEN, kept="old snapshots of a server must recognise it; it opens nothing")
+    yield Secret(GROWN_TOKEN, no_rotation_reason="old snapshots of a server must recognise it; it opens nothing")
     yield File.private("/etc/holdfast/lockout.json", text, "root", notifier, effect)
     yield File("/etc/holdfast/lockout.nft", render(__package__, "lockout.nft.j2", ssh_port=spec.ssh.port))
     yield File(PROGRAM, program_source(__package__, "lockout"), mode=0o755)
@@ -75,4 +75,4 @@ def _address(spec: Spec, host: Host) -> str:
 def _notify_until(spec: Spec) -> dict[str, float]:
     """Return the Unix time until which each lost host is notified, by address. Reused addresses are left out."""
     in_use = {_address(spec, host) for host in spec.hosts}
-    return {host.address: host.since + NOTIFY_FOR_S for host in spec.lost if host.address not in in_use}
+    return {host.address: host.since + NOTIFY_FOR_S for host in spec.lost_hosts if host.address not in in_use}

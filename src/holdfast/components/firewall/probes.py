@@ -1,7 +1,13 @@
 """Probes for whether the firewall's tables are loaded in the kernel."""
 
 from holdfast.components.firewall.build import NFT, OUTGOING_TABLE, UNIT
-from holdfast.components.firewall.readings import LOCKED_OUT, LOCKOUT_MARKER, RELOADED, read_outgoing, read_table
+from holdfast.components.firewall.readings import (
+    LOCKED_OUT,
+    LOCKOUT_MARKER,
+    RELOADED_MARKER,
+    read_outgoing,
+    read_table,
+)
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
@@ -16,7 +22,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     list_chain = (NFT, "list", "chain", "inet")
     script = _UNLESS_LOCKED_OUT + _WITH_RELOAD
     table_probe = Probe(
-        "table", ("sh", "-c", script, RELOADED, *list_chain, "holdfast", "input"), read_table, units=(UNIT,)
+        "table", ("sh", "-c", script, RELOADED_MARKER, *list_chain, "holdfast", "input"), read_table, units=(UNIT,)
     )
     outgoing_probe = Probe("outgoing", (*list_chain, OUTGOING_TABLE, "output"), read_outgoing, units=(UNIT,))
-    return (table_probe, outgoing_probe) if context.outgoing.allowed else (table_probe,)
+    return (table_probe, outgoing_probe) if context.egress.allowed else (table_probe,)

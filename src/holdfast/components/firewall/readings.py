@@ -6,7 +6,7 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, Warnings
 
 # The host touches this file when it has reloaded a table that was flushed.
-RELOADED = "/run/holdfast-firewall-reloaded"
+RELOADED_MARKER = "/run/holdfast-firewall-reloaded"
 # The marker file that `service/lockout.py` creates, and the probe's output while that file exists.
 LOCKOUT_MARKER, LOCKED_OUT = "/var/lib/holdfast/lockout/locked-out", "locked-out"
 _DROPPED = re.compile(r"counter packets (\d+) bytes \d+ comment \"all else\"")
@@ -35,7 +35,7 @@ def _reload_warning(stdout: str) -> Warnings:
     if not (match := re.match("reloaded (.+)", stdout)):
         return {}
     message = f"something flushed the firewall at {match[1]}, and the host reloaded it"
-    return {Code.FIREWALL_RELOADED: f"{message}. Delete {RELOADED} to clear this warning"}
+    return {Code.FIREWALL_RELOADED: f"{message}. Delete {RELOADED_MARKER} to clear this warning"}
 
 
 def read_outgoing(output: Output) -> Reading:

@@ -2,13 +2,21 @@
 
 from holdfast.components.databases import database_rules
 from holdfast.components.galera.activity import activity
-from holdfast.components.galera.archive import back_up, dump, inventory, open_copy, prove, restore_part, start_due
+from holdfast.components.galera.archive import (
+    back_up,
+    dump,
+    inventory,
+    make_restore_test_task,
+    open_copy,
+    restore_part,
+    start_due,
+)
 from holdfast.components.galera.build import build, declare, rebuild, switchover
 from holdfast.components.galera.faults import MILESTONES, faults
 from holdfast.components.galera.guarantees import guarantees
 from holdfast.components.galera.migrations import migration_stall
 from holdfast.components.galera.names import DATA
-from holdfast.components.galera.probes import irreplaceable, probes, violations, watches
+from holdfast.components.galera.probes import explain_irreplaceable, find_split_brains, probes, watches
 from holdfast.components.galera.recovery import restore, search, survive
 from holdfast.components.galera.sites import forget_sites
 from holdfast.components.galera.spec import GaleraOptions, check, outage, weaknesses
@@ -26,7 +34,11 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(
-        data=lambda _context: (DATA,), replicated=True, rebuild=rebuild, survive=survive, forget_sites=forget_sites
+        data_folders=lambda _context: (DATA,),
+        replicated=True,
+        rebuild=rebuild,
+        survive=survive,
+        forget_sites=forget_sites,
     ),
     rules=database_rules(
         guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage, dropped_on_survivor=("arbitrator",))
@@ -35,13 +47,13 @@ component = Component(
         roles=("writer",),
         standby_roles=("replica",),
         switchover=switchover,
-        violations=violations,
-        irreplaceable=irreplaceable,
+        violations=find_split_brains,
+        irreplaceable_reason=explain_irreplaceable,
     ),
     backups=BackupTasks(
         inventory=inventory,
         back_up=back_up,
-        test_restore=prove,
+        test_restore=make_restore_test_task,
         start_due=start_due,
         open_copy=open_copy,
         restore_part=restore_part,

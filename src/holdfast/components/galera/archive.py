@@ -13,15 +13,15 @@ from holdfast.components.galera.names import (
     COPY_SOCKET,
     RESTORE_TEST_TIMER,
     RESTORE_TEST_UNIT,
-    SEED_PATH,
+    SEED_MESSAGE_FILE,
+    SEED_PATH_UNIT,
     SEED_UNIT,
     SEED_WANTED,
-    SEEDED,
     USER,
     tool_argv,
 )
 from holdfast.model.backup import (
-    Backups,
+    BackupListing,
     InspectableCopy,
     Inventory,
     from_unix_time,
@@ -34,7 +34,7 @@ from holdfast.model.component import Context
 from holdfast.model.parts import File, Part, Step, running_unit
 from holdfast.model.probes import Output
 from holdfast.model.site_state import STANDBY
-from holdfast.model.storage import BackupOptions, folder_of
+from holdfast.model.storage import BackupOptions, offsite_folder_of
 from holdfast.model.task import Task
 from holdfast.model.templates import render
 from holdfast.model.terms import StoreTerms
@@ -44,7 +44,7 @@ UNITS = "/etc/systemd/system"
 
 def find_store_terms(context: Context) -> StoreTerms | None:
     """Return the terms of this host's backup store, or None if it has none."""
-    return next((binding.offer.terms for binding in context.bound(StoreTerms)), None)
+    return next((binding.offer.terms for binding in context.bindings_of(StoreTerms)), None)
 
 
 def archive_units(context: Context) -> Iterable[Part]:
@@ -63,16 +63,18 @@ def archive_units(context: Context) -> Iterable[Part]:
 
 def seed_parts(context: Context) -> Iterable[Part]:
     """Yield the units that fill an empty database from its backups, and the step that prints the outcome once."""
-    site_arguments = (STANDBY, folder_of(context.spec.other)) if context.spec.sites else ()
+    site_arguments = (STANDBY, offsite_folder_of(context.spec.other_site)) if context.spec.sites else ()
     program = tool_argv("seed", *filter(None, site_arguments))
     yield File(f"{UNITS}/{SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
     text = render(__package__, "seed.path.j2", wanted=SEED_WANTED)
-    yield from running_unit(SEED_PATH, text)
+    yield from running_unit(SEED_PATH_UNIT, text)
     # The step counts as due from the moment seeding is requested. If it became due only once the message exists, a
     # plan made during the seeding would be outdated when the seeding ends.
-    reported_check = ("test", "!", "-e", SEEDED, "-a", "!", "-e", SEED_WANTED)
+    reported_check = ("test", "!", "-e", SEED_MESSAGE_FILE, "-a", "!", "-e", SEED_WANTED)
     yield Step(
-        "tell what the backups had", ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', SEEDED), reported_check
+        "tell what the backups had",
+        ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', SEED_MESSAGE_FILE),
+        reported_check,
     )
 
 
@@ -83,25 +85,25 @@ def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
     return Inventory(tool_argv("archive", "list", *listing_options(thorough, folder)), parser, expected_databases)
 
 
-def read_inventory(database: str, output: Output) -> tuple[Backups, ...]:
+def read_inventory(database: str, output: Output) -> tuple[BackupListing, ...]:
     """Parse the list of backups in each repository."""
     if output.exit_code:
         return ()
     return tuple(_parse_backups(database, listing) for listing in json.loads(output.stdout))
 
 
-def _parse_backups(database: str, listing: dict[str, Any]) -> Backups:
+def _parse_backups(database: str, listing: dict[str, Any]) -> BackupListing:
     full_backups = tuple(map(parse_full_backup, listing["backups"]))
-    return Backups(
+    return BackupListing(
         database,
         listing["place"],
         full_backups,
         newest=from_unix_time(listing["newest"]) if full_backups else None,
         gaps=tuple((from_unix_time(begin), from_unix_time(end)) for begin, end in listing["gaps"]),
-        proven=from_unix_time(listing["proven"]) if listing["proven"] else None,
+        tested_at=from_unix_time(listing["proven"]) if listing["proven"] else None,
         problem=listing["problem"],
-        is_cut=listing.get("is_cut", False),
-        fault=listing.get("fault", ""),
+        ends_at_gap=listing.get("is_cut", False),
+        newest_backup_problem=listing.get("fault", ""),
     )
 
 
@@ -117,7 +119,7 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     # choice. On the writer, a backup would block commits while a slow repository receives the last files.
     chosen = candidates[-1]
     store = find_store_terms(chosen)
-    description = f"backup of all data of {chosen.layer.name} to {' and '.join(store.places if store else ())}"
+    description = f"backup of all data of {chosen.layer.name} to {' and '.join(store.repositories if store else ())}"
     explanation = (
         f"{chosen.host.name} copies its data while it keeps serving; repositories store unchanged data only once"
     )
@@ -129,7 +131,7 @@ def start_due(context: Context) -> tuple[str, ...] | None:
     return ("systemctl", "start", "--no-block", ARCHIVE_UNIT) if find_store_terms(context) else None
 
 
-def prove(context: Context, requested_at: datetime) -> Task | None:
+def make_restore_test_task(context: Context, requested_at: datetime) -> Task | None:
     """Return the task of a restore test, which restores a backup beside this host's database and reads all of it."""
     if not find_store_terms(context):
         return None

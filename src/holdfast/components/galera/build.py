@@ -13,7 +13,7 @@ from holdfast.components.galera.names import (
     ARCHIVE_STATE_FOLDER,
     CONFIGURATION,
     DATA,
-    FACTS,
+    FACTS_FILE,
     FLAGS_SCRIPT,
     GROUP_PORT,
     HINTS,
@@ -23,7 +23,7 @@ from holdfast.components.galera.names import (
     PAM_TOOL_FOLDER,
     PARAMETERS_FILE,
     PORT,
-    REPLICATOR,
+    REPLICATION_ACCOUNT,
     SETTINGS_FILE,
     SST_PORT,
     STARTING_FILE,
@@ -33,7 +33,7 @@ from holdfast.components.galera.names import (
     TLS,
     UNIT,
     USER,
-    VOTE,
+    VOTE_FILE,
     password_secret_name,
     tool_argv,
 )
@@ -55,13 +55,13 @@ from holdfast.model.parts import (
     Step,
     Unit,
     User,
-    literal,
+    escape_marks,
     running_unit,
     systemd_drop_in,
     systemd_unit,
-    value,
+    value_mark,
 )
-from holdfast.model.programs import LIBRARY, digest, launcher, package
+from holdfast.model.programs import LIBRARY, launcher_file, program_digest, program_parts
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import BackupOptions
 from holdfast.model.task import Task, until_role_left
@@ -84,7 +84,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     return Declaration(
         offers=(
             Offer(build_sql_terms(GaleraOptions.of(layer)), PORT),
-            Offer(MetricsTerms(alerts, charts=CHARTS, limits=LIMITS, to_all=True), STATUS_PORT),
+            Offer(MetricsTerms(alerts, charts=CHARTS, limits=LIMITS, no_client_certificate=True), STATUS_PORT),
         ),
         peers=(
             Peer(GROUP_PORT, "replication"),
@@ -94,11 +94,11 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             *((Peer(PORT, "replication to the standby site", between_sites=True),) if spec.sites else ()),
         ),
         # Before a database starts empty, it asks the backup store's program on this host whether there are backups.
-        needs=(Need("store", scope="here", optional=True, flow=False),),
+        needs=(Need("store", scope="here", optional=True, connects=False),),
         identities=("sql",),
         # The server's system user is untrusted, because an application can become MariaDB's superuser. That user
         # holds a certificate of the `sql` CA, which other database engines accept too.
-        untrusted=(UntrustedUser(User(USER), ("sql",)),),
+        untrusted_users=(UntrustedUser(User(USER), ("sql",)),),
     )
 
 
@@ -107,13 +107,13 @@ def build(context: Context) -> tuple[Part, ...]:
     modules = {name.rpartition(".")[2] for name in submodules(f"{__package__}.service")}
     excluded = {"relay", "switchover", *(() if context.spec.sites else SITE_MODULES)}
     programs = (
-        *package(__package__, PACKAGE, ("__init__", *sorted(modules - excluded))),
+        *program_parts(__package__, PACKAGE, ("__init__", *sorted(modules - excluded))),
         File(f"{LIBRARY}/{PACKAGE}/{SWITCHOVER}.py", program_source(__package__, "switchover")),
     )
-    tools = (*programs, launcher("galera-tool", f"{PACKAGE}."), File(FACTS, _render_facts(context)))
+    tools = (*programs, launcher_file("galera-tool", f"{PACKAGE}."), File(FACTS_FILE, _render_facts(context)))
     if is_arbitrator(context):
-        return _arbitrator_parts(context, tools, digest(programs))
-    return _server_parts(context, tools, digest(programs))
+        return _arbitrator_parts(context, tools, program_digest(programs))
+    return _server_parts(context, tools, program_digest(programs))
 
 
 def _arbitrator_parts(context: Context, tools: Iterable[Part], programs_digest: str) -> tuple[Part, ...]:
@@ -122,7 +122,7 @@ def _arbitrator_parts(context: Context, tools: Iterable[Part], programs_digest: 
         "arbitrator.service.j2",
         user=USER,
         digest=programs_digest,
-        arbitrate=tool_argv("arbitrate", VOTE),
+        arbitrate=tool_argv("arbitrate", VOTE_FILE),
         folder=ARBITRATOR_FOLDER,
         server_unit=UNIT,
     )
@@ -222,7 +222,7 @@ def _wrapper_script_parts() -> Iterable[Part]:
 
 def account_names(context: Context) -> tuple[str, ...]:
     """Return the account names. Each account has its own database of the same name."""
-    return tuple(sorted({ACCOUNT, *context.accounts, *((REPLICATOR,) if context.spec.sites else ())}))
+    return tuple(sorted({ACCOUNT, *context.accounts, *((REPLICATION_ACCOUNT,) if context.spec.sites else ())}))
 
 
 def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
@@ -234,11 +234,13 @@ def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
         yield Directory(folder, owner=USER, group=USER, mode=0o700)
         # Galera's group communication reliably stops trusting an old CA only after a restart.
         yield File.private(
-            f"{folder}/ca.crt", value(authority), USER, unit, effect if folder == TLS else Effect.RESTART
+            f"{folder}/ca.crt", value_mark(authority), USER, unit, effect if folder == TLS else Effect.RESTART
         )
         # Append the root CA. A renewed certificate's chain lacks it, and MariaDB's own tools refuse such a chain.
-        yield File.private(f"{folder}/host.crt", value(f"{identity}.crt") + value(authority), USER, unit, effect)
-        yield File.private(f"{folder}/host.key", value(f"{identity}.key"), USER, unit, effect)
+        yield File.private(
+            f"{folder}/host.crt", value_mark(f"{identity}.crt") + value_mark(authority), USER, unit, effect
+        )
+        yield File.private(f"{folder}/host.key", value_mark(f"{identity}.key"), USER, unit, effect)
 
 
 def _data_member_addresses(context: Context) -> dict[str, str]:
@@ -288,10 +290,10 @@ def _render_facts(context: Context) -> str:
         "domain": site_gtid_domain(context.spec),
         "report": site_report_path(context),
         "store": store.program if store else "",
-        "places": store.places if store else (),
+        "places": store.repositories if store else (),
         "schedule": options.schedule,
         "questions": {
-            name: literal(query) for name, query in options.check.items() if name in account_names(context)
+            name: escape_marks(query) for name, query in options.check.items() if name in account_names(context)
         },
         "copy_options": copy_options(GaleraOptions.of(context.layer)),
     }
@@ -330,8 +332,8 @@ def switchover(context: Context, to_host: str) -> Task:
     return Task(
         context.member,
         tool_argv(SWITCHOVER, *((to_host,) if to_host else ())),
-        what=f"switchover: {context.member.name} hands the writer role to {to_host or 'another member'}",
-        why="every member has all changes, so routers only redirect clients to the new writer",
-        interrupts="sessions are closed after their current work, within 2.5 s, and are reopened",
+        description=f"switchover: {context.member.name} hands the writer role to {to_host or 'another member'}",
+        reason="every member has all changes, so routers only redirect clients to the new writer",
+        interruption="sessions are closed after their current work, within 2.5 s, and are reopened",
         pending=until_role_left(context.member, "writer"),
     )

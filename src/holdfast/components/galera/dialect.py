@@ -19,7 +19,7 @@ DIALECT = SqlDialect(
     position="""
     SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'WSREP_LAST_COMMITTED'
 """,
-    replayed="""
+    has_replayed="""
     SELECT CAST(VARIABLE_VALUE AS INTEGER) >= CAST(%s AS INTEGER) FROM information_schema.GLOBAL_STATUS
     WHERE VARIABLE_NAME = 'WSREP_LAST_COMMITTED'
 """,

@@ -2,7 +2,7 @@
 
 import re
 
-from holdfast.model.dump import TRUNCATED, DumpError, Statement
+from holdfast.model.dump import TRUNCATED_MESSAGE, DumpError, Statement
 
 _COMPLETED = re.compile(rb"-- Dump completed(?: on[\w\s:,+-]*)?")
 _TIMESTAMP = re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?: [\w/:+-]+)?")
@@ -50,7 +50,7 @@ class EndCheck:
     def require_end(self) -> None:
         """Raise DumpError unless the dump may end here."""
         if not self._at_end:
-            raise DumpError(f"{TRUNCATED}. Do not use --compact, which leaves those lines out")
+            raise DumpError(f"{TRUNCATED_MESSAGE}. Do not use --compact, which leaves those lines out")
 
     def _feed_setting(self, text: bytes) -> None:
         if (self._in_header or self._at_end) and (saved := _SAVED.findall(text)):

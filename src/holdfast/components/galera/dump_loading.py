@@ -22,7 +22,7 @@ from holdfast.model.dump import (
     DumpContents,
     DumpError,
     Dumps,
-    Edit,
+    EditText,
     Query,
     Refusal,
     SqlScript,
@@ -87,10 +87,10 @@ def drop_temporary_databases(database: str) -> SqlScript[None]:
 
 
 def load_into_database(
-    chunks: Iterable[bytes], target: str, replace: bool, edit: Edit | None = None
+    chunks: Iterable[bytes], target: str, replace: bool, edit: EditText | None = None
 ) -> SqlScript[SqlScript[tuple[str, ...]]]:
     """Load a dump for the database ``target``. Returns the script that swaps it in for the application's data."""
-    deferred_statements, translator = list[Statement](), DumpTranslator(counts=False, edit=edit)
+    deferred_statements, translator = list[Statement](), DumpTranslator(count_rows=False, edit=edit)
     database = target.partition("-")[0]
     import_database = target if target.endswith(TRIAL_SUFFIX) else import_database_name(database)
     if target.endswith(TRIAL_SUFFIX):
@@ -172,10 +172,10 @@ def _quote_name(identifier: str) -> str:
 DUMPS = Dumps(
     recognizes=is_mysql_dump,
     format_description="SQL dumps from mysqldump, mariadb-dump, phpMyAdmin and Adminer",
-    export="mysqldump --single-transaction --routines --triggers NAME",
+    export_command="mysqldump --single-transaction --routines --triggers NAME",
     import_bytes_per_s=2.5e6,
     read=read_contents,
-    portable=make_portable,
+    make_portable=make_portable,
     server_address=b"SELECT @@wsrep_node_address",
     load_target=import_database_name,
     existing_tables=list_existing_tables,

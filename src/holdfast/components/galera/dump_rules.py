@@ -7,7 +7,7 @@ from functools import partial
 
 from holdfast.components.galera.dump_end import EndCheck
 from holdfast.components.galera.dump_text import STRING, extract_strings, replace_strings, split_statements
-from holdfast.model.dump import DumpContents, DumpError, Edit, Fits, Statement
+from holdfast.model.dump import DumpContents, DumpError, EditText, FitsColumn, Statement
 
 # Galera identifies rows by primary key, so a table without one gets this column. It is invisible unless named.
 ROW_ID_COLUMN = "holdfast_row"
@@ -130,13 +130,13 @@ class DumpTranslator:
     ``count_rows`` also counts the rows of each table, which is slow. ``edit`` changes the strings in the rows.
     """
 
-    def __init__(self, *, counts: bool = True, edit: Edit | None = None) -> None:
-        self._count_rows, self._edit = counts, edit
+    def __init__(self, *, count_rows: bool = True, edit: EditText | None = None) -> None:
+        self._count_rows, self._edit = count_rows, edit
         self.contents = DumpContents()
         self._database = ""
         self._tables_without_key: set[str] = set()
         self._first_key_columns: dict[str, set[bytes]] = {}
-        self._columns: dict[str, dict[bytes, Fits]] = {}
+        self._columns: dict[str, dict[bytes, FitsColumn]] = {}
         self._collations = Counter[str]()
 
     @property
@@ -188,7 +188,7 @@ class DumpTranslator:
         text = self._replace_collations(_DEFINER.sub(b"", text) if object_type in CODE_OBJECT_TYPES else text)
         return self._rewrite_table_statement(verb, text) if object_type == "TABLE" else text
 
-    def _edit_insert(self, insert: re.Match[bytes], edit: Edit) -> bytes:
+    def _edit_insert(self, insert: re.Match[bytes], edit: EditText) -> bytes:
         table, column_list = matched_name(insert), _COLUMN_LIST.match(insert.string, insert.end())
         column_checks = self._columns.get(table, {})
         names = (

@@ -49,13 +49,13 @@ def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
             pass
         if not len(text):
             return
-        line, head = text.line, text.buffer[text.at : text.at + len(b"delimiter")]
+        line, head = text.line, text.buffer[text.position : text.position + len(b"delimiter")]
         if head.startswith(b"#") or _is_comment(head):
             yield Statement(text.take_line(), line)
         elif head.lower() == b"delimiter":
             match = _DELIMITER.match(text.take_line())
             delimiter = match[1] if match else delimiter
-        elif text.buffer.startswith(_SANDBOXES, text.at) or (
+        elif text.buffer.startswith(_SANDBOXES, text.position) or (
             head.startswith(b"/*") and not head.startswith(_VERSIONED_COMMENT_STARTS)
         ):
             text.take_to(text.find_end(b"*/", 2))
@@ -97,7 +97,9 @@ def _find_statement_end(text: DumpBuffer, delimiter: bytes) -> int:
         offset = text.skip_matches(skip_pattern, offset)
         if len(text) - offset < _LOOKAHEAD_BYTES and text.read_more():
             continue
-        lookahead = text.buffer[text.at + offset : text.at + offset + max(_LOOKAHEAD_BYTES, len(delimiter))]
+        lookahead = text.buffer[
+            text.position + offset : text.position + offset + max(_LOOKAHEAD_BYTES, len(delimiter))
+        ]
         if lookahead.startswith(delimiter):
             return offset
         if not lookahead or (lookahead[:1] in b"'\"`" and not text.read_more()):

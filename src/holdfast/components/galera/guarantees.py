@@ -4,7 +4,7 @@ from holdfast.components.galera.spec import FAILOVER_S, GaleraOptions
 from holdfast.model.guarantees import Feature, Guarantees
 from holdfast.model.spec import Layer, Spec
 
-LACKS = {
+LIMITATIONS = {
     Feature.DURABILITY_MODES: "MariaDB confirms a write when one server has it on disk and the others have received "
     "it. The last server with data continues alone after the others were shut down, or with an arbitrator.",
     Feature.ISOLATION: "Whoever takes over one application can become MariaDB's superuser, and read and change the "
@@ -23,4 +23,4 @@ def guarantees(_spec: Spec, layer: Layer) -> Guarantees:
     """Return the layer's guarantees: its copies, its failover time, and the limitations that an owner must know."""
     options = GaleraOptions.of(layer)
     copies = tuple(host for host in layer.hosts if host != options.arbitrator)
-    return Guarantees("MariaDB", copies, FAILOVER_S, LACKS)
+    return Guarantees("MariaDB", copies, FAILOVER_S, LIMITATIONS)

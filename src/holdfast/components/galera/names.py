@@ -5,13 +5,13 @@ from holdfast.model.programs import LIBRARY
 PORT, GROUP_PORT, IST_PORT, SST_PORT, STATUS_PORT = 3306, 4567, 4568, 4444, 9200
 UNIT, STATUS_UNIT = "mariadb.service", "galera-status.service"
 ARBITRATOR_UNIT, ARBITRATOR_FOLDER = "galera-arbitrator.service", "galera-arbitrator"
-VOTE = f"/run/{ARBITRATOR_FOLDER}/vote.json"
+VOTE_FILE = f"/run/{ARBITRATOR_FOLDER}/vote.json"
 # The system user that runs the server, the status service and the arbitrator.
 USER = "mysql"
 # An account and database that always exist, for clients that are not applications in the cluster file.
 ACCOUNT = "holdfast_drill"
 # The account that the other site uses; its database holds the heartbeat.
-REPLICATOR, SITE_UNIT = "holdfast_site", "galera-site.service"
+REPLICATION_ACCOUNT, SITE_UNIT = "holdfast_site", "galera-site.service"
 SECRETS = "galera"
 CONFIGURATION = "/etc/mysql"
 SETTINGS_FILE = f"{CONFIGURATION}/mariadb.conf.d/90-holdfast.cnf"
@@ -20,7 +20,7 @@ PARAMETERS_FILE = f"{CONFIGURATION}/mariadb.conf.d/91-holdfast.cnf"
 INIT_FILE = f"{CONFIGURATION}/holdfast-init.sql"
 TLS = f"{CONFIGURATION}/tls"
 ACCOUNTS_FILE = f"{CONFIGURATION}/accounts.json"
-FACTS = "/etc/holdfast/galera.json"
+FACTS_FILE = "/etc/holdfast/galera.json"
 STARTING_FILE = "/run/mysqld/starting.json"
 LEAVING_FILE = "/run/mysqld/leaving.json"
 # Log lines about damage, for `service/corruption.py`.
@@ -30,9 +30,9 @@ STATUS_STATE_FOLDER = "galera"
 ARCHIVE_TIMER, ARCHIVE_UNIT, BACKUP_UNIT = "galera-archive.timer", "galera-archive.service", "galera-backup.service"
 RESTORE_TEST_TIMER, RESTORE_TEST_UNIT = "galera-proof.timer", "galera-proof.service"
 # The units that seed an empty database from its backups; `service/facts.py` explains the files.
-SEED_PATH, SEED_UNIT, SEED_WANTED = "galera-seed.path", "galera-seed.service", "/run/mysqld/seed"
+SEED_PATH_UNIT, SEED_UNIT, SEED_WANTED = "galera-seed.path", "galera-seed.service", "/run/mysqld/seed"
 ARCHIVE_STATE_FOLDER = "/var/lib/galera-archive"
-ARCHIVE_STATE_FILE, SEEDED = f"{ARCHIVE_STATE_FOLDER}/archive.json", f"{ARCHIVE_STATE_FOLDER}/seeded"
+ARCHIVE_STATE_FILE, SEED_MESSAGE_FILE = f"{ARCHIVE_STATE_FOLDER}/archive.json", f"{ARCHIVE_STATE_FOLDER}/seeded"
 DATA = "/var/lib/mysql"
 PAM_TOOL_FOLDER = "/usr/lib/mysql/plugin/auth_pam_tool_dir"
 COPY_SOCKET = f"{DATA}/.copies/open/socket"
@@ -50,7 +50,7 @@ def password_secret_name(account: str) -> str:
 
 def tool_argv(name: str, *arguments: str) -> tuple[str, ...]:
     """Return the command line that runs one of the programs in `service/`."""
-    return (TOOL, name, FACTS, *arguments)
+    return (TOOL, name, FACTS_FILE, *arguments)
 
 
 def replaced_database_name(database: str) -> str:

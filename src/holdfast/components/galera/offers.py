@@ -22,7 +22,7 @@ def environment(login: SqlLogin) -> Mapping[str, str]:
 
 
 def _format_url(login: SqlLogin, port: int) -> str:
-    tls = f"?ssl-ca={login.authority}" if login.authority else ""
+    tls = f"?ssl-ca={login.ca_file}" if login.ca_file else ""
     return f"mysql://{login.account}:{login.password}@{login.host}:{port}/{login.account}{tls}"
 
 
@@ -34,7 +34,7 @@ def build_sql_terms(options: GaleraOptions) -> SqlTerms:
         leader=HttpCheck(STATUS_PORT, "/serves" if all_write else "/writer"),
         replica=HttpCheck(STATUS_PORT, "/replica"),
         account=ACCOUNT,
-        secrets=SECRETS,
+        secret_prefix=SECRETS,
         dialect=DIALECT,
         relay=program_source(__package__, "relay"),
         dumps=DUMPS,
@@ -42,7 +42,7 @@ def build_sql_terms(options: GaleraOptions) -> SqlTerms:
         import_account=tool_argv("import_account"),
         max_sessions=int(split_parameters(options)[1]["max_connections"]),
         all_write=all_write,
-        standalone=_render_standalone_script(options),
+        standalone_program=_render_standalone_script(options),
     )
 
 

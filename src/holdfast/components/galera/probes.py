@@ -15,7 +15,7 @@ from holdfast.components.galera.names import (
     STATUS_UNIT,
     TLS,
     UNIT,
-    VOTE,
+    VOTE_FILE,
     tool_argv,
 )
 from holdfast.components.galera.readings import read_archive, read_member, read_vote
@@ -36,17 +36,22 @@ def probes(context: Context) -> tuple[Probe, ...]:
     if is_arbitrator(context):
         # The service owns the folder, so root must not follow links there.
         return (
-            Probe("vote", ("dd", f"if={VOTE}", "iflag=nofollow", "status=none"), read_vote, units=(ARBITRATOR_UNIT,)),
+            Probe(
+                "vote",
+                ("dd", f"if={VOTE_FILE}", "iflag=nofollow", "status=none"),
+                read_vote,
+                units=(ARBITRATOR_UNIT,),
+            ),
         )
     url = f"https://{context.host.address}:{STATUS_PORT}/state"
     argv = ("curl", "-sS", "--header", "Holdfast-Drift: 1", "--cacert", f"{TLS}/ca.crt", url)
     rebuild_command = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
     parser = partial(
         read_member,
-        rebuild=rebuild_command,
+        rebuild_command=rebuild_command,
         is_alone=len(context.peers) == 1,
-        force=" ".join(tool_argv("force")),
-        convert=" ".join(tool_argv("convert")),
+        force_command=" ".join(tool_argv("force")),
+        convert_command=" ".join(tool_argv("convert")),
     )
     units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
     member_probe = Probe("member", argv, parser, units, LOCAL_REQUEST_TIMEOUT_S)
@@ -81,7 +86,7 @@ def watches(context: Context) -> tuple[Watch, ...]:
     )
 
 
-def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+def find_split_brains(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     """Report a split brain: two members that both serve, although neither counts the other as part of its cluster."""
     serving = {
         member.host: reading.facts["members"] for member, reading in readings.items() if reading.role in SERVING_ROLES
@@ -100,7 +105,7 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     )
 
 
-def irreplaceable(others: Mapping[Member, Reading]) -> str:
+def explain_irreplaceable(others: Mapping[Member, Reading]) -> str:
     """Return why a member cannot be replaced, or "". Only a serving member is certain to have all data."""
     if any(reading.role in SERVING_ROLES for reading in others.values()):
         return ""

@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from holdfast.model import backup_status as status
-from holdfast.model.probes import APPLY, Output, Reading, State, parse_json_object
+from holdfast.model.probes import APPLY_REMEDY, Output, Reading, State, parse_json_object
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 # `wsrep_local_state` of a member that gives a state transfer, and of a member that has all changes.
@@ -13,16 +13,22 @@ _DONOR, _SYNCED = 2, 4
 
 
 def read_member(
-    output: Output, force: str = "", convert: str = "", rebuild: str = "", is_alone: bool = False
+    output: Output,
+    force_command: str = "",
+    convert_command: str = "",
+    rebuild_command: str = "",
+    is_alone: bool = False,
 ) -> Reading:
     """Return the reading for the JSON of a member's `MemberState` (`service/state.py`).
 
-    ``force``, ``convert`` and ``rebuild`` are the command lines that remedies suggest. ``is_alone`` means that the
+    ``force_command``, ``convert_command`` and ``rebuild_command`` are the command lines that remedies suggest. ``is_alone`` means that the
     cluster has no other member. Such a member cannot be rebuilt, so its corruption is only a warning, and blocks no
     health gate.
     """
     state = parse_json_object(output.stdout)
-    reading = _add_integrity(_read_member(output, state, force, convert), state, rebuild, is_alone)
+    reading = _add_integrity(
+        _read_member(output, state, force_command, convert_command), state, rebuild_command, is_alone
+    )
     if not reading.role and "cluster" in state and state.get("position", -1) >= 0:
         # `recovery.py` compares these two facts to find the member that has the last commit.
         reading = replace(
@@ -49,11 +55,11 @@ def _read_member(output: Output, state: dict[str, Any], force: str, convert: str
         return _read_waiting_member(state, force)
     if state["phase"] != "runs":
         is_starting = str(state["why"]).startswith("starts")
-        return Reading(State.STARTING if is_starting else State.DOWN, reason=state["why"], lasting=is_starting)
+        return Reading(State.STARTING if is_starting else State.DOWN, reason=state["why"], is_full_copy=is_starting)
     facts = {"members": ", ".join(state["members"]), "position": str(state["position"])}
     if state["state"] not in (_DONOR, _SYNCED) or not state["role"]:
         reason = ", and ".join(filter(None, ("is catching up with the cluster", state.get("trouble"))))
-        return Reading(State.STARTING, reason=reason, facts=facts, lasting=True)
+        return Reading(State.STARTING, reason=reason, facts=facts, is_full_copy=True)
     slow_change = state.get("applying") and f"all writes wait while it applies {state['applying']}"
     if problems := "; ".join(filter(None, (state.get("trouble"), slow_change))):
         remedy = "it stands aside automatically if the others are healthy; a cluster-wide change cannot be aborted"
@@ -73,7 +79,7 @@ def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_
     """
     warnings, drift = dict(reading.warnings), state.get("drift", {})
     if settings := drift.get("settings"):
-        warnings[Code.SETTINGS_DRIFT] = f"{', '.join(settings)}: {APPLY} resets that"
+        warnings[Code.SETTINGS_DRIFT] = f"{', '.join(settings)}: {APPLY_REMEDY} resets that"
     if accounts := drift.get("accounts"):
         warnings[Code.ACCOUNTS_DRIFT] = f"accounts: {'; '.join(accounts)}"
     if folders := " and ".join(state.get("quarantines", ())):
@@ -85,7 +91,9 @@ def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_
             reading = replace(reading, state=State.DEGRADED, reason=f"its data is corrupt: {damage}", remedy=rebuild)
     # STARTING is included because a member with the drifted setting wsrep_on = OFF looks like one that is joining.
     if settings and reading.state in (State.OK, State.STARTING):
-        reading = replace(reading, state=State.DEGRADED, reason=", ".join(settings), remedy=APPLY, lasting=False)
+        reading = replace(
+            reading, state=State.DEGRADED, reason=", ".join(settings), remedy=APPLY_REMEDY, is_full_copy=False
+        )
     if drift.get("error") and reading.state is State.OK:
         reading = replace(reading, state=State.UNKNOWN, reason=f"cannot be checked for drift: {drift['error']}")
     if reading.reason.startswith("needs a full state transfer"):
@@ -156,7 +164,7 @@ def _read_seeding(seeding: Mapping[str, Any], reason: str) -> Reading:
     """Return the reading of a member that is seeding an empty cluster from the backups."""
     if "failed" in seeding:
         return Reading(State.DOWN, reason=reason, remedy="it retries automatically until the backups are reachable")
-    return Reading(State.STARTING, reason=reason, lasting="restores" in seeding)
+    return Reading(State.STARTING, reason=reason, is_full_copy="restores" in seeding)
 
 
 def _read_waiting_member(state: dict[str, Any], force: str) -> Reading:

@@ -25,9 +25,9 @@ HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
 HELD, RESTORED, DONE = "restores", "restored", "done"
 
 
-def search(_context: Context, wanted: str) -> TargetSearch:
-    """Return the search for a recovery target. ``wanted`` is an ISO time, or a keyword of `model.restore`."""
-    return TargetSearch(tool_argv("recovery_target", wanted), read_recovery_targets)
+def search(_context: Context, request: str) -> TargetSearch:
+    """Return the search for a recovery target. ``request`` is an ISO time, or a keyword of `model.restore`."""
+    return TargetSearch(tool_argv("recovery_target", request), read_recovery_targets)
 
 
 def read_recovery_targets(output: Output) -> tuple[RecoveryTarget, ...]:
@@ -54,7 +54,7 @@ def restore(
     One member restores the data while the cluster runs. Then all stop, the writer last, and start with that data.
     """
     contexts = tuple(context for context in contexts if not is_arbitrator(context))
-    job = json.loads(target.note)
+    job = json.loads(target.engine_data)
     writer = next((context.host.name for context in contexts if readings[context.member].role == "writer"), "")
     job = {"host": choose_first_restore_host(contexts, readings, writer)} | job
     restorer = next((context for context in contexts if context.host.name == job["host"]), contexts[0])
@@ -101,9 +101,9 @@ def _prepare_task(restorer: Context, job: Mapping[str, Any]) -> Task:
     return Task(
         restorer.member,
         tool_argv("restore", "prepare", json.dumps(job)),
-        what=f"{restorer.member.name} recovers a copy from the backups, beside the database",
-        why="the database keeps running; if this fails, nothing has changed",
-        interrupts="",
+        description=f"{restorer.member.name} recovers a copy from the backups, beside the database",
+        reason="the database keeps running; if this fails, nothing has changed",
+        interruption="",
         pending=pending,
         timeout_s=DATA_TIMEOUT_S,
     )
@@ -115,7 +115,7 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         phase, reading = _read_phase(readings[restorer.member], job), readings[context.member]
         # That a member has stopped is not enough: after a power cut it may have binlog that it has not archived. A
-        # host that is down reports no ``handed_over``, and is not waited for.
+        # host that is down reports no ``archived_restore_id``, and is not waited for.
         owes_binlog = is_last and reading.facts.get("handed_over", job["since"]) != job["since"]
         # The task must also run for a server that was stopped by hand. It starts that server, whose answer the
         # restoring member needs before it bootstraps.
@@ -127,9 +127,9 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
     return Task(
         context.member,
         tool_argv("restore", "hold", json.dumps(job)),
-        what=f"{context.member.name} stops" + (", as the last one" if is_last else ""),
-        why="no client may read or write data that is about to be replaced",
-        interrupts="the database is unavailable until it is restored" if is_last else "",
+        description=f"{context.member.name} stops" + (", as the last one" if is_last else ""),
+        reason="no client may read or write data that is about to be replaced",
+        interruption="the database is unavailable until it is restored" if is_last else "",
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )
@@ -139,9 +139,9 @@ def _finish_task(restorer: Context, job: Mapping[str, Any], contexts: tuple[Cont
     return Task(
         restorer.member,
         tool_argv("restore", "finish", json.dumps(job)),
-        what=f"{restorer.member.name} starts the cluster with the restored data; the others get a copy from it",
-        why="their previous data is obsolete from then on",
-        interrupts="",
+        description=f"{restorer.member.name} starts the cluster with the restored data; the others get a copy from it",
+        reason="their previous data is obsolete from then on",
+        interruption="",
         pending=_pending_until_serving(restorer, job, [context.member for context in contexts]),
         timeout_s=FINISH_TIMEOUT_S,
     )
@@ -156,7 +156,7 @@ def _pending_until_serving(restorer: Context, job: Mapping[str, Any], members: l
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         if _read_phase(readings[restorer.member], job) != DONE:
             return [restorer.member]
-        return [member for member in members if not readings[member].role and not readings[member].lasting]
+        return [member for member in members if not readings[member].role and not readings[member].is_full_copy]
 
     return pending
 
@@ -169,9 +169,9 @@ def _undo_task(restorer: Context, job: Mapping[str, Any]) -> Task:
     return Task(
         restorer.member,
         tool_argv("restore", "undo", json.dumps(job)),
-        what="the unfinished restore is rolled back",
-        why="the cluster continues with its previous data",
-        interrupts="",
+        description="the unfinished restore is rolled back",
+        reason="the cluster continues with its previous data",
+        interruption="",
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )

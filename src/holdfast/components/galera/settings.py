@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from holdfast.components.galera.parameters import format_value, load_catalogue, normalize_name
 from holdfast.components.galera.spec import GaleraOptions
-from holdfast.model.parts import literal
+from holdfast.model.parts import escape_marks
 from holdfast.model.thresholds import connection_limit
 
 DEFAULTS: Mapping[str, str] = {
@@ -55,7 +55,7 @@ def split_parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping
     if options.mutual_trust:
         max_connections = int(format_value("max_connections", merged["max_connections"]) or 0)
         merged.setdefault("max_user_connections", connection_limit(max_connections))
-    texts = {name: literal(format_value(name, value) or "") for name, value in sorted(merged.items())}
+    texts = {name: escape_marks(format_value(name, value) or "") for name, value in sorted(merged.items())}
     startup_parameters = {name: text for name, text in texts.items() if load_catalogue()[name].needs_restart}
     return startup_parameters, {name: text for name, text in texts.items() if name not in startup_parameters}
 

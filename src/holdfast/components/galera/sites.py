@@ -5,15 +5,15 @@ import json
 from holdfast.components.galera.names import (
     CONFIGURATION,
     DOMAIN,
-    REPLICATOR,
+    REPLICATION_ACCOUNT,
     SITE_UNIT,
     USER,
     password_secret_name,
     tool_argv,
 )
 from holdfast.model.component import Context
-from holdfast.model.parts import Effect, File, Part, running_unit, value
-from holdfast.model.site_state import REPORTS
+from holdfast.model.parts import Effect, File, Part, running_unit, value_mark
+from holdfast.model.site_state import REPORTS_FOLDER
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
@@ -30,7 +30,7 @@ def site_gtid_domain(spec: Spec) -> int:
 
 def site_report_path(context: Context) -> str:
     """Return the file in which a member reports to the other site; "" without sites."""
-    return f"{REPORTS}/{context.layer.name}/report.json" if context.spec.sites else ""
+    return f"{REPORTS_FOLDER}/{context.layer.name}/report.json" if context.spec.sites else ""
 
 
 def site_parts(context: Context, programs_digest: str) -> tuple[Part, ...]:
@@ -38,7 +38,7 @@ def site_parts(context: Context, programs_digest: str) -> tuple[Part, ...]:
 
     The service restarts when ``programs_digest`` changes.
     """
-    other_site, layer = context.spec.other, context.layer
+    other_site, layer = context.spec.other_site, context.layer
     if not other_site:
         return ()
     settings = {
@@ -47,7 +47,7 @@ def site_parts(context: Context, programs_digest: str) -> tuple[Part, ...]:
         "near": [host.name for host in context.peers],
         "far": {name: other_site.host(name).address for name in other_site.layers[layer.name].hosts},
         "far_domain": site_gtid_domain(other_site),
-        "password": value(password_secret_name(REPLICATOR)),
+        "password": value_mark(password_secret_name(REPLICATION_ACCOUNT)),
     }
     service = render(
         __package__,
@@ -55,7 +55,7 @@ def site_parts(context: Context, programs_digest: str) -> tuple[Part, ...]:
         layer=layer.name,
         user=USER,
         command=tool_argv("site", SETTINGS),
-        reports=REPORTS.removeprefix("/run/"),
+        reports=REPORTS_FOLDER.removeprefix("/run/"),
         digest=programs_digest,
     )
     text = json.dumps(settings, indent=2) + "\n"
@@ -72,8 +72,8 @@ def forget_sites(context: Context) -> tuple[str, ...]:
     the database read-only.
     """
     statements = (
-        f"DROP USER IF EXISTS {REPLICATOR}",
-        f"DROP DATABASE IF EXISTS {REPLICATOR}",
+        f"DROP USER IF EXISTS {REPLICATION_ACCOUNT}",
+        f"DROP DATABASE IF EXISTS {REPLICATION_ACCOUNT}",
         "DROP TABLE IF EXISTS holdfast.lineage",
     )
     # A member refuses schema changes while a backup holds its lock.

@@ -20,13 +20,13 @@ component = Component(
     probes=probes,
     rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
     membership=Membership(
-        data=data_folders,
-        disposable=lambda _context: (VOLUMES,),
+        data_folders=data_folders,
+        disposable_folders=lambda _context: (VOLUMES,),
         replicated=True,
         survive=survive,
         expel=expel,
         rebuild=rebuild,
     ),
-    leading=Leading(irreplaceable=irreplaceable),
+    leading=Leading(irreplaceable_reason=irreplaceable),
     drills=Drills(faults=faults),
 )

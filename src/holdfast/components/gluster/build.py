@@ -7,7 +7,7 @@ from uuid import NAMESPACE_DNS, uuid5
 
 from holdfast.components.gluster.spec import FolderOptions
 from holdfast.model.component import Context, Declaration, Offer, Peer
-from holdfast.model.folders import ROOT, application_uid, applications_using, mount_point, shared_folder_paths
+from holdfast.model.folders import MOUNT_ROOT, application_uid, applications_using, mount_point, shared_folder_paths
 from holdfast.model.parts import (
     Directory,
     Effect,
@@ -19,9 +19,9 @@ from holdfast.model.parts import (
     Unit,
     running_unit,
     systemd_drop_in,
-    value,
+    value_mark,
 )
-from holdfast.model.programs import LIBRARY, launcher, package
+from holdfast.model.programs import LIBRARY, launcher_file, program_parts
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.survivor import Survival
 from holdfast.model.templates import render
@@ -30,11 +30,11 @@ from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
 # The brick's port is below the kernel's range of ephemeral ports.
 PORT, BRICK_PORT, WITNESS_PORT = 24007, 24010, 24011
-SERVER, MOUNT = "glusterd.service", "holdfast-files.service"
+SERVER_UNIT, MOUNT_UNIT = "glusterd.service", "holdfast-files.service"
 RELAY, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
-UPKEEP, SCRUB = "holdfast-files-upkeep", "holdfast-files-scrub.service"
+UPKEEP, SCRUB_UNIT = "holdfast-files-upkeep", "holdfast-files-scrub.service"
 WITNESS, WITNESS_TLS = "holdfast-files-witness", "/etc/glusterfs/tls"
-UNITS = "/etc/systemd/system"
+UNIT_FOLDER = "/etc/systemd/system"
 SETTINGS_FILE = "/etc/glusterfs/holdfast.json"
 PACKAGE = "gluster_tool"
 MODULES = (
@@ -99,7 +99,7 @@ WRITE_BEHIND = {
     "performance.write-behind-window-size": "4MB",
 }
 # With these caches on, the next holder of a lock may not see what the previous holder wrote.
-CACHES = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "open-behind"))
+CACHE_OPTIONS = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "open-behind"))
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -111,10 +111,10 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offer the mounted folder to applications on the same host, and open the servers' ports to all members."""
     has_brick = host.name in layer.hosts
     ports = (PORT, BRICK_PORT, WITNESS_PORT) if has_brick else ()
-    terms = SharedFolderTerms(MOUNT, bulk_load=(BRICK_PROGRAM, "load"))
+    terms = SharedFolderTerms(MOUNT_UNIT, bulk_load=(BRICK_PROGRAM, "load"))
     if has_brick:
         brick, is_current_argv = f"{BRICKS}/{layer.name}", (BRICK_PROGRAM, "current")
-        terms = replace(terms, local_copy=brick, mounted=mount_point(layer.name), is_current=is_current_argv)
+        terms = replace(terms, local_copy=brick, mount_point=mount_point(layer.name), is_current_argv=is_current_argv)
     return Declaration(
         offers=(Offer(terms, PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),
@@ -128,22 +128,22 @@ def build(context: Context) -> tuple[Part, ...]:
     settings_file = File(SETTINGS_FILE, _render_settings(context))
     check_argv = (PROGRAM, "has", mount_point(context.layer.name))
     return (
-        Package("glusterfs-client", MOUNT),
+        Package("glusterfs-client", MOUNT_UNIT),
         Package("python3"),
         Package("socat"),
         *_certificate_parts(context.host.name),
         # This file enables TLS for the management connections, too.
         File("/var/lib/glusterd/secure-access", ""),
-        Directory(ROOT),
-        replace(settings_file, unit=SERVER, effect=Effect.RELOAD) if has_brick else settings_file,
-        *package(__package__, PACKAGE, MODULES),
-        launcher("gluster-tool", f"{PACKAGE} "),
-        launcher("gluster-brick", f"{PACKAGE}.brick "),
+        Directory(MOUNT_ROOT),
+        replace(settings_file, unit=SERVER_UNIT, effect=Effect.RELOAD) if has_brick else settings_file,
+        *program_parts(__package__, PACKAGE, MODULES),
+        launcher_file("gluster-tool", f"{PACKAGE} "),
+        launcher_file("gluster-brick", f"{PACKAGE}.brick "),
         *_credential_links(),
         *(_server_parts() if has_brick else ()),
         *_mount_parts(context),
         *(_volume_steps(context) if has_brick else ()),
-        Step("mount the shared folder", (PROGRAM, "mount", MOUNT), check_argv, timeout_s=STEP_TIMEOUT_S),
+        Step("mount the shared folder", (PROGRAM, "mount", MOUNT_UNIT), check_argv, timeout_s=STEP_TIMEOUT_S),
         *_folder_steps(context),
     )
 
@@ -152,14 +152,14 @@ def _certificate_parts(host: str) -> Iterator[Part]:
     """Yield the certificate files, which the engine rereads for each connection."""
     contents = {"ca": f"pki/ca/{PURPOSE}.crt", "pem": f"pki/{PURPOSE}/{host}.crt", "key": f"pki/{PURPOSE}/{host}.key"}
     for kind, content in contents.items():
-        yield File(f"/etc/ssl/glusterfs.{kind}", value(content), mode=0o600, sensitive=kind == "key")
+        yield File(f"/etc/ssl/glusterfs.{kind}", value_mark(content), mode=0o600, sensitive=kind == "key")
 
 
 def _render_settings(context: Context) -> str:
     """Return the program's configuration as JSON; `service/facts.py` describes the keys."""
     layer, name = context.layer, context.spec.name
     folder_options = FolderOptions.of(layer)
-    options = OPTIONS | dict.fromkeys(CACHES, "off" if folder_options.locking else "on")
+    options = OPTIONS | dict.fromkeys(CACHE_OPTIONS, "off" if folder_options.locking else "on")
     if folder_options.write_behind:
         options |= WRITE_BEHIND
     settings = {
@@ -174,12 +174,12 @@ def _render_settings(context: Context) -> str:
 
 
 def _server_parts() -> Iterator[Part]:
-    yield Package("glusterfs-server", SERVER)
+    yield Package("glusterfs-server", SERVER_UNIT)
     yield Package("iproute2")
     yield Directory(BRICKS)
     yield from _witness_parts()
     settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT, run=RUN_FOLDER)
-    yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER, effect=Effect.RESTART)
+    yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER_UNIT, effect=Effect.RESTART)
     drop_in = render(
         __package__,
         "glusterd.service.j2",
@@ -189,17 +189,17 @@ def _server_parts() -> Iterator[Part]:
         run=RUN_FOLDER,
         bricks=BRICKS,
     )
-    yield systemd_drop_in(SERVER, drop_in)
+    yield systemd_drop_in(SERVER_UNIT, drop_in)
     for phase, arguments in {"pre": "reindex --due", "post": "reindex"}.items():
         yield File(f"{HOOKS}/{phase}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {arguments}\n", mode=0o755)
-    scrub = render(__package__, "scrub.service.j2", program=PROGRAM, server=SERVER, mount=MOUNT)
-    yield File(f"{UNITS}/{SCRUB}", scrub)
+    scrub = render(__package__, "scrub.service.j2", program=PROGRAM, server=SERVER_UNIT, mount=MOUNT_UNIT)
+    yield File(f"{UNIT_FOLDER}/{SCRUB_UNIT}", scrub)
     # The timeout is long, because the brick is compared with the others before it starts.
-    yield Unit(SERVER, timeout_s=3600.0, loads_data=True)
+    yield Unit(SERVER_UNIT, timeout_s=3600.0, loads_data=True)
     timer = f"{UPKEEP}.timer"
     yield File(IS_DUE_SCRIPT, render(__package__, "is_due.sh.j2", upkeep=UPKEEP, run=RUN_FOLDER), mode=0o755)
-    upkeep = render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER, is_due=IS_DUE_SCRIPT)
-    yield File(f"{UNITS}/{UPKEEP}.service", upkeep)
+    upkeep = render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER_UNIT, is_due=IS_DUE_SCRIPT)
+    yield File(f"{UNIT_FOLDER}/{UPKEEP}.service", upkeep)
     yield from running_unit(timer, render(__package__, "upkeep.timer.j2"))
 
 
@@ -213,19 +213,21 @@ def _credential_links() -> Iterator[Part]:
 def _witness_parts() -> Iterator[Part]:
     """Yield the on-demand service that answers other servers before their bricks start, and receives bulk loads."""
     service = render(__package__, "witness@.service.j2", program=BRICK_PROGRAM, bricks=BRICKS)
-    yield File(f"{UNITS}/{WITNESS}@.service", service)
+    yield File(f"{UNIT_FOLDER}/{WITNESS}@.service", service)
     yield from running_unit(f"{WITNESS}.socket", render(__package__, "witness.socket.j2", port=WITNESS_PORT))
 
 
 def _mount_parts(context: Context) -> Iterator[Part]:
     """Yield the client. Its configuration names no server, so files stay open while hosts are added and removed."""
     volume, listener = context.layer.name, f"{RELAY}.socket"
-    yield File(f"{UNITS}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT))
+    yield File(
+        f"{UNIT_FOLDER}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT)
+    )
     text = render(__package__, "relay.socket.j2", socket=SOCKET)
     yield from running_unit(listener, text)
     variables = {"volume": volume, "relay": listener, "socket": SOCKET, "path": mount_point(volume)}
     text = render(__package__, "mount.service.j2", locking=FolderOptions.of(context.layer).locking, **variables)
-    yield from running_unit(MOUNT, text)
+    yield from running_unit(MOUNT_UNIT, text)
 
 
 def _volume_steps(context: Context) -> Iterator[Part]:
@@ -243,7 +245,10 @@ def _folder_steps(context: Context) -> Iterator[Part]:
         if context.host.name not in app.hosts:
             continue
         for name, path in shared_folder_paths(context.spec, app).items():
-            argv, check_argv = (PROGRAM, "folder", MOUNT, path, str(application_uid(app))), (PROGRAM, "has", path)
+            argv, check_argv = (
+                (PROGRAM, "folder", MOUNT_UNIT, path, str(application_uid(app))),
+                (PROGRAM, "has", path),
+            )
             yield Step(f"the shared folder {name} of {app.name}", argv, check_argv, timeout_s=STEP_TIMEOUT_S)
 
 
@@ -254,7 +259,7 @@ def data_folders(context: Context) -> tuple[str, ...]:
 
 def rebuild(_context: Context) -> tuple[str, ...]:
     """Return the command that replaces this host's brick with a new copy from the others."""
-    return (BRICK_PROGRAM, "rebuild", SERVER)
+    return (BRICK_PROGRAM, "rebuild", SERVER_UNIT)
 
 
 def expel(_context: Context, host: Host) -> tuple[str, ...]:

@@ -1,6 +1,6 @@
 """Faults specific to this engine: loss of quorum, and endless uploads."""
 
-from holdfast.components.gluster.build import SERVER
+from holdfast.components.gluster.build import SERVER_UNIT
 from holdfast.components.gluster.spec import MAJORITY
 from holdfast.components.injections import HEADROOM_PERCENT, fill_disk, keep_down, on_each_host
 from holdfast.model.component import Context
@@ -22,7 +22,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     brick_hosts = contexts[0].layer.hosts if contexts else ()
 
     def injections(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        return tuple(keep_down(host, SERVER) for host in brick_hosts[:MAJORITY])
+        return tuple(keep_down(host, SERVER_UNIT) for host in brick_hosts[:MAJORITY])
 
     def flood_disk(host: str) -> Injection:
         folder = f"{mount_point(contexts[0].layer.name)}/.drill-{host}"

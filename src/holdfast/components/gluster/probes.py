@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from functools import partial
 
-from holdfast.components.gluster.build import MOUNT, PROGRAM, SERVER
+from holdfast.components.gluster.build import MOUNT_UNIT, PROGRAM, SERVER_UNIT
 from holdfast.components.gluster.readings import read_folder
 from holdfast.model.component import Context
 from holdfast.model.member import Member
@@ -13,9 +13,11 @@ from holdfast.model.probes import Probe, Reading, State
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reports the reachable bricks and the pending heals."""
     brick_host = context.host.name if context.host.name in context.layer.hosts else ""
-    units = (SERVER, MOUNT) if brick_host else (MOUNT,)
+    units = (SERVER_UNIT, MOUNT_UNIT) if brick_host else (MOUNT_UNIT,)
     # The timeout allows for the 3 s during which all access to the folder blocks after a server dies.
-    return (Probe("folder", (PROGRAM, "status"), partial(read_folder, own=brick_host), units=units, timeout_s=6.0),)
+    return (
+        Probe("folder", (PROGRAM, "status"), partial(read_folder, brick_host=brick_host), units=units, timeout_s=6.0),
+    )
 
 
 def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
@@ -28,6 +30,6 @@ def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
     unhealthy_hosts = [
         member.host
         for member, reading in other_readings.items()
-        if reading.state is not State.OK and not reading.lasting
+        if reading.state is not State.OK and not reading.is_full_copy
     ]
     return f"{' and '.join(unhealthy_hosts)} may not have all shared files yet" if unhealthy_hosts else ""

@@ -18,7 +18,7 @@ SCRUB_RUNNING_MESSAGE = "the copies are being compared after an unclean stop"
 SCRUB_UNIT = "holdfast-files-scrub"
 
 
-def read_folder(output: Output, own: str) -> Reading:
+def read_folder(output: Output, brick_host: str) -> Reading:
     """Judge the folder by its reachable bricks and its pending heals.
 
     ``brick_host`` is this host's name if it has a brick, and "" otherwise.
@@ -41,24 +41,24 @@ def read_folder(output: Output, own: str) -> Reading:
     if len(reachable) < min(MAJORITY, len(reachability)):
         reason = "fewer than two copies are reachable: no file can be read or written until one more is back"
         return Reading(State.DOWN, reason=reason, facts=facts)
-    if own and own not in reachable:
+    if brick_host and brick_host not in reachable:
         return Reading(State.DEGRADED, reason="this host's copy of the files is unreachable", facts=facts)
     space_warning = _space_warning(answer.get("used_percent", 0))
     paused_message = HEAL_PAUSED_MESSAGE if answer.get("paused") else ""
     if pending_heals and not unreachable:
         reason = paused_message or f"{pending_heals} files are being copied to a server that was offline"
-        progress = Progress(left=pending_heals, unit="files")
-        return Reading(State.STARTING, reason=reason, facts=facts, lasting=True, progress=progress)
+        progress = Progress(remaining=pending_heals, unit="files")
+        return Reading(State.STARTING, reason=reason, facts=facts, is_full_copy=True, progress=progress)
     if unreachable:
         warning = f"the brick on {unreachable[0]} is unreachable: if one more fails, no file can be read or written"
         return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: warning, **space_warning})
     if last_scrub.get("differing"):
         count, example = last_scrub["differing"], last_scrub["example"]
         reason = f"the copies of {count} files differ and none is known to be right: {example}"
-        remedy = f"delete or restore them, then: holdfast host exec {own} -- systemctl start {SCRUB_UNIT}"
+        remedy = f"delete or restore them, then: holdfast host exec {brick_host} -- systemctl start {SCRUB_UNIT}"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     if due_scrub.get("cause") == "unclean stop" and due_scrub["for_s"] < SCRUB_WAIT_S and not paused_message:
-        return Reading(State.STARTING, reason=SCRUB_RUNNING_MESSAGE, facts=facts, lasting=True)
+        return Reading(State.STARTING, reason=SCRUB_RUNNING_MESSAGE, facts=facts, is_full_copy=True)
     warnings = (
         {Code.HEAL_PAUSED: paused_message}
         if paused_message

@@ -7,7 +7,7 @@ from holdfast.components.haproxy import relays, web
 from holdfast.components.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.monitoring import MetricsTerms
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, User, systemd_drop_in, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, User, systemd_drop_in, value_mark
 from holdfast.model.spec import Host, Layer, Problem, ShardedOptions, Spec
 from holdfast.model.sql import HttpCheck, SqlTerms
 from holdfast.model.templates import render
@@ -15,7 +15,7 @@ from holdfast.model.terms import CacheTerms, LocalCacheTerms, LocalSqlTerms, Ter
 
 LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
 # A database with a custom name gets one of these pairs of ports, derived from the name.
-FIRST_PORT, PORT_PAIRS = 7000, 200
+FIRST_DATABASE_PORT, PORT_PAIRS = 7000, 200
 # The leader port of the default database's relay, and the first port for the relays of databases with custom names.
 RELAY_PORT, FIRST_RELAY_PORT = 5003, 27000
 # A cache with a custom name gets one port from this range, derived from the name.
@@ -24,15 +24,15 @@ FIRST_CACHE_PORT, CACHE_PORTS = 20000, 6000
 WEB_CONNECTIONS = 16384
 UNIT = "haproxy.service"
 CONFIG = "/etc/haproxy/haproxy.cfg"
-TLS = "/etc/haproxy/tls"
+TLS_DIR = "/etc/haproxy/tls"
 SESSIONS_PROGRAM = "/etc/haproxy/sessions.lua"
 SERVERS_PROGRAM = "/etc/haproxy/servers.lua"
 STATISTICS_SOCKET = "/run/haproxy/statistics.sock"
 # The connect timeout can be short: within a site, connecting takes 1 ms, and a dead host does not answer at all.
-CONNECT_MS = 250
+CONNECT_TIMEOUT_MS = 250
 # The connect timeout for the leader's backend if there are two sites. HAProxy counts a check's TLS handshake as part
 # of connecting, which then takes three round trips between the sites.
-FAR_CONNECT_MS = 1000
+CROSS_SITE_CONNECT_MS = 1000
 # How long a check waits for its answer, once it is connected.
 CHECK_TIMEOUT_S = 2
 # How long a new connection waits for a leader. This is longer than a database or a cache takes to fail over.
@@ -98,7 +98,7 @@ def ports_of(layer: Layer) -> tuple[int, int]:
     """Return the local ports for the leader of a database, and for its replicas."""
     if layer.name == layer.kind:
         return LEADER_PORT, REPLICA_PORT
-    leader_port = FIRST_PORT + 2 * layer.name_hash(PORT_PAIRS)
+    leader_port = FIRST_DATABASE_PORT + 2 * layer.name_hash(PORT_PAIRS)
     return leader_port, leader_port + 1
 
 
@@ -177,8 +177,8 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("haproxy"),
         Package("curl"),
-        Directory(TLS, mode=0o700),
-        _tls_file("ca.crt", value("pki/ca.crt")),
+        Directory(TLS_DIR, mode=0o700),
+        _tls_file("ca.crt", value_mark("pki/ca.crt")),
         *(_metrics_tls_files(context.host.name) if context.spec.of_kind("metrics") else ()),
         File(SESSIONS_PROGRAM, _sessions_program(context.spec), unit=UNIT, effect=Effect.RELOAD),
         *((_servers_program(context),) if context.spec.of_kind("edge") else ()),
@@ -206,12 +206,12 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _relay_parts(context: Context) -> Iterator[Part]:
-    programs = {binding.need.layer: binding.offer.terms.relay for binding in context.bound(SqlTerms)}
+    programs = {binding.need.layer: binding.offer.terms.relay for binding in context.bindings_of(SqlTerms)}
     if layers := relays.relayed_databases(context.spec, context.host.name):
         yield User(relays.USER)
     for layer in layers:
         routes = dict(zip(relay_ports_of(layer), ports_of(layer), strict=True))
-        yield from relays.parts(layer, programs[layer.name], routes)
+        yield from relays.relay_parts(layer, programs[layer.name], routes)
 
 
 def _servers_program(context: Context) -> File:
@@ -245,17 +245,17 @@ def _drain_parts() -> tuple[Part, ...]:
 
 def _tls_file(name: str, content: str, *, secret: bool = False) -> File:
     mode = 0o600 if secret else 0o644
-    return File(f"{TLS}/{name}", content, mode=mode, unit=UNIT, effect=Effect.RELOAD, sensitive=secret)
+    return File(f"{TLS_DIR}/{name}", content, mode=mode, unit=UNIT, effect=Effect.RELOAD, sensitive=secret)
 
 
 def _metrics_tls_files(host: str) -> tuple[File, ...]:
     """Return the certificate of the metrics endpoint, and the CA of its clients. Health checks need neither."""
-    pem = f"{value(f'pki/host/{host}.crt')}\n{value(f'pki/host/{host}.key')}\n"
-    return _tls_file("host.pem", pem, secret=True), _tls_file("clients.crt", value("pki/ca/metrics.crt"))
+    pem = f"{value_mark(f'pki/host/{host}.crt')}\n{value_mark(f'pki/host/{host}.key')}\n"
+    return _tls_file("host.pem", pem, secret=True), _tls_file("clients.crt", value_mark("pki/ca/metrics.crt"))
 
 
 def _sessions_program(spec: Spec) -> str:
-    connect_ms = FAR_CONNECT_MS if spec.sites else CONNECT_MS
+    connect_ms = CROSS_SITE_CONNECT_MS if spec.sites else CONNECT_TIMEOUT_MS
     # Two of the program's waits slightly exceed the connect timeout. After "connect_ms", any connection attempt in
     # progress has failed. Within "glance_ms", each server that is not the leader has been checked once more.
     timings = {"wait_ms": LEADER_WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
@@ -266,10 +266,10 @@ def _configuration(context: Context) -> str:
     return render(
         __package__,
         "haproxy.cfg.j2",
-        tls=TLS,
+        tls=TLS_DIR,
         sessions_program=SESSIONS_PROGRAM,
-        connect_ms=CONNECT_MS,
-        far_connect_ms=FAR_CONNECT_MS,
+        connect_ms=CONNECT_TIMEOUT_MS,
+        far_connect_ms=CROSS_SITE_CONNECT_MS,
         check_s=CHECK_TIMEOUT_S,
         wait_ms=LEADER_WAIT_MS,
         statistics=STATISTICS_SOCKET,
@@ -304,7 +304,7 @@ def _web_configuration(context: Context) -> str:
 
 
 def _cache(context: Context, layer: Layer) -> Cache:
-    bindings = tuple(binding for binding in context.bound(CacheTerms) if binding.need.layer == layer.name)
+    bindings = tuple(binding for binding in context.bindings_of(CacheTerms) if binding.need.layer == layer.name)
     checks = [_quote_check_exchange(*exchange) for binding in bindings[:1] for exchange in binding.offer.terms.checks]
     suffix = "" if layer.name == layer.kind else f"-{layer.name}"
     return Cache(suffix, cache_port_of(layer), _servers(bindings), checks)
@@ -313,7 +313,7 @@ def _cache(context: Context, layer: Layer) -> Cache:
 def routed_databases(context: Context) -> Iterator[Database]:
     """Yield the databases that this host routes to."""
     for layer in context.spec.of_kind("database"):
-        if bindings := [binding for binding in context.bound(SqlTerms) if binding.need.layer == layer.name]:
+        if bindings := [binding for binding in context.bindings_of(SqlTerms) if binding.need.layer == layer.name]:
             terms = bindings[0].offer.terms
             suffix = "" if layer.name == layer.kind else f"-{layer.name}"
             if terms.all_write:

@@ -4,8 +4,8 @@ HAProxy cannot do this: a database negotiates TLS inside its own protocol. The d
 """
 
 from holdfast.model.parts import File, Part, running_unit
-from holdfast.model.programs import LIBRARY, digest
-from holdfast.model.spec import Layer, SiteOptions, Spec
+from holdfast.model.programs import LIBRARY, program_digest
+from holdfast.model.spec import ApplicationOptions, Layer, Spec
 from holdfast.model.templates import render
 
 USER = "sql-relay"
@@ -14,7 +14,7 @@ CA_FILE = "/etc/holdfast/ca.crt"
 
 def relayed_databases(spec: Spec, host: str) -> tuple[Layer, ...]:
     """Return the databases to which an application on a host connects without TLS."""
-    local_apps = [SiteOptions.of(app) for app in spec.of_kind("app") if host in app.hosts]
+    local_apps = [ApplicationOptions.of(app) for app in spec.of_kind("app") if host in app.hosts]
     return tuple(layer for layer in spec.of_kind("database") if any(app.lacks_tls(layer.name) for app in local_apps))
 
 
@@ -23,13 +23,13 @@ def relay_unit(layer: Layer) -> str:
     return f"{USER}-{layer.name}.service"
 
 
-def parts(layer: Layer, text: str, routes: dict[int, int]) -> tuple[Part, ...]:
+def relay_parts(layer: Layer, program_text: str, routes: dict[int, int]) -> tuple[Part, ...]:
     """Return the parts of a database's relay. ``routes`` maps each listening port to its target port."""
-    program = File(f"{LIBRARY}/{USER}-{layer.name}", text, mode=0o755)
+    program = File(f"{LIBRARY}/{USER}-{layer.name}", program_text, mode=0o755)
     command = (
         program.path,
         CA_FILE,
         *(f"{listen_port}:{target_port}" for listen_port, target_port in routes.items()),
     )
-    variables = {"layer": layer.name, "user": USER, "command": command, "digest": digest((program,))}
+    variables = {"layer": layer.name, "user": USER, "command": command, "digest": program_digest((program,))}
     return program, *running_unit(relay_unit(layer), render(__package__, "relay.service.j2", **variables))

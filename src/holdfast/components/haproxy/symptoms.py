@@ -8,7 +8,7 @@ SYMPTOMS = (
         r"^Server host_\S+/(?P<host>\S+) is DOWN, reason: Layer[47] timeout",
         "",
         "check its power and network; if it is dead for good: holdfast host replace {host}",
-        is_host=True,
+        reports_silent_host=True,
     ),
     Symptom(
         Rank.SILENCE,

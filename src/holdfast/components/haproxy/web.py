@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from holdfast.model.component import Binding, Context, Declaration, Drain, Need, Offer, Peer
 from holdfast.model.member import Member
-from holdfast.model.parts import literal
+from holdfast.model.parts import escape_marks
 from holdfast.model.spec import Host, Spec
 from holdfast.model.terms import BalancerTerms, HttpTerms
 
@@ -76,18 +76,18 @@ def declare(spec: Spec, host: Host) -> Declaration:
         return Declaration()
     peers = (Peer(HEALTH_PORT, "whether applications are well"),)
     if not is_edge(spec, host):
-        return Declaration(needs=(Need("http", scope="here", first=False),), peers=peers)
+        return Declaration(needs=(Need("http", scope="here", starts_first=False),), peers=peers)
     # Applications start later: until the first one runs, visitors get a 502.
     return Declaration(
         (Offer(BalancerTerms(SOCKETS, CHANGING_FLAG), WEB_PORT, unauthenticated=True),),
-        (Need("http", first=False),),
+        (Need("http", starts_first=False),),
         peers,
     )
 
 
-def servers(context: Context) -> dict[str, Binding[HttpTerms]]:
+def servers_by_name(context: Context) -> dict[str, Binding[HttpTerms]]:
     """Return every application server by name: the host's name, with a prefix if there are several applications."""
-    bindings = context.bound(HttpTerms)
+    bindings = context.bindings_of(HttpTerms)
     has_several = len({binding.server.component for binding in bindings}) > 1
     return {
         f"{binding.server.component}.{binding.host.name}" if has_several else binding.host.name: binding
@@ -97,7 +97,7 @@ def servers(context: Context) -> dict[str, Binding[HttpTerms]]:
 
 def applications(context: Context) -> tuple[Application, ...]:
     """Return the applications that this host is bound to, sorted by name."""
-    bindings = servers(context)
+    bindings = servers_by_name(context)
     return tuple(
         _application(context, [pair for pair in bindings.items() if pair[1].server.component == name])
         for name in sorted({binding.server.component for binding in bindings.values()})
@@ -112,7 +112,11 @@ def _application(context: Context, bindings: list[tuple[str, Binding[HttpTerms]]
     checked_binding = next((binding for _, binding in bindings if binding.host == context.host), bindings[0][1])
     terms = checked_binding.offer.terms
     return Application(
-        checked_binding.server.component, literal(terms.health), literal(terms.health_host), web_servers, local_server
+        checked_binding.server.component,
+        escape_marks(terms.health),
+        escape_marks(terms.health_host),
+        web_servers,
+        local_server,
     )
 
 
@@ -121,7 +125,7 @@ def drain(context: Context, server: Member) -> Drain | None:
 
     Returns None if ``server`` is not an application, or this is not an edge host.
     """
-    named_binding = next((pair for pair in servers(context).items() if pair[1].server == server), None)
+    named_binding = next((pair for pair in servers_by_name(context).items() if pair[1].server == server), None)
     if named_binding is None or not is_edge(context.spec, context.host):
         return None
     name, binding = named_binding

@@ -2,7 +2,7 @@
 
 from holdfast.model.component import Context
 from holdfast.model.parts import File, Package, Part, running_unit
-from holdfast.model.programs import LIBRARY, package
+from holdfast.model.programs import LIBRARY, program_parts
 from holdfast.model.templates import render
 
 NAME = "holdfast-hardware"
@@ -16,7 +16,7 @@ def build(_context: Context) -> tuple[Part, ...]:
     return (
         # smartd is masked: on a host without disks that it supports, its unit would fail.
         Package("smartmontools", masked=True, physical_only=True),
-        *package(__package__, "hardware"),
+        *program_parts(__package__, "hardware"),
         File(f"/etc/systemd/system/{SERVICE}", service),
         *running_unit(TIMER, render(__package__, "timer.j2")),
     )

@@ -2,7 +2,7 @@
 
 from holdfast.components.keepalived.build import build, check, declare, drain_host, outage, place
 from holdfast.components.keepalived.faults import MILESTONES, faults
-from holdfast.components.keepalived.probes import probes, violations
+from holdfast.components.keepalived.probes import find_violations, probes
 from holdfast.components.keepalived.symptoms import SYMPTOMS
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
 
@@ -18,7 +18,7 @@ component = Component(
     drain_host=drain_host,
     membership=Membership(leaves_first=True),
     rules=Rules(check=check, outage=outage),
-    leading=Leading(roles=("holder",), violations=violations),
+    leading=Leading(roles=("holder",), violations=find_violations),
     drills=Drills(faults=faults, milestones=MILESTONES),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
 )

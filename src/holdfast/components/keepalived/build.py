@@ -7,14 +7,18 @@ from holdfast.model.announce import HOLDER_FILE
 from holdfast.model.component import Context, Declaration, Drain, Need, Peer
 from holdfast.model.outage import UNTIL_REPAIRED, Loss, Outage
 from holdfast.model.parts import Effect, File, Package, Part, Unit, systemd_drop_in
-from holdfast.model.programs import LIBRARY, package
+from holdfast.model.programs import LIBRARY, program_parts
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
-from holdfast.model.terms import EntryTerms
+from holdfast.model.terms import EdgeTerms
 
 UNIT = "keepalived.service"
 CONFIG = "/etc/keepalived/keepalived.conf"
-INTERFACE, RELEASE, PROBE = f"{LIBRARY}/vip-interface", f"{LIBRARY}/vip-release", f"{LIBRARY}/vip-probe"
+INTERFACE_SCRIPT, RELEASE_SCRIPT, PROBE_SCRIPT = (
+    f"{LIBRARY}/vip-interface",
+    f"{LIBRARY}/vip-release",
+    f"{LIBRARY}/vip-probe",
+)
 # A separate service that runs keepalived's health checks.
 PACKAGE = "vip_watch"
 WATCH_UNIT, WATCH_SETTINGS_FILE = "vip-watch.service", "/etc/holdfast/vip.json"
@@ -44,7 +48,7 @@ FIRST_PRIORITY, HOLDER_BONUS, FAILED_CHECK_PENALTY = 120, 100, 200
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
     """Return the edge hosts if the spec has a floating address."""
-    return spec.hosts_of("edge") if spec.entry.vip else ()
+    return spec.hosts_of("edge") if spec.edge.vip else ()
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
@@ -55,13 +59,13 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
 def address_move_s(spec: Spec) -> float:
     """Return how long after the holder's death visitors reach the next one."""
-    announce = spec.entry.announce
-    return MOVE_S + (PROVIDER_CALL_DELAY_S + announce.takes_s if announce and spec.entry.moved_by_provider else 0)
+    announce = spec.edge.announce
+    return MOVE_S + (PROVIDER_CALL_DELAY_S + announce.takes_s if announce and spec.edge.moved_by_provider else 0)
 
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that a loss of members causes: the time to move the address, if any member is left."""
-    if loss.surviving_hosts and not loss.missing:
+    if loss.surviving_hosts and not loss.missing_kinds:
         return Outage(address_move_s(context.spec), "the floating address moves")
     return Outage(UNTIL_REPAIRED, "no server holds the floating address")
 
@@ -69,7 +73,7 @@ def outage(context: Context, loss: Loss) -> Outage:
 def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
     """Reject an RTO that is shorter than the time to move the address through the provider."""
     move_s, promised_s = address_move_s(spec), spec.promises.rto_s
-    if not spec.entry.moved_by_provider or len(spec.hosts_of("edge")) == 1 or move_s <= promised_s:
+    if not spec.edge.moved_by_provider or len(spec.hosts_of("edge")) == 1 or move_s <= promised_s:
         return ()
     message = f"rto is {promised_s:g} s, but no visitor gets in for up to {move_s:g} s when the address must move"
     hint = f"promise {move_s:g}s or more; or lower announce.takes, if your provider is faster"
@@ -78,7 +82,7 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
 
 def has_own_uplink(spec: Spec) -> bool:
     """Return whether visitors may arrive on a different interface than traffic between the hosts."""
-    return bool(spec.entry.interface) or IPv4Address(spec.entry.vip) not in spec.network
+    return bool(spec.edge.interface) or IPv4Address(spec.edge.vip) not in spec.network
 
 
 def drain_host(context: Context) -> Drain | None:
@@ -92,15 +96,15 @@ def build(context: Context) -> tuple[Part, ...]:
     values = {**_template_values(context), "interface_file": INTERFACE_FILE}
     return (
         Package("keepalived"),
-        _render_script(INTERFACE, "interface.sh.j2", values),
-        _render_script(RELEASE, "release.sh.j2", values),
-        _render_script(PROBE, "probe.sh.j2", values),
+        _render_script(INTERFACE_SCRIPT, "interface.sh.j2", values),
+        _render_script(RELEASE_SCRIPT, "release.sh.j2", values),
+        _render_script(PROBE_SCRIPT, "probe.sh.j2", values),
         File(
             CONFIG, render(__package__, "keepalived.conf.j2", **values), mode=0o640, unit=UNIT, effect=Effect.RELOAD
         ),
         systemd_drop_in(UNIT, render(__package__, "keepalived.service.j2", **values)),
         # The tool writes the file that the configuration includes, then has keepalived check both.
-        Unit(UNIT, verify=(INTERFACE, "verify")),
+        Unit(UNIT, verify=(INTERFACE_SCRIPT, "verify")),
         *_build_watch(context, values),
     )
 
@@ -114,7 +118,7 @@ def _build_watch(context: Context, values: dict[str, object]) -> tuple[Part, ...
     # A restart is harmless at any time: the address does not move.
     return (
         Package("python3"),
-        *package(__package__, PACKAGE, unit=WATCH_UNIT, effect=Effect.RELOAD),
+        *program_parts(__package__, PACKAGE, unit=WATCH_UNIT, effect=Effect.RELOAD),
         File(WATCH_SETTINGS_FILE, settings_json, unit=WATCH_UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{WATCH_UNIT}", unit_text, unit=WATCH_UNIT, effect=Effect.RELOAD),
         Unit(WATCH_UNIT),
@@ -123,10 +127,10 @@ def _build_watch(context: Context, values: dict[str, object]) -> tuple[Part, ...
 
 def watch_settings(context: Context) -> dict[str, object]:
     """Return the settings of vip-watch."""
-    terms = context.bound(EntryTerms)[0].offer.terms
+    terms = context.bindings_of(EdgeTerms)[0].offer.terms
     return {
         "folder": RUN_DIR,
-        "vip": context.spec.entry.vip,
+        "vip": context.spec.edge.vip,
         "port": terms.live_port,
         "name": terms.live_name,
         "path": terms.live_path,
@@ -134,9 +138,9 @@ def watch_settings(context: Context) -> dict[str, object]:
         "hosts": {host.name: host.address for host in context.peers},
         "memory_s": PEER_MEMORY_S,
         "peer_port": PEER_PORT,
-        "router": router_id(context.spec.entry.vip or ""),
+        "router": router_id(context.spec.edge.vip or ""),
         **({"apart": True} if has_own_uplink(context.spec) else {}),
-        **({"moved_within_s": address_move_s(context.spec)} if context.spec.entry.moved_by_provider else {}),
+        **({"moved_within_s": address_move_s(context.spec)} if context.spec.edge.moved_by_provider else {}),
     }
 
 
@@ -145,8 +149,8 @@ def _render_script(path: str, template: str, values: dict[str, object]) -> File:
 
 
 def _template_values(context: Context) -> dict[str, object]:
-    vip = context.spec.entry.vip or ""
-    entry = context.bound(EntryTerms)[0].offer
+    vip = context.spec.edge.vip or ""
+    entry = context.bindings_of(EdgeTerms)[0].offer
     rank = context.peers.index(context.host)
     others = [host for host in context.peers if host.name != context.host.name]
     return {
@@ -155,9 +159,9 @@ def _template_values(context: Context) -> dict[str, object]:
         "vip": vip,
         "router_id": router_id(vip),
         "entry": entry.terms,
-        "interface": context.spec.entry.interface,
+        "interface": context.spec.edge.interface,
         "apart": has_own_uplink(context.spec),
-        "moved_by_provider": context.spec.entry.moved_by_provider,
+        "moved_by_provider": context.spec.edge.moved_by_provider,
         "advert_interval_s": ADVERT_INTERVAL_S,
         "silent_adverts": SILENT_ADVERTS + STEP_ADVERTS * rank,
         "announced_every_s": arp_interval_s(rank),
@@ -168,8 +172,8 @@ def _template_values(context: Context) -> dict[str, object]:
         "watch_unit": WATCH_UNIT,
         "run": RUN_DIR,
         "run_name": RUN_DIR.rpartition("/")[2],
-        "find_interface": INTERFACE,
-        "release": RELEASE,
+        "find_interface": INTERFACE_SCRIPT,
+        "release": RELEASE_SCRIPT,
     }
 
 

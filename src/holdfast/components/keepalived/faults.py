@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from holdfast.components.injections import drop_packets, on_each_member, read_dropped
+from holdfast.components.injections import drop_packets, on_each_member, read_dropped_packets
 from holdfast.components.keepalived.build import INTERFACE_FILE, UNIT
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection, Milestone, Targets
@@ -69,7 +69,7 @@ def _block_adverts_on(host: str, senders: tuple[str, ...], is_holder: bool) -> I
 def read_advert_filter(output: Output) -> str:
     """Report the dropped adverts. If there were none to drop, the existence of the rules is the evidence."""
     has_rules = output.exit_code == 0 and '"rule"' in output.stdout
-    return read_dropped(output) or ("no other host sends adverts" if has_rules else "")
+    return read_dropped_packets(output) or ("no other host sends adverts" if has_rules else "")
 
 
 def _blocked_senders(context_by_host: dict[str, Context], targets: Targets, host: str) -> tuple[str, ...]:
@@ -82,7 +82,7 @@ def _blocked_senders(context_by_host: dict[str, Context], targets: Targets, host
 
 
 def _block_announcements(context: Context) -> Injection:
-    vip = context.spec.entry.vip or ""
+    vip = context.spec.edge.vip or ""
     heal = ("nft", f"add table netdev {_TABLE}; delete table netdev {_TABLE}")
     inject = shell_argv(_DROP_ANNOUNCEMENTS, INTERFACE_FILE, vip, _TABLE)
     evidence = Evidence(("nft", "--json", "list", "table", "netdev", _TABLE), read_announcement_filter)
@@ -91,6 +91,6 @@ def _block_announcements(context: Context) -> Injection:
 
 def read_announcement_filter(output: Output) -> str:
     """Report the dropped announcements. Only a new holder sends any, so the table's existence is enough."""
-    return read_dropped(output) or (
+    return read_dropped_packets(output) or (
         "outgoing announcements are blocked" if output.exit_code == 0 and _TABLE in output.stdout else ""
     )

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from holdfast.components.keepalived.build import PROBE, UNIT, WATCH_UNIT
+from holdfast.components.keepalived.build import PROBE_SCRIPT, UNIT, WATCH_UNIT
 from holdfast.components.keepalived.readings import HOLDER, read_vrrp
 from holdfast.model.component import Context
 from holdfast.model.member import Member
@@ -11,10 +11,10 @@ from holdfast.model.probes import Probe, Reading
 
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return the probe that checks whether keepalived runs and whether this host has the address."""
-    return (Probe("vrrp", (PROBE,), read_vrrp, units=(UNIT, WATCH_UNIT)),)
+    return (Probe("vrrp", (PROBE_SCRIPT,), read_vrrp, units=(UNIT, WATCH_UNIT)),)
 
 
-def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+def find_violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     """Report a violation if several hosts hold the address: clients would reach one of them at random."""
     holders = [member.host for member, reading in sorted(readings.items()) if reading.role == HOLDER]
     return (f"the floating address is held by {' and '.join(holders)} at once",) if len(holders) > 1 else ()

@@ -35,10 +35,10 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 def _inject_flush(host: str, address: str) -> Injection:
     flush, stats = (("bash", "-c", script, "drill", address, str(PORT)) for script in (_FLUSH, STATS_SCRIPT))
-    return Injection(host, (flush,), (), (Evidence(stats, read_flushed),))
+    return Injection(host, (flush,), (), (Evidence(stats, read_flush_count),))
 
 
-def read_flushed(output: Output) -> str:
+def read_flush_count(output: Output) -> str:
     """Report how often the server was flushed; "" if never."""
     flush_count = parse_counters(output.stdout).get("cmd_flush", "0")
     return f"its counter cmd_flush is at {flush_count}" if flush_count != "0" and not output.exit_code else ""

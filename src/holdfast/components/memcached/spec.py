@@ -6,7 +6,7 @@ from pydantic import Field, PlainValidator
 
 from holdfast.model.fields import size_schema, size_validator
 from holdfast.model.finding import Finding, Severity
-from holdfast.model.spec import Layer, ShardedOptions, SiteOptions, Spec
+from holdfast.model.spec import ApplicationOptions, Layer, ShardedOptions, Spec
 
 _MEGABYTES = {"mb": 1, "gb": 1024}
 
@@ -47,7 +47,7 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     applications = [
         name
         for name, layer_options in options.items()
-        if isinstance(layer_options, SiteOptions) and layer_options.uses(layer.name)
+        if isinstance(layer_options, ApplicationOptions) and layer_options.uses_cache(layer.name)
     ]
     if len(applications) < 2:
         return (data_loss,)

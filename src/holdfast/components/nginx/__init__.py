@@ -2,7 +2,7 @@
 
 from holdfast.components.nginx.build import build, declare, drain_host
 from holdfast.components.nginx.faults import faults
-from holdfast.components.nginx.own_certificate import examine, files
+from holdfast.components.nginx.own_certificate import check_user_files, user_files
 from holdfast.components.nginx.probes import probes
 from holdfast.components.nginx.spec import NginxOptions, check, outage, weaknesses
 from holdfast.components.nginx.symptoms import SYMPTOMS
@@ -24,8 +24,8 @@ component = Component(
         check=check,
         weaknesses=weaknesses,
         outage=outage,
-        files=files,
-        check_files=examine,
+        files=user_files,
+        check_files=check_user_files,
     ),
     drills=Drills(faults=faults),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),

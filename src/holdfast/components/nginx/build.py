@@ -22,12 +22,12 @@ from holdfast.model.parts import (
     Unit,
     running_unit,
     systemd_drop_in,
-    value,
+    value_mark,
 )
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.staging import VISITOR_USER, StagingTerms
 from holdfast.model.templates import render
-from holdfast.model.terms import BalancerTerms, EntryTerms, HttpTerms, LogFileTerms, PublicCertificateTerms
+from holdfast.model.terms import BalancerTerms, EdgeTerms, HttpTerms, LogFileTerms, PublicCertificateTerms
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
 
 UNIT, USER = "nginx.service", "www-data"
@@ -35,7 +35,7 @@ CONFIG = "/etc/nginx/nginx.conf"
 CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
 # The password file of a staging copy is this prefix followed by the copy's name.
 HTPASSWD_PREFIX = "/etc/nginx/htpasswd-"
-RELOAD, RESTART = "/usr/local/lib/holdfast/edge-reload", "/usr/local/lib/holdfast/edge-restart"
+RELOAD_PROGRAM, RESTART_PROGRAM = "/usr/local/lib/holdfast/edge-reload", "/usr/local/lib/holdfast/edge-restart"
 CONNECTION_LIMIT_RULES, RESTART_HOLD_RULES = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
 # How long a restart waits for requests in flight.
 DRAIN_S = 2
@@ -47,7 +47,7 @@ CLOSING_FLAG = "/run/holdfast-edge/closing"
 DISK_FULL_FLAG = "/run/holdfast-edge/no-room"
 # This file grows by a byte with each upload, which starts a check of the free space.
 UPLOAD_TRIGGER = "/run/holdfast-uploaded"
-DISK_CHECK, DISK_CHECK_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
+DISK_CHECK_PROGRAM, DISK_CHECK_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
 # An internal server name: health checks test the public port without taking a path from the application.
 LOCAL_NAME = "edge.holdfast.internal"
 # A local server that answers 404 to everything, which makes nginx serve a stale cache entry.
@@ -67,7 +67,7 @@ LOG_FILE_MB, LOGS_MB = 100, 500
 WORKER_SHUTDOWN_S, STREAM_IDLE_S = 300, 3600
 # The kinds of static assets; see nginx.conf.
 ASSET_KINDS = ("code", "picture", "unsaid")
-UPLOADS_BYTES, UPLOADS_MIN = 4 * 1024**3, 8
+ALL_UPLOADS_BYTES, CONCURRENT_UPLOADS_MIN = 4 * 1024**3, 8
 # Bodies of up to this size fit into a tenth of the memory of a server with 2 GB.
 IN_MEMORY_BYTES = 128 * 1024**2
 SIZE_UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
@@ -78,12 +78,17 @@ MAX_OLD_WORKER_SETS = 4
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Offer the public ports 443 and 80, and require the load balancers that pass requests to the applications."""
     # These terms tell other components how to check the public port, and which unit to stop only after their own.
-    terms = EntryTerms(LOCAL_NAME, "/live", HTTP_PORT, unit=UNIT, certificate=CERTIFICATE, key=KEY)
+    terms = EdgeTerms(LOCAL_NAME, "/live", HTTP_PORT, unit=UNIT, certificate=CERTIFICATE, key=KEY)
     entries = (Offer(terms, HTTPS_PORT, public=True), Offer(terms, HTTP_PORT, public=True))
     # nginx also works without an application: it answers 502 until one is up.
-    public_certificate = Need("public-certificate", optional=True, flow=False)
-    staging_needs = (Need("staging", first=False, optional=True),) if spec.stagings else ()
-    needs = (Need("http", first=False, flow=False), Need("balancer", first=False), public_certificate, *staging_needs)
+    public_certificate = Need("public-certificate", optional=True, connects=False)
+    staging_needs = (Need("staging", starts_first=False, optional=True),) if spec.stagings else ()
+    needs = (
+        Need("http", starts_first=False, connects=False),
+        Need("balancer", starts_first=False),
+        public_certificate,
+        *staging_needs,
+    )
     offers, admissions = (*entries, Offer(ACCESS_LOG, NOT_FOUND_PORT)), listeners.admissions(NginxOptions.of(layer))
     declaration = Declaration(offers, needs, ports=(NOT_FOUND_PORT,), user=USER, admissions=admissions)
     return with_relay(declaration) if spec.sites else declaration
@@ -104,7 +109,13 @@ def build(context: Context) -> tuple[Part, ...]:
         old_reloads=MAX_OLD_WORKER_SETS,
         visitors=CONNECTION_LIMIT_RULES,
     )
-    drop_in = render(__package__, "nginx.service.j2", reload=RELOAD, visitors=CONNECTION_LIMIT_RULES, restart=RESTART)
+    drop_in = render(
+        __package__,
+        "nginx.service.j2",
+        reload=RELOAD_PROGRAM,
+        visitors=CONNECTION_LIMIT_RULES,
+        restart=RESTART_PROGRAM,
+    )
     return (
         Package("nginx"),
         # Limits the connections per client.
@@ -116,7 +127,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_build_certificate(context),
         *_build_relay_identity(context),
         Directory(FOLDER),
-        *map(_build_staging_password, context.bound(StagingTerms)),
+        *map(_build_staging_password, context.bindings_of(StagingTerms)),
         *map(_build_ipv6_listeners, (listeners.site_listeners(options), listeners.unknown_name_listeners(options))),
         _file_with_reload(CONFIG, render(__package__, "nginx.conf.j2", **_template_values(context, options))),
         _file_with_reload(
@@ -124,7 +135,7 @@ def build(context: Context) -> tuple[Part, ...]:
             render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT)),
         ),
         *_build_restart(options),
-        File(RELOAD, reload, mode=0o755),
+        File(RELOAD_PROGRAM, reload, mode=0o755),
         systemd_drop_in(UNIT, drop_in),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
     )
@@ -144,7 +155,7 @@ def _build_restart(options: NginxOptions) -> tuple[Part, ...]:
             RESTART_HOLD_RULES,
             render(__package__, "restart.nft.j2", ports=listeners.public_ports(options), hold_s=HOLD_S),
         ),
-        File(RESTART, render(__package__, "restart.sh.j2", **template_values), mode=0o755),
+        File(RESTART_PROGRAM, render(__package__, "restart.sh.j2", **template_values), mode=0o755),
     )
 
 
@@ -154,7 +165,7 @@ def _build_ipv6_listeners(server: listeners.Listeners) -> File:
 
 def _build_staging_password(staging: Binding[StagingTerms]) -> File:
     """Return the htpasswd file, which nginx reads per request. The password is random, so a hash adds nothing."""
-    line = f"{VISITOR_USER}:{{PLAIN}}{value(staging.offer.terms.secret)}\n"
+    line = f"{VISITOR_USER}:{{PLAIN}}{value_mark(staging.offer.terms.secret)}\n"
     return File(f"{HTPASSWD_PREFIX}{staging.server.component}", line, group=USER, mode=0o640, sensitive=True)
 
 
@@ -163,10 +174,10 @@ def _build_upload_limit() -> tuple[Part, ...]:
     limits = {"uploads_until": UPLOADS_REFUSED_PERCENT, "small_until": DISK_NEARLY_FULL_PERCENT}
     script = render(__package__, "room.sh.j2", no_room=DISK_FULL_FLAG, uploaded=UPLOAD_TRIGGER, **limits)
     return (
-        File(DISK_CHECK, script, mode=0o755),
+        File(DISK_CHECK_PROGRAM, script, mode=0o755),
         File(
             f"/etc/systemd/system/{DISK_CHECK_UNIT}.service",
-            render(__package__, "room.service.j2", program=DISK_CHECK),
+            render(__package__, "room.service.j2", program=DISK_CHECK_PROGRAM),
         ),
         *running_unit(f"{DISK_CHECK_UNIT}.path", render(__package__, "room.path.j2", uploaded=UPLOAD_TRIGGER)),
     )
@@ -179,7 +190,7 @@ def _build_log_rotation() -> tuple[Part, ...]:
         "log": ACCESS_LOG.path,
         "settings": LOG_SETTINGS,
         "tight": BACKUPS_REFUSED_PERCENT,
-        "room": DISK_CHECK,
+        "room": DISK_CHECK_PROGRAM,
     }
     return (
         Package("logrotate"),
@@ -198,19 +209,21 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "options": options,
         "routes": routes(context),
         "anything": default_application(context),
-        "closed": sorted({app.server.component for app in context.bound(HttpTerms) if app.offer.terms.closed}),
-        "copies": context.bound(StagingTerms),
+        "closed": sorted(
+            {app.server.component for app in context.bindings_of(HttpTerms) if app.offer.terms.awaits_import}
+        ),
+        "copies": context.bindings_of(StagingTerms),
         "passwords": HTPASSWD_PREFIX,
         "nowhere_port": NOT_FOUND_PORT,
         "closing": CLOSING_FLAG,
         "no_room": DISK_FULL_FLAG,
         "uploaded": UPLOAD_TRIGGER,
-        "hosts": sorted({app.host.name for app in context.bound(HttpTerms)}),
+        "hosts": sorted({app.host.name for app in context.bindings_of(HttpTerms)}),
         "stream_s": STREAM_IDLE_S,
         **_balancer_values(context),
         **_page_cache_values(context),
         "files": ASSET_KINDS,
-        "names": sorted({domain for app in context.bound(HttpTerms) for domain in app.offer.terms.domains}),
+        "names": sorted({domain for app in context.bindings_of(HttpTerms) for domain in app.offer.terms.domains}),
         "strict": not default_application(context) and not options.http_proxies,
         "sites": listeners.site_listeners(options),
         "unknown_names": listeners.unknown_name_listeners(options),
@@ -228,7 +241,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
 
 def _balancer_values(context: Context) -> dict[str, object]:
     """Return the template values for the local balancer and for the balancers of the other hosts."""
-    balancers = context.bound(BalancerTerms)
+    balancers = context.bindings_of(BalancerTerms)
     local_binding = next(balancer for balancer in balancers if balancer.host == context.host)
     other_balancers = [
         (balancer.host.address, balancer.offer.port) for balancer in balancers if balancer != local_binding
@@ -245,14 +258,14 @@ def _page_cache_values(context: Context) -> dict[str, object]:
 
     nginx needs a separate ``location`` block for each lifetime.
     """
-    lifetimes_s = {app.server.component: app.offer.terms.page_cache_s for app in context.bound(HttpTerms)}
+    lifetimes_s = {app.server.component: app.offer.terms.page_cache_s for app in context.bindings_of(HttpTerms)}
     cached_apps = {application: lifetime_s for application, lifetime_s in lifetimes_s.items() if lifetime_s}
     return {"page_caches": cached_apps, "page_lifetimes_s": sorted(set(cached_apps.values()))}
 
 
 def _certificate_values(context: Context) -> dict[str, object]:
     """Return the paths of the served certificate, its key, and the folder of ACME challenge responses."""
-    by_host = {binding.host.name: binding for binding in context.bound(PublicCertificateTerms)}
+    by_host = {binding.host.name: binding for binding in context.bindings_of(PublicCertificateTerms)}
     local_binding = by_host.get(context.host.name)
     if local_binding is None:
         return {"certificate": CERTIFICATE, "key": KEY, "challenges": ""}
@@ -268,7 +281,7 @@ def routes(context: Context) -> tuple[tuple[str, str], ...]:
     """Return (pattern of host and path, application) pairs in matching order: wildcards last, long paths first."""
     entries = {
         (binding.offer.terms.path, domain, binding.server.component)
-        for binding in context.bound(HttpTerms)
+        for binding in context.bindings_of(HttpTerms)
         for domain in binding.offer.terms.domains
     }
     ordered = sorted(entries, key=lambda entry: (is_wildcard(entry[1]), -len(entry[0]), entry))
@@ -287,18 +300,20 @@ def path_prefix_pattern(path: str) -> str:
 
 def max_concurrent_uploads(options: NginxOptions) -> int:
     """Return the limit of concurrent large uploads, per client and on disk: as many as fit in 4 GB, at least 8."""
-    return max(UPLOADS_MIN, min(UPLOADS_BYTES // largest_body_bytes(options), options.connections_per_client))
+    return max(
+        CONCURRENT_UPLOADS_MIN, min(ALL_UPLOADS_BYTES // largest_body_bytes(options), options.connections_per_client)
+    )
 
 
 def largest_body_bytes(options: NginxOptions) -> int:
     """Return the maximum size of a request body; 4 GB if there is no limit."""
     match = re.fullmatch(r"(\d+)([kmg])", options.max_body_size)
-    return int(match[1]) * SIZE_UNITS[match[2]] if match else UPLOADS_BYTES
+    return int(match[1]) * SIZE_UNITS[match[2]] if match else ALL_UPLOADS_BYTES
 
 
 def default_application(context: Context) -> str:
     """Return the application that serves any host name because it has no domains; "" if there is none."""
-    return next((app.server.component for app in context.bound(HttpTerms) if not app.offer.terms.domains), "")
+    return next((app.server.component for app in context.bindings_of(HttpTerms) if not app.offer.terms.domains), "")
 
 
 def _file_with_reload(path: str, content: str, mode: int = 0o644) -> File:
@@ -311,8 +326,8 @@ def _build_certificate(context: Context) -> tuple[Part, ...]:
     name = "edge/own" if options.certificate else "pki/edge"
     return (
         *secrets,
-        _file_with_reload(CERTIFICATE, value(f"{name}.crt")),
-        _file_with_reload(KEY, value(f"{name}.key"), mode=0o600),
+        _file_with_reload(CERTIFICATE, value_mark(f"{name}.crt")),
+        _file_with_reload(KEY, value_mark(f"{name}.key"), mode=0o600),
     )
 
 
@@ -321,9 +336,9 @@ def _build_relay_identity(context: Context) -> tuple[Part, ...]:
         return ()
     identity = f"pki/{PURPOSE}/{context.host.name}"
     return (
-        _file_with_reload(relay.certificate, value(f"{identity}.crt")),
-        _file_with_reload(relay.key, value(f"{identity}.key"), mode=0o600),
-        _file_with_reload(relay.authority, value(f"pki/ca/{PURPOSE}.crt")),
+        _file_with_reload(relay.certificate, value_mark(f"{identity}.crt")),
+        _file_with_reload(relay.key, value_mark(f"{identity}.key"), mode=0o600),
+        _file_with_reload(relay.authority, value_mark(f"pki/ca/{PURPOSE}.crt")),
     )
 
 
@@ -338,7 +353,7 @@ def _edge_addresses(site: Spec) -> tuple[str, ...]:
         for address in (host.address, host.public)
         if address
     )
-    return (site.entry.vip, *host_addresses) if site.entry.vip else host_addresses
+    return (site.edge.vip, *host_addresses) if site.edge.vip else host_addresses
 
 
 def _cluster_signed_certificate(context: Context) -> Certificate:
@@ -348,4 +363,4 @@ def _cluster_signed_certificate(context: Context) -> Certificate:
     # The common name is only informative, and X.509 limits it to 64 characters.
     common_name = next(name for name in (*names, context.spec.name) if len(name) <= 64)
     # One certificate for all edge hosts, so that clients see the same one after the address moves.
-    return Certificate("pki/edge", common_name, (*names, LOCAL_NAME), addresses, browsers=True)
+    return Certificate("pki/edge", common_name, (*names, LOCAL_NAME), addresses, for_browsers=True)

@@ -121,10 +121,12 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 def _hang_workers(host: str) -> Injection:
     inject, heal = shell_argv(_SIGNAL_WORKERS, "STOP", UNIT), shell_argv(_SIGNAL_WORKERS, "CONT", UNIT)
-    return Injection(host, (inject,), (heal,), (Evidence(shell_argv(_PRINT_WORKER_STATES, UNIT), read_workers),))
+    return Injection(
+        host, (inject,), (heal,), (Evidence(shell_argv(_PRINT_WORKER_STATES, UNIT), read_stopped_workers),)
+    )
 
 
-def read_workers(output: Output) -> str:
+def read_stopped_workers(output: Output) -> str:
     """Report the number of workers if all are stopped; otherwise ""."""
     states = output.stdout.split()
     stopped = bool(states) and set(states) == {"T"} and not output.exit_code
@@ -132,7 +134,7 @@ def read_workers(output: Output) -> str:
 
 
 def _break_config(host: str) -> Injection:
-    evidence = Evidence(shell_argv(_TEST_CONFIG, UNIT), read_refused)
+    evidence = Evidence(shell_argv(_TEST_CONFIG, UNIT), read_config_error)
     return swap_file(
         host,
         CONFIG,
@@ -142,7 +144,7 @@ def _break_config(host: str) -> Injection:
     )
 
 
-def read_refused(output: Output) -> str:
+def read_config_error(output: Output) -> str:
     """Report that ``nginx -t`` rejects the injected line; otherwise ""."""
     return (
         "the file on disk is refused: no_such_word_of_a_drill" if "no_such_word_of_a_drill" in output.stdout else ""
@@ -150,7 +152,7 @@ def read_refused(output: Output) -> str:
 
 
 def _fill_log_disk(host: str) -> Injection:
-    evidence = Evidence(("df", "--block-size=1", "--output=fstype,avail", _LOGS), read_full)
+    evidence = Evidence(("df", "--block-size=1", "--output=fstype,avail", _LOGS), read_full_log_disk)
     return Injection(
         host,
         (shell_argv(_MOUNT_FULL_DISK, _LOGS, UNIT),),
@@ -159,7 +161,7 @@ def _fill_log_disk(host: str) -> Injection:
     )
 
 
-def read_full(output: Output) -> str:
+def read_full_log_disk(output: Output) -> str:
     """Report from ``df`` that the drill's tmpfs is mounted and full; otherwise ""."""
     last_row = output.stdout.splitlines()[-1].split() if output.stdout else []
     return "0 bytes are left for logs" if output.exit_code == 0 and last_row == ["tmpfs", "0"] else ""

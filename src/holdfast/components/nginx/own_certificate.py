@@ -9,7 +9,7 @@ from holdfast.model.finding import Finding
 from holdfast.model.spec import Layer, Problem, Spec
 
 
-def files(layer: Layer) -> Mapping[str, str]:
+def user_files(layer: Layer) -> Mapping[str, str]:
     """Return the paths of the user's files, by the option that names them."""
     options = NginxOptions.of(layer)
     tls_files = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
@@ -17,7 +17,9 @@ def files(layer: Layer) -> Mapping[str, str]:
     return tls_files | {f"{name}.key": section.key for name, section in sections.items() if section and section.key}
 
 
-def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime) -> tuple[Problem | Finding, ...]:
+def check_user_files(
+    spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime
+) -> tuple[Problem | Finding, ...]:
     """Return current and upcoming problems with the certificate and the keys.
 
     ``texts`` maps each option that names a file to that file's contents.

@@ -3,7 +3,7 @@
 from functools import partial
 
 from holdfast.components.nginx.build import LOCAL_NAME, UNIT, served_certificate_path
-from holdfast.components.nginx.readings import read_front
+from holdfast.components.nginx.readings import read_status_page
 from holdfast.components.nginx.spec import NginxOptions
 from holdfast.model.component import Context
 from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe
@@ -19,5 +19,5 @@ def probes(context: Context) -> tuple[Probe, ...]:
     connect_options = ("--insecure", "--resolve", f"{LOCAL_NAME}:443:127.0.0.1")
     argv = ("curl", "--silent", "--show-error", "--fail", "--write-out", _WRITE_OUT, *connect_options, url)
     is_user_supplied = isinstance(context.options, NginxOptions) and bool(context.options.certificate)
-    read = partial(read_front, certificate=served_certificate_path(context), is_user_supplied=is_user_supplied)
+    read = partial(read_status_page, certificate=served_certificate_path(context), is_user_supplied=is_user_supplied)
     return (Probe("front", argv, read, (UNIT,), LOCAL_REQUEST_TIMEOUT_S),)

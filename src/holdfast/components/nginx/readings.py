@@ -21,7 +21,7 @@ _CURL_ERRORS = {
 }
 
 
-def read_front(output: Output, certificate: str, is_user_supplied: bool) -> Reading:
+def read_status_page(output: Output, certificate: str, is_user_supplied: bool) -> Reading:
     """Return the reading for nginx's status counters and the expiry date of the served certificate.
 
     ``certificate``: the path of that certificate. ``is_user_supplied``: the user supplied it, and must renew it.

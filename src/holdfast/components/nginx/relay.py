@@ -33,12 +33,12 @@ def with_relay(declaration: Declaration) -> Declaration:
     return replace(
         declaration,
         offers=(*declaration.offers, Offer(RelayTerms(), PORT)),
-        needs=(*declaration.needs, Need(PURPOSE, scope="other site", first=False)),
+        needs=(*declaration.needs, Need(PURPOSE, scope="other site", starts_first=False)),
         identities=(PURPOSE,),
     )
 
 
 def relay_of(context: Context) -> Relay | None:
     """Return the relay to the other site; None if there is only one site."""
-    edges = tuple(binding.host.address for binding in context.bound(RelayTerms))
+    edges = tuple(binding.host.address for binding in context.bindings_of(RelayTerms))
     return Relay(edges) if edges else None

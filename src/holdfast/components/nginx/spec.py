@@ -13,7 +13,7 @@ from holdfast.model.fields import Domain, Network, UrlPath
 from holdfast.model.finding import Finding
 from holdfast.model.floating_address import find_vip_error
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.model.spec import EntryOptions, Layer, Problem, Spec
+from holdfast.model.spec import EdgeOptions, Layer, Problem, Spec
 
 # How soon a load balancer stops using a dead host, given the health check in docs/how-to/real-servers.md.
 # This value is assumed, not measured.
@@ -23,7 +23,7 @@ _PRIVATE_DOMAINS = {"corp", "example", "home", "internal", "intranet", "invalid"
 PROXY_HTTPS_PORT, PROXY_HTTP_PORT = 7443, 7080
 
 
-class NginxOptions(EntryOptions):
+class NginxOptions(EdgeOptions):
     """Options of the edge layer served by nginx."""
 
     server_name: Domain = Field(default="_", description="DNS name that clients use; _ for any.")

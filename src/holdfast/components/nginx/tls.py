@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 
 from holdfast.model.domains import covers
 from holdfast.model.finding import Finding
-from holdfast.model.spec import EntryOptions, Layer, Problem
+from holdfast.model.spec import EdgeOptions, Layer, Problem
 
 # Warn this long before a certificate expires, which leaves time to get a new one.
 EXPIRY_WARNING = timedelta(days=30)
@@ -105,7 +105,7 @@ def _check_validity(certificate: x509.Certificate, layer: Layer, now: datetime) 
 
 def _check_issuer(certificate: x509.Certificate, layer: Layer) -> Iterator[Finding]:
     # A load balancer may present its own certificate to visitors.
-    if certificate.issuer == certificate.subject and not EntryOptions.of(layer).is_behind_balancer:
+    if certificate.issuer == certificate.subject and not EdgeOptions.of(layer).is_behind_balancer:
         message = "the certificate is self-signed: browsers refuse the site"
         yield Finding(message, f"layers.{layer.name}.certificate", "get one from a CA, or use acme instead")
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
-from holdfast.model.parts import Directory, File, Link, Package, Part, User, literal, running_unit, value
-from holdfast.model.programs import PROBES, launcher, package, probing_parts, shared_modules
+from holdfast.model.parts import Directory, File, Link, Package, Part, User, escape_marks, running_unit, value_mark
+from holdfast.model.programs import PROBES_FILE, launcher_file, probing_parts, program_parts, shared_modules
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms
@@ -14,7 +14,7 @@ from holdfast.model.updates import PROGRAM
 
 PORT = 7907
 PURPOSE = "patch"
-SETTINGS, STATE, UNITS = "/etc/holdfast/patch", "/var/lib/holdfast/patch", "/etc/systemd/system"
+SETTINGS_FOLDER, STATE_FOLDER, UNIT_FOLDER = "/etc/holdfast/patch", "/var/lib/holdfast/patch", "/etc/systemd/system"
 USER = "holdfast-patch"
 SERVICE, RELEASE_CHECK = "holdfast-patch.service", "holdfast-release-check.service"
 
@@ -24,7 +24,7 @@ def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
     No connection to the dcs is opened: only hosts that run it access it, on behalf of the others.
     """
-    needs = (Need("dcs", first=False, flow=False),) if spec.patch_every else ()
+    needs = (Need("dcs", starts_first=False, connects=False),) if spec.patch_every else ()
     return Declaration(needs=needs, peers=(Peer(PORT, "whether a host may be patched"),), identities=(PURPOSE,))
 
 
@@ -40,13 +40,13 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host. Between patches, only the periodic check for updates runs."""
-    runs_dcs = any(binding.host == context.host for binding in context.bound(DcsTerms))
+    runs_dcs = any(binding.host == context.host for binding in context.bindings_of(DcsTerms))
     return (
         Package("python3"),
         User(USER),
-        Directory(STATE, mode=0o700),
-        *package(__package__, "patch_tool"),
-        launcher("patch", "patch_tool "),
+        Directory(STATE_FOLDER, mode=0o700),
+        *program_parts(__package__, "patch_tool"),
+        launcher_file("patch", "patch_tool "),
         *shared_modules("holdfast.model.updates"),
         *_build_certificates(context.host.name, PURPOSE, USER),
         *(_build_certificates(context.host.name, "dcs", "root") if runs_dcs else ()),
@@ -55,24 +55,24 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _build_certificates(host: str, purpose: str, owner: str) -> Iterator[Part]:
-    yield File(f"{SETTINGS}/{purpose}/ca.crt", value(f"pki/ca/{purpose}.crt"))
-    yield File(f"{SETTINGS}/{purpose}/host.crt", value(f"pki/{purpose}/{host}.crt"))
-    yield File.private(f"{SETTINGS}/{purpose}/host.key", value(f"pki/{purpose}/{host}.key"), owner)
+    yield File(f"{SETTINGS_FOLDER}/{purpose}/ca.crt", value_mark(f"pki/ca/{purpose}.crt"))
+    yield File(f"{SETTINGS_FOLDER}/{purpose}/host.crt", value_mark(f"pki/{purpose}/{host}.crt"))
+    yield File.private(f"{SETTINGS_FOLDER}/{purpose}/host.key", value_mark(f"pki/{purpose}/{host}.key"), owner)
 
 
 def _build_units(context: Context) -> Iterator[Part]:
     schedule = context.spec.patch_every
     template_values = {
         "program": PROGRAM,
-        "state": STATE,
+        "state": STATE_FOLDER,
         "address": context.host.address,
         "port": PORT,
         "every": schedule,
     }
     for name in ("patch.service", "patch@.service", "patch-answers@.service", "patch-peers@.service"):
-        yield File(f"{UNITS}/holdfast-{name}", render(__package__, f"{name}.j2", user=USER, **template_values))
+        yield File(f"{UNIT_FOLDER}/holdfast-{name}", render(__package__, f"{name}.j2", user=USER, **template_values))
     # Enabled by a link, not as a `Unit`: it runs only while there is a patch request.
-    yield Link(f"{UNITS}/multi-user.target.wants/{SERVICE}", f"{UNITS}/{SERVICE}")
+    yield Link(f"{UNIT_FOLDER}/multi-user.target.wants/{SERVICE}", f"{UNIT_FOLDER}/{SERVICE}")
     for name in (
         "patch-answers.socket",
         "patch-peers.socket",
@@ -85,13 +85,13 @@ def _build_units(context: Context) -> Iterator[Part]:
 
 def build_host_settings(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
     """Return the program's settings and probes for this host; `service/state.py` documents the fields."""
-    dcs = context.bound(DcsTerms)
+    dcs = context.bindings_of(DcsTerms)
     settings = {
         "host": context.host.name,
         "addresses": {host.name: host.address for host in context.peers},
         "port": PORT,
         "ssh_port": context.spec.ssh.port,
-        "probes": PROBES,
+        "probes": PROBES_FILE,
         "dcs": {binding.host.name: f"{binding.host.address}:{binding.offer.port}" for binding in dcs},
         "gateway": dcs[0].offer.terms.gateway if dcs else "",
         "key": f"/holdfast-patch/{context.spec.name}",
@@ -100,7 +100,7 @@ def build_host_settings(context: Context, neighbours: tuple[Neighbour, ...]) -> 
     return (
         *probing_parts(neighbours),
         *_build_release_check(context, neighbours),
-        File(f"{SETTINGS}/facts.json", literal(json.dumps(settings, indent=1) + "\n")),
+        File(f"{SETTINGS_FOLDER}/facts.json", escape_marks(json.dumps(settings, indent=1) + "\n")),
     )
 
 
@@ -110,8 +110,8 @@ def _build_release_check(context: Context, neighbours: tuple[Neighbour, ...]) ->
     services = [service for neighbour in released_apps for service in neighbour.services]
     if services and len(context.peers) > 1:
         text = render(__package__, "release-check.service.j2", program=PROGRAM, services=services)
-        yield File(f"{UNITS}/{RELEASE_CHECK}", text)
-        yield Link(f"{UNITS}/multi-user.target.wants/{RELEASE_CHECK}", f"{UNITS}/{RELEASE_CHECK}")
+        yield File(f"{UNIT_FOLDER}/{RELEASE_CHECK}", text)
+        yield Link(f"{UNIT_FOLDER}/multi-user.target.wants/{RELEASE_CHECK}", f"{UNIT_FOLDER}/{RELEASE_CHECK}")
 
 
 def _member_record(neighbour: Neighbour) -> dict[str, Any]:
@@ -123,7 +123,7 @@ def _member_record(neighbour: Neighbour) -> dict[str, Any]:
         "services": neighbour.services,
         "roles": neighbour.roles,
         "standby_roles": neighbour.standby_roles,
-        "switchover": task and {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s},
-        "drain": drain and {"out": drain.out, "back": drain.back, "settle_s": drain.settle_s},
+        "switchover": task and {"argv": task.argv, "what": task.description, "timeout_s": task.timeout_s},
+        "drain": drain and {"out": drain.drain_argv, "back": drain.undrain_argv, "settle_s": drain.settle_s},
     }
     return {key: field_value for key, field_value in record.items() if field_value}

@@ -36,7 +36,7 @@ component = Component(
         check_files=check_credential_files,
         dropped_in_lab=("to",),
     ),
-    membership=Membership(data=data_folders, archives=repository_locations, history=history),
+    membership=Membership(data_folders=data_folders, archives=repository_locations, history=history),
     backups=BackupTasks(
         inventory=inventory,
         back_up=back_up,

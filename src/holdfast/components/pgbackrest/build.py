@@ -5,30 +5,48 @@ from collections.abc import Iterable
 
 from holdfast.components.pgbackrest.spec import repositories_served, wal_database_hosts
 from holdfast.components.pgbackrest.storage import storage_settings
-from holdfast.model.backup import KEY_NOT_ROTATED_REASON, STATE
+from holdfast.model.backup import KEY_NOT_ROTATED_REASON, STATE_FOLDER
 from holdfast.model.backup_schedule import restore_test_calendar
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer, Peer
 from holdfast.model.history import History
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, literal, running_unit, value
-from holdfast.model.programs import LIBRARY, launcher, package
+from holdfast.model.parts import (
+    Directory,
+    Effect,
+    File,
+    Package,
+    Part,
+    Secret,
+    escape_marks,
+    running_unit,
+    value_mark,
+)
+from holdfast.model.programs import LIBRARY, launcher_file, program_parts
 from holdfast.model.retention import retention_days
-from holdfast.model.site_state import IN_CHARGE, KEPT
+from holdfast.model.site_state import IN_CHARGE, TERM_FILE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.sql import WalTerms
-from holdfast.model.storage import BackupOptions, Repository, Sftp, folder_of, repositories
+from holdfast.model.storage import BackupOptions, Repository, Sftp, offsite_folder_of, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
 
 PORT = 8432
-SERVER, UPKEEP, TIMER = "pgbackrest-server.service", "pgbackrest-upkeep.service", "pgbackrest-upkeep.timer"
-REFILL, REFILL_PATH = "pgbackrest-refill.service", "pgbackrest-refill.path"
+SERVER_UNIT, UPKEEP_UNIT, UPKEEP_TIMER = (
+    "pgbackrest-server.service",
+    "pgbackrest-upkeep.service",
+    "pgbackrest-upkeep.timer",
+)
+REFILL_UNIT, REFILL_PATH = "pgbackrest-refill.service", "pgbackrest-refill.path"
 REPOSITORY = "/var/lib/pgbackrest"
 CONFIG_FOLDER = "/etc/pgbackrest"
 TLS = f"{CONFIG_FOLDER}/tls"
 # DATABASE_CONFIG lists this host's databases and all repositories. REPOSITORY_CONFIG lists the repositories that this
 # host serves, and all databases.
 DATABASE_CONFIG, REPOSITORY_CONFIG = f"{CONFIG_FOLDER}/pgbackrest.conf", f"{CONFIG_FOLDER}/repository.conf"
-PUSH, FETCH, PROGRAM = f"{LIBRARY}/pgbackrest-push", f"{LIBRARY}/pgbackrest-fetch", f"{LIBRARY}/pgbackrest-tool"
+PUSH_SCRIPT, FETCH_SCRIPT, PROGRAM = (
+    f"{LIBRARY}/pgbackrest-push",
+    f"{LIBRARY}/pgbackrest-fetch",
+    f"{LIBRARY}/pgbackrest-tool",
+)
 PACKAGE = "pgbackrest_tool"
 # For each database, the settings for restoring a copy beside production.
 COPY_SETTINGS = f"{CONFIG_FOLDER}/copies.json"
@@ -52,11 +70,11 @@ RESTORE_TEST_RESULTS = f"{SPOOL}/proofs.json"
 
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     """Offer WAL archiving to the databases on this host, and declare the TLS traffic between members."""
-    offer = Offer(ArchiveTerms(push=f"{PUSH} %p", fetch=f"{FETCH} %f %p", restore=PROGRAM), PORT)
+    offer = Offer(ArchiveTerms(push=f"{PUSH_SCRIPT} %p", fetch=f"{FETCH_SCRIPT} %f %p", restore=PROGRAM), PORT)
     return Declaration(
         offers=(offer,) if host.name in wal_database_hosts(spec) else (),
         # A member needs to know the databases' settings, but never connects to them: it uses the other members' port.
-        needs=(Need("wal", first=False, optional=True, flow=False),),
+        needs=(Need("wal", starts_first=False, optional=True, connects=False),),
         peers=(Peer(PORT, "backups and log"),),
         identities=("archive",) if wal_database_hosts(spec) else (),
     )
@@ -64,14 +82,14 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    databases = context.bound(WalTerms)
+    databases = context.bindings_of(WalTerms)
     if not databases:
         return ()
     user = databases[0].offer.terms.system_user
     return (
         Package("pgbackrest"),
         Package("python3"),
-        Secret(KEY_SECRET, length=48, kept=KEY_NOT_ROTATED_REASON),
+        Secret(KEY_SECRET, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON),
         Directory(CONFIG_FOLDER),
         Directory(TLS, owner=user, group=user, mode=0o700),
         Directory(LIBRARY),
@@ -79,8 +97,8 @@ def build(context: Context) -> tuple[Part, ...]:
         File("/etc/tmpfiles.d/pgbackrest-tool.conf", f"d {RUNTIME} 0700 {user} {user} -\n"),
         *_build_certificates(context.host.name, user),
         *_build_configuration(context, databases, user),
-        launcher("pgbackrest-tool", f"{PACKAGE} "),
-        *package(__package__, PACKAGE),
+        launcher_file("pgbackrest-tool", f"{PACKAGE} "),
+        *program_parts(__package__, PACKAGE),
         *_build_units(context, user),
         *_build_restore_tests(context, databases, user),
     )
@@ -95,11 +113,11 @@ def _build_certificates(host: str, user: str) -> Iterable[Part]:
     ):
         yield File(
             f"{TLS}/{name}",
-            value(content),
+            value_mark(content),
             owner=user,
             group=user,
             mode=0o600,
-            unit=SERVER,
+            unit=SERVER_UNIT,
             effect=Effect.RELOAD,
             sensitive=name == "host.key",
         )
@@ -120,7 +138,7 @@ def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], .
                 host_databases,
                 f"{SPOOL}/{repository.number}",
             )
-        for path, template in ((PUSH, "push.sh.j2"), (FETCH, "fetch.sh.j2")):
+        for path, template in ((PUSH_SCRIPT, "push.sh.j2"), (FETCH_SCRIPT, "fetch.sh.j2")):
             text = render(
                 __package__,
                 template,
@@ -132,20 +150,20 @@ def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], .
                 spool=SPOOL,
                 missed=MISSED_FOLDER,
                 full=FULL_PERCENT,
-                refill=REFILL,
+                refill=REFILL_UNIT,
             )
             yield File(path, text, mode=0o755)
     if served_repositories := repositories_served(context.spec, context.layer, context.host.name):
         yield _build_config_file(REPOSITORY_CONFIG, context, user, served_repositories, databases)
     for repository in repositories(context.spec, context.layer):
-        if not repository.elsewhere:
+        if not repository.offsite:
             continue
-        for option, path in repository.elsewhere.files.items():
-            yield Secret(f"{repository.secrets}/{option}", file=path)
-        if isinstance(repository.elsewhere, Sftp):
+        for option, path in repository.offsite.files.items():
+            yield Secret(f"{repository.secret_prefix}/{option}", file=path)
+        if isinstance(repository.offsite, Sftp):
             yield Package("openssh-client")
-        for option in repository.elsewhere.files:
-            content = value(f"{repository.secrets}/{option}")
+        for option in repository.offsite.files:
+            content = value_mark(f"{repository.secret_prefix}/{option}")
             yield File.private(f"{_credential_prefix(repository)}{option}", content, user)
 
 
@@ -156,12 +174,12 @@ def _credential_prefix(repository: Repository) -> str:
 
 def storage_keys(context: Context) -> str | None:
     """Return the folder with the storages' credentials; None if the member has no database to back up."""
-    return TLS if context.bound(WalTerms) else None
+    return TLS if context.bindings_of(WalTerms) else None
 
 
 def local_databases(context: Context) -> tuple[Binding[WalTerms], ...]:
     """Return the databases on a member's host."""
-    return tuple(database for database in context.bound(WalTerms) if database.host == context.host)
+    return tuple(database for database in context.bindings_of(WalTerms) if database.host == context.host)
 
 
 def authorized_clients(context: Context) -> dict[str, str]:
@@ -169,7 +187,7 @@ def authorized_clients(context: Context) -> dict[str, str]:
 
     A host that serves a repository may access all of them. Any other host may access only its own databases.
     """
-    databases = context.bound(WalTerms)
+    databases = context.bindings_of(WalTerms)
 
     def databases_of(host: str) -> set[str]:
         serves_repository = bool(repositories_served(context.spec, context.layer, host))
@@ -210,17 +228,20 @@ def _build_config_file(
         own=REPOSITORY_CONFIG,
         servers=servers,
         days=retention_days(BackupOptions.of(context.layer).keep),
-        key=value(KEY_SECRET),
+        key=value_mark(KEY_SECRET),
         elsewhere={
             repository.number: storage_settings(
-                repository.elsewhere, folder_of(context.spec), repository.secrets, _credential_prefix(repository)
+                repository.offsite,
+                offsite_folder_of(context.spec),
+                repository.secret_prefix,
+                _credential_prefix(repository),
             )
             for repository in included_repositories
-            if repository.elsewhere
+            if repository.offsite
         },
         spool=spool,
     )
-    return File(path, text, group=user, mode=0o640, unit=SERVER, effect=Effect.RELOAD, sensitive=True)
+    return File(path, text, group=user, mode=0o640, unit=SERVER_UNIT, effect=Effect.RELOAD, sensitive=True)
 
 
 def _build_restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
@@ -230,12 +251,12 @@ def _build_restore_tests(context: Context, databases: tuple[Binding[WalTerms], .
         return
     options = BackupOptions.of(context.layer)
     database_hosts = sorted({database.host.name for database in databases})
-    other_folder = folder_of(context.spec.other)
+    other_folder = offsite_folder_of(context.spec.other_site)
     copy_settings = {
         database.server.component: {
-            "program": database.offer.terms.copy,
+            "program": database.offer.terms.copy_program,
             "hosts": sum(binding.server.component == database.server.component for binding in databases),
-            "questions": {literal(name): literal(query) for name, query in options.check.items()},
+            "questions": {escape_marks(name): escape_marks(query) for name, query in options.check.items()},
             **({"other_folder": other_folder} if other_folder else {}),
         }
         for database in host_databases
@@ -257,11 +278,11 @@ def _build_units(context: Context, user: str) -> Iterable[Part]:
         user=user,
         config=REPOSITORY_CONFIG if served_repositories else DATABASE_CONFIG,
     )
-    yield from running_unit(SERVER, server)
+    yield from running_unit(SERVER_UNIT, server)
     if local_databases(context):
         refill = render(__package__, "refill.service.j2", user=user, program=PROGRAM)
         path = render(__package__, "refill.path.j2", missed=MISSED_FOLDER)
-        yield File(f"/etc/systemd/system/{REFILL}", refill)
+        yield File(f"/etc/systemd/system/{REFILL_UNIT}", refill)
         yield from running_unit(REFILL_PATH, path)
     if served_repositories:
         schedule = BackupOptions.of(context.layer).schedule
@@ -272,12 +293,12 @@ def _build_units(context: Context, user: str) -> Iterable[Part]:
             program=PROGRAM,
             schedule=schedule,
             gate=_site_gate_file(context),
-            term=KEPT,
+            term=TERM_FILE,
         )
         timer = render(__package__, "upkeep.timer.j2")
-        yield Directory(STATE, group=user, mode=0o750)
-        yield File(f"/etc/systemd/system/{UPKEEP}", upkeep)
-        yield from running_unit(TIMER, timer)
+        yield Directory(STATE_FOLDER, group=user, mode=0o750)
+        yield File(f"/etc/systemd/system/{UPKEEP_UNIT}", upkeep)
+        yield from running_unit(UPKEEP_TIMER, timer)
 
 
 def data_folders(context: Context) -> tuple[str, ...]:
@@ -293,7 +314,7 @@ def history(context: Context) -> History | None:
 
     The WAL that arrives during the move is copied too, but backups that are made during the move are not.
     """
-    if not (databases := context.bound(WalTerms)):
+    if not (databases := context.bindings_of(WalTerms)):
         return None
     # Matched by suffix, because files that are still being written have a different one.
     wal_patterns = ("archive/*/*/*.history", "archive/*/*/*/*.zst", "archive/*/*/*/*.backup")

@@ -45,7 +45,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     repository_hosts = {
         repository.host: by_host[repository.host]
         for repository in repositories(contexts[0].spec, contexts[0].layer)
-        if repository.host and by_host[repository.host].bound(WalTerms)
+        if repository.host and by_host[repository.host].bindings_of(WalTerms)
     }
     if not repository_hosts:
         return ()
@@ -138,7 +138,7 @@ def _damage_backup(context: Context) -> Injection:
 
 def _pgbackrest_argv(context: Context, *arguments: str) -> Argv:
     """Return a pgbackrest command for this host's repository, run as the repository's owner."""
-    database = context.bound(WalTerms)[0]
+    database = context.bindings_of(WalTerms)[0]
     owner = database.offer.terms.system_user
     number = next(
         repository.number

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from holdfast.components.pgbackrest.build import PROGRAM
-from holdfast.model.backup import Backup, Backups, Inventory, from_unix_time, listing_options
+from holdfast.model.backup import Backup, BackupListing, Inventory, from_unix_time, listing_options
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 from holdfast.model.sql import WalTerms
@@ -17,13 +17,13 @@ KINDS = {"full": "full", "diff": "differential", "incr": "incremental"}
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
     """Return the command and parser that list all repositories which a member can reach."""
-    locations = {repository.number: repository.place for repository in repositories(context.spec, context.layer)}
+    locations = {repository.number: repository.location for repository in repositories(context.spec, context.layer)}
     argv = (PROGRAM, "list", *listing_options(thorough, folder))
-    stanzas = frozenset(database.server.component for database in context.bound(WalTerms))
+    stanzas = frozenset(database.server.component for database in context.bindings_of(WalTerms))
     return Inventory(argv, lambda output: read_inventory(output, locations), stanzas)
 
 
-def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[Backups, ...]:
+def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[BackupListing, ...]:
     """Parse the listing into one entry for each database and repository.
 
     ``locations`` has the host or storage of each repository, by its number.
@@ -38,11 +38,11 @@ def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[Backup
     )
 
 
-def _parse_backups(answer: dict[str, Any], location: str) -> Backups:
+def _parse_backups(answer: dict[str, Any], location: str) -> BackupListing:
     backups = tuple(_parse_backup(backup) for backup in answer["backups"])
     tested_at = from_unix_time(answer["proven"]) if answer.get("proven") else None
     if not backups:
-        return Backups(answer["stanza"], location, proven=tested_at, problem=answer["error"])
+        return BackupListing(answer["stanza"], location, tested_at=tested_at, problem=answer["error"])
     # A gap in the WAL has no end until a later backup is made. Recovery cannot go beyond the start of such a gap, but
     # it can always reach the end of the first backup.
     archived_until = min([answer["newest"], *(begin for begin, end in answer["gaps"] if not end)])
@@ -52,7 +52,7 @@ def _parse_backups(answer: dict[str, Any], location: str) -> Backups:
         len(gaps) < len(answer["gaps"]),
     )
     fault = answer.get("fault", "")
-    return Backups(
+    return BackupListing(
         answer["stanza"],
         location,
         backups,
@@ -61,7 +61,7 @@ def _parse_backups(answer: dict[str, Any], location: str) -> Backups:
         tested_at,
         answer["error"],
         ends_at_gap,
-        fault=fault,
+        newest_backup_problem=fault,
     )
 
 

@@ -10,7 +10,7 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 
-def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
+def read_backup(output: Output, locations: Mapping[str, str]) -> Reading:
     """Return the reading for the probe's ``SUBJECT KEY=VALUE`` lines, the last of which is the host's time.
 
     ``locations``: the locations of the repositories that the host serves, by number.
@@ -29,7 +29,10 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
         *(_backup_faults(last_run, fields["upkeep state"], now, switched_at) if "upkeep state" in fields else ()),
         *status.restore_test_warnings(tests),
     )
-    uploads = (status.state_fault(location, upload_results.get(number, {})) for number, location in places.items())
+    uploads = (
+        status.state_upload_problem(location, upload_results.get(number, {}))
+        for number, location in locations.items()
+    )
     problems = (*filter(None, uploads), *(text for _, text in faults))
     newest_ends = [backup_state["newest"] for backup_state in last_run.get("kept", {}).values()]
     facts = {"newest_backup": str(int(min(newest_ends)))} if newest_ends else {}

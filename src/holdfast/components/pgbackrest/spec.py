@@ -39,7 +39,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 def repository_locations(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return where backups are kept, in the cluster and elsewhere."""
-    return tuple(repository.place for repository in repositories(spec, layer))
+    return tuple(repository.location for repository in repositories(spec, layer))
 
 
 def repositories_served(spec: Spec, layer: Layer, host: str) -> tuple[Repository, ...]:
@@ -54,7 +54,7 @@ def wal_database_hosts(spec: Spec) -> set[str]:
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse unknown or duplicate hosts, and more repositories than pgBackRest supports."""
-    known_hosts = {host.name for host in (*spec.hosts, *(spec.other.hosts if spec.other else ()))}
+    known_hosts = {host.name for host in (*spec.hosts, *(spec.other_site.hosts if spec.other_site else ()))}
     seen_hosts: set[str] = set()
     for index, target in enumerate(BackupOptions.of(layer).to):
         path = ("layers", layer.name, "to", index)
@@ -102,7 +102,7 @@ def _find_short_lived_backups(spec: Spec, layer: Layer) -> Iterator[Finding]:
     if int(options.keep[:-1]) < WEEKEND_DAYS:
         problem = f"backups reach back {options.keep} only: a mistake made on Friday cannot be undone on Monday"
         yield Finding(problem, f"{option_path}.keep", "keep them for 7d or more")
-    cluster_addresses = {"localhost", "127.0.0.1", spec.entry.vip or "localhost"}
+    cluster_addresses = {"localhost", "127.0.0.1", spec.edge.vip or "localhost"}
     cluster_addresses |= {
         name for host in spec.hosts for name in (host.name, host.address, host.public, host.ssh) if name
     }
@@ -127,7 +127,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Report backups that one failure or attacker can destroy together, and repositories that expose the data."""
     all_repositories, option_path = repositories(spec, layer) if layer.hosts else (), f"layers.{layer.name}.to"
     yield from _find_short_lived_backups(spec, layer)
-    for name, count in Counter(repository.place for repository in all_repositories).items():
+    for name, count in Counter(repository.location for repository in all_repositories).items():
         if count > 1:
             problem = f"{count} repositories are called {name}: one of them may lack backups without anybody noticing"
             yield Finding(problem, option_path, "give each bucket a unique name, and list an SFTP server once")
@@ -146,7 +146,9 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding(
             problem, option_path, "name only hosts with a database, hosts for backups alone, or off-site storage"
         )
-    if offsite_locations := " and ".join(repository.place for repository in all_repositories if repository.elsewhere):
+    if offsite_locations := " and ".join(
+        repository.location for repository in all_repositories if repository.offsite
+    ):
         problem = f"an attacker who takes over a database server can delete the backups in {offsite_locations}, too"
         remedy = "enable versioning or snapshots there (docs/how-to/backups.md); holdfast backup check tests that"
         yield Finding(problem, option_path, remedy, severity=Severity.LOW)

@@ -3,9 +3,9 @@
 from holdfast.components.pgbackrest.spec import wal_database_hosts
 from holdfast.components.pgbackrest.storage import storage_settings
 from holdfast.model.backup import STATE_FETCH_FOLDER, StateCopy
-from holdfast.model.parts import value
+from holdfast.model.parts import value_mark
 from holdfast.model.spec import Layer, Spec
-from holdfast.model.storage import OffsiteStorage, Repository, folder_of, repositories
+from holdfast.model.storage import OffsiteStorage, Repository, offsite_folder_of, repositories
 from holdfast.model.templates import render
 
 GLOBAL_SETTINGS = (
@@ -21,9 +21,9 @@ def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
     """Return the off-site copies of the state. There are none unless the cluster has a database with WAL."""
     all_repositories = repositories(spec, layer) if layer.hosts and wal_database_hosts(spec) else ()
     return tuple(
-        _build_state_copy(spec, repository, repository.elsewhere)
+        _build_state_copy(spec, repository, repository.offsite)
         for repository in all_repositories
-        if repository.elsewhere
+        if repository.offsite
     )
 
 
@@ -33,10 +33,13 @@ def _build_state_copy(spec: Spec, repository: Repository, offsite: OffsiteStorag
         f"{STATE_FETCH_FOLDER}/fetch",
         f"{STATE_FETCH_FOLDER}/state",
     )
-    options = storage_settings(offsite, folder_of(spec), repository.secrets, f"{STATE_FETCH_FOLDER}/")
+    options = storage_settings(offsite, offsite_folder_of(spec), repository.secret_prefix, f"{STATE_FETCH_FOLDER}/")
     files = {
         config: "\n".join((*GLOBAL_SETTINGS, *(f"repo1-{name}={setting}" for name, setting in options.items()), "")),
         script: render(__package__, "state.sh.j2", config=config, folder=STATE_FETCH_FOLDER, target=target),
-        **{f"{STATE_FETCH_FOLDER}/{option}": value(f"{repository.secrets}/{option}") for option in offsite.files},
+        **{
+            f"{STATE_FETCH_FOLDER}/{option}": value_mark(f"{repository.secret_prefix}/{option}")
+            for option in offsite.files
+        },
     }
-    return StateCopy(offsite.place, "pgbackrest", files, ("sh", script), target)
+    return StateCopy(offsite.location, "pgbackrest", files, ("sh", script), target)

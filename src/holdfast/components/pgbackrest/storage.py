@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from holdfast.model.parts import literal, value
+from holdfast.model.parts import escape_marks, value_mark
 from holdfast.model.storage import S3, OffsiteStorage, Sftp
 
 
@@ -19,7 +19,7 @@ def storage_settings(
             return _s3_settings(storage, cluster, secret_prefix, credential_prefix)
         case Sftp():
             return _sftp_settings(storage, cluster, credential_prefix)
-    raise TypeError(f"no settings for {storage.place}")
+    raise TypeError(f"no settings for {storage.location}")
 
 
 def _s3_settings(storage: S3, cluster: str, secret_prefix: str, credential_prefix: str) -> Mapping[str, str]:
@@ -30,11 +30,11 @@ def _s3_settings(storage: S3, cluster: str, secret_prefix: str, credential_prefi
         "s3-endpoint": hostname,
         **({"storage-port": port} if port else {}),
         "s3-bucket": storage.bucket,
-        "s3-region": literal(storage.region),
+        "s3-region": escape_marks(storage.region),
         # Self-hosted stores have no DNS name for each bucket.
         "s3-uri-style": "host" if hostname.endswith(".amazonaws.com") else "path",
-        "s3-key": literal(storage.access_key),
-        "s3-key-secret": value(f"{secret_prefix}/secret_key"),
+        "s3-key": escape_marks(storage.access_key),
+        "s3-key-secret": value_mark(f"{secret_prefix}/secret_key"),
         **({"storage-ca-file": f"{credential_prefix}ca"} if storage.ca else {}),
     }
 
@@ -46,7 +46,7 @@ def _sftp_settings(storage: Sftp, cluster: str, credential_prefix: str) -> Mappi
         "path": f"{storage.path.rstrip('/')}/{cluster}",
         "sftp-host": hostname,
         "sftp-host-port": port or "22",
-        "sftp-host-user": literal(storage.user),
+        "sftp-host-user": escape_marks(storage.user),
         "sftp-private-key-file": f"{credential_prefix}key",
         "sftp-host-key-hash-type": "sha256",
         "sftp-known-host": f"{credential_prefix}known_hosts",

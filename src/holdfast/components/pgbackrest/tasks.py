@@ -3,7 +3,7 @@
 from datetime import datetime
 from pathlib import PurePosixPath
 
-from holdfast.components.pgbackrest.build import PROGRAM, UPKEEP, local_databases
+from holdfast.components.pgbackrest.build import PROGRAM, UPKEEP_UNIT, local_databases
 from holdfast.components.pgbackrest.spec import repositories_served
 from holdfast.model.backup import InspectableCopy
 from holdfast.model.backup_tasks import backup_task, open_copy_task, partial_restore_task, restore_test_task
@@ -17,9 +17,9 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     tasks, reason = [], "it is copied from a replica when there is one"
     for context in contexts:
         repositories = repositories_served(context.spec, context.layer, context.host.name)
-        if repositories and context.bound(WalTerms):
+        if repositories and context.bindings_of(WalTerms):
             description = (
-                f"full backup of every database to {' and '.join(repository.place for repository in repositories)}"
+                f"full backup of every database to {' and '.join(repository.location for repository in repositories)}"
             )
             tasks.append(backup_task(context.member, (PROGRAM, "run"), description, reason, requested_at))
     return tuple(tasks)
@@ -27,8 +27,8 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
 
 def start_due(context: Context) -> tuple[str, ...] | None:
     """Return the command that makes any due backups now; None if this host makes no backups."""
-    has_unit = repositories_served(context.spec, context.layer, context.host.name) and context.bound(WalTerms)
-    return ("systemctl", "start", "--no-block", UPKEEP) if has_unit else None
+    has_unit = repositories_served(context.spec, context.layer, context.host.name) and context.bindings_of(WalTerms)
+    return ("systemctl", "start", "--no-block", UPKEEP_UNIT) if has_unit else None
 
 
 def plan_restore_test(context: Context, requested_at: datetime) -> Task | None:
@@ -62,7 +62,7 @@ def open_copy(
     task = open_copy_task(
         context.member, (PROGRAM, "open", database, *target), database, f"copy of {database}", requested_at
     )
-    socket = f"{terms.socket_folder}/{PurePosixPath(terms.data).name}-copy"
+    socket = f"{terms.socket_folder}/{PurePosixPath(terms.data_folder).name}-copy"
     return InspectableCopy(task, ("runuser", "-u", terms.system_user, "--", "psql", "-h", socket))
 
 

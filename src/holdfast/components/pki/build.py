@@ -1,7 +1,7 @@
 """The certificates that identify and authorise a host, and the timer that renews them unattended."""
 
 from holdfast.model.component import Context
-from holdfast.model.parts import Certificate, File, Package, Part, running_unit, value
+from holdfast.model.parts import Certificate, File, Package, Part, running_unit, value_mark
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host
 from holdfast.model.templates import program_source, render
@@ -27,8 +27,8 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("openssl"),
         Package("python3"),
         *host_certificates,
-        File(AUTHORITY, value("pki/ca.crt")),
-        File(AUTHORITIES, "".join(value(f"{entry.authority}.crt") for entry in host_certificates)),
+        File(AUTHORITY, value_mark("pki/ca.crt")),
+        File(AUTHORITIES, "".join(value_mark(f"{entry.authority}.crt") for entry in host_certificates)),
         File(
             PROBE,
             render(__package__, "probe.sh.j2", files=probed_files, failure=f"{CERTIFICATES}/failure"),

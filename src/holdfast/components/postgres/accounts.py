@@ -4,7 +4,7 @@ from holdfast.components.postgres.defaults import list_measured_parameters, max_
 from holdfast.components.postgres.names import ACCOUNT, own_names, stand_in_role
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context
-from holdfast.model.parts import value
+from holdfast.model.parts import value_mark
 from holdfast.model.rotation import new_value_name
 from holdfast.model.templates import render
 from holdfast.model.thresholds import connection_limit
@@ -20,7 +20,7 @@ def list_roles(context: Context) -> list[dict[str, object]]:
 
     While passwords are rotated, every role also has a stand-in: a second role that accepts the new password.
     """
-    secrets, owners = own_names(context).secrets, list_accounts(context)
+    secrets, owners = own_names(context).secret_prefix, list_accounts(context)
     has_several_applications = len(set(context.accounts)) > 1
     limit = connection_limit(max_connections(PostgresOptions.of(context.layer))) if has_several_applications else -1
     fields_by_role: dict[str, dict[str, object]] = {
@@ -31,9 +31,9 @@ def list_roles(context: Context) -> list[dict[str, object]]:
     roles = []
     for name, fields in fields_by_role.items():
         database = {"database": name} if name in owners else {}
-        roles.append({"name": name, "password": value(f"{secrets}/{name}"), **database, **fields})
+        roles.append({"name": name, "password": value_mark(f"{secrets}/{name}"), **database, **fields})
         if context.spec.rotation.overlaps:
-            password = value(new_value_name(f"{secrets}/{name}"))
+            password = value_mark(new_value_name(f"{secrets}/{name}"))
             roles.append({"name": stand_in_role(name), "password": password, "acts_as": name, **fields})
     return roles
 

@@ -30,7 +30,7 @@ def activity(context: Context, seconds: float) -> ActivityProbe:
     sample_arguments = ("-c", _SAMPLE_QUERY, "-c", f"select pg_sleep({SAMPLE_INTERVAL_S})")
     argv = (
         *AS_POSTGRES,
-        f"{names.programs}/psql",
+        f"{names.bin_dir}/psql",
         "-XqAt",
         "-d",
         names.conninfo(),

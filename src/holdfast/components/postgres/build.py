@@ -41,12 +41,12 @@ from holdfast.model.parts import (
     Secret,
     Step,
     Unit,
-    literal,
+    escape_marks,
     running_unit,
     systemd_drop_in,
-    value,
+    value_mark,
 )
-from holdfast.model.programs import digest, launcher, package
+from holdfast.model.programs import launcher_file, program_digest, program_parts
 from holdfast.model.rotation import Phase
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
@@ -68,9 +68,9 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Declare the ``sql`` offer, the need for the ``dcs``, and the peer ports of replication and Patroni's API."""
     names, options = names_of(spec, layer), PostgresOptions.of(layer)
     return Declaration(
-        offers=offers(names, options, alerts(spec, layer), several=len(spec.of_kind(layer.kind)) > 1),
+        offers=offers(names, options, alerts(spec, layer), has_several_databases=len(spec.of_kind(layer.kind)) > 1),
         # The archive is set up first: a server does not start if its archive_command is missing.
-        needs=(Need("dcs"), Need("archive", scope="here", optional=True, flow=False)),
+        needs=(Need("dcs"), Need("archive", scope="here", optional=True, connects=False)),
         peers=(
             Peer(names.port, "streaming replication", between_sites=True),
             Peer(names.api_port, "leader race and failsafe checks"),
@@ -88,21 +88,21 @@ def build(context: Context) -> tuple[Part, ...]:
             context, _rendered_file("/etc/postgresql-common/createcluster.conf", "createcluster.conf.j2", early=True)
         ),
         *_packages(context),
-        *(Secret(f"{names.secrets}/{name}") for name in (*list_accounts(context), "replicator", "rewinder")),
+        *(Secret(f"{names.secret_prefix}/{name}") for name in (*list_accounts(context), "replicator", "rewinder")),
         *(
             Directory(folder, owner="root", group="postgres", mode=0o750)
-            for folder in dict.fromkeys((CONFIG_ROOT, names.folder))
+            for folder in dict.fromkeys((CONFIG_ROOT, names.config_dir))
         ),
         Directory(f"{DATA_ROOT}/{names.version}", owner="postgres", group="postgres"),
-        Directory(names.evidence, owner="postgres", group="postgres", mode=0o700),
-        Directory(names.library),
+        Directory(names.evidence_dir, owner="postgres", group="postgres", mode=0o700),
+        Directory(names.scripts_dir),
         Directory(PATCHES),
         *certificates(names, context.host.name),
         *scripts,
         *_configuration_parts(context),
         *_once_per_host(
             context,
-            _rendered_file("/etc/profile.d/holdfast-postgres.sh", "operator.sh.j2", config=names.config),
+            _rendered_file("/etc/profile.d/holdfast-postgres.sh", "operator.sh.j2", config=names.patroni_file),
             Unit("postgresql.service", running=False),
         ),
         Unit(names.unit, verify=_verify_command(context)),
@@ -126,7 +126,14 @@ def _once_per_host(context: Context, *parts: Part) -> tuple[Part, ...]:
 
 def _verify_command(context: Context) -> tuple[str, ...]:
     names = own_names(context)
-    return (names.script("check"), "is-valid", names.config, api_url(context), names.dynamic, names.restart)
+    return (
+        names.script("check"),
+        "is-valid",
+        names.patroni_file,
+        api_url(context),
+        names.dynamic_file,
+        names.restart_file,
+    )
 
 
 def _packages(context: Context) -> tuple[Package, ...]:
@@ -150,11 +157,11 @@ def _rendered_file(path: str, template: str, *, early: bool = False, mode: int =
 def _script_parts(context: Context) -> tuple[Part, ...]:
     names, drift_query = own_names(context), render_drift_query(context)
     return (
-        *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
-        launcher("postgres-tool", f"{PACKAGE}."),
+        *program_parts(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
+        launcher_file("postgres-tool", f"{PACKAGE}."),
         # The backup component uses this program for restore tests.
-        *((launcher("postgres-copy", f"{PACKAGE}.restored_copy "),) if _archive_terms(context) else ()),
-        File(names.facts, _to_json(_facts(context))),
+        *((launcher_file("postgres-copy", f"{PACKAGE}.restored_copy "),) if _archive_terms(context) else ()),
+        File(names.facts_file, _to_json(_facts(context))),
         *(
             _rendered_file(names.script(name), f"{name}.sh.j2", mode=0o755, names=names, site=context.host.site)
             for name in SCRIPTS
@@ -172,21 +179,21 @@ def _facts(context: Context) -> dict[str, object]:
     return {
         "unit": names.unit,
         "port": names.port,
-        "programs": names.programs,
+        "programs": names.bin_dir,
         "data": names.data,
         "tls": names.tls,
-        "held": names.held,
-        "bootstrap_note": names.bootstrap_note,
-        "unfinished": names.unfinished,
-        "strict": names.strict,
-        "config": names.config,
+        "held": names.hold_file,
+        "bootstrap_note": names.bootstrap_file,
+        "unfinished": names.bootstrap_marker,
+        "strict": names.strict_marker,
+        "config": names.patroni_file,
         "name": context.host.name,
         "url": api_url(context),
         "members": {peer.name: f"https://{peer.address}:{names.api_port}" for peer in context.peers},
         "conninfo": names.conninfo(),
-        "roles": names.roles,
+        "roles": names.roles_file,
         "segment_mb": SEGMENT_MB,
-        "run": f"/run/{names.runtime}",
+        "run": f"/run/{names.runtime_name}",
         "upkeep": f"/run/{names.maintenance_name}",
         "dcs": _dcs_endpoints(context),
         "gateway": _dcs_terms(context).gateway,
@@ -204,10 +211,12 @@ def _guard_parts(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
     # The digest covers only the code. If it covered the facts too, each change of them would restart the guard, and
     # make `apply` go member by member. The guard rereads its facts anyway.
-    code_digest = digest(package(__package__, PACKAGE, ("dcs", "facts", "guard", "patroni_api", "postmaster")))
+    code_digest = program_digest(
+        program_parts(__package__, PACKAGE, ("dcs", "facts", "guard", "patroni_api", "postmaster"))
+    )
     variables = {"layer": context.layer.name, "command": names.program("guard"), "digest": code_digest}
     service = render(__package__, "guard.service.j2", **variables)
-    return running_unit(names.guard, service) if context.peers[1:] else ()
+    return running_unit(names.guard_unit, service) if context.peers[1:] else ()
 
 
 def _maintenance_parts(context: Context) -> tuple[Part, ...]:
@@ -249,7 +258,7 @@ def _pre_promote_script(context: Context) -> File:
 
 def _archive_terms(context: Context) -> ArchiveTerms | None:
     """Return the terms of this member's WAL archive; None without one."""
-    return next((binding.offer.terms for binding in context.bound(ArchiveTerms)), None)
+    return next((binding.offer.terms for binding in context.bindings_of(ArchiveTerms)), None)
 
 
 def _configuration_parts(context: Context) -> tuple[Part, ...]:
@@ -262,7 +271,7 @@ def _configuration_parts(context: Context) -> tuple[Part, ...]:
     restart_config, reload_config = split_by_restart(shared_config)
     return (
         File(
-            names.config,
+            names.patroni_file,
             _render_patroni_config(context, shared_config),
             group="postgres",
             mode=0o640,
@@ -270,9 +279,9 @@ def _configuration_parts(context: Context) -> tuple[Part, ...]:
             effect=Effect.RELOAD,
             sensitive=True,
         ),
-        File(names.dynamic, _to_json(reload_config)),
-        File(names.restart, _to_json(restart_config)),
-        File.private(names.roles, _to_json({"roles": list_roles(context)}), "postgres"),
+        File(names.dynamic_file, _to_json(reload_config)),
+        File(names.restart_file, _to_json(restart_config)),
+        File.private(names.roles_file, _to_json({"roles": list_roles(context)}), "postgres"),
         _patroni_patches(),
         systemd_drop_in(names.unit, _render_drop_in(context)),
     )
@@ -310,8 +319,8 @@ def _render_patroni_config(context: Context, shared_config: dict[str, Any]) -> s
         # While the passwords of the roles themselves change, members log in as their stand-ins.
         user=stand_in_role if context.spec.rotation is Phase.SWITCH else str,
         stand_in=stand_in_role,
-        replicator=value(f"{names.secrets}/replicator"),
-        rewinder=value(f"{names.secrets}/rewinder"),
+        replicator=value_mark(f"{names.secret_prefix}/replicator"),
+        rewinder=value_mark(f"{names.secret_prefix}/rewinder"),
     )
 
 
@@ -323,7 +332,7 @@ def _render_drop_in(context: Context) -> str:
         names=own_names(context),
         is_sized=bool(PostgresOptions.of(context.layer).memory_percent(context.host.name)),
         patches=PATCHES,
-        digest=digest([_patroni_patches()]),
+        digest=program_digest([_patroni_patches()]),
         variable=f"PATRONI_{terms.protocol.upper()}_HOSTS",
         protocol=terms.protocol,
         gateway=terms.gateway,
@@ -332,7 +341,7 @@ def _render_drop_in(context: Context) -> str:
 
 
 def _dcs_terms(context: Context) -> DcsTerms:
-    return context.bound(DcsTerms)[0].offer.terms
+    return context.bindings_of(DcsTerms)[0].offer.terms
 
 
 def _dcs_endpoints(context: Context) -> tuple[str, ...]:
@@ -354,7 +363,7 @@ def _extension_parts(context: Context) -> tuple[Part, ...]:
     extensions = [
         {
             "name": extension.name,
-            "databases": [literal(str(options.parameters[CRON_DATABASE]))]
+            "databases": [escape_marks(str(options.parameters[CRON_DATABASE]))]
             if extension.name == CRON
             else list_accounts(context),
             "by_owner": extension.owner_can_create,
@@ -362,7 +371,7 @@ def _extension_parts(context: Context) -> tuple[Part, ...]:
         }
         for extension in resolve_dependencies(options.extensions)
     ]
-    file, tool = f"{names.folder}/extensions.json", names.program("extensions")
+    file, tool = f"{names.config_dir}/extensions.json", names.program("extensions")
     step = Step(
         f"extensions{step_name_suffix(context)}", (*tool, "apply", file), (*tool, "check", file), timeout_s=900.0
     )

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from holdfast.components.postgres.names import PostgresNames
-from holdfast.model.parts import Directory, Effect, File, Part, value
+from holdfast.model.parts import Directory, Effect, File, Part, value_mark
 
 
 def certificates(names: PostgresNames, host: str) -> Iterable[Part]:
@@ -31,7 +31,7 @@ def _certificate_and_key(names: PostgresNames, folder: str, certificate: str) ->
 def _tls_file(names: PostgresNames, name: str, secret_name: str, mode: int = 0o644) -> File:
     return File(
         f"{names.tls}/{name}",
-        value(secret_name),
+        value_mark(secret_name),
         owner="postgres",
         group="postgres",
         mode=mode,

@@ -6,7 +6,7 @@ from typing import Any
 from holdfast.components.postgres.extensions import CRON, PRELOAD, parameters_for
 from holdfast.components.postgres.parameter_checks import format_value, needs_restart
 from holdfast.components.postgres.spec import PER_HOST_PARAMETERS, SHARED_BUFFERS, PostgresOptions
-from holdfast.model.parts import literal
+from holdfast.model.parts import escape_marks
 from holdfast.model.spec import Durability
 from holdfast.model.terms import ArchiveTerms
 
@@ -102,12 +102,12 @@ def dynamic_configuration(
     durability: Durability,
     options: PostgresOptions,
     host_count: int,
-    tls: str = "/etc/patroni/tls",
+    tls_dir: str = "/etc/patroni/tls",
     archive: ArchiveTerms | None = None,
 ) -> dict[str, Any]:
     """Return Patroni's complete dynamic configuration for a cluster with ``host_count`` database hosts.
 
-    ``tls`` is the folder of its certificates. ``archive`` describes its WAL archive, if it has one.
+    ``tls_dir`` is the folder of its certificates. ``archive`` describes its WAL archive, if it has one.
     """
     return {
         "ttl": TTL_S,
@@ -127,7 +127,7 @@ def dynamic_configuration(
             # Patroni would delete the data. postgres-rewind moves it into quarantine instead.
             "remove_data_directory_on_rewind_failure": False,
             "remove_data_directory_on_diverged_timelines": False,
-            "parameters": _merge_parameters(options, host_count, tls, archive),
+            "parameters": _merge_parameters(options, host_count, tls_dir, archive),
             # After a long absence, a replica fetches from the archive the WAL that the leader no longer has.
             **({"recovery_conf": {"restore_command": archive.fetch}} if archive else {}),
         },
@@ -139,7 +139,9 @@ def _merge_parameters(
 ) -> dict[str, str]:
     """Merge the user's parameters over the defaults. Names are lowercased, as they are case-insensitive."""
     per_host_limits = dict.fromkeys(PER_HOST_PARAMETERS, str(max(16, 2 * host_count)))
-    user_parameters = {name.lower(): literal(format_value(name, value)) for name, value in options.parameters.items()}
+    user_parameters = {
+        name.lower(): escape_marks(format_value(name, value)) for name, value in options.parameters.items()
+    }
     certificate = {"ssl_cert_file": f"{tls}/host.crt", "ssl_key_file": f"{tls}/host.key"}
     # A partly filled segment is archived after 30 s, which bounds the data loss if all servers are lost.
     archive_parameters = (
@@ -167,7 +169,7 @@ def max_connections(options: PostgresOptions) -> int:
     return int(_merge_parameters(options, 0, "", None)["max_connections"])
 
 
-def staging_settings(options: PostgresOptions) -> list[str]:
+def list_staging_settings(options: PostgresOptions) -> list[str]:
     """Return the settings that a staging copy takes from production, as NAME=VALUE.
 
     These are the settings that loading a dump needs, or that change the meaning of a query.
@@ -178,13 +180,13 @@ def staging_settings(options: PostgresOptions) -> list[str]:
     return [f"{PRELOAD}={libraries}", *(f"{name}={parameters[name]}" for name in names if name in parameters)]
 
 
-def split_by_restart(shared: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+def split_by_restart(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Split the dynamic configuration into the parameters that need a restart, and everything else."""
-    parameters = shared["postgresql"]["parameters"]
+    parameters = config["postgresql"]["parameters"]
     restart_parameters = {name: value for name, value in parameters.items() if needs_restart(name)}
     reload_parameters = {name: value for name, value in parameters.items() if name not in restart_parameters}
-    reload_section = shared["postgresql"] | {"parameters": reload_parameters}
-    return {"postgresql": {"parameters": restart_parameters}}, {**shared, "postgresql": reload_section}
+    reload_section = config["postgresql"] | {"parameters": reload_parameters}
+    return {"postgresql": {"parameters": restart_parameters}}, {**config, "postgresql": reload_section}
 
 
 def _synchronous_settings(durability: Durability, options: PostgresOptions) -> dict[str, Any]:

@@ -17,7 +17,7 @@ DIALECT = SqlDialect(
     create=(f"CREATE SCHEMA {_SCHEMA}",),
     drop=(f"DROP SCHEMA IF EXISTS {_SCHEMA} CASCADE",),
     position="SELECT pg_current_wal_lsn()::text",
-    replayed="SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= %s::pg_lsn",
+    has_replayed="SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= %s::pg_lsn",
     # The insert returns the timeline from the name of the current WAL file, because the control file lags behind
     # after a promotion.
     insert="""

@@ -33,11 +33,11 @@ class TocEntry:
     - ``copy_statement``: the COPY statement that must precede the rows.
     """
 
-    number: int
+    dump_id: int
     has_rows: bool
     kind: str
-    text: bytes
-    copy: bytes
+    definition: bytes
+    copy_statement: bytes
     schema: bytes
 
 
@@ -139,14 +139,14 @@ def archive_to_text(chunks: Iterable[bytes]) -> Iterator[bytes]:
         if entry.schema and not sets_search_path:
             yield b'SET search_path = "' + entry.schema.replace(b'"', b'""') + b'", pg_catalog;\n'
         if not entry.has_rows:
-            yield entry.text
+            yield entry.definition
             continue
         block_type, dump_id = archive.read_byte(), archive.read_int()
-        if block_type == _LARGE_OBJECTS_BLOCK or not entry.copy:
+        if block_type == _LARGE_OBJECTS_BLOCK or not entry.copy_statement:
             raise DumpError("the archive has large objects, or rows as INSERT: make the dump with pg_dump -Fp")
-        if (block_type, dump_id) != (_ROWS_BLOCK, entry.number):
+        if (block_type, dump_id) != (_ROWS_BLOCK, entry.dump_id):
             raise DumpError("the archive's entries are out of order: make the dump with pg_dump --format=plain")
-        yield entry.copy
+        yield entry.copy_statement
         # The rows include their end-of-data line.
         yield from archive.read_rows(compression)
     yield END_MARKER

@@ -115,7 +115,7 @@ def dump_command(names: PostgresNames) -> tuple[str, ...]:
     """Return the command that dumps a database as plain SQL, without owners and privileges."""
     exclusions = ("--no-owner", "--no-privileges", "--no-tablespaces", f"--exclude-schema={_HOLDFAST_SCHEMA}")
     prefix = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}")
-    return (*prefix, f"{names.programs}/pg_dump", f"--port={names.port}", "--encoding=UTF8", *exclusions)
+    return (*prefix, f"{names.bin_dir}/pg_dump", f"--port={names.port}", "--encoding=UTF8", *exclusions)
 
 
 def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScript[SqlScript[tuple[str, ...]]]:
@@ -248,12 +248,12 @@ def _quote_identifier(text: str) -> str:
 DUMPS = Dumps(
     recognizes=is_postgres_dump,
     format_description="pg_dump output in plain or custom format",
-    export="pg_dump -Fc NAME",
+    export_command="pg_dump -Fc NAME",
     import_bytes_per_s=3.8e6,
     read=read_contents,
     existing_tables=list_tables,
     load=load_dump,
     count=count_rows,
-    portable=require_restricted,
+    make_portable=require_restricted,
     server_address=b"SELECT pg_catalog.host(pg_catalog.inet_server_addr())",
 )

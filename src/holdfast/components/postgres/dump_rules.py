@@ -7,7 +7,7 @@ from itertools import chain
 from holdfast.components.postgres.dump_archive import MAGIC, archive_to_text
 from holdfast.components.postgres.dump_extensions import must_be_listed, parse_created_extension
 from holdfast.components.postgres.dump_text import STRING, split_statements
-from holdfast.model.dump import TRUNCATED, DumpContents, DumpError, Statement
+from holdfast.model.dump import TRUNCATED_MESSAGE, DumpContents, DumpError, Statement
 
 _IDENTIFIER = rb'(?:"(?:[^"]|"")+"|[\w$]+)'
 _QUALIFIED_NAME = rb"((?:" + _IDENTIFIER + rb"\.)?" + _IDENTIFIER + rb")"
@@ -96,7 +96,7 @@ class DumpTranslator:
                 if translated_statement := self._translate_statement(statement):
                     yield translated_statement
         if not is_complete:
-            raise DumpError(TRUNCATED)
+            raise DumpError(TRUNCATED_MESSAGE)
 
     def _check_meta_command(self, command: Statement) -> None:
         if match := _CONNECT.match(command.text):

@@ -33,7 +33,7 @@ def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
             text.read_more()
         if not len(text):
             return
-        line, prefix = text.line, text.buffer[text.at : text.at + 2]
+        line, prefix = text.line, text.buffer[text.position : text.position + 2]
         if prefix == b"--" or prefix.startswith(b"\\"):
             yield Statement(text.take_line(), line)
         elif prefix == b"/*":
@@ -56,9 +56,9 @@ def _statement_length(text: DumpBuffer) -> int:
         offset = text.skip_matches(_PLAIN, offset)
         if len(text) - offset < _TAG_BYTES and text.read_more():
             continue
-        lookahead = text.buffer[text.at + offset : text.at + offset + _TAG_BYTES]
+        lookahead = text.buffer[text.position + offset : text.position + offset + _TAG_BYTES]
         if lookahead.startswith(b";"):
-            if not _is_unfinished(text.buffer[text.at : text.at + offset]):
+            if not _is_unfinished(text.buffer[text.position : text.position + offset]):
                 return offset
             offset += 1
         elif not lookahead or (lookahead[:1] in b"'\"" and not text.read_more()):
@@ -89,13 +89,13 @@ def _read_copy_rows(text: DumpBuffer) -> Iterator[bytes]:
     while True:
         while len(text) < 4 and text.read_more():
             pass
-        if text.buffer.startswith((b"\\.\n", b"\\.\r\n"), text.at):
+        if text.buffer.startswith((b"\\.\n", b"\\.\r\n"), text.position):
             text.take_line()
             return
-        end = text.buffer.find(b"\n\\.", text.at)
+        end = text.buffer.find(b"\n\\.", text.position)
         # The last line may continue in the next chunk.
-        end = end if end >= 0 else text.buffer.rfind(b"\n", text.at)
+        end = end if end >= 0 else text.buffer.rfind(b"\n", text.position)
         if end >= 0:
-            yield text.take(end + 1 - text.at)
+            yield text.take(end + 1 - text.position)
         elif not text.read_more():
             raise DumpError(f"the dump ends inside COPY data, on line {text.line}: make or copy it again")

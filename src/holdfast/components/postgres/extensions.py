@@ -28,7 +28,7 @@ class Extension:
     name: str
     package: str
     owner_can_create: bool
-    requires: tuple[str, ...]
+    dependencies: tuple[str, ...]
 
     @property
     def is_preloaded(self) -> bool:
@@ -62,21 +62,23 @@ def resolve_dependencies(names: Iterable[str]) -> tuple[Extension, ...]:
     extensions = (catalogue()[name] for name in names if name != "plpgsql")
     return tuple(
         dict.fromkeys(
-            entry for extension in extensions for entry in (*resolve_dependencies(extension.requires), extension)
+            entry for extension in extensions for entry in (*resolve_dependencies(extension.dependencies), extension)
         )
     )
 
 
-def parameters_for(names: Iterable[str], configured: Mapping[str, str]) -> dict[str, str]:
+def parameters_for(names: Iterable[str], user_parameters: Mapping[str, str]) -> dict[str, str]:
     """Return the parameters that extensions need, merged with the values that the user has configured."""
     needed_libraries = [extension.name for extension in resolve_dependencies(names) if extension.is_preloaded]
-    configured_libraries = [library.strip() for library in configured.get(PRELOAD, "").split(",") if library.strip()]
+    configured_libraries = [
+        library.strip() for library in user_parameters.get(PRELOAD, "").split(",") if library.strip()
+    ]
     parameters: dict[str, str] = {}
     if set(needed_libraries) - set(configured_libraries):
         parameters[PRELOAD] = ",".join(dict.fromkeys((*configured_libraries, *needed_libraries)))
     if CRON in needed_libraries:
         # Otherwise pg_cron connects to localhost, where no member listens.
-        parameters["cron.use_background_workers"] = configured.get("cron.use_background_workers", "on")
+        parameters["cron.use_background_workers"] = user_parameters.get("cron.use_background_workers", "on")
     return parameters
 
 

@@ -347,7 +347,7 @@ def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
 
 
 def _break_rewind(context: Context) -> Injection:
-    path = f"{own_names(context).programs}/pg_rewind"
+    path = f"{own_names(context).bin_dir}/pg_rewind"
     evidence = Evidence((path, "--dry-run"), read_rewind)
     return swap_file(context.host.name, path, (shell_argv(_FAILING_REWIND, path),), (), evidence)
 

@@ -43,32 +43,32 @@ class PostgresNames:
     api_port: int
     unit: str
     maintenance_name: str
-    config: str
-    folder: str
-    runtime: str
-    library: str
-    evidence: str
-    secrets: str
+    patroni_file: str
+    config_dir: str
+    runtime_name: str
+    scripts_dir: str
+    evidence_dir: str
+    secret_prefix: str
 
     @property
     def tls(self) -> str:
         """The folder of the cluster's certificates."""
-        return f"{self.folder}/tls"
+        return f"{self.config_dir}/tls"
 
     @property
-    def dynamic(self) -> str:
-        """The file with the configuration that all members share, except for the parameters in ``restart``."""
-        return f"{self.folder}/dynamic.json"
+    def dynamic_file(self) -> str:
+        """The file with the configuration that all members share, except for the parameters in ``restart_file``."""
+        return f"{self.config_dir}/dynamic.json"
 
     @property
-    def restart(self) -> str:
+    def restart_file(self) -> str:
         """The file with the shared parameters that take effect only after a restart."""
-        return f"{self.folder}/restart.json"
+        return f"{self.config_dir}/restart.json"
 
     @property
-    def roles(self) -> str:
+    def roles_file(self) -> str:
         """The file with the roles, their passwords and their databases."""
-        return f"{self.folder}/roles.json"
+        return f"{self.config_dir}/roles.json"
 
     @property
     def data(self) -> str:
@@ -76,7 +76,7 @@ class PostgresNames:
         return f"{DATA_ROOT}/{self.version}/{self.scope}"
 
     @property
-    def programs(self) -> str:
+    def bin_dir(self) -> str:
         """The folder of the server's binaries."""
         return f"/usr/lib/postgresql/{self.version}/bin"
 
@@ -86,66 +86,66 @@ class PostgresNames:
         return f"/var/run/postgresql/.s.PGSQL.{self.port}"
 
     @property
-    def guard(self) -> str:
+    def guard_unit(self) -> str:
         """The unit that makes the leader step down when its disk is full or stalled."""
-        return f"{self.runtime}-guard.service"
+        return f"{self.runtime_name}-guard.service"
 
     @property
     def patronictl(self) -> str:
         """The patronictl command for this cluster, to be run as root on one of its hosts."""
-        return f"patronictl -c {self.config}"
+        return f"patronictl -c {self.patroni_file}"
 
     def conninfo(self, database: str = "postgres") -> str:
         """Return the argument of ``psql -d`` for a local connection."""
         return database if self.port == 5432 else f"port={self.port} dbname={database}"
 
     @property
-    def held(self) -> str:
+    def hold_file(self) -> str:
         """The state file that exists while a restore keeps this member stopped. It describes that restore."""
         return f"/run/postgresql/{self.scope}-held.json"
 
     @property
-    def bootstrap_note(self) -> str:
+    def bootstrap_file(self) -> str:
         """The state file with the progress of a new cluster's bootstrap, on the member that runs it."""
-        return f"/run/{self.runtime}/bootstrap.json"
+        return f"/run/{self.runtime_name}/bootstrap.json"
 
     @property
-    def unpatched(self) -> str:
+    def skipped_patches_file(self) -> str:
         """The file that lists the patches of `service/sitecustomize.py` that do not fit the running Patroni."""
-        return f"/run/{self.runtime}/unpatched.json"
+        return f"/run/{self.runtime_name}/unpatched.json"
 
     @property
-    def guarded(self) -> str:
+    def election_patch_marker(self) -> str:
         """A marker that exists while the running Patroni has the patch `guard_first_election`."""
-        return f"/run/{self.runtime}/guarded"
+        return f"/run/{self.runtime_name}/guarded"
 
     @property
-    def corrupt(self) -> str:
+    def corrupt_marker(self) -> str:
         """A marker that exists from a checksum failure until the member gets new data."""
         return f"{self.data}.corrupt"
 
     @property
-    def unfinished(self) -> str:
+    def bootstrap_marker(self) -> str:
         """A marker that exists while this member's bootstrap is unfinished."""
         return f"{self.data}.unfinished"
 
     @property
-    def strict(self) -> str:
+    def strict_marker(self) -> str:
         """A file that exists while a restore has enabled strict synchronous mode. It holds the previous value."""
         return f"{self.data}.strict"
 
     @property
-    def facts(self) -> str:
+    def facts_file(self) -> str:
         """The file that describes this member to the programs on its host."""
-        return f"{self.folder}/facts.json"
+        return f"{self.config_dir}/facts.json"
 
     def script(self, name: str) -> str:
         """Return the path of one of the cluster's shell scripts."""
-        return f"{self.library}/postgres-{name}"
+        return f"{self.scripts_dir}/postgres-{name}"
 
     def program(self, name: str) -> tuple[str, ...]:
         """Return the command that runs one of the programs for this cluster, without further arguments."""
-        return (TOOL_LAUNCHER, name, self.facts)
+        return (TOOL_LAUNCHER, name, self.facts_file)
 
 
 def names_of(spec: Spec, layer: Layer) -> PostgresNames:
@@ -161,12 +161,12 @@ def names_of(spec: Spec, layer: Layer) -> PostgresNames:
         # Debian ships a template unit for additional clusters.
         unit="patroni.service" if is_default else f"patroni@{name}.service",
         maintenance_name=f"postgres-upkeep{suffix}",
-        config=f"{CONFIG_ROOT}/{'config' if is_default else name}.yml",
-        folder=CONFIG_ROOT if is_default else f"{CONFIG_ROOT}/{name}",
-        runtime=f"patroni{suffix}",
-        library=LIBRARY if is_default else f"{LIBRARY}/postgres{suffix}",
-        evidence=f"{DATA_ROOT}/evidence{suffix}",
-        secrets=f"database{suffix}",
+        patroni_file=f"{CONFIG_ROOT}/{'config' if is_default else name}.yml",
+        config_dir=CONFIG_ROOT if is_default else f"{CONFIG_ROOT}/{name}",
+        runtime_name=f"patroni{suffix}",
+        scripts_dir=LIBRARY if is_default else f"{LIBRARY}/postgres{suffix}",
+        evidence_dir=f"{DATA_ROOT}/evidence{suffix}",
+        secret_prefix=f"database{suffix}",
     )
 
 

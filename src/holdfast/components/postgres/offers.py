@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from holdfast.components.postgres.defaults import INITDB_FORMAT, max_connections, staging_settings
+from holdfast.components.postgres.defaults import INITDB_FORMAT, list_staging_settings, max_connections
 from holdfast.components.postgres.dialect import DIALECT
 from holdfast.components.postgres.dump_loading import DUMPS, dump_command
 from holdfast.components.postgres.names import ACCOUNT, COPY_LAUNCHER, NAMESPACE, PostgresNames, stand_in_role
@@ -16,11 +16,15 @@ from holdfast.model.terms import Terms
 
 
 def offers(
-    names: PostgresNames, options: PostgresOptions, alerts: tuple[Alert, ...], *, several: bool
+    names: PostgresNames, options: PostgresOptions, alerts: tuple[Alert, ...], *, has_several_databases: bool
 ) -> tuple[Offer[Terms], ...]:
     """Return a member's offers: how applications, backups, the watcher and the monitoring use it."""
-    all_terms = (_sql_terms(names, options), _wal_terms(names), _failover_terms(names, has_several_databases=several))
-    metrics = MetricsTerms(alerts, to_all=True)
+    all_terms = (
+        _sql_terms(names, options),
+        _wal_terms(names),
+        _failover_terms(names, has_several_databases=has_several_databases),
+    )
+    metrics = MetricsTerms(alerts, no_client_certificate=True)
     return (*(Offer(terms, names.port) for terms in all_terms), Offer(metrics, names.api_port))
 
 
@@ -29,26 +33,26 @@ def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
         environment=database_environment,
         # Patroni still reports a dying leader as healthy for 0.5 s. But its response has a WAL position only if the
         # database itself has just answered.
-        leader=HttpCheck(names.api_port, "/primary", says='"xlog": {"location"'),
+        leader=HttpCheck(names.api_port, "/primary", expected_text='"xlog": {"location"'),
         # A replica that lags by more than 16 MB (at most a second's worth of an import) serves no reads. Patroni
         # measures the lag against the position that the leader reported within the last second.
         # `service/sitecustomize.py` sets the tag `readable`.
         replica=HttpCheck(names.api_port, "/replica?lag=16MB&tag_readable=true", "OPTIONS"),
         account=ACCOUNT,
-        secrets=names.secrets,
+        secret_prefix=names.secret_prefix,
         dialect=DIALECT,
         relay=program_source(__package__, "relay"),
         dumps=DUMPS,
         dump_command=dump_command(names),
         import_account=names.program("import_account"),
         max_sessions=max_connections(options),
-        stand_in=stand_in_role,
-        standalone=render(
+        rotation_user=stand_in_role,
+        standalone_program=render(
             __package__,
             "standalone.sh.j2",
-            programs=names.programs,
+            programs=names.bin_dir,
             initdb=INITDB_FORMAT,
-            settings=staging_settings(options),
+            settings=list_staging_settings(options),
         ),
         migrations=Migrations(program_source(__package__, "migrations"), f"postgresql-client-{names.version}"),
     )
@@ -64,17 +68,17 @@ def database_environment(login: SqlLogin) -> Mapping[str, str]:
 
 
 def _database_url(login: SqlLogin, port: int) -> str:
-    server = f"postgresql://{login.stand_in or login.account}:{login.password}@{login.host}:{port}"
-    mode = f"verify-full&sslrootcert={login.authority}" if login.authority else "disable"
+    server = f"postgresql://{login.rotation_user or login.account}:{login.password}@{login.host}:{port}"
+    mode = f"verify-full&sslrootcert={login.ca_file}" if login.ca_file else "disable"
     return f"{server}/{login.account}?sslmode={mode}"
 
 
 def _wal_terms(names: PostgresNames) -> WalTerms:
     return WalTerms(
-        data=names.data,
+        data_folder=names.data,
         socket_folder=names.socket.rpartition("/")[0],
         system_user="postgres",
-        copy=COPY_LAUNCHER,
+        copy_program=COPY_LAUNCHER,
     )
 
 
@@ -89,11 +93,11 @@ def _failover_terms(names: PostgresNames, *, has_several_databases: bool) -> Fai
         # Any PATCH wakes Patroni, even one that changes nothing.
         wake_path="/config",
         pid_file=f"{names.data}/postmaster.pid",
-        receiver=f"{title}: walreceiver",
-        recovering=f"{title}: startup",
-        login=names.script("login"),
+        receiver_title=f"{title}: walreceiver",
+        recovery_title=f"{title}: startup",
+        login_program=names.script("login"),
         socket=names.socket,
         # An SSLRequest. The server answers it with one byte before it checks anything else, and does not log a client
         # that then disconnects.
-        knock="0000000804d2162f",
+        ping_hex="0000000804d2162f",
     )

@@ -18,7 +18,7 @@ from typing import Any
 
 from holdfast.components.databases import choose_first_restore_host
 from holdfast.components.postgres.names import AS_POSTGRES, own_names
-from holdfast.components.postgres.service.limits import LIMITS
+from holdfast.components.postgres.service.limits import STANDBY_LIMITS
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
 from holdfast.model.member import Member
@@ -40,9 +40,9 @@ def switchover(context: Context, to_host: str) -> Task:
     return Task(
         context.member,
         (*own_names(context).program("switchover"), *target),
-        what=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
-        why="it stops cleanly once every replica has all WAL, and they elect the next leader: nothing is lost",
-        interrupts="writes wait for about a second",
+        description=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
+        reason="it stops cleanly once every replica has all WAL, and they elect the next leader: nothing is lost",
+        interruption="writes wait for about a second",
         pending=until_role_left(context.member, "leader"),
         timeout_s=180.0,
     )
@@ -64,7 +64,7 @@ def reason_to_restart_leader_first(diffs: str) -> str:
     old_values, new_values = (dict(re.findall(rf'^[{sign}] +"(\w+)": "?(\d+)', diffs, re.MULTILINE)) for sign in "-+")
     lowered_names = [
         name
-        for name, default in LIMITS.items()
+        for name, default in STANDBY_LIMITS.items()
         if int(new_values.get(name, default)) < int(old_values.get(name, default))
     ]
     return f"PostgreSQL must lower {', '.join(lowered_names)} on the leader first" if lowered_names else ""
@@ -99,7 +99,7 @@ def restore(
     The others then follow the restored member. If possible, that member is not the former leader. In any case the
     former leader keeps its data until the restore has ended.
     """
-    record = json.loads(target.note) | ({"without_undo": True} if target.without_undo else {})
+    record = json.loads(target.engine_data) | ({"without_undo": True} if target.without_undo else {})
     hosts = [context.host.name for context in contexts]
     leadership = _current_leadership(contexts, readings)
     # A restore that was interrupted before all members had stopped may have left a new leader, on a new timeline.
@@ -150,9 +150,9 @@ def _hold_task(context: Context, record: Mapping[str, Any], is_resumed: bool) ->
     return Task(
         member,
         (*own_names(context).program("restore"), "hold", json.dumps(record)),
-        what=f"{member.name} stops" + (", as the last one" if is_last else ""),
-        why="no client may read or write data that is about to be replaced",
-        interrupts="the database is unavailable until it is restored" if is_last else "",
+        description=f"{member.name} stops" + (", as the last one" if is_last else ""),
+        reason="no client may read or write data that is about to be replaced",
+        interruption="the database is unavailable until it is restored" if is_last else "",
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )
@@ -163,9 +163,9 @@ def _restore_task(context: Context, record: Mapping[str, Any], members: list[Mem
     return Task(
         context.member,
         (*own_names(context).program("restore"), "restore", json.dumps(record)),
-        what=f"{context.member.name} is restored to the recovery target, and leads; the others follow it",
-        why="only files that differ are copied, then WAL is replayed; if that fails, the former leader returns",
-        interrupts="" if record["alone"] else interruption,
+        description=f"{context.member.name} is restored to the recovery target, and leads; the others follow it",
+        reason="only files that differ are copied, then WAL is replayed; if that fails, the former leader returns",
+        interruption="" if record["alone"] else interruption,
         pending=_pending_until_restored(members, record["before"]),
         timeout_s=DATA_TIMEOUT_S,
     )
@@ -179,7 +179,7 @@ def _pending_until_restored(members: list[Member], old_timeline: int) -> Pending
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         member_readings = {member: readings[member] for member in members}
-        rebuilding_members = [member for member, reading in member_readings.items() if reading.lasting]
+        rebuilding_members = [member for member, reading in member_readings.items() if reading.is_full_copy]
         restored_members = [
             member
             for member, reading in member_readings.items()
@@ -208,11 +208,11 @@ def _undo_task(context: Context, record: Mapping[str, Any]) -> Task:
     return Task(
         context.member,
         (*own_names(context).program("restore"), "undo", json.dumps(record)),
-        what="the unfinished restore is cancelled",
-        why=f"{record['former']} still has all its data, and leads again"
+        description="the unfinished restore is cancelled",
+        reason=f"{record['former']} still has all its data, and leads again"
         if record["former"]
         else "the members start again with the data that they had",
-        interrupts="",
+        interruption="",
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )

@@ -29,9 +29,12 @@ def probes(context: Context) -> tuple[Probe, ...]:
     argv = ("sh", "-c", script, "postgres-probe", api_url(context), names.data)
     rebuild_command = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
     reader = partial(
-        read_postgres, patronictl=names.patronictl, rebuild=rebuild_command, is_alone=len(context.peers) == 1
+        read_postgres,
+        patronictl=names.patronictl,
+        rebuild_command=rebuild_command,
+        is_only_member=len(context.peers) == 1,
     )
-    return (Probe("postgres", argv, reader, units=(names.unit, *((names.guard,) if context.peers[1:] else ()))),)
+    return (Probe("postgres", argv, reader, units=(names.unit, *((names.guard_unit,) if context.peers[1:] else ()))),)
 
 
 def watches(context: Context) -> tuple[Watch, ...]:
@@ -44,12 +47,12 @@ def watches(context: Context) -> tuple[Watch, ...]:
     # psql is called directly, because Debian's Perl wrapper starts slowly. The session is reopened again and again
     # while a server is down, which would take CPU time from the servers that are starting.
     names = own_names(context)
-    argv = (*_AS_SUPERUSER, f"{names.programs}/psql", *_SESSION, names.conninfo())
+    argv = (*_AS_SUPERUSER, f"{names.bin_dir}/psql", *_SESSION, names.conninfo())
     layer = context.layer.name
-    return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, read_leading),)
+    return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, read_leader_sample),)
 
 
-def read_leading(answer: str) -> WatchSample | None:
+def read_leader_sample(answer: str) -> WatchSample | None:
     """Parse one answer of the watch: ``leader`` with its timeline, or ``replica``."""
     role, _, timeline = answer.partition(" ")
     if role == "leader" and timeline.isdigit():
@@ -68,11 +71,11 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     return (f"two database leaders: {names}",)
 
 
-def reason_not_to_replace(others: Mapping[Member, Reading]) -> str:
+def reason_not_to_replace(other_readings: Mapping[Member, Reading]) -> str:
     """Return why a member must not be replaced, or "", given the readings of the other members.
 
     If none of them leads, this member may have the only complete copy of the data.
     """
-    if any(reading.role in ("leader", "standby leader") for reading in others.values()):
+    if any(reading.role in ("leader", "standby leader") for reading in other_readings.values()):
         return ""
     return "no other member leads, so the newest data may exist only on its disk"

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from holdfast.model.probes import APPLY, Output, Reading, State, parse_json_object
+from holdfast.model.probes import APPLY_REMEDY, Output, Reading, State, parse_json_object
 from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
@@ -18,12 +18,15 @@ _STARTING = frozenset({"starting", "restarting", "initializing new cluster", "ru
 
 
 def read_postgres(
-    output: Output, patronictl: str = "patronictl", rebuild: str = "holdfast host replace", is_alone: bool = False
+    output: Output,
+    patronictl: str = "patronictl",
+    rebuild_command: str = "holdfast host replace",
+    is_only_member: bool = False,
 ) -> Reading:
     """Parse the probe's output, one JSON object per line: the member's status, the cluster's, then any details.
 
-    ``patronictl`` and ``rebuild`` are the commands to name in remedies. The only member of a
-    cluster cannot be rebuilt, so with ``is_alone`` corruption is only a warning, and does not block a health
+    ``patronictl`` and ``rebuild_command`` are the commands to name in remedies. The only member of a
+    cluster cannot be rebuilt, so with ``is_only_member`` corruption is only a warning, and does not block a health
     gate.
     """
     answers = [parse_json_object(line) for line in output.stdout.splitlines() if line.strip()]
@@ -34,8 +37,8 @@ def read_postgres(
     status, cluster = (*answers, {})[:2]
     details = {key: value for answer in answers[2:] for key, value in answer.items()}
     if copy_progress := _describe_data_copy(status, details):
-        return Reading(State.STARTING, reason=copy_progress, facts=_facts(status, cluster), lasting=True)
-    health_details = (details | {"is_corrupt": False}) if is_alone else details
+        return Reading(State.STARTING, reason=copy_progress, facts=_facts(status, cluster), is_full_copy=True)
+    health_details = (details | {"is_corrupt": False}) if is_only_member else details
     state, reason = _determine_state(status, cluster, health_details)
     return Reading(
         state,
@@ -43,7 +46,7 @@ def read_postgres(
         reason,
         _facts(status, cluster) | _usage_facts(details),
         warnings=by_code(_warnings(status, details)),
-        remedy=_remedy(status, details, patronictl, rebuild) if reason else "",
+        remedy=_remedy(status, details, patronictl, rebuild_command) if reason else "",
         progress=_progress(status, cluster),
     )
 
@@ -76,7 +79,7 @@ def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator
         (Code.ACCOUNTS_DRIFT, details.get("drift of accounts")),
     ):
         if changes:
-            yield code, f"not as in the cluster file: {'; '.join(changes)}. Run {APPLY}"
+            yield code, f"not as in the cluster file: {'; '.join(changes)}. Run {APPLY_REMEDY}"
     if details.get("has_unlogged") and _role(status) == "leader":
         yield Code.TABLE_UNLOGGED, _UNLOGGED
     if names := ", ".join(details.get("unavailable", ())):
@@ -106,7 +109,7 @@ def _remedy(status: Mapping[str, Any], details: Mapping[str, Any], patronictl: s
     if details.get("is_corrupt"):
         return f"{rebuild_command} copies it from a healthy member; if there is none, holdfast restore"
     if status.get("pending_restart") or details.get("drift of unsafe"):
-        return APPLY
+        return APPLY_REMEDY
     if details.get("lacks_safety_patch"):
         return "go back to the previous version of Patroni, or update Holdfast and apply"
     if pid := details.get("pid"):

@@ -6,8 +6,8 @@ from typing import Any
 from holdfast.components.postgres.names import own_names
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, File, Part, running_unit
-from holdfast.model.programs import digest
-from holdfast.model.site_state import REPORTS
+from holdfast.model.programs import program_digest
+from holdfast.model.site_state import REPORTS_FOLDER
 from holdfast.model.spec import Host
 from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
@@ -20,14 +20,14 @@ SLOTS: dict[str, Any] = {"slots": {"other_site": {"type": "physical", "cluster_t
 
 def other_site_peers(context: Context) -> tuple[Host, ...]:
     """Return the hosts of this database at the other site."""
-    other_site = context.spec.other
+    other_site = context.spec.other_site
     return tuple(map(other_site.host, other_site.layers[context.layer.name].hosts)) if other_site else ()
 
 
 def site_command(context: Context) -> str:
     """Return the command line of `service/site.py`, without its verb; "" without sites."""
     names = own_names(context)
-    return " ".join((*names.program("site"), f"{names.folder}/site.json")) if context.spec.sites else ""
+    return " ".join((*names.program("site"), f"{names.config_dir}/site.json")) if context.spec.sites else ""
 
 
 def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTerms | None) -> tuple[Part, ...]:
@@ -38,14 +38,14 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
     if not context.spec.sites:
         return ()
     names, layer = own_names(context), context.layer.name
-    unit = f"{names.runtime}-site.service"
+    unit = f"{names.runtime_name}-site.service"
     # The stored keys of `SiteMember` in `service/site.py`.
     settings = {
         "layer": layer,
         "site": context.host.site,
         "near": [host.name for host in context.peers],
         "far": {host.name: host.address for host in other_site_peers(context)},
-        "shared": [names.dynamic, names.restart],
+        "shared": [names.dynamic_file, names.restart_file],
         "fetch": archive.fetch if archive else "",
         "fetch_far": f"{site_command(context)} fetch %f %p" if archive else "",
     }
@@ -54,14 +54,16 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
         "site.service.j2",
         layer=layer,
         command=site_command(context),
-        reports=REPORTS.removeprefix("/run/"),
-        digest=digest(programs),
+        reports=REPORTS_FOLDER.removeprefix("/run/"),
+        digest=program_digest(programs),
     )
     drop_in = render(__package__, "site.conf.j2", command=site_command(context))
     return (
         # This drop-in takes effect at the next start of Patroni, so adding a site restarts no database.
         File(f"/etc/systemd/system/{names.unit}.d/site.conf", drop_in),
-        File(f"{names.folder}/site.json", json.dumps(settings, indent=2) + "\n", unit=unit, effect=Effect.RESTART),
+        File(
+            f"{names.config_dir}/site.json", json.dumps(settings, indent=2) + "\n", unit=unit, effect=Effect.RESTART
+        ),
         *running_unit(unit, service),
     )
 

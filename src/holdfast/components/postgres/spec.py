@@ -146,7 +146,7 @@ def _check_early_failover(spec: Spec, layer: Layer) -> Iterator[Problem]:
     It is accepted if only one of two sites has too few hosts.
     """
     options = PostgresOptions.of(layer)
-    other_layer = spec.other.layers.get(layer.name, layer) if spec.other else layer
+    other_layer = spec.other_site.layers.get(layer.name, layer) if spec.other_site else layer
     unmet_requirement = early_failover_requirement(spec, max(layer.hosts, other_layer.hosts, key=len))
     if unmet_requirement and options.early_failover and "early_failover" in options.model_fields_set:
         hint = "remove it: it is on by default wherever it can work"
@@ -228,7 +228,7 @@ def outage(context: Context, loss: Loss) -> Outage:
     )
     if not loss.surviving_hosts:
         return _outage(UNTIL_REPAIRED, "the database is down")
-    if "dcs" in loss.missing:
+    if "dcs" in loss.missing_kinds:
         # As long as all other members confirm it, the leader continues without the dcs.
         return _outage(UNTIL_REPAIRED, "the database has no quorum") if dead_count else NO_OUTAGE
     if spec.promises.durability is not Durability.PERFORMANCE and dead_count > options.sync_replicas:

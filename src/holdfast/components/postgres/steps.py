@@ -22,21 +22,21 @@ def configuration_steps(context: Context) -> tuple[Part, ...]:
     return (
         Step(
             f"shared configuration{suffix}",
-            (*config_tool, "configure", names.dynamic, names.restart),
-            (check_script, "is-configured", url, names.dynamic, names.restart),
+            (*config_tool, "configure", names.dynamic_file, names.restart_file),
+            (check_script, "is-configured", url, names.dynamic_file, names.restart_file),
             timeout_s=200.0,
         ),
         Step(
             f"parameters in use{suffix}",
-            (*config_tool, "restart", names.restart),
+            (*config_tool, "restart", names.restart_file),
             (check_script, "is-current", url),
             Effect.RESTART,
             timeout_s=300.0,
         ),
         Step(
             f"roles and database{suffix}",
-            (*roles_tool, "apply", names.roles),
-            (*roles_tool, "check", names.roles),
+            (*roles_tool, "apply", names.roles_file),
+            (*roles_tool, "check", names.roles_file),
             timeout_s=90.0,
         ),
         Step(f"undo manual settings and privileges{suffix}", (drift_script, "undo"), (drift_script, "check")),

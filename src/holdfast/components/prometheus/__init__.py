@@ -36,7 +36,7 @@ component = Component(
         check_files=check_file_contents,
         dropped_in_lab=("alerts", "heartbeat"),
     ),
-    membership=Membership(data=data, archives=server_hosts, history=history),
+    membership=Membership(data_folders=data, archives=server_hosts, history=history),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
     monitoring=Monitoring(monitor_neighbours=build_probing_parts, alert_commands=alert_commands),
 )

@@ -70,7 +70,7 @@ HOST_ALERTS = (
         _label_template("reason", "remedy"),
         for_s=75,
         urgent=True,
-        follows=True,
+        muted_by_dead_host=True,
     ),
     Alert(
         "HelperUnhealthy",
@@ -78,7 +78,7 @@ HOST_ALERTS = (
         f"{_MEMBER_ON_HOST}: {_label_template('reason', 'reason')}",
         _label_template("reason", "remedy"),
         for_s=600,
-        follows=True,
+        muted_by_dead_host=True,
     ),
     Alert(
         "MemberWarning",

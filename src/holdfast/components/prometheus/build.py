@@ -11,7 +11,7 @@ from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.damaged_data import quarantine_setting
 from holdfast.model.history import History
 from holdfast.model.monitoring import MetricsTerms, page_url, runbook_url
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value_mark
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import MANAGED_HEADER, render
 from holdfast.model.terms import AlertsTerms, MetricsStoreTerms
@@ -46,7 +46,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Offer(AlertsTerms(receiver=routes.OPERATORS_RECEIVER), ALERTMANAGER_PORT),
             Offer(MetricsStoreTerms(), SERVER_PORT),
         ),
-        needs=(Need("metrics", first=False), Need("alerts", first=False)),
+        needs=(Need("metrics", starts_first=False), Need("alerts", starts_first=False)),
         peers=(Peer(MESH_PORT, "deduplication of alert notifications"),),
         identities=("metrics",),
     )
@@ -71,21 +71,21 @@ def build(context: Context) -> tuple[Part, ...]:
 
 def _certificates(host: str, is_server: bool) -> Iterable[Part]:
     # These files are reread for every connection.
-    yield File(f"{TLS}/host.crt", value(f"pki/host/{host}.crt"))
+    yield File(f"{TLS}/host.crt", value_mark(f"pki/host/{host}.crt"))
     yield _secret_file(f"{TLS}/host.key", f"pki/host/{host}.key")
-    client_ca = File(f"{TLS}/clients.crt", value("pki/ca/metrics.crt"))
+    client_ca = File(f"{TLS}/clients.crt", value_mark("pki/ca/metrics.crt"))
     if not is_server:
         yield client_ca
         return
     # The mesh between the Alertmanagers reads this file only at startup.
     yield replace(client_ca, unit=ALERTMANAGER_UNIT, effect=Effect.RESTART)
-    yield File(f"{TLS}/ca.crt", value("pki/ca.crt"))
-    yield File(f"{TLS}/client.crt", value(f"pki/metrics/{host}.crt"))
+    yield File(f"{TLS}/ca.crt", value_mark("pki/ca.crt"))
+    yield File(f"{TLS}/client.crt", value_mark(f"pki/metrics/{host}.crt"))
     yield _secret_file(f"{TLS}/client.key", f"pki/metrics/{host}.key")
 
 
 def _secret_file(path: str, secret_name: str) -> File:
-    return File.private(path, value(secret_name), "prometheus")
+    return File.private(path, value_mark(secret_name), "prometheus")
 
 
 def _unit_files(name: str, arguments: str, pre_start: str = "") -> Iterable[Part]:
@@ -102,10 +102,10 @@ def _json_file(path: str, data: object, unit: str) -> File:
 
 def _server(context: Context) -> Iterable[Part]:
     config, rules_path = f"{FOLDER}/prometheus.yml", f"{FOLDER}/rules.yml"
-    scrape_targets, retention = context.bound(MetricsTerms), MetricsOptions.of(context.layer).keep
+    scrape_targets, retention = context.bindings_of(MetricsTerms), MetricsOptions.of(context.layer).keep
     yield Package("prometheus")
     yield _json_file(
-        config, rules.configuration(scrape_targets, context.bound(AlertsTerms), rules_path, TLS), SERVER_UNIT
+        config, rules.configuration(scrape_targets, context.bindings_of(AlertsTerms), rules_path, TLS), SERVER_UNIT
     )
     yield _json_file(
         rules_path,

@@ -3,7 +3,7 @@
 from holdfast.components.prometheus.rules import DEFAULT_INTERVAL_S
 from holdfast.model.component import Context, Drain, Neighbour
 from holdfast.model.parts import Directory, File, Package, Part, running_unit
-from holdfast.model.programs import LIBRARY, PROBES, probing_parts
+from holdfast.model.programs import LIBRARY, PROBES_FILE, probing_parts
 from holdfast.model.templates import program_source, render
 
 PROGRAM = f"{LIBRARY}/prometheus-members"
@@ -33,4 +33,4 @@ def drain_host(_context: Context) -> Drain:
 
 
 def _render_unit(name: str) -> str:
-    return render(__package__, f"{name}.j2", program=PROGRAM, probes=PROBES, textfile=TEXTFILE)
+    return render(__package__, f"{name}.j2", program=PROGRAM, probes=PROBES_FILE, textfile=TEXTFILE)

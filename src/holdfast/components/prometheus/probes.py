@@ -10,7 +10,7 @@ from holdfast.components.prometheus.build import (
     TLS,
     TSDB,
 )
-from holdfast.components.prometheus.readings import read_code, read_refusal
+from holdfast.components.prometheus.readings import read_http_status, read_refusal
 from holdfast.components.prometheus.spec import server_hosts
 from holdfast.model.component import Context
 from holdfast.model.damaged_data import quarantine_probe
@@ -40,21 +40,21 @@ def probes(context: Context) -> tuple[Probe, ...]:
         Probe(
             "exporter",
             (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{EXPORTER_PORT}/"),
-            read_code,
+            read_http_status,
             (EXPORTER_UNIT,),
             LOCAL_REQUEST_TIMEOUT_S,
         ),
         Probe(
             "server",
             (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{SERVER_PORT}/-/ready"),
-            read_code,
+            read_http_status,
             (SERVER_UNIT,),
             LOCAL_REQUEST_TIMEOUT_S,
         ),
         Probe(
             "alerts",
             (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{ALERTMANAGER_PORT}/-/ready"),
-            read_code,
+            read_http_status,
             (ALERTMANAGER_UNIT,),
             LOCAL_REQUEST_TIMEOUT_S,
         ),

@@ -3,7 +3,7 @@
 from holdfast.model.probes import Output, Reading, State
 
 
-def read_code(output: Output) -> Reading:
+def read_http_status(output: Output) -> Reading:
     """Interpret an HTTP status code. After a start, a server returns 503 while it loads its data."""
     code = output.stdout.strip()
     if output.exit_code:

@@ -5,18 +5,18 @@ from typing import Any
 from holdfast.components.prometheus.alerts import DIED_RECENTLY
 from holdfast.components.prometheus.spec import MetricsOptions, Receiver
 from holdfast.model.mail import IMPLICIT_TLS_PORT, MailService
-from holdfast.model.parts import literal
+from holdfast.model.parts import escape_marks
 
 OPERATORS_RECEIVER, HEARTBEAT_RECEIVER, NULL_RECEIVER = "people", "heartbeat", "nobody"
 
 
 def configuration(
-    options: MetricsOptions, folder: str, template_path: str, address: str, service: MailService | None = None
+    options: MetricsOptions, folder: str, template_path: str, address: str, mail_service: MailService | None = None
 ) -> dict[str, Any]:
     """Return the Alertmanager configuration of the host at ``address``.
 
     ``folder`` holds the files with URLs and passwords. Mail for a receiver that names no server of its own goes
-    directly to ``service``. It bypasses the cluster's mail relay, because an alert must be able to report that the
+    directly to ``mail_service``. It bypasses the cluster's mail relay, because an alert must be able to report that the
     relay is stuck.
 
     An alert that fires on several hosts within 10 s is sent as one message, and so is its resolution. Alerts that are
@@ -25,8 +25,8 @@ def configuration(
     operators_receiver: dict[str, Any] = {"name": OPERATORS_RECEIVER}
     for index, receiver in enumerate(options.alerts):
         kind, settings = _receiver_settings(receiver, f"{folder}/alerts.{index}", address)
-        if service and receiver.mail and not receiver.mail.server:
-            settings |= _mail_service_settings(service, receiver.mail.sender, f"{folder}/service")
+        if mail_service and receiver.mail and not receiver.mail.server:
+            settings |= _mail_service_settings(mail_service, receiver.mail.sender, f"{folder}/service")
         operators_receiver.setdefault(kind, []).append({"send_resolved": True, **settings})
     heartbeat_webhooks = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}] if options.heartbeat else []
     host_down = {"source_matchers": ['alertname="HostDown"']}
@@ -64,9 +64,9 @@ def configuration(
 def _mail_service_settings(mail_service: MailService, sender: str, path_prefix: str) -> dict[str, Any]:
     """Return the settings that send mail through the cluster's mail service."""
     hostname, port = mail_service.endpoint
-    login = {"auth_username": literal(mail_service.user), "auth_password_file": f"{path_prefix}.password"}
+    login = {"auth_username": escape_marks(mail_service.user), "auth_password_file": f"{path_prefix}.password"}
     return {
-        "from": literal(sender or mail_service.sender),
+        "from": escape_marks(sender or mail_service.sender),
         "smarthost": f"{hostname}:{port}",
         "require_tls": bool(mail_service.user or mail_service.ca) and port != IMPLICIT_TLS_PORT,
         **(login if mail_service.user else {}),
@@ -78,11 +78,14 @@ def _receiver_settings(receiver: Receiver, path_prefix: str, address: str) -> tu
     """Return a receiver's configuration key and settings. The paths of its secrets start with ``path_prefix``."""
     title, text = '{{ template "title" . }}', '{{ template "text" . }}'
     if receiver.mail:
-        login = {"auth_username": literal(receiver.mail.user), "auth_password_file": f"{path_prefix}.mail.password"}
+        login = {
+            "auth_username": escape_marks(receiver.mail.user),
+            "auth_password_file": f"{path_prefix}.mail.password",
+        }
         server = receiver.mail.server if ":" in receiver.mail.server else f"{receiver.mail.server}:25"
         return "email_configs", {
-            "to": literal(", ".join(receiver.mail.to)),
-            "from": literal(receiver.mail.sender),
+            "to": escape_marks(", ".join(receiver.mail.to)),
+            "from": escape_marks(receiver.mail.sender),
             "smarthost": server,
             # Many servers refuse the default, "localhost".
             "hello": f"[{address}]",

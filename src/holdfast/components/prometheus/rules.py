@@ -54,7 +54,7 @@ def _scrape_config(name: str, bindings: Metrics, tls_config: Mapping[str, str]) 
         "job_name": name,
         "scheme": "https",
         "metrics_path": terms.path,
-        "tls_config": {"ca_file": tls_config["ca_file"]} if terms.to_all else tls_config,
+        "tls_config": {"ca_file": tls_config["ca_file"]} if terms.no_client_certificate else tls_config,
         **({"scrape_interval": f"{FAST_INTERVAL_S}s", "scrape_timeout": "3s"} if is_fast else {}),
         "static_configs": [
             {"targets": [f"{binding.host.name}:{binding.offer.port}"], "labels": {"host": binding.host.name}}
@@ -84,8 +84,11 @@ def _alert_rule(alert: Alert, runbook_url: str) -> dict[str, Any]:
     runbook = {"runbook": f"holdfast runbook {alert.topic}", **link} if alert.topic else {}
     return {
         "alert": alert.name,
-        "expr": alert.when,
+        "expr": alert.expression,
         "for": f"{alert.for_s}s",
-        "labels": {"severity": "critical" if alert.urgent else "warning", "follows": str(alert.follows).lower()},
-        "annotations": {"what": alert.what, "remedy": alert.remedy, **runbook},
+        "labels": {
+            "severity": "critical" if alert.urgent else "warning",
+            "follows": str(alert.muted_by_dead_host).lower(),
+        },
+        "annotations": {"what": alert.message, "remedy": alert.remedy, **runbook},
     }

@@ -141,7 +141,7 @@ def check_file_contents(
 def _weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:
     """Report unencrypted URLs, and a heartbeat URL inside the cluster. The findings never quote a URL."""
     loopback = {"localhost", "127.0.0.1"}
-    cluster_addresses = {*loopback, spec.entry.vip, *spec.domains}
+    cluster_addresses = {*loopback, spec.edge.vip, *spec.domains}
     cluster_addresses |= {name for host in spec.hosts for name in (host.name, host.address, host.public)}
     for option, text in texts.items():
         if url := re.match(r"\s*(?P<scheme>https?)://([^/]*@)?(?P<host>[^/:?\s]+)", text):

@@ -12,13 +12,13 @@ from holdfast.model.contract import BackupTasks, Component, Drills, Membership
 component = Component(
     name="restic",
     purpose="stores backups of files, and of databases that make their own",
-    beside="backup",
+    beside_kind="backup",
     vital=False,
     place=place,
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=data, history=history),
+    membership=Membership(data_folders=data, history=history),
     backups=BackupTasks(
         inventory=inventory,
         back_up=back_up,

@@ -6,24 +6,24 @@ from dataclasses import dataclass
 
 from holdfast.components.restic.spec import (
     has_database,
-    has_outsiders,
     has_store_access,
+    has_untrusted_writers,
     layers_with_files,
     maintained_repositories,
     signed_layers,
     state_storages,
 )
-from holdfast.components.restic.state import SEALED
+from holdfast.components.restic.state import STATE_REPOSITORY
 from holdfast.components.restic.storage import storage_settings
 from holdfast.model.backup import KEY_NOT_ROTATED_REASON
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.history import History
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, running_unit, value
-from holdfast.model.programs import LIBRARY, launcher, package
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, running_unit, value_mark
+from holdfast.model.programs import LIBRARY, launcher_file, program_parts
 from holdfast.model.retention import retention_days
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.storage import BackupOptions, Repository, Sftp, folder_of, repositories
+from holdfast.model.storage import BackupOptions, Repository, Sftp, offsite_folder_of, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, SharedFolderTerms, StoreTerms, Terms
 
@@ -84,8 +84,8 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     return Declaration(
         offers=tuple(_offers(spec, layer, host)),
         needs=(
-            Need("kept-files", scope="here", first=False, optional=True, flow=False),
-            Need("shared-folder", scope="here", optional=True, flow=False),
+            Need("kept-files", scope="here", starts_first=False, optional=True, connects=False),
+            Need("shared-folder", scope="here", optional=True, connects=False),
         ),
         peers=tuple(Peer(endpoint.port, f"backups of {endpoint.name}") for endpoint in host_endpoints),
         ports=tuple(endpoint.port + 1 for endpoint in host_endpoints if _has_repository(spec, layer, host.name)),
@@ -98,7 +98,8 @@ def _offers(spec: Spec, layer: Layer, host: Host) -> Iterable[Offer[Terms]]:
         yield Offer(SavedFilesTerms(), FILES.port)
     if has_database(spec, host.name):
         yield Offer(
-            StoreTerms(tuple(repository.place for repository in repositories(spec, layer)), PROGRAM), DATABASES.port
+            StoreTerms(tuple(repository.location for repository in repositories(spec, layer)), PROGRAM),
+            DATABASES.port,
         )
 
 
@@ -110,17 +111,17 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("restic"),
         Package("python3"),
-        Secret(KEY, length=48, kept=KEY_NOT_ROTATED_REASON),
+        Secret(KEY, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON),
         Directory(FOLDER, mode=0o700),
         Directory("/var/lib/restic", mode=0o700),
-        File(f"{FOLDER}/key", value(KEY), mode=0o600, sensitive=True),
+        File(f"{FOLDER}/key", value_mark(KEY), mode=0o600, sensitive=True),
         *(_store_key_parts() if DATABASES in host_endpoints else ()),
         *_signing_key_parts(context),
         *(part for endpoint in host_endpoints for part in _certificate_parts(endpoint, host, has_repository)),
         *(part for repository in all_repositories for part in _storage_parts(repository)),
         _settings_file(context, host_endpoints),
-        launcher("restic-files", f"{PACKAGE} "),
-        *package(__package__, PACKAGE),
+        launcher_file("restic-files", f"{PACKAGE} "),
+        *program_parts(__package__, PACKAGE),
         *((Package("restic-rest-server"), Package("socat")) if has_repository else ()),
         *(
             part
@@ -135,8 +136,8 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _store_key_parts() -> Iterable[Part]:
-    yield Secret(STORE_KEY, length=48, kept=KEY_NOT_ROTATED_REASON)
-    yield File(f"{FOLDER}/{DATABASES.name}.key", value(STORE_KEY), mode=0o600, sensitive=True)
+    yield Secret(STORE_KEY, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON)
+    yield File(f"{FOLDER}/{DATABASES.name}.key", value_mark(STORE_KEY), mode=0o600, sensitive=True)
 
 
 def _signing_key_parts(context: Context) -> Iterable[Part]:
@@ -144,9 +145,11 @@ def _signing_key_parts(context: Context) -> Iterable[Part]:
     for name in signed_layers(context.spec, context.layer, context.host.name):
         secret = f"backup/signing/{name}"
         yield Secret(
-            secret, length=48, kept="existing backups are signed with it. It is useless without access to them"
+            secret,
+            length=48,
+            no_rotation_reason="existing backups are signed with it. It is useless without access to them",
         )
-        yield File(f"{FOLDER}/signing/{name}", value(secret), mode=0o600, sensitive=True)
+        yield File(f"{FOLDER}/signing/{name}", value_mark(secret), mode=0o600, sensitive=True)
 
 
 def _initial_restore_step(name: str) -> Step:
@@ -159,22 +162,22 @@ def _certificate_parts(endpoint: Endpoint, host: str, has_repository: bool) -> I
     # The server reads certificates only at startup, and does not exit while clients keep connecting.
     unit, effect = (endpoint.unit(SERVER), Effect.RELOAD) if has_repository else ("", Effect.NONE)
     path_prefix, name = f"{FOLDER}/{endpoint.prefix}", f"pki/{endpoint.purpose}/{host}"
-    pem = f"{value(f'{name}.crt')}\n{value(f'{name}.key')}\n"
-    yield File(f"{path_prefix}ca.crt", value(f"pki/ca/{endpoint.purpose}.crt"), unit=unit, effect=effect)
+    pem = f"{value_mark(f'{name}.crt')}\n{value_mark(f'{name}.key')}\n"
+    yield File(f"{path_prefix}ca.crt", value_mark(f"pki/ca/{endpoint.purpose}.crt"), unit=unit, effect=effect)
     yield File(f"{path_prefix}host.pem", pem, mode=0o600, unit=unit, effect=effect, sensitive=True)
 
 
 def _storage_parts(repository: Repository) -> Iterable[Part]:
     """Yield the packages and credentials that an off-site storage needs."""
-    if not repository.elsewhere:
+    if not repository.offsite:
         return
-    if isinstance(repository.elsewhere, Sftp):
+    if isinstance(repository.offsite, Sftp):
         yield Package("openssh-client")
-    for option, path in repository.elsewhere.files.items():
-        yield Secret(f"{repository.secrets}/{option}", file=path)
+    for option, path in repository.offsite.files.items():
+        yield Secret(f"{repository.secret_prefix}/{option}", file=path)
         yield File(
             f"{FOLDER}/{repository.number}.{option}",
-            value(f"{repository.secrets}/{option}"),
+            value_mark(f"{repository.secret_prefix}/{option}"),
             mode=0o600,
             sensitive=True,
         )
@@ -182,8 +185,8 @@ def _storage_parts(repository: Repository) -> Iterable[Part]:
 
 def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> File:
     """Return the file with the `ResticSettings` of `service/settings.py`, under their stored keys."""
-    applications = (binding.offer.terms for binding in context.bound(KeptFilesTerms))
-    bulk_load = next((folder.offer.terms.bulk_load for folder in context.bound(SharedFolderTerms)), ())
+    applications = (binding.offer.terms for binding in context.bindings_of(KeptFilesTerms))
+    bulk_load = next((folder.offer.terms.bulk_load for folder in context.bindings_of(SharedFolderTerms)), ())
     settings = {
         "host": context.host.name,
         "days": retention_days(BackupOptions.of(context.layer).keep),
@@ -197,20 +200,20 @@ def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Fi
             kept_files.application: {
                 "folders": kept_files.folders,
                 "user": kept_files.user,
-                "shared": kept_files.shared,
-                "standby": kept_files.standby,
-                "has_outsiders": has_outsiders(context.spec, context.layer, kept_files.application),
+                "shared": kept_files.shared_folders,
+                "standby": kept_files.fallback_folders,
+                "has_outsiders": has_untrusted_writers(context.spec, context.layer, kept_files.application),
                 "bulk_load": bulk_load,
             }
             for kept_files in applications
         },
     }
-    for binding in context.bound(SharedFolderTerms):
+    for binding in context.bindings_of(SharedFolderTerms):
         if (terms := binding.offer.terms).local_copy:
             settings["local_copy"] = {
                 "path": terms.local_copy,
-                "mounted": terms.mounted,
-                "is_current": terms.is_current,
+                "mounted": terms.mount_point,
+                "is_current": terms.is_current_argv,
             }
     content = json.dumps(settings, indent=1, sort_keys=True) + "\n"
     return File(f"{FOLDER}/files.json", content, mode=0o600)
@@ -220,7 +223,7 @@ def _repository_settings(context: Context, endpoint: Endpoint) -> list[dict[str,
     """Return the settings of the repositories for one kind of backup, as this host's program reads them."""
     host, maintained_here = context.host.name, maintained_repositories(context)
     return [
-        {"place": repository.place, "kept": repository in maintained_here, "here": repository.host == host}
+        {"place": repository.location, "kept": repository in maintained_here, "here": repository.host == host}
         | _connection_settings(
             context.spec, repository, endpoint, host, sends_state=repository in maintained_here and endpoint is FILES
         )
@@ -235,11 +238,16 @@ def _connection_settings(
 
     With ``sends_state``, they include the location of the repository for the cluster's state.
     """
-    if repository.elsewhere:
+    if repository.offsite:
         path_prefix = f"{FOLDER}/{repository.number}."
-        state_url = storage_settings(repository.elsewhere, f"{folder_of(spec)}/{SEALED}", path_prefix)["repository"]
+        state_url = storage_settings(
+            repository.offsite, f"{offsite_folder_of(spec)}/{STATE_REPOSITORY}", path_prefix
+        )["repository"]
         state = {"state": state_url} if sends_state else {}
-        return {**storage_settings(repository.elsewhere, f"{folder_of(spec)}/{endpoint.name}", path_prefix), **state}
+        return {
+            **storage_settings(repository.offsite, f"{offsite_folder_of(spec)}/{endpoint.name}", path_prefix),
+            **state,
+        }
     if repository.host == host:
         return {"repository": endpoint.folder}
     return {

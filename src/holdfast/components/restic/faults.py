@@ -11,7 +11,7 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the fault for database repositories on the cluster's own hosts, if there are any."""
     repository_by_host = {
-        repository.host: repository.place
+        repository.host: repository.location
         for context in contexts
         for repository in repositories(context.spec, context.layer)
         if repository.host == context.host.name

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.components.restic.build import PROGRAM
-from holdfast.model.backup import Backup, Backups, Inventory, from_unix_time, listing_options, parse_full_backup
+from holdfast.model.backup import Backup, BackupListing, Inventory, from_unix_time, listing_options, parse_full_backup
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 from holdfast.model.terms import KeptFilesTerms
@@ -13,7 +13,7 @@ from holdfast.model.terms import KeptFilesTerms
 
 def inventory(context: Context, _thorough: bool, folder: str = "") -> Inventory:
     """Return the query that lists the backups in all repositories that a member reaches."""
-    applications = (binding.offer.terms for binding in context.bound(KeptFilesTerms))
+    applications = (binding.offer.terms for binding in context.bindings_of(KeptFilesTerms))
     expected = frozenset(
         _backup_set_name(terms.application, context.host.name) for terms in applications if terms.folders
     )
@@ -24,14 +24,14 @@ def _backup_set_name(application: str, host: str) -> str:
     return f"files of {application} on {host}"
 
 
-def read_inventory(output: Output) -> tuple[Backups, ...]:
+def read_inventory(output: Output) -> tuple[BackupListing, ...]:
     """Parse the listing into one entry per repository, application and host."""
     if output.exit_code:
         return ()
     listings = [(listing, _parse_repository_listing(listing)) for listing in json.loads(output.stdout)]
     names = {backups.database for _, backup_sets in listings for backups in backup_sets}
     empty_repositories = (
-        Backups(name, listing["place"], problem=listing["error"])
+        BackupListing(name, listing["place"], problem=listing["error"])
         for name in names
         for listing, backup_sets in listings
         if not backup_sets
@@ -39,7 +39,7 @@ def read_inventory(output: Output) -> tuple[Backups, ...]:
     return (*(backups for _, backup_sets in listings for backups in backup_sets), *empty_repositories)
 
 
-def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[Backups, ...]:
+def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[BackupListing, ...]:
     verified_at = from_unix_time(listing["proven"]) if listing["proven"] else None
     by_name: dict[str, list[Backup]] = {}
     faults = {}
@@ -49,14 +49,14 @@ def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[Backups, ...]
         faults[name] = f"backup {backup['id']} {backup['fault']}" if backup.get("fault") else ""
     # The latest restorable time is the start of the newest backup, but never before the end of the first one.
     return tuple(
-        Backups(
+        BackupListing(
             name,
             listing["place"],
             tuple(backups),
             max(backups[-1].begun, backups[0].ended),
-            proven=verified_at,
+            tested_at=verified_at,
             problem=listing["error"],
-            fault=faults[name],
+            newest_backup_problem=faults[name],
         )
         for name, backups in by_name.items()
     )

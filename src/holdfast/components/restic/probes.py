@@ -5,7 +5,7 @@ from functools import partial
 from holdfast.components.restic.build import MAINTENANCE_UNIT, STATE_UNIT
 from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.spec import layers_with_files, state_storages
-from holdfast.model.backup import STATE
+from holdfast.model.backup import STATE_FOLDER
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
@@ -28,7 +28,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     return (
         Probe(
             "files",
-            ("sh", "-c", SCRIPT, STATE),
+            ("sh", "-c", SCRIPT, STATE_FOLDER),
             parser,
             units=(MAINTENANCE_UNIT, *((STATE_UNIT,) if storages else ())),
         ),

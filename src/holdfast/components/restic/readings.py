@@ -52,7 +52,7 @@ def _state_upload_faults(report: Mapping[str, Any], storages: Sequence[str]) -> 
     late_reason = f"it was not sent since it changed at {status.format_utc_minute(changed_at)}" if is_late else ""
     uploads = {storage: recorded_uploads.get(storage, {}) for storage in storages}
     return [
-        status.state_fault(storage, upload | {"why": upload.get("why") or late_reason})
+        status.state_upload_problem(storage, upload | {"why": upload.get("why") or late_reason})
         for storage, upload in uploads.items()
         if upload.get("why") or upload.get("version", 0) < changed_at
     ]

@@ -56,7 +56,7 @@ def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
     return layers_with_files(spec) if keeps_repository else layers_with_files(spec, host)
 
 
-def has_outsiders(spec: Spec, layer: Layer, owner: str) -> bool:
+def has_untrusted_writers(spec: Spec, layer: Layer, owner: str) -> bool:
     """Return whether a host without the signing key of the layer ``owner`` can add backups under its name."""
     others = set(source_hosts_of(spec)).difference(spec.layers[owner].hosts)
     return any(owner not in signed_layers(spec, layer, host) for host in others)
@@ -64,7 +64,7 @@ def has_outsiders(spec: Spec, layer: Layer, owner: str) -> bool:
 
 def state_storages(context: Context) -> tuple[str, ...]:
     """Return the off-site repositories to which a member sends the cluster's state."""
-    return tuple(repository.place for repository in maintained_repositories(context) if repository.elsewhere)
+    return tuple(repository.location for repository in maintained_repositories(context) if repository.offsite)
 
 
 def has_database(spec: Spec, host: str) -> bool:

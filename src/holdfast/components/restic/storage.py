@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from holdfast.model.parts import literal
+from holdfast.model.parts import escape_marks
 from holdfast.model.storage import S3, OffsiteStorage, Sftp
 
 
@@ -24,14 +24,14 @@ def storage_settings(storage: OffsiteStorage, folder: str, path_prefix: str) -> 
                     *([f"--cacert={path_prefix}ca"] if storage.ca else []),
                 ],
                 "environment": {
-                    "AWS_ACCESS_KEY_ID": literal(storage.access_key),
-                    "AWS_DEFAULT_REGION": literal(storage.region),
+                    "AWS_ACCESS_KEY_ID": escape_marks(storage.access_key),
+                    "AWS_DEFAULT_REGION": escape_marks(storage.region),
                 },
                 "secrets": {"AWS_SECRET_ACCESS_KEY": f"{path_prefix}secret_key"},
             }
         case Sftp():
             host, _, port = storage.server.partition(":")
-            login = f"{literal(storage.user)}@{host}"
+            login = f"{escape_marks(storage.user)}@{host}"
             ssh = (
                 f"-i {path_prefix}key -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=10 "
                 f"-o UserKnownHostsFile={path_prefix}known_hosts -o ServerAliveInterval=30"
@@ -41,4 +41,4 @@ def storage_settings(storage: OffsiteStorage, folder: str, path_prefix: str) -> 
                 "repository": f"sftp://{login}:{port or 22}/{storage.path.rstrip('/')}/{folder}",
                 "options": [f"--option=sftp.args={ssh}"],
             }
-    raise TypeError(f"unsupported kind of storage: {storage.place}")
+    raise TypeError(f"unsupported kind of storage: {storage.location}")

@@ -20,7 +20,9 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
             # host do it.
             first_hosts = {context.spec.layers[name].hosts[0] for name in names}
             argv = (PROGRAM, "run", *(("--shared",) if first_hosts - participating_hosts else ()))
-            destinations = " and ".join(repository.place for repository in repositories(context.spec, context.layer))
+            destinations = " and ".join(
+                repository.location for repository in repositories(context.spec, context.layer)
+            )
             description = f"backup of the files of {' and '.join(names)} on {context.host.name} to {destinations}"
             tasks.append(backup_task(context.member, argv, description, "only new data is transferred", requested_at))
     return tuple(tasks)
@@ -30,7 +32,7 @@ def restore_files(
     context: Context, layer: str, target: str, only_missing: bool, requested_at: datetime
 ) -> Task | None:
     """Return the task that restores an application's files on this host, or None if it has none here."""
-    applications = (binding.offer.terms for binding in context.bound(KeptFilesTerms))
+    applications = (binding.offer.terms for binding in context.bindings_of(KeptFilesTerms))
     if not any(terms.application == layer and terms.folders for terms in applications):
         return None
     scope = "missing files" if only_missing else "all files"
@@ -38,5 +40,5 @@ def restore_files(
     description = f"restore of {scope} of {layer} on {context.host.name}"
     explanation = "the current files are saved first: --undo restores them"
     return data_task(
-        context.member, argv, description, explanation, f"restored of {layer}", requested_at, aside=False
+        context.member, argv, description, explanation, f"restored of {layer}", requested_at, low_priority=False
     )

@@ -7,7 +7,7 @@ from holdfast.model.contract import Component, Membership
 component = Component(
     name="rsync",
     purpose="copies uploaded files to the standby site",
-    beside="files",
+    beside_kind="files",
     vital=False,
     place=place,
     declare=declare,

@@ -4,9 +4,9 @@ import json
 
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.folders import application_uid, applications_using, mount_point, shared_folder_paths
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
-from holdfast.model.programs import LIBRARY, digest, package
-from holdfast.model.site_state import REPORTS
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value_mark
+from holdfast.model.programs import LIBRARY, program_digest, program_parts
+from holdfast.model.site_state import REPORTS_FOLDER
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
@@ -27,7 +27,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Declare a member: it needs the shared folder on its host, and connects to the other site."""
     return Declaration(
-        needs=(Need("shared-folder", scope="here", flow=False),),
+        needs=(Need("shared-folder", scope="here", connects=False),),
         peers=(Peer(PORT, "mirroring of files", between_sites=True),),
         identities=(PURPOSE,),
     )
@@ -36,16 +36,21 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     identity_name, mirror_settings = f"pki/{PURPOSE}/{context.host.name}", build_mirror_settings(context)
-    programs = package(__package__, PACKAGE)
-    identity = f"{value(f'{identity_name}.crt')}\n{value(f'{identity_name}.key')}\n"
-    values = mirror_settings | {"folder": FOLDER, "library": LIBRARY, "name": PACKAGE, "digest": digest(programs)}
-    values["is_current"] = " ".join(_shared_folder(context).is_current)
+    programs = program_parts(__package__, PACKAGE)
+    identity = f"{value_mark(f'{identity_name}.crt')}\n{value_mark(f'{identity_name}.key')}\n"
+    values = mirror_settings | {
+        "folder": FOLDER,
+        "library": LIBRARY,
+        "name": PACKAGE,
+        "digest": program_digest(programs),
+    }
+    values["is_current"] = " ".join(_shared_folder(context).is_current_argv)
     return (
         *map(Package, ("python3", "rsync")),
         Package("socat", SERVER),
         Directory(FOLDER, mode=0o700),
         *programs,
-        _file_restarting_unit(SERVER, f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt")),
+        _file_restarting_unit(SERVER, f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{PURPOSE}.crt")),
         File(f"{FOLDER}/host.pem", identity, mode=0o600, unit=SERVER, effect=Effect.RESTART, sensitive=True),
         File(f"{FOLDER}/rsyncd.conf", render(__package__, "rsyncd.conf.j2", **values)),
         _file_restarting_unit(MIRROR, f"{FOLDER}/settings.json", json.dumps(mirror_settings, indent=1) + "\n"),
@@ -63,19 +68,19 @@ def build(context: Context) -> tuple[Part, ...]:
 def build_mirror_settings(context: Context) -> dict[str, object]:
     """Return the `MirrorSettings` of `service/copying.py`, under their stored keys."""
     spec, layer = context.spec, context.layer
-    assert spec.other
+    assert spec.other_site
     return {
         "site": context.host.site,
         "layer": layer.name,
         "root": mount_point(layer.name),
         "local_copy": _shared_folder(context).local_copy,
-        "run": f"{REPORTS}/{layer.name}",
+        "run": f"{REPORTS_FOLDER}/{layer.name}",
         "owners": {
             path.rpartition("/")[2]: application_uid(application)
             for application in applications_using(spec, layer)
             for path in shared_folder_paths(spec, application).values()
         },
-        "far": {name: spec.host(name).address for name in spec.other.layers[layer.name].hosts},
+        "far": {name: spec.host(name).address for name in spec.other_site.layers[layer.name].hosts},
         "port": PORT,
         "tls": TLS,
     }
@@ -91,7 +96,7 @@ def forget_sites(context: Context) -> tuple[str, ...]:
 
 
 def _shared_folder(context: Context) -> SharedFolderTerms:
-    return context.bound(SharedFolderTerms)[0].offer.terms
+    return context.bindings_of(SharedFolderTerms)[0].offer.terms
 
 
 def _file_restarting_unit(unit: str, path: str, content: str) -> File:

@@ -5,14 +5,14 @@ from holdfast.components.rsync.readings import LOST_FILES_PREFIX, read_mirror
 from holdfast.model.component import Context
 from holdfast.model.folders import mount_point
 from holdfast.model.probes import Probe
-from holdfast.model.site_state import REPORTS
+from holdfast.model.site_state import REPORTS_FOLDER
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the mirror's probe. It does not report how far the copy lags: the probe of the whole site does that."""
     layer = context.layer.name
     script = (
-        f"systemctl is-active {SERVER} {MIRROR}; grep -s . {REPORTS}/{layer}/failure; "
+        f"systemctl is-active {SERVER} {MIRROR}; grep -s . {REPORTS_FOLDER}/{layer}/failure; "
         f"find {mount_point(layer)}/.replaced/lost-* -type f "
         f"-printf '{LOST_FILES_PREFIX}%H\\n' -quit 2>/dev/null; true"
     )

@@ -1,6 +1,6 @@
 """holdfast-site: every host tracks which of two sites is in charge, and serves only if that is its own site."""
 
-from holdfast.components.sitekeeper.build import OPEN_GATE, STATE, begin_term, build, declare, place
+from holdfast.components.sitekeeper.build import OPEN_GATE, STATE_DIRS, begin_term, build, declare, place
 from holdfast.components.sitekeeper.probes import probes
 from holdfast.model.contract import Component, Leading, Membership
 
@@ -13,5 +13,7 @@ component = Component(
     probes=probes,
     system=True,
     leading=Leading(begin_term=begin_term, open_gate=OPEN_GATE),
-    membership=Membership(disposable=lambda _context: STATE, forget_sites=lambda _context: ("rm", "-rf", *STATE)),
+    membership=Membership(
+        disposable_folders=lambda _context: STATE_DIRS, forget_sites=lambda _context: ("rm", "-rf", *STATE_DIRS)
+    ),
 )

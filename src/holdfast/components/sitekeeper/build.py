@@ -7,23 +7,31 @@ import json
 from dataclasses import asdict
 
 from holdfast.model.component import Context, Declaration, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, User, running_unit, value
-from holdfast.model.programs import LIBRARY, digest, launcher, package
-from holdfast.model.site_state import GATE, IN_CHARGE, Term
+from holdfast.model.parts import Directory, Effect, File, Package, Part, User, running_unit, value_mark
+from holdfast.model.programs import LIBRARY, launcher_file, program_digest, program_parts
+from holdfast.model.site_state import GATE_PROGRAM, IN_CHARGE, Term
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 
-NAME, PURPOSE, PORT = "holdfast-site", "site", 8470
+NAME, CERTIFICATE_PURPOSE, PORT = "holdfast-site", "site", 8470
 UNIT, FOLDER = f"{NAME}.service", f"/etc/{NAME}"
 PACKAGE = "site_tool"
 COMMAND = (f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json")
-AS_SERVICE = ("setpriv", f"--reuid={NAME}", f"--regid={NAME}", "--clear-groups")
+AS_SERVICE_USER = ("setpriv", f"--reuid={NAME}", f"--regid={NAME}", "--clear-groups")
 # The folders with the term and with the gate. They are deleted when the sites are removed: if the host later joined
 # new sites, its old term would be higher than theirs, and would override them.
-STATE = (f"/var/lib/{NAME}", f"/run/{NAME}")
+STATE_DIRS = (f"/var/lib/{NAME}", f"/run/{NAME}")
 # The command that opens the gate. The service then leaves it open, unless the term names the other site. The command
 # does nothing on a host that has not finished joining, which may have neither the folder nor the user.
-OPEN_GATE = ("sh", "-c", f'[ -e {IN_CHARGE} ] || [ ! -d /run/{NAME} ] || "$@"', "sh", *AS_SERVICE, "touch", IN_CHARGE)
+OPEN_GATE = (
+    "sh",
+    "-c",
+    f'[ -e {IN_CHARGE} ] || [ ! -d /run/{NAME} ] || "$@"',
+    "sh",
+    *AS_SERVICE_USER,
+    "touch",
+    IN_CHARGE,
+)
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
@@ -33,24 +41,26 @@ def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Declare a member: every host connects to all others, at both sites."""
-    return Declaration(peers=(Peer(PORT, "which site is in charge", between_sites=True),), identities=(PURPOSE,))
+    return Declaration(
+        peers=(Peer(PORT, "which site is in charge", between_sites=True),), identities=(CERTIFICATE_PURPOSE,)
+    )
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    programs = package(__package__, PACKAGE)
-    unit = render(__package__, "site.service.j2", name=NAME, command=COMMAND, digest=digest(programs))
-    identity_name = f"pki/{PURPOSE}/{context.host.name}"
+    programs = program_parts(__package__, PACKAGE)
+    unit = render(__package__, "site.service.j2", name=NAME, command=COMMAND, digest=program_digest(programs))
+    identity_name = f"pki/{CERTIFICATE_PURPOSE}/{context.host.name}"
     return (
         Package("python3"),
         User(NAME),
         Directory(FOLDER, group=NAME, mode=0o750),
-        File(f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt")),
-        File(f"{FOLDER}/host.crt", value(f"{identity_name}.crt")),
-        File(f"{FOLDER}/host.key", value(f"{identity_name}.key"), group=NAME, mode=0o640, sensitive=True),
+        File(f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{CERTIFICATE_PURPOSE}.crt")),
+        File(f"{FOLDER}/host.crt", value_mark(f"{identity_name}.crt")),
+        File(f"{FOLDER}/host.key", value_mark(f"{identity_name}.key"), group=NAME, mode=0o640, sensitive=True),
         *programs,
-        launcher("site-tool", f"{PACKAGE} "),
-        File(GATE, render(__package__, "gate.sh.j2", in_charge=IN_CHARGE), mode=0o755),
+        launcher_file("site-tool", f"{PACKAGE} "),
+        File(GATE_PROGRAM, render(__package__, "gate.sh.j2", in_charge=IN_CHARGE), mode=0o755),
         File(COMMAND[1], _settings(context), unit=UNIT, effect=Effect.RESTART),
         *running_unit(UNIT, unit),
     )
@@ -58,14 +68,14 @@ def build(context: Context) -> tuple[Part, ...]:
 
 def _settings(context: Context) -> str:
     spec = context.spec
-    assert spec.other
+    assert spec.other_site
     # The stored keys of `SitekeeperSettings` in `service/__main__.py`.
     settings = {
         "host": context.host.name,
         "site": context.host.site,
         "sites": [site.name for site in spec.sites],
         "near": {host.name: host.address for host in spec.hosts},
-        "far": {host.name: host.address for host in spec.other.hosts},
+        "far": {host.name: host.address for host in spec.other_site.hosts},
         "layers": list(replicated_layers(spec)),
         "port": PORT,
         "tls": FOLDER,
@@ -80,4 +90,4 @@ def replicated_layers(spec: Spec) -> dict[str, tuple[str, ...]]:
 
 def begin_term(term: Term) -> tuple[str, ...]:
     """Return the command that gives a host a new term, which the host passes on to all others."""
-    return (*AS_SERVICE, *COMMAND, json.dumps(asdict(term)))
+    return (*AS_SERVICE_USER, *COMMAND, json.dumps(asdict(term)))

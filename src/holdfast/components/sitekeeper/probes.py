@@ -6,21 +6,21 @@ from holdfast.components.sitekeeper.build import UNIT, replicated_layers
 from holdfast.components.sitekeeper.readings import read_site
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
-from holdfast.model.site_state import VIEW
+from holdfast.model.site_state import VIEW_FILE
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the host's clock and its view of both sites."""
     spec = context.spec
-    assert spec.other
+    assert spec.other_site
     file_layers = [layer.name for layer in spec.of_kind("files")]
     reader = partial(
         read_site,
-        files=file_layers,
+        file_layers=file_layers,
         site=context.host.site,
-        near=replicated_layers(spec),
-        far=replicated_layers(spec.other),
+        local_layers=replicated_layers(spec),
+        remote_layers=replicated_layers(spec.other_site),
     )
     # The service owns the folder, so root must not follow symlinks there.
-    script = f"date +%s.%N && dd if={VIEW} iflag=nofollow status=none"
+    script = f"date +%s.%N && dd if={VIEW_FILE} iflag=nofollow status=none"
     return (Probe("site", ("sh", "-c", script), reader, units=(UNIT,)),)

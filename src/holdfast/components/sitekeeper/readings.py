@@ -16,10 +16,12 @@ MAX_FILES_LAG_S = 600.0
 Layers = Mapping[str, Sequence[str]]
 
 
-def read_site(output: Output, site: str, near: Layers, far: Layers, files: Sequence[str] = ()) -> Reading:
+def read_site(
+    output: Output, site: str, local_layers: Layers, remote_layers: Layers, file_layers: Sequence[str] = ()
+) -> Reading:
     """Interpret the probe's output: the host's time on the first line, followed by its `SiteView`.
 
-    ``near`` and ``far`` map each replicated layer to its hosts at this site and at the other site. ``files`` names
+    ``local_layers`` and ``remote_layers`` map each replicated layer to its hosts at this site and at the other site. ``file_layers`` names
     the layers that hold shared folders.
     """
     if output.exit_code:
@@ -31,24 +33,26 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
             State.DOWN, reason=f"has not updated its view for {now - view.at:.0f} s: it would miss a switch"
         )
     is_active_site = view.term.site == site
-    standby_layers = far if is_active_site else near
+    standby_layers = remote_layers if is_active_site else local_layers
     writing_layers = [
-        name for name, hosts in near.items() if any(report.writes for report in view.reports(name, hosts).values())
+        name
+        for name, hosts in local_layers.items()
+        if any(report.accepts_writes for report in view.reports(name, hosts).values())
     ]
     if view.term.lost and not is_active_site:
         # When a site that was declared lost returns, its shared folders are still writable for a few seconds. That is
         # not reported, because its closed gate already blocks uploads.
-        writing_layers = [name for name in writing_layers if name not in files]
-    standby_problems = "; ".join(_not_ready_reasons(view, standby_layers, files))
+        writing_layers = [name for name in writing_layers if name not in file_layers]
+    standby_problems = "; ".join(_not_ready_reasons(view, standby_layers, file_layers))
     facts = {
-        site_state.TERM: str(view.term.number),
-        site_state.SITE: view.term.site,
-        site_state.WRITING: ", ".join(writing_layers),
-        site_state.AWAITED: ", ".join(name for name in near if name not in writing_layers),
-        site_state.NOT_READY: standby_problems,
+        site_state.TERM_FACT: str(view.term.number),
+        site_state.SITE_FACT: view.term.site,
+        site_state.WRITING_FACT: ", ".join(writing_layers),
+        site_state.NOT_WRITING_FACT: ", ".join(name for name in local_layers if name not in writing_layers),
+        site_state.NOT_READY_FACT: standby_problems,
         "standby ready": str(int(not standby_problems)),
         **dict(_lag_facts(view, standby_layers)),
-        **dict(_transaction_facts(view, near)),
+        **dict(_transaction_facts(view, local_layers)),
     }
     if is_active_site and not view.in_charge:
         reason = "serves nothing until most hosts of both sites confirm that this one is in charge"
@@ -65,15 +69,17 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
 
 def _lag_facts(view: SiteView, standby_layers: Layers) -> Iterator[tuple[str, str]]:
     for layer, hosts in standby_layers.items():
-        if replayed_until := max((report.until for report in view.reports(layer, hosts).values()), default=0.0):
-            yield site_state.UNTIL + layer, f"{replayed_until:.3f}"
-            yield site_state.BEHIND + layer, f"{max(view.at - replayed_until, 0.0):.1f}"
+        if replayed_until := max(
+            (report.complete_until for report in view.reports(layer, hosts).values()), default=0.0
+        ):
+            yield site_state.COMPLETE_UNTIL_PREFIX + layer, f"{replayed_until:.3f}"
+            yield site_state.BEHIND_PREFIX + layer, f"{max(view.at - replayed_until, 0.0):.1f}"
 
 
 def _transaction_facts(view: SiteView, local_layers: Layers) -> Iterator[tuple[str, str]]:
     for layer, hosts in local_layers.items():
         if count := max((report.transactions for report in view.reports(layer, hosts).values()), default=0):
-            yield site_state.TRANSACTIONS + layer, str(count)
+            yield site_state.TRANSACTIONS_PREFIX + layer, str(count)
 
 
 def _not_ready_reasons(view: SiteView, standby_layers: Layers, file_layers: Sequence[str]) -> Iterator[str]:
@@ -82,7 +88,7 @@ def _not_ready_reasons(view: SiteView, standby_layers: Layers, file_layers: Sequ
         for host in hosts:
             if host not in reports:
                 yield f"no report from {layer} on {host}"
-            elif not reports[host].follows or reports[host].term != view.term.number:
+            elif not reports[host].is_following or reports[host].term != view.term.number:
                 yield f"{layer} on {host} does not follow"
-            elif view.at - reports[host].until > max_lag_s:
+            elif view.at - reports[host].complete_until > max_lag_s:
                 yield f"{layer} on {host} is more than {max_lag_s:.0f} s behind"

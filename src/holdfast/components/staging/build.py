@@ -29,7 +29,7 @@ from holdfast.components.staging.names import StagingNames
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.domains import is_wildcard
 from holdfast.model.folders import shared_folder_paths
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, User, systemd_drop_in, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, User, systemd_drop_in, value_mark
 from holdfast.model.spec import NO_CACHE, Host, Layer, Spec
 from holdfast.model.sql import SqlTerms
 from holdfast.model.staging import StagingTerms
@@ -72,7 +72,7 @@ def production_domains(spec: Spec, production: Layer) -> tuple[str, ...]:
     """Return the domains or addresses under which visitors reach production, the longest first."""
     domains = [domain for domain in AppOptions.of(production).domains if not is_wildcard(domain)]
     edges = (spec.host(host).external_address for host in spec.hosts_of("edge"))
-    return tuple(sorted(domains or [spec.entry.visitor_host_header or next(edges)], key=len, reverse=True))
+    return tuple(sorted(domains or [spec.edge.visitor_host_header or next(edges)], key=len, reverse=True))
 
 
 def _domain(spec: Spec, production: Layer) -> str:
@@ -95,10 +95,10 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
         for name, text in production_options.environment.items()
     }
     database = Worker(
-        command=f"{names.program('serve')} {names.program('database')} serve {_database_arguments(names)}"
+        command=f"{names.program_path('serve')} {names.program_path('database')} serve {_database_arguments(names)}"
     )
     options = AppOptions.model_construct(
-        command=f"{names.program('serve')} {production_options.command or php_command(layer)}",
+        command=f"{names.program_path('serve')} {production_options.command or php_command(layer)}",
         php=production_options.php and posixpath.normpath(f"{working_dir(production)}/{production_options.php}"),
         port=names.port,
         environment=environment | ({"PHP_CHILDREN": str(PHP_CHILDREN)} if production_options.php else {}),
@@ -123,19 +123,21 @@ def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
     The copy needs production's database only to learn how such a server is run. The firewall blocks access to it.
     """
     names, declaration = StagingNames(production), declare_application(spec, staging_layer(spec, production), host)
-    terms = StagingTerms(_domain(spec, production), names.password, production_domains(spec, production))
+    terms = StagingTerms(_domain(spec, production), names.password_secret, production_domains(spec, production))
     return replace(
         declaration,
         offers=(Offer(terms, names.port, unauthenticated=True),),
-        needs=(*declaration.needs, Need("sql", AppOptions.of(production).database, optional=True, flow=False)),
+        needs=(*declaration.needs, Need("sql", AppOptions.of(production).database, optional=True, connects=False)),
         ports=(names.database_port,),
-        untrusted=tuple(replace(entry, user=_without_fixed_uid(entry.user)) for entry in declaration.untrusted),
+        untrusted_users=tuple(
+            replace(entry, user=_without_fixed_uid(entry.user)) for entry in declaration.untrusted_users
+        ),
     )
 
 
 def _without_fixed_uid(user: User) -> User:
     """Drop the fixed UID: the copy shares no folder, and must not take a UID that a later application needs."""
-    return replace(user, number=0)
+    return replace(user, uid=0)
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -154,13 +156,13 @@ def build(context: Context) -> tuple[Part, ...]:
     drop_in = render(__package__, "staging.conf.j2", properties=properties)
     return (
         *(_without_fixed_uid(part) if isinstance(part, User) else part for part in build_application(app_context)),
-        Secret(names.password, length=20),
+        Secret(names.password_secret, length=20),
         Directory(names.folder, group=names.user, mode=0o750),
         *(Directory(f"{names.folder}/{name}", names.user, names.user, 0o700) for name in ("code", "database")),
-        File(names.program("serve"), serve_script, mode=0o755),
-        File(names.program("command"), run_script, mode=0o755),
-        File(names.program("tool"), program_source(__package__, "tool"), mode=0o755),
-        File(names.setting("staging.json"), _settings(context, app_context.layer)),
+        File(names.program_path("serve"), serve_script, mode=0o755),
+        File(names.program_path("command"), run_script, mode=0o755),
+        File(names.program_path("tool"), program_source(__package__, "tool"), mode=0o755),
+        File(names.config_path("staging.json"), _settings(context, app_context.layer)),
         *(systemd_drop_in(unit_name, drop_in) for unit_name in (web_unit, *per_host_workers(app_context.layer))),
         *_database_parts(app_context, names),
         *(_php_parts(context, web_unit) if AppOptions.of(production).php else ()),
@@ -172,19 +174,19 @@ def _as_application(context: Context) -> Context:
     names = StagingNames(context.layer)
     port = names.database_port
     bindings = [binding for binding in context.bindings if not isinstance(binding.offer.terms, SqlTerms)]
-    for binding in context.bound(SqlTerms)[:1]:
-        terms = replace(binding.offer.terms, secrets=f"{names.secrets}database", stand_in=None)
+    for binding in context.bindings_of(SqlTerms)[:1]:
+        terms = replace(binding.offer.terms, secret_prefix=f"{names.secret_prefix}database", rotation_user=None)
         # Keep production's account name, because views and triggers name their owner.
         need = replace(binding.need, account=database_account(context.layer))
         bindings.append(replace(binding, offer=Offer(terms, port), need=need))
         route = Offer(LocalSqlTerms(port, (port, port)), port)
         bindings.append(Binding(binding.client, binding.client, context.host, route, need))
     outgoing = replace(
-        context.outgoing,
-        ports=tuple(outgoing_port for outgoing_port in context.outgoing.ports if outgoing_port != port),
+        context.egress,
+        ports=tuple(outgoing_port for outgoing_port in context.egress.ports if outgoing_port != port),
     )
     return replace(
-        context, layer=staging_layer(context.spec, context.layer), bindings=tuple(bindings), outgoing=outgoing
+        context, layer=staging_layer(context.spec, context.layer), bindings=tuple(bindings), egress=outgoing
     )
 
 
@@ -201,12 +203,16 @@ def _unit_properties(production: Layer, copy_layer: Layer) -> tuple[str, ...]:
 
 
 def _database_parts(app_context: Context, names: StagingNames) -> Iterator[Part]:
-    for binding in app_context.bound(SqlTerms):
+    for binding in app_context.bindings_of(SqlTerms):
         secret = binding.offer.terms.secret(binding.need.account)
         yield Package("openssl")
-        yield Secret(secret, kept="it opens only the staging copy, and is deleted by holdfast staging remove")
-        yield File(names.setting("database-password"), value(secret), group=names.user, mode=0o640, sensitive=True)
-        yield File(names.program("database"), binding.offer.terms.standalone, mode=0o755)
+        yield Secret(
+            secret, no_rotation_reason="it opens only the staging copy, and is deleted by holdfast staging remove"
+        )
+        yield File(
+            names.config_path("database-password"), value_mark(secret), group=names.user, mode=0o640, sensitive=True
+        )
+        yield File(names.program_path("database"), binding.offer.terms.standalone_program, mode=0o755)
 
 
 def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
@@ -217,15 +223,15 @@ def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
         "current": working_dir(context.layer),
     }
     ini = render(__package__, "staging.ini.j2", **variables)
-    yield File(names.setting("php/staging.ini"), ini, unit=web_unit, effect=Effect.RESTART)
+    yield File(names.config_path("php/staging.ini"), ini, unit=web_unit, effect=Effect.RESTART)
     for name in ("prepend.php", "update.php"):
-        yield File(names.setting(name), render(__package__, f"{name}.j2", **variables))
+        yield File(names.config_path(name), render(__package__, f"{name}.j2", **variables))
 
 
 def _settings(context: Context, copy_layer: Layer) -> str:
     production, names, options = context.layer, StagingNames(context.layer), AppOptions.of(context.layer)
     shared_paths = shared_folder_paths(context.spec, production)
-    load_command = (names.program("database"), "load", f"{names.folder}/database", database_account(production))
+    load_command = (names.program_path("database"), "load", f"{names.folder}/database", database_account(production))
     has_database = _has_database(context.spec, production)
     listen_addresses = [(context.host.address, names.port)]
     if has_database:
@@ -243,11 +249,11 @@ def _settings(context: Context, copy_layer: Layer) -> str:
             for folder in sorted(options.files)
         },
         "files_in_code": bool(options.php),
-        "load": (*load_command, names.setting("database-password")) if has_database else (),
+        "load": (*load_command, names.config_path("database-password")) if has_database else (),
     }
     return json.dumps(settings, indent=1) + "\n"
 
 
-def command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
+def wrap_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command that runs ``argv`` with the copy's files, environment and user."""
-    return (StagingNames(context.layer).program("command"), *argv)
+    return (StagingNames(context.layer).program_path("command"), *argv)

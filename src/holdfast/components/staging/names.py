@@ -14,17 +14,17 @@ FIRST_PORT, PORT_PAIRS = 18000, 500
 class StagingNames:
     """The names of one application's staging copy. ``production`` is the layer of the original application."""
 
-    site: Layer
+    production: Layer
 
     @property
     def member(self) -> str:
         """The copy's member name in the design."""
-        return "staging" if self.site.name == self.site.kind else f"staging-{self.site.name}"
+        return "staging" if self.production.name == self.production.kind else f"staging-{self.production.name}"
 
     @property
     def layer(self) -> str:
         """The copy's layer name. Real layers have no _ in their names, so users and folders cannot collide."""
-        return f"staging_{self.site.name}"
+        return f"staging_{self.production.name}"
 
     @property
     def user(self) -> str:
@@ -34,17 +34,17 @@ class StagingNames:
     @property
     def folder(self) -> str:
         """The parent of the copy's code and database. Root owns it, so the copy cannot replace either by a link."""
-        return f"{ROOT}/{self.site.name}"
+        return f"{ROOT}/{self.production.name}"
 
     @property
-    def made(self) -> str:
+    def created_file(self) -> str:
         """The file that records when the copy got its data. The copy runs only while this file exists."""
         return f"{self.folder}/made"
 
     @property
     def port(self) -> int:
         """The port of the copy's application."""
-        return FIRST_PORT + 2 * self.site.name_hash(PORT_PAIRS)
+        return FIRST_PORT + 2 * self.production.name_hash(PORT_PAIRS)
 
     @property
     def database_port(self) -> int:
@@ -52,23 +52,23 @@ class StagingNames:
         return self.port + 1
 
     @property
-    def secrets(self) -> str:
+    def secret_prefix(self) -> str:
         """The prefix of the copy's secret names."""
         return f"{self.user}/"
 
     @property
-    def password(self) -> str:
+    def password_secret(self) -> str:
         """The secret name of the visitors' password. Its hyphen keeps it distinct from any variable name."""
-        return f"{self.secrets}visitor-password"
+        return f"{self.secret_prefix}visitor-password"
 
-    def setting(self, name: str) -> str:
+    def config_path(self, name: str) -> str:
         """Return the path of one of the copy's configuration files."""
         return f"/etc/{self.user}/{name}"
 
-    def program(self, name: str) -> str:
+    def program_path(self, name: str) -> str:
         """Return the path of one of the copy's programs."""
         return f"{LIBRARY}/{self.user}-{name}"
 
-    def tool(self, *arguments: str) -> tuple[str, ...]:
+    def tool_command(self, *arguments: str) -> tuple[str, ...]:
         """Return the command line that runs `service/tool.py` for this copy."""
-        return (self.program("tool"), self.setting("staging.json"), *arguments)
+        return (self.program_path("tool"), self.config_path("staging.json"), *arguments)

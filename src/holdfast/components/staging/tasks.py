@@ -32,19 +32,19 @@ def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -
     reason = "the database comes from the backups; the files of production are only read"
     return data_task(
         context.member,
-        StagingNames(context.layer).tool("fill", *dump),
+        StagingNames(context.layer).tool_command("fill", *dump),
         description,
         reason,
         "made",
         requested_at,
-        aside=False,
+        low_priority=False,
     )
 
 
 def halt_command(production: Layer) -> tuple[str, ...]:
     """Return the command that stops a copy's programs, if the host has a copy. Its units remain and wait."""
     names = StagingNames(production)
-    return ("sh", "-c", '[ ! -e "$0" ] || { rm "$0" && systemctl try-restart "$1"; }', names.made, names.user)
+    return ("sh", "-c", '[ ! -e "$0" ] || { rm "$0" && systemctl try-restart "$1"; }', names.created_file, names.user)
 
 
 def purge_command(production: Layer) -> tuple[str, ...]:
@@ -59,11 +59,13 @@ def purge_command(production: Layer) -> tuple[str, ...]:
         names.user,
         names.folder,
         f"/var/lib/{names.user}",
-        names.setting(""),
+        names.config_path(""),
     )
 
 
 def update_command(production: Layer, plugins: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command that updates the copy's WordPress or installs ``plugins``; empty without PHP."""
     document_root = AppOptions.of(production).php
-    return ("php", StagingNames(production).setting("update.php"), document_root, *plugins) if document_root else ()
+    return (
+        ("php", StagingNames(production).config_path("update.php"), document_root, *plugins) if document_root else ()
+    )

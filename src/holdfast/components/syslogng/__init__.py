@@ -7,7 +7,7 @@ from holdfast.model.contract import Component
 component = Component(
     name="syslogng",
     purpose="sends each server's logs to the log servers",
-    beside="logs",
+    beside_kind="logs",
     vital=False,
     place=place,
     declare=declare,

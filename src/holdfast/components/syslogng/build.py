@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import asdict
 
 from holdfast.model.component import Binding, Context, Declaration, Need
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, User, systemd_unit, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, User, systemd_unit, value_mark
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import LogFileTerms, LogStoreTerms
@@ -26,8 +26,8 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
     The sender need not start after the servers, because lines wait in the journal until a server accepts them.
     """
-    files = Need("log-file", scope="here", first=False, optional=True, flow=False)
-    return Declaration(needs=(Need("log-store", first=False), files))
+    files = Need("log-file", scope="here", starts_first=False, optional=True, connects=False)
+    return Declaration(needs=(Need("log-store", starts_first=False), files))
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -38,8 +38,8 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("syslog-ng-mod-http"),
         User(NAME, groups=("systemd-journal", "adm")),
         Directory(FOLDER),
-        File(f"{FOLDER}/ca.crt", value("pki/ca.crt")),
-        *(part for server in context.bound(LogStoreTerms) for part in _sender_parts(context, server)),
+        File(f"{FOLDER}/ca.crt", value_mark("pki/ca.crt")),
+        *(part for server in context.bindings_of(LogStoreTerms) for part in _sender_parts(context, server)),
     )
 
 
@@ -57,9 +57,9 @@ def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[
         host=context.host.name,
         url=f"https://{server_name}:{server.offer.port}{terms.path}",
         user=terms.user,
-        password=value(terms.secret),
+        password=value_mark(terms.secret),
         folder=FOLDER,
-        files=[_log_file_variables(log_file.offer.terms) for log_file in context.bound(LogFileTerms)],
+        files=[_log_file_variables(log_file.offer.terms) for log_file in context.bindings_of(LogFileTerms)],
         line_max_bytes=LINE_MAX_BYTES,
     )
     text += context.spec.rotation.comment

@@ -18,5 +18,5 @@ done
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the statistics of every sender."""
-    servers = [binding.host.name for binding in context.bound(LogStoreTerms)]
+    servers = [binding.host.name for binding in context.bindings_of(LogStoreTerms)]
     return (Probe("senders", shell_argv(STATISTICS, *servers), read_statistics, tuple(map(sender_unit, servers))),)

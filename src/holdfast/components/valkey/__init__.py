@@ -19,8 +19,10 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=data_folders, replicated=True),
+    membership=Membership(data_folders=data_folders, replicated=True),
     rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
-    leading=Leading(roles=("primary",), switchover=switchover, violations=violations, irreplaceable=irreplaceable),
+    leading=Leading(
+        roles=("primary",), switchover=switchover, violations=violations, irreplaceable_reason=irreplaceable
+    ),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),
 )

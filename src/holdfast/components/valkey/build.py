@@ -8,8 +8,8 @@ from holdfast.components.valkey.spec import ValkeyOptions, min_replicas, quorum,
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.damaged_data import PROGRAM
 from holdfast.model.memory_claims import memory_claims
-from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value
-from holdfast.model.programs import LIBRARY, launcher, package
+from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value_mark
+from holdfast.model.programs import LIBRARY, launcher_file, program_parts
 from holdfast.model.site_state import STANDBY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.task import Task, until_role_left
@@ -42,7 +42,7 @@ def _cache_terms(names: CacheNames) -> CacheTerms:
     # Deleting a missing key changes nothing, but succeeds only on a primary that accepts writes:
     # a replica refuses, and so does a primary that was cut off or replaced and has no replica left.
     # QUIT is sent along, so that a refusal ends the connection at once and not at the checker's timeout.
-    checks = ((f"AUTH probe {value(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
+    checks = ((f"AUTH probe {value_mark(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
     return CacheTerms(scheme="rediss", user="app", secret=names.secret("app"), checks=checks)
 
 
@@ -54,9 +54,11 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("valkey-tools"),
         File(names.settings_file, _render_settings(context), mode=0o600, sensitive=True),
         *_program_parts(context),
-        launcher("cache-tool", f"{PACKAGE}."),
+        launcher_file("cache-tool", f"{PACKAGE}."),
         File(names.script("probe"), _render_probe_script(context), mode=0o755),
-        File(names.probe_password, f"REDISCLI_AUTH={value(names.secret('probe'))}\n", mode=0o600, sensitive=True),
+        File(
+            names.probe_password, f"REDISCLI_AUTH={value_mark(names.secret('probe'))}\n", mode=0o600, sensitive=True
+        ),
         *(_server_parts(context) if host_name in context.layer.hosts else ()),
         *(_sentinel_parts(context) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
         *(_flush_parts(names) if context.spec.sites and host_name in context.layer.hosts else ()),
@@ -66,7 +68,7 @@ def build(context: Context) -> tuple[Part, ...]:
 def _program_parts(context: Context) -> tuple[Part, ...]:
     """Return the programs. They are installed early: a primary needs them to switch over before it is updated."""
     parts = (
-        *package(__package__, PACKAGE, (*MODULES, *(("flush",) if context.spec.sites else ()))),
+        *program_parts(__package__, PACKAGE, (*MODULES, *(("flush",) if context.spec.sites else ()))),
         # The module is installed under its former name, because `holdfast switchover` must call it by the same name
         # on servers that have not been updated yet.
         File(f"{LIBRARY}/{PACKAGE}/handover.py", program_source(__package__, "switchover")),
@@ -87,9 +89,9 @@ def switchover(context: Context, to_host: str) -> Task:
     return Task(
         context.member,
         (*names_of(context.layer).program("handover"), *target),
-        what=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
-        why="writes pause until a replica has all of them and is promoted: nothing is lost",
-        interrupts="writes wait for about half a second",
+        description=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
+        reason="writes pause until a replica has all of them and is promoted: nothing is lost",
+        interruption="writes wait for about half a second",
         pending=until_role_left(context.member, "primary"),
     )
 
@@ -107,7 +109,7 @@ def _render_settings(context: Context) -> str:
         "sentinels": _addresses(context.spec, sentinel_hosts(context.spec, context.layer)),
         "quorum": quorum(context.spec, context.layer),
         "tls": _tls_folder(context),
-        "passwords": {user: value(names.secret(user)) for user in ("operator", "probe")},
+        "passwords": {user: value_mark(names.secret(user)) for user in ("operator", "probe")},
         "folder": names.folder,
         "state": names.state,
         "server": names.server,
@@ -193,7 +195,7 @@ def _template_variables(context: Context) -> dict[str, object]:
         user: " ".join(f">{password}" for password in rotation.accepted_passwords(names.secret(user)))
         for user in USERS
     }
-    passwords = {user: value(names.secret(user)) for user in USERS}
+    passwords = {user: value_mark(names.secret(user)) for user in USERS}
     return {"names": names, "password": passwords, "accepted": accepted_passwords, "check_key": CHECK_KEY}
 
 
@@ -209,7 +211,7 @@ def _certificate_files(context: Context, folder: str, unit: str) -> tuple[Part, 
     return tuple(
         File(
             f"{folder}/{file}",
-            value(source),
+            value_mark(source),
             group=USER,
             mode=0o640,
             unit=unit,

@@ -10,9 +10,9 @@ from holdfast.model.component import Context
 from holdfast.model.fields import FieldError, size_schema, size_validator
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.model.spec import Layer, Options, Problem, SiteOptions, Spec
+from holdfast.model.spec import ApplicationOptions, Layer, Options, Problem, Spec
 
-SENTINELS = 3
+SENTINEL_COUNT = 3
 # The measured time from the primary's failure until another server accepts writes (2.0 to 2.2 s), rounded up.
 FAILOVER_S = 3.0
 _UNITS = {"kb": 2**10, "mb": 2**20, "gb": 2**30}
@@ -86,7 +86,7 @@ def sentinel_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     lose their majority when one fails. A single data host cannot fail over, so it gets none.
     """
     return (
-        spec.spread_over_zones(layer.hosts, (host.name for host in spec.hosts), SENTINELS)
+        spec.spread_over_zones(layer.hosts, (host.name for host in spec.hosts), SENTINEL_COUNT)
         if len(layer.hosts) > 1
         else ()
     )
@@ -114,7 +114,7 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 def _eviction_findings(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return a finding if an application has workers, but all its caches may evict keys without expiry."""
     app = spec.layers.get(layer.owner)
-    if app is None or not isinstance(app.options, SiteOptions) or not app.options.queues_jobs:
+    if app is None or not isinstance(app.options, ApplicationOptions) or not app.options.queues_jobs:
         return ()
     if any(ValkeyOptions.of(cache).eviction != EVICT_ANY_KEY for cache in spec.caches_of(app)):
         return ()
@@ -128,7 +128,7 @@ def _redundancy_findings(spec: Spec, layer: Layer) -> Iterator[Finding]:
     if len(data_hosts) == 1:
         description = "one host keeps the cache: without it the cache is gone"
         yield Finding(description, data_hosts[0], "add a second and a third host")
-    elif len(sentinels) < SENTINELS:
+    elif len(sentinels) < SENTINEL_COUNT:
         description = "two sentinels cannot agree when one of them is gone: the cache does not fail over"
         yield Finding(description, ", ".join(sentinels), "add a third host to the cluster")
     elif majority_zone := spec.majority_zone(sentinels):

@@ -18,7 +18,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=lambda _context: (PARTITIONS, ARCHIVE), archives=servers, history=history),
+    membership=Membership(data_folders=lambda _context: (PARTITIONS, ARCHIVE), archives=servers, history=history),
     rules=Rules(weaknesses=weaknesses),
     monitoring=Monitoring(log_search=log_search),
 )

@@ -7,7 +7,7 @@ from holdfast.components.victorialogs.spec import LogsOptions
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.damaged_data import quarantine_setting
 from holdfast.model.history import History
-from holdfast.model.parts import Directory, File, Package, Part, Secret, Step, User, running_unit, value
+from holdfast.model.parts import Directory, File, Package, Part, Secret, Step, User, running_unit, value_mark
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program_source, render
@@ -34,7 +34,7 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     store = Offer(LogStoreTerms(path=INSERT_PATH, user=LOGIN, secret=PASSWORD), PORT)
     archive = Offer(KeptFilesTerms(layer.name, folders=(ARCHIVE,), user=NAME), PORT)
     offers = (store, archive) if is_archived(spec) else (store,)
-    return Declaration(offers, needs=(Need("log-store", first=False),))
+    return Declaration(offers, needs=(Need("log-store", starts_first=False),))
 
 
 def is_archived(spec: Spec) -> bool:
@@ -46,19 +46,25 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one server."""
     host = context.host
     script, check_script = (render(__package__, f"{name}.sh.j2", server=SERVER) for name in ("build", "built"))
-    curl = render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value(PASSWORD))
+    curl = render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value_mark(PASSWORD))
     return (
         User(NAME),
         Directory(FOLDER),
         Directory(f"{FOLDER}/tls"),
         # The server rereads these every second.
-        File(f"{FOLDER}/tls/ca.crt", value("pki/ca.crt")),
-        File(f"{FOLDER}/tls/host.crt", value(f"pki/host/{host.name}.crt")),
-        File.private(f"{FOLDER}/tls/host.key", value(f"pki/host/{host.name}.key"), NAME),
+        File(f"{FOLDER}/tls/ca.crt", value_mark("pki/ca.crt")),
+        File(f"{FOLDER}/tls/host.crt", value_mark(f"pki/host/{host.name}.crt")),
+        File.private(f"{FOLDER}/tls/host.key", value_mark(f"pki/host/{host.name}.key"), NAME),
         Secret(PASSWORD, length=48),
-        File.private(f"{FOLDER}/password", value(PASSWORD), NAME),
+        File.private(f"{FOLDER}/password", value_mark(PASSWORD), NAME),
         File.private(f"{FOLDER}/curl", curl, NAME),
-        Step("VictoriaLogs", ("sh", "-c", script), ("sh", "-c", check_script), timeout_s=BUILD_TIMEOUT_S, ahead=True),
+        Step(
+            "VictoriaLogs",
+            ("sh", "-c", script),
+            ("sh", "-c", check_script),
+            timeout_s=BUILD_TIMEOUT_S,
+            needs_only_packages=True,
+        ),
         *running_unit(UNIT, _render_unit(context)),
         *_maintenance_parts(context),
     )
@@ -83,7 +89,7 @@ def _render_unit(context: Context) -> str:
 
 def _maintenance_parts(context: Context) -> Iterable[Part]:
     """Yield the parts of the timer that fetches missing lines from the other server and archives them."""
-    options, stores = LogsOptions.of(context.layer), context.bound(LogStoreTerms)
+    options, stores = LogsOptions.of(context.layer), context.bindings_of(LogStoreTerms)
     quota_bytes = options.quota_gb * 10**9
     archive = {"folder": ARCHIVE, "days": int(options.archive.removesuffix("d")), "room_bytes": quota_bytes}
     settings = {

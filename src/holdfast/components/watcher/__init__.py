@@ -7,7 +7,7 @@ from holdfast.model.contract import Component, Membership
 component = Component(
     name="watcher",
     purpose="fails the database over within seconds when the leader dies",
-    beside="database",
+    beside_kind="database",
     place=place,
     declare=declare,
     build=build,

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from holdfast.host import records
 from holdfast.model.component import Context, Declaration, Need, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
-from holdfast.model.programs import LIBRARY, digest, package
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value_mark
+from holdfast.model.programs import LIBRARY, program_digest, program_parts
 from holdfast.model.spec import Durability, Host, Layer, Spec
 from holdfast.model.sql import FailoverTerms
 from holdfast.model.templates import render
@@ -75,7 +75,7 @@ def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """
     port = names_of(layer).port
     return Declaration(
-        needs=(Need("dcs"), Need("failover", layer.name, flow=False)),
+        needs=(Need("dcs"), Need("failover", layer.name, connects=False)),
         peers=(Peer(port, "heartbeats", "udp"), Peer(port, "is this host alive?")),
         identities=("dcs", "sql"),
     )
@@ -90,13 +90,13 @@ def build(context: Context) -> tuple[Part, ...]:
         names=names,
         library=LIBRARY,
         module=PACKAGE,
-        before=context.bound(FailoverTerms)[0].offer.terms.unit,
+        before=context.bindings_of(FailoverTerms)[0].offer.terms.unit,
     )
     return (
         Package("python3"),
         Package("nftables"),
         Directory(LIBRARY),
-        *package(__package__, PACKAGE),
+        *program_parts(__package__, PACKAGE),
         Directory("/etc/holdfast"),
         Directory(names.tls, mode=0o700),
         *_certificates(names, context.host.name),
@@ -121,13 +121,13 @@ def _certificates(names: WatcherNames, host: str) -> Iterable[File]:
     """Yield the client certificates, keys and trusted CAs for the dcs and for the database's API."""
     for peer, purpose, ca_certificate in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
         # A reload only adds trusted CAs. Removing one takes a restart.
-        yield _restarting_file(names, f"{names.tls}/{peer}-ca.crt", value(ca_certificate))
+        yield _restarting_file(names, f"{names.tls}/{peer}-ca.crt", value_mark(ca_certificate))
         yield _certificate(names, f"{peer}.crt", f"pki/{purpose}/{host}.crt")
         yield _certificate(names, f"{peer}.key", f"pki/{purpose}/{host}.key", mode=0o600)
 
 
 def _certificate(names: WatcherNames, name: str, secret_name: str, mode: int = 0o644) -> File:
-    path, text = f"{names.tls}/{name}", value(secret_name)
+    path, text = f"{names.tls}/{name}", value_mark(secret_name)
     return File(path, text, mode=mode, unit=names.unit, effect=Effect.RELOAD, sensitive=mode == 0o600)
 
 
@@ -138,14 +138,14 @@ def _restarting_file(names: WatcherNames, path: str, content: str) -> File:
 
 def watcher_settings(context: Context) -> dict[str, object]:
     """Return the contents of the settings file: the stored keys of `WatcherSettings` in `service/settings.py`."""
-    databases, names = context.bound(FailoverTerms), names_of(context.layer)
+    databases, names = context.bindings_of(FailoverTerms), names_of(context.layer)
     local_urls, remote_urls = ([f"https://{endpoint}" for endpoint in group] for group in context.endpoints(DcsTerms))
     return {
         "name": context.host.name,
         "hosts": {binding.host.name: binding.host.address for binding in databases},
         "port": names.port,
         # A code change alters this digest, which restarts the service.
-        "program": digest(package(__package__, PACKAGE)),
+        "program": program_digest(program_parts(__package__, PACKAGE)),
         # With asynchronous replication, the leader needs no replica to commit, so the replicas cannot stop it by
         # fencing.
         "synchronous": context.spec.promises.durability is not Durability.PERFORMANCE,
@@ -159,7 +159,7 @@ def watcher_settings(context: Context) -> dict[str, object]:
             for peer in ("store", "database")
         },
         "store": {
-            "gateway": context.bound(DcsTerms)[0].offer.terms.gateway,
+            "gateway": context.bindings_of(DcsTerms)[0].offer.terms.gateway,
             "endpoints": [*local_urls, *remote_urls],
             # The local dcs member, for the tasks in `service/local_dcs.py`. Only one watcher per host performs them.
             "near": local_urls[0] if local_urls and _is_first_watcher(context) else "",

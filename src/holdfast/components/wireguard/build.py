@@ -2,18 +2,29 @@
 
 import json
 
-from holdfast.model.component import TUNNEL, TUNNEL_PACKET_BYTES, Context, Declaration, Peer
+from holdfast.model.component import TUNNEL_INTERFACE, TUNNEL_PACKET_BYTES, Context, Declaration, Peer
 from holdfast.model.contract import on_all_hosts
-from holdfast.model.parts import PUBLIC, Effect, File, KeyPair, Package, Part, Step, Unit, running_unit, value
+from holdfast.model.parts import (
+    PUBLIC_KEY_PREFIX,
+    Effect,
+    File,
+    KeyPair,
+    Package,
+    Part,
+    Step,
+    Unit,
+    running_unit,
+    value_mark,
+)
 from holdfast.model.programs import LIBRARY
 from holdfast.model.rotation import Phase
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program_source, render
 
 PORT = 51820
-UNIT, FOLLOWER = "holdfast-wireguard.service", "holdfast-wireguard-follow.service"
+UNIT, FOLLOWER_UNIT = "holdfast-wireguard.service", "holdfast-wireguard-follow.service"
 PROGRAM, SETTINGS = f"{LIBRARY}/wireguard-tunnel", "/etc/holdfast/wireguard.json"
-KEYS = "/var/lib/holdfast/wireguard"
+KEYS_FOLDER = "/var/lib/holdfast/wireguard"
 # The packet size minus the IPv4, UDP and WireGuard headers.
 MTU_BYTES = TUNNEL_PACKET_BYTES - 20 - 8 - 32
 
@@ -32,11 +43,11 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     phase = context.spec.rotation
     make_verb = "make-next" if phase is Phase.ACCEPT else "make"
-    unit = render(__package__, "tunnel.service.j2", program=PROGRAM, interface=TUNNEL, keys=KEYS)
+    unit = render(__package__, "tunnel.service.j2", program=PROGRAM, interface=TUNNEL_INTERFACE, keys=KEYS_FOLDER)
     return (
         *map(Package, ("iproute2", "iputils-ping", "wireguard-go", "wireguard-tools")),
         File(PROGRAM, program_source(__package__, "tunnel"), mode=0o755, early=True),
-        KeyPair(_public_keys_name(context.host), make=(PROGRAM, make_verb), show=(PROGRAM, "show")),
+        KeyPair(_public_keys_name(context.host), generate_argv=(PROGRAM, make_verb), show_argv=(PROGRAM, "show")),
         # Never a restart: that would cut the host off.
         File(SETTINGS, json.dumps(tunnel_settings(context), indent=2) + "\n", unit=UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{UNIT}", unit, unit=UNIT, effect=Effect.RELOAD),
@@ -44,7 +55,12 @@ def build(context: Context) -> tuple[Part, ...]:
         # The unit stays "active" when somebody removes the interface or adds a peer.
         Step("load the peers", ("systemctl", "reload-or-restart", UNIT), unless=(PROGRAM, "check")),
         # This step runs only once, so that a dead host does not block later applies.
-        Step("reach the other hosts", (PROGRAM, "greet"), unless=("test", "-e", f"{KEYS}/greeted"), timeout_s=120),
+        Step(
+            "reach the other hosts",
+            (PROGRAM, "greet"),
+            unless=("test", "-e", f"{KEYS_FOLDER}/greeted"),
+            timeout_s=120,
+        ),
         *(_switch_phase_parts() if phase is Phase.SWITCH else ()),
     )
 
@@ -54,18 +70,20 @@ def _switch_phase_parts() -> tuple[Part, ...]:
 
     The follower unit notices when a peer starts to use its new key. No host switches before it runs on all hosts.
     """
-    follower = running_unit(FOLLOWER, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
+    follower = running_unit(FOLLOWER_UNIT, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
     # The effect RESTART makes hosts switch one at a time. Two handshakes at once may both be delayed by 5 s.
-    switch = Step("use the new key", (PROGRAM, "switch"), ("test", "!", "-e", f"{KEYS}/next"), Effect.RESTART, 120)
+    switch = Step(
+        "use the new key", (PROGRAM, "switch"), ("test", "!", "-e", f"{KEYS_FOLDER}/next"), Effect.RESTART, 120
+    )
     return (*follower, switch)
 
 
 def tunnel_settings(context: Context) -> dict[str, object]:
     """Return the settings of the tunnel program."""
-    spec, other_site = context.spec, context.spec.other
+    spec, other_site = context.spec, context.spec.other_site
     hosts = (*spec.hosts, *(other_site.hosts if other_site else ()))
     return {
-        "interface": TUNNEL,
+        "interface": TUNNEL_INTERFACE,
         "port": PORT,
         "mtu_bytes": MTU_BYTES,
         "prefix": spec.network.prefixlen,
@@ -79,8 +97,13 @@ def tunnel_settings(context: Context) -> dict[str, object]:
 
 
 def _host_settings(host: Host) -> dict[str, str]:
-    return {"name": host.name, "address": host.address, "public": host.public, "keys": value(_public_keys_name(host))}
+    return {
+        "name": host.name,
+        "address": host.address,
+        "public": host.public,
+        "keys": value_mark(_public_keys_name(host)),
+    }
 
 
 def _public_keys_name(host: Host) -> str:
-    return f"{PUBLIC}/wireguard/{host.name}"
+    return f"{PUBLIC_KEY_PREFIX}/wireguard/{host.name}"

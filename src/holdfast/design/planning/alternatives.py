@@ -100,7 +100,7 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
         + answers.app_count // 3
     )
     alternative = Alternative(name, sizes, costs, outage_s, downtime_s, data_loss, labour_hours, by_holdfast=True)
-    return replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
+    return replace(alternative, missed_goals=tuple(_unmet_goals(alternative, answers, prices)))
 
 
 def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, Loss | None]:
@@ -108,8 +108,8 @@ def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, 
     spec, names = design.spec, [host.name for host in design.spec.hosts]
     # In two cases the design does not show how visitors fail over, so `entry_failover_s` estimates it. A cluster file
     # cannot describe failover by DNS, and the lab's floating address is only a placeholder for the real entry point.
-    uses_dns_failover = answers.hosting is Hosting.VPS and not (spec.entry.vip or spec.entry.is_behind_balancer)
-    is_entry_estimated = uses_dns_failover or spec.entry.vip == LAB_VIP
+    uses_dns_failover = answers.hosting is Hosting.VPS and not (spec.edge.vip or spec.edge.is_behind_balancer)
+    is_entry_estimated = uses_dns_failover or spec.edge.vip == LAB_VIP
     ignored_edges = {layer.engine for layer in spec.of_kind("edge") if uses_dns_failover}
 
     def outage_s(*hosts: str) -> float:
@@ -172,7 +172,7 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
         downtime_s = FAILURES_PER_YEAR * HOSTER_S + UPDATES_PER_YEAR * REBOOT_S + SITE_DOWNTIME_S[Hosting.RENTED]
         hours = 1 + answers.app_count // 4
         alternative = Alternative(name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, hours)
-        yield replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
+        yield replace(alternative, missed_goals=tuple(_unmet_goals(alternative, answers, prices)))
     hosts = [frozenset({"app", "files"})] * app_server_count(answers)
     if has_database:
         hosts += [frozenset({"database", "backup"})] * 2
@@ -182,7 +182,7 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
         downtime_s = FAILURES_PER_YEAR * MANAGED_S + UPDATES_PER_YEAR * MINUTE_S + SITE_DOWNTIME_S[cloud.hosting]
         hours = 3 + answers.app_count // 2
         alternative = Alternative(name, sizes, costs, MANAGED_S, downtime_s, Loss.NEVER, hours)
-        yield replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
+        yield replace(alternative, missed_goals=tuple(_unmet_goals(alternative, answers, prices)))
 
 
 def app_server_count(answers: Answers) -> int:
@@ -243,7 +243,7 @@ def _unmet_goals(alternative: Alternative, answers: Answers, prices: Prices) -> 
             else f"for up to {format_rough_duration(alternative.outage_s)}"
         )
         limit = (
-            f"{'your' if 'outage' in answers.given else 'the assumed'} "
+            f"{'your' if 'outage' in answers.texts else 'the assumed'} "
             f"limit is {format_rough_duration(answers.outage_s)}"
         )
         yield "outage", f"a dead server interrupts the service {duration}, and {limit}"
@@ -255,13 +255,13 @@ def _unmet_goals(alternative: Alternative, answers: Answers, prices: Prices) -> 
             f"and your limit is {limit}",
         )
     if answers.has_data and (
-        not alternative.loses or list(Loss).index(alternative.loses) < list(Loss).index(answers.loss)
+        not alternative.data_loss or list(Loss).index(alternative.data_loss) < list(Loss).index(answers.loss)
     ):
-        yield "loss", f"a dead server may lose {'the latest changes' if alternative.loses else 'all data'}"
+        yield "loss", f"a dead server may lose {'the latest changes' if alternative.data_loss else 'all data'}"
     if answers.second_place is SecondPlace.STANDBY and not any("standby" in size.role for size in alternative.sizes):
         yield "second_place", "it has no second site that can take over"
     if answers.hosting is Hosting.OWN and not alternative.by_holdfast:
         yield "hosting", "it does not run on your own servers"
-    if (budget := answers.budget) and alternative.monthly > prices.convert(budget):
-        price, budget_text = prices.format_price(alternative.monthly), prices.format_with_conversion(budget)
+    if (budget := answers.budget) and alternative.monthly_price > prices.convert(budget):
+        price, budget_text = prices.format_price(alternative.monthly_price), prices.format_with_conversion(budget)
         yield "budget", f"it costs about {price} a month, and your budget is {budget_text}"

@@ -11,7 +11,7 @@ from holdfast.design.planning.software import (
     LAYOUTS,
     MYSQL,
     Database,
-    Layout,
+    FolderLayout,
     Software,
 )
 from holdfast.design.planning.units import YEAR_S
@@ -116,9 +116,9 @@ class App:
     database: Database
 
     @property
-    def layout(self) -> Layout:
+    def layout(self) -> FolderLayout:
         """The application's folder layout; the default layout for an unknown product."""
-        return LAYOUTS.get(self.name, Layout())
+        return LAYOUTS.get(self.name, FolderLayout())
 
     def __str__(self) -> str:
         return f"{self.count} {self.name}" if self.count > 1 else self.name
@@ -169,7 +169,7 @@ class Answers:
     storage: Storage
     name: str
     notes: str
-    given: Mapping[str, str]
+    texts: Mapping[str, str]
     unused: tuple[tuple[str, str], ...] = ()
 
     def __str__(self) -> str:
@@ -181,14 +181,14 @@ class Answers:
         layers = []
         if Extra.CACHE in self.extras or app.software.sample == "php":
             layers.append("cache")
-        if Extra.QUEUE in self.extras and not app.software.fixed:
+        if Extra.QUEUE in self.extras and not app.software.has_fixed_needs:
             layers.append("queue")
         return layers
 
     @property
     def traffic_horizon_s(self) -> float:
         """The planning horizon for processors: one year, unless the user gave a horizon."""
-        return self.horizon_s if "horizon" in self.given else YEAR_S
+        return self.horizon_s if "horizon" in self.texts else YEAR_S
 
     @property
     def app_count(self) -> int:
@@ -208,19 +208,19 @@ class Answers:
     @property
     def fits_web_host(self) -> bool:
         """Whether an ordinary web host could run all applications."""
-        return all(app.software.hosted and "queue" not in self.caches(app) for app in self.apps)
+        return all(app.software.fits_web_host and "queue" not in self.caches(app) for app in self.apps)
 
     @property
     def extensions(self) -> list[str]:
         """The database extensions named in the answer about databases."""
-        return [name for word, name in EXTENSIONS.items() if word in self.given.get("database", "").lower()]
+        return [name for word, name in EXTENSIONS.items() if word in self.texts.get("database", "").lower()]
 
     @property
     def uploads_share_on_disk(self) -> float:
         """The share of uploads that is on the servers. Even with object storage, PHP keeps some files there."""
         if self.storage is Storage.FOLDERS:
             return 1
-        return 0.05 if any(app.software.hosted for app in self.apps) else 0.0
+        return 0.05 if any(app.software.fits_web_host for app in self.apps) else 0.0
 
     @property
     def has_uploads(self) -> bool:

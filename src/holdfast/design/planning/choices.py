@@ -55,13 +55,15 @@ def format_menu(menu: Menu) -> list[str]:
     ]
 
 
-def parse_picks(text: str, menu: Menu, other: Choice | None = None) -> list[Pick]:
+def parse_picks(text: str, menu: Menu, fallback: Choice | None = None) -> list[Pick]:
     """Parse a list of choices, such as "2, 5" or "12 wordpress and node". Raises FieldError."""
     parts = re.split(r"[,;+&]|\b(?:and|plus)\b|(?<=[0-9]) (?=[0-9 ]+$)", text)
-    return [parse_pick(part, menu, other) for part in [piece.strip() for piece in parts if piece.strip()] or [text]]
+    return [
+        parse_pick(part, menu, fallback) for part in [piece.strip() for piece in parts if piece.strip()] or [text]
+    ]
 
 
-def parse_pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
+def parse_pick(text: str, menu: Menu, fallback: Choice | None = None) -> Pick:
     """Return the choice that ``text`` names, else ``fallback``. Raises FieldError if it is ambiguous or negated."""
     phrase, quantity = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", re.sub("^(an?|our|my|the) ", "", text)), 1
     if count_match := re.fullmatch(r"([1-9][0-9]{0,2})(?: ?[x×] ?| )(?!year)(.+)", phrase):
@@ -76,8 +78,8 @@ def parse_pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
         rest = " ".join(broader_names if re.fullmatch(_FILLER, rest) else [*broader_names, rest])
         is_version = re.fullmatch("[0-9.]+", rest)
         return Pick(chosen[0], name, quantity, f"{name} {rest}" if is_version else rest)
-    if other and not names and re.search("[a-z]", phrase):
-        return Pick(other, "", 1, text)
+    if fallback and not names and re.search("[a-z]", phrase):
+        return Pick(fallback, "", 1, text)
     hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *format_menu(menu)))
     fault = f"names several choices ({', '.join(map(str, chosen))})" if chosen[1:] else "is not one of the choices"
     raise FieldError(f"{quote_input(text)} {fault}", hint)

@@ -103,7 +103,7 @@ def lab_servers(count: int, standby: int = 0) -> Servers:
 def app_folders(answers: Answers) -> dict[str, App]:
     """Return the applications, keyed by folder name."""
     apps = [app for app in answers.apps for _ in range(app.count)]
-    names = [slugify(app.name.split()[-1] if app.software.fixed else app.name) for app in apps]
+    names = [slugify(app.name.split()[-1] if app.software.has_fixed_needs else app.name) for app in apps]
     numbered = (
         f"{name}-{names[: index + 1].count(name)}" if names.count(name) > 1 else name
         for index, name in enumerate(names)

@@ -151,7 +151,7 @@ def parse_traffic(text: str) -> Traffic:
                     f"{quote_input(text)} needs a period",
                     f"write {quantity_text} a day, or {quantity_text} in 10 minutes",
                 )
-            return Traffic(_check_range(parse_number(match[1], whole=True), 0.1, 1e12), unit, period_s)
+            return Traffic(_check_range(parse_number(match[1], is_count=True), 0.1, 1e12), unit, period_s)
     raise unclear_error(text)
 
 
@@ -159,7 +159,7 @@ def parse_peak(text: str) -> float | Traffic:
     """Parse the peak load, given as a multiple of the usual traffic or as absolute traffic."""
     if re.search(rf"(?:{'|'.join(_TRAFFIC_UNIT_PATTERNS.values())}|rps)\b", text):
         return parse_traffic(text)
-    if re.fullmatch(NUMBER, text) and parse_number(text, whole=True) > MAX_BARE_PEAK:
+    if re.fullmatch(NUMBER, text) and parse_number(text, is_count=True) > MAX_BARE_PEAK:
         raise FieldError(f"{text} needs a unit", f"write {text} times, or {text} visits a day")
     return _check_range(parse_factor(text), 1, 1000, " times")
 
@@ -215,13 +215,13 @@ def parse_budget(text: str) -> Money | None:
     match = re.fullmatch(f"({signs})? ?({NUMBER}) ?(?(1)|({signs})?)", quantity_text)
     if not match:
         raise unclear_error(text)
-    monthly = parse_number(match[2], whole=True) * (MONTH_S / (period_s or MONTH_S))
+    monthly = parse_number(match[2], is_count=True) * (MONTH_S / (period_s or MONTH_S))
     return Money(monthly, _CURRENCIES.get(match[1] or match[3], ""))
 
 
 def parse_server_count(text: str) -> int:
     """Parse a number of servers; "any" and "none" give 0."""
-    count = 0.0 if re.fullmatch("any|none|no", text) else parse_number(re.sub(" servers?$", "", text), whole=True)
+    count = 0.0 if re.fullmatch("any|none|no", text) else parse_number(re.sub(" servers?$", "", text), is_count=True)
     if not count.is_integer():
         raise unclear_error(text)
     return int(_check_range(count, 0, MAX_SERVERS))

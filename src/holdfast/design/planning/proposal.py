@@ -69,19 +69,19 @@ class Alternative:
     costs: Costs
     outage_s: float
     downtime_s: float
-    loses: Loss | None
-    hours: int
+    data_loss: Loss | None
+    labour_hours: int
     by_holdfast: bool = False
-    misses: tuple[tuple[str, str], ...] = ()
+    missed_goals: tuple[tuple[str, str], ...] = ()
 
     @property
-    def monthly(self) -> int:
+    def monthly_price(self) -> int:
         """The monthly price, excluding wages."""
         return sum(price for _, price in self.costs)
 
     def monthly_with_wages(self, prices: Prices) -> float:
         """Return the monthly price including wages."""
-        return self.monthly + self.hours * prices.hour
+        return self.monthly_price + self.labour_hours * prices.hour
 
     def has_little_margin(self, answers: Answers) -> bool:
         """Return whether a manual repair would miss the outage goal if it took 50 % longer, as repairs often do."""

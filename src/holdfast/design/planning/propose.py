@@ -42,7 +42,7 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
 
     def plan(variant: Answers) -> Proposal:
         if servers:
-            variant = interpret_answers({"servers": str(len(servers.hosts)), **variant.given})
+            variant = interpret_answers({"servers": str(len(servers.hosts)), **variant.texts})
         if refusals := tuple(verdict.deal_breakers(variant, prices)):
             return Proposal(variant, prices, estimate_load(variant), refusals=refusals)
         return _evaluate_design(
@@ -97,9 +97,9 @@ def _choose_servers(answers: Answers, prices: Prices) -> Servers:
 
     def rank(candidate: tuple[Servers, Alternative]) -> tuple[float, ...]:
         servers, alternative = candidate
-        missed_goals, is_single = dict(alternative.misses).keys(), len(servers.hosts) == 1
+        missed_goals, is_single = dict(alternative.missed_goals).keys(), len(servers.hosts) == 1
         is_unwise_single = is_single and bool(missed_goals - {"budget"} or answers.existing >= MIN_SERVERS)
-        price_over_budget = alternative.monthly if "budget" in missed_goals else 0
+        price_over_budget = alternative.monthly_price if "budget" in missed_goals else 0
         return (
             len(missed_goals - {"budget"}),
             is_unwise_single,
@@ -123,7 +123,7 @@ def _evaluate_design(answers: Answers, prices: Prices, design: Design) -> Propos
         for alternative in (*hosted_alternatives(answers, prices), *clusters, chosen)
         if alternative
     }
-    alternatives = tuple(sorted(by_name.values(), key=lambda alternative: alternative.monthly))
+    alternatives = tuple(sorted(by_name.values(), key=lambda alternative: alternative.monthly_price))
     proposal = Proposal(answers, prices, estimate_load(answers), chosen, alternatives)
     return replace(proposal, refusals=tuple(verdict.missed_goals(proposal)))
 
@@ -147,11 +147,13 @@ def _plan_with_remedies(plan: Planner, answers: Answers) -> Proposal:
         remedy for edits, remedy in remedy_by_edits.items() if not any(other < edits for other in remedy_by_edits)
     ]
     if proposal.cluster and key in ("", "budget"):
-        max_price = MAX_SAVING_RATIO * proposal.cluster.monthly
+        max_price = MAX_SAVING_RATIO * proposal.cluster.monthly_price
         budget_fixes = [
             remedy for remedy in remedies if key and (remedy.change in changes or key not in remedy.change.answers)
         ]
-        remedies = [remedy for remedy in remedies if remedy in budget_fixes or remedy.cluster.monthly < max_price]
+        remedies = [
+            remedy for remedy in remedies if remedy in budget_fixes or remedy.cluster.monthly_price < max_price
+        ]
     return replace(proposal, remedies=tuple(sorted(remedies, key=lambda remedy: "budget" in remedy.change.answers)))
 
 
@@ -163,7 +165,7 @@ def _try_change(
     If other refusals remain, the change is extended by the changes that they suggest, unless ``is_final`` is set.
     """
     with suppress(UsageError, FieldError):
-        proposal = plan(interpret_answers({**answers.given, **change.answers}))
+        proposal = plan(interpret_answers({**answers.texts, **change.answers}))
         refusal_keys = [refusal.key for refusal in proposal.refusals]
         if proposal.cluster and not refusal_keys:
             yield Remedy(change, proposal.cluster)

@@ -20,7 +20,7 @@ from holdfast.design.planning.answers import Answers, App, Business, Extra, Host
 from holdfast.design.planning.choices import Pick, find_choices, parse_pick, parse_picks
 from holdfast.design.planning.parsers import Multiple, Traffic, extract_hardware, parse_quantity
 from holdfast.design.planning.questions import MULTIPLE_CHOICE_KEYS, QUESTIONS
-from holdfast.design.planning.size import busy_per_s
+from holdfast.design.planning.size import busy_requests_per_s
 from holdfast.design.planning.units import (
     DAY_S,
     HOUR_S,
@@ -116,39 +116,41 @@ def _implied_extras(normalized: str) -> list[Extra]:
     return [] if re.search(NEGATION, normalized) else list(find_choices(re.sub(_REMARK, "", normalized), _IMPLIED)[0])
 
 
-def interpret_answers(given: Mapping[str, str]) -> Answers:
+def interpret_answers(texts: Mapping[str, str]) -> Answers:
     """Interpret validated answers, assuming defaults for missing ones. Raises FieldError if they conflict."""
-    given = {key: given[key] for key in QUESTIONS if given.get(key)}
-    values: dict[str, Any] = {"rush": None, "existing_size": extract_hardware(given.get("existing", ""))[0]}
+    texts = {key: texts[key] for key in QUESTIONS if texts.get(key)}
+    values: dict[str, Any] = {"rush": None, "existing_size": extract_hardware(texts.get("existing", ""))[0]}
     unused: list[tuple[str, str]] = []
     for key, question in QUESTIONS.items():
-        text = given.get(key, question.default)
-        if key == "peak" and not text and re.search(_AT_PEAK, given.get("traffic", "").lower()):
+        text = texts.get(key, question.default)
+        if key == "peak" and not text and re.search(_AT_PEAK, texts.get("traffic", "").lower()):
             text, unused = "the same", [entry for entry in unused if not re.match(_AT_PEAK, entry[1])]
         value, leftovers = _parse_answer(key, text) if text else (_derive_default(key, values), [])
         if isinstance(value, Multiple):
             today_gb, years = values[key.replace("growth", "gb")], values["horizon_s"] / YEAR_S
             value = today_gb * (value**years - 1) / years
         if key == "peak" and isinstance(value, Traffic):
-            busiest, usual = (busy_per_s(traffic, values["business"]) for traffic in (value, values["traffic"]))
+            busiest, usual = (
+                busy_requests_per_s(traffic, values["business"]) for traffic in (value, values["traffic"])
+            )
             values["rush"], value = value, max(1.0, busiest / usual)
         values[key + question.unit] = value
         unused += [(key, leftover) for leftover in leftovers if leftover.strip()]
     apps = tuple(_build_apps(values.pop("software"), values.pop("database")))
     implied = [
-        extra for key in ("software", "database") for extra in _implied_extras(normalize_answer(given.get(key, "")))
+        extra for key in ("software", "database") for extra in _implied_extras(normalize_answer(texts.get(key, "")))
     ]
     values["extras"] = tuple(dict.fromkeys([selection.choice for selection in values["extras"]] + implied))
-    return _reconcile(Answers(**values, apps=apps, given=given, unused=tuple(unused)))
+    return _reconcile(Answers(**values, apps=apps, texts=texts, unused=tuple(unused)))
 
 
 def _reconcile(answers: Answers) -> Answers:
     """Mark as unused the answers that other answers make pointless or impossible."""
-    apps, texts, unused = answers.apps, answers.given, list(answers.unused)
+    apps, texts, unused = answers.apps, answers.texts, list(answers.unused)
     if answers.rush and answers.peak == 1:
         unused.append(("peak", f"{answers.rush}, which is no more than the usual traffic"))
         answers = replace(answers, rush=None)
-    if Extra.QUEUE in answers.extras and all(app.software.fixed for app in apps):
+    if Extra.QUEUE in answers.extras and all(app.software.has_fixed_needs for app in apps):
         unused.append(("extras", "queue, which these applications do not need"))
     only_containers = all(app.software is software.CONTAINER for app in apps)
     if Extra.STAGING in answers.extras and (only_containers or answers.second_place is SecondPlace.STANDBY):
@@ -217,7 +219,7 @@ def _derive_default(key: str, earlier: Mapping[str, Any]) -> Any:
 def is_relevant(answers: Answers, key: str) -> bool:
     """Return whether a question affects the plan, given the other answers."""
     return {
-        "database": not all(app.software.fixed for app in answers.apps),
+        "database": not all(app.software.has_fixed_needs for app in answers.apps),
         "trust": answers.shares_mysql,
         "data": bool(answers.databases),
         "data_growth": bool(answers.databases),
@@ -229,7 +231,7 @@ def is_relevant(answers: Answers, key: str) -> bool:
 
 def assumptions(answers: Answers) -> list[tuple[str, str]]:
     """Return the relevant answers that were assumed rather than given, as (key, value)."""
-    keys = (key for key in QUESTIONS if key not in (*answers.given, "horizon", "servers", "name", "notes"))
+    keys = (key for key in QUESTIONS if key not in (*answers.texts, "horizon", "servers", "name", "notes"))
     return [(key, format_answer(answers, key)) for key in keys if is_relevant(answers, key)]
 
 
@@ -304,7 +306,7 @@ def format_answers_file(answers: Answers) -> str:
     for key, question in QUESTIONS.items():
         offered = ", ".join(map(str, question.menu)) or question.examples or "any text"
         lines += ["", *(f"# {line}" for line in wrap(f"{question.text} ({offered})", 114))]
-        text = answers.given.get(key, "")
+        text = answers.texts.get(key, "")
         needs_quotes = not re.fullmatch(r"(?i)(?!true|false|null)\w[^:#]*", text)
         written = json.dumps(text, ensure_ascii=False) if needs_quotes else text
         lines.append(f"{key}: {written if text else f' # assumed: {format_answer(answers, key)}'}")

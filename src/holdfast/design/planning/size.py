@@ -14,7 +14,7 @@ Duties = frozenset[str]
 
 # Most visitors of a shop only browse, so an order takes many visits. In a rush, and in other kinds of business,
 # people come in order to buy, and the smaller number applies.
-VISITS_PER_ORDER, VISITS_PER_SURE_ORDER = 30, 5
+VISITS_PER_ORDER, MIN_VISITS_PER_ORDER = 30, 5
 REQUESTS_PER_VISIT = {Business.SHOP: 8, Business.SITE: 4, Business.ASSOCIATION: 5, Business.WHOLESALE: 20}
 REQUESTS_PER_VISIT |= {Business.SERVICE: 40, Business.RECORDS: 60, Business.OTHER: 20}
 # Background jobs multiply the work of requests by JOBS_FACTOR. An idle application, worker or cache takes IDLE_GB.
@@ -52,7 +52,7 @@ def estimate_load(answers: Answers) -> Load:
         for factor, meaning in (*_factors(traffic, answers.business), *future_factors)
     )
     per_second = [(f"÷ {traffic.period_s:,.0f}", "seconds")] if traffic.period_s > 1 else []
-    usual_per_s = busy_per_s(usual, answers.business)
+    usual_per_s = busy_requests_per_s(usual, answers.business)
     per_day = usual_per_s / BUSY_MINUTES * HOUR_S / BUSY_HOUR * growth
     lines = (per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
     uploads_gb = answers.uploads_gb + years * answers.uploads_growth_gb
@@ -66,7 +66,7 @@ def estimate_load(answers: Answers) -> Load:
     )
 
 
-def busy_per_s(traffic: Traffic, business: Business) -> float:
+def busy_requests_per_s(traffic: Traffic, business: Business) -> float:
     """Return the requests a second in the busiest minutes of a day with this traffic."""
     return traffic.count / traffic.period_s * prod(factor for factor, _ in _factors(traffic, business))
 
@@ -76,7 +76,7 @@ def _factors(traffic: Traffic, business: Business) -> Iterator[tuple[float, str]
         yield 0.1, "requests a second from each"
     if traffic.unit is TrafficUnit.ORDERS:
         browsing = business in (Business.SHOP, Business.SITE) and traffic.period_s > HOUR_S
-        yield VISITS_PER_ORDER if browsing else VISITS_PER_SURE_ORDER, "visits per order"
+        yield VISITS_PER_ORDER if browsing else MIN_VISITS_PER_ORDER, "visits per order"
     if traffic.unit in (TrafficUnit.ORDERS, TrafficUnit.VISITS):
         yield REQUESTS_PER_VISIT[business], "requests per visit"
     if traffic.period_s >= DAY_S:
@@ -101,7 +101,7 @@ def connections_needed(answers: Answers) -> int:
     return _round_up(4 * processors_needed(answers, estimate_load(answers)) + 10 * answers.app_count, 100)
 
 
-def hot_gb(load: Load) -> float:
+def database_cache_gb(load: Load) -> float:
     """Return the memory for the database's cache."""
     return min(HOT_DATA_SHARE * load.data_gb, MAX_HOT_GB)
 
@@ -134,7 +134,7 @@ def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], host
             * IDLE_GB
             * sum(len(answers.caches(app)) * app.count for app in answers.apps),
             "a staging copy": runs_app * 2 * IDLE_GB * (Extra.STAGING in answers.extras),
-            "the database's cache": runs_db * max(hot_gb(load), IDLE_GB * len(answers.databases)),
+            "the database's cache": runs_db * max(database_cache_gb(load), IDLE_GB * len(answers.databases)),
         }
         used_gb = max(_disk_usage_gb(answers, load, duties, has_database) for duties in role_hosts)
         disk_gb = max(MIN_DISK_GB, _round_up(used_gb / MAX_DISK_USAGE, 20))

@@ -62,12 +62,12 @@ class Software:
     unsupported_reason: str = ""
 
     @property
-    def hosted(self) -> bool:
+    def fits_web_host(self) -> bool:
         """Whether any ordinary web host can run this software."""
         return self.sample in ("wordpress", "php", "static")
 
     @property
-    def fixed(self) -> bool:
+    def has_fixed_needs(self) -> bool:
         """Whether the user has no choice: the software always uses its default database, and never a job queue."""
         return self.sample == "wordpress" or self.database is NO_DATABASE
 
@@ -119,7 +119,7 @@ SOFTWARE = {
 
 
 @dataclass(frozen=True, slots=True)
-class Layout:
+class FolderLayout:
     """The folders that a PHP product writes to, its cron job, and its document root."""
 
     folders: str = ""
@@ -128,13 +128,15 @@ class Layout:
 
 
 LAYOUTS = {
-    "Laravel": Layout("storage", "php artisan schedule:run"),
-    "Drupal": Layout("web/sites/default/files, private", "vendor/bin/drush cron", "web"),
-    "Joomla": Layout("public/images, cache, logs, tmp", "php public/cli/joomla.php scheduler:run --all"),
-    "TYPO3": Layout("public/fileadmin, public/typo3temp, var", "vendor/bin/typo3 scheduler:run"),
-    "Moodle": Layout("moodledata", "php admin/cli/cron.php"),
-    "Nextcloud": Layout("data", "php public/cron.php"),
-    "MediaWiki": Layout("images", "php public/maintenance/run.php runJobs"),
-    "Magento": Layout("pub/media, var", "php bin/magento cron:run", "pub"),
-    "Shopware": Layout("public/media, public/thumbnail, files, var", "php bin/console scheduled-task:run --no-wait"),
+    "Laravel": FolderLayout("storage", "php artisan schedule:run"),
+    "Drupal": FolderLayout("web/sites/default/files, private", "vendor/bin/drush cron", "web"),
+    "Joomla": FolderLayout("public/images, cache, logs, tmp", "php public/cli/joomla.php scheduler:run --all"),
+    "TYPO3": FolderLayout("public/fileadmin, public/typo3temp, var", "vendor/bin/typo3 scheduler:run"),
+    "Moodle": FolderLayout("moodledata", "php admin/cli/cron.php"),
+    "Nextcloud": FolderLayout("data", "php public/cron.php"),
+    "MediaWiki": FolderLayout("images", "php public/maintenance/run.php runJobs"),
+    "Magento": FolderLayout("pub/media, var", "php bin/magento cron:run", "pub"),
+    "Shopware": FolderLayout(
+        "public/media, public/thumbnail, files, var", "php bin/console scheduled-task:run --no-wait"
+    ),
 }

@@ -60,13 +60,13 @@ def unclear_error(text: str) -> FieldError:
     return FieldError(f"{quote_input(text)} is not clear")
 
 
-def parse_number(text: str, whole: bool = False) -> float:
+def parse_number(text: str, is_count: bool = False) -> float:
     """Parse a number in English or continental notation. With ``is_count``, 1.500 can only mean 1500."""
     match = re.fullmatch(rf"({_DIGITS}) ?({'|'.join(_MULTIPLES)})?", text)
     if not match:
         raise unclear_error(text)
     digits, multiplier = match[1], _MULTIPLES.get(match[2], 1)
-    if re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", digits) and not (whole and multiplier == 1):
+    if re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", digits) and not (is_count and multiplier == 1):
         decimal = float(digits.replace(",", "."))
         raise FieldError(f"{digits} can be read in two ways", f"write {decimal * 1000:.0f} or {round(decimal, 2):g}")
     if grouped := re.fullmatch(r"([1-9][0-9]{0,2}([.,_' ])[0-9]{3}(?:\2[0-9]{3})*)((?!\2)[.,][0-9]+)?", digits):

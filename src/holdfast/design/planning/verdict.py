@@ -72,7 +72,7 @@ def _unsupported_software(answers: Answers) -> Iterator[Refusal]:
     reduced_answers = {
         "software": f"{', '.join(map(str, supported))} (only if this runs elsewhere: {unsupported_names})"
     }
-    if "database" in answers.given:
+    if "database" in answers.texts:
         reduced_answers["database"] = ", ".join(str(app.database) for app in supported)
     for kind in dict.fromkeys(app.software for app in answers.apps if app.software.unsupported_reason):
         reason = kind.unsupported_reason.format(
@@ -108,13 +108,13 @@ def mismatches(answers: Answers, spec: Spec) -> Iterator[Refusal]:
     """Yield a refusal for each requirement in the answers that the cluster file does not meet."""
     engines = {layer.engine for layer in spec.of_kind("database")}
     for database in answers.databases:
-        if "database" in answers.given and database.engine not in engines:
+        if "database" in answers.texts and database.engine not in engines:
             yield Refusal("database", f"the cluster file has no {database}", f"Add one: `engine: {database.engine}`.")
     if answers.app_count > len(spec.of_kind("app")):
         yield Refusal("software", "the cluster file lacks some of your applications", "Add a layer for each.")
     if (
         answers.uploads_gb * answers.uploads_share_on_disk
-        and "uploads" in answers.given
+        and "uploads" in answers.texts
         and not spec.of_kind("files")
     ):
         reason = "the cluster file has no shared folder, so each upload would be on one server only"
@@ -124,7 +124,7 @@ def mismatches(answers: Answers, spec: Spec) -> Iterator[Refusal]:
 def missed_goals(proposal: Proposal) -> Iterator[Refusal]:
     """Yield a refusal for each goal that the best cluster misses."""
     if cluster := proposal.cluster:
-        for key, reason in cluster.misses:
+        for key, reason in cluster.missed_goals:
             changes = (
                 *_changes_for_goal(key, proposal, cluster),
                 *([_ANY_SERVER_COUNT] if proposal.answers.servers else []),
@@ -149,11 +149,11 @@ def _changes_for_goal(key: str, proposal: Proposal, cluster: Alternative) -> Ite
     match key:
         case "budget":
             currency = proposal.prices.currency if proposal.prices.currency in proposal.prices.rates else ""
-            yield Change("raise the budget", {key: f"{cluster.monthly}{currency}"})
+            yield Change("raise the budget", {key: f"{cluster.monthly_price}{currency}"})
             has_standby = proposal.answers.second_place is SecondPlace.STANDBY
             yield from (*savings(proposal), *([_NO_STANDBY] if has_standby else []), _SINGLE_SERVER)
-        case "loss" if cluster.loses:
-            yield Change("accept the loss of the latest changes", {key: cluster.loses})
+        case "loss" if cluster.data_loss:
+            yield Change("accept the loss of the latest changes", {key: cluster.data_loss})
         case "loss" | "second_place":
             yield _NO_STANDBY
         case "outage" if not isinf(cluster.outage_s):
@@ -191,7 +191,7 @@ def savings(proposal: Proposal) -> Iterator[Change]:
             description, {"peak": f"{admitted} (only if a waiting room holds back the rest of {answers.rush})"}
         )
     cacheable = all(app.name in software.CACHEABLE or app.software.sample == "static" for app in answers.apps)
-    if cacheable and answers.business is Business.SITE and "page_ms" not in answers.given:
+    if cacheable and answers.business is Business.SITE and "page_ms" not in answers.texts:
         description = "have a CDN serve four pages in five"
         yield Change(description, {"page_ms": f"{answers.page_ms / 4:.1f} (only if you {description})"})
     if proposal.load.uploads_gb > LARGE_DATA_GB:

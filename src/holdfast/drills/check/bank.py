@@ -13,7 +13,7 @@ def check_bank(history: BankHistory) -> tuple[CheckResult, ...]:
     if not snapshots:
         reason = "No balance was ever read."
         return unknown_result("bank total", reason), unknown_result("bank negative", reason)
-    final_remark = "including the final read" if history.final else "but the final read failed"
+    final_remark = "including the final read" if history.final_balances else "but the final read failed"
     return (
         make_result(
             "bank total",
@@ -40,5 +40,5 @@ def _balance_snapshots(history: BankHistory) -> Iterator[tuple[str, tuple[int, .
     for read in history.reads:
         on_node = f" on {read.node}" if read.node else ""
         yield f"read by {read.session}{on_node} at {format_time(read.started_s)}", read.balances or (0,)
-    if history.final:
-        yield "final read", history.final
+    if history.final_balances:
+        yield "final read", history.final_balances

@@ -19,12 +19,12 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
     still accepts writes, until it notices the partition. Any later loss is a violation even while the failure lasts;
     otherwise a split brain would never be detected.
     """
-    if history.final is None:
+    if history.final_keys is None:
         return (unknown_result(RULE, "The keys of the cache could not be read in the end."),)
     acked_writes = [write for write in history.writes if write.outcome is Outcome.OK]
     if not acked_writes:
         return (unknown_result(RULE, "No write to the cache was acknowledged."),)
-    lost_writes = [write for write in acked_writes if write.key not in history.final]
+    lost_writes = [write for write in acked_writes if write.key not in history.final_keys]
     counts = f"{len(lost_writes)} of {len(acked_writes)} acknowledged keys are gone"
     return (
         make_result(

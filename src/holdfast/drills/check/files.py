@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from holdfast.drills.record import CheckResult, Verdict
 
 RULE = "no stale file"
-ORIGINAL, CHANGED = "the original text, which is the longer one", "changed"
+ORIGINAL_TEXT, CHANGED_TEXT = "the original text, which is the longer one", "changed"
 # The kernel and the mount's client each cache a file's attributes for a second.
-CACHED_S = 2.0
+ATTRIBUTE_CACHE_S = 2.0
 MAX_EXAMPLES = 5
 
 
@@ -44,7 +44,7 @@ def check_files(history: FileHistory) -> tuple[CheckResult, ...]:
         (listing, change)
         for listing in history.listings
         for change in history.changes
-        if change.acknowledged_s + CACHED_S < listing.started_s
+        if change.acknowledged_s + ATTRIBUTE_CACHE_S < listing.started_s
     ]
     if not reads:
         return (CheckResult(RULE, Verdict.UNKNOWN, "no file was read after it had been changed"),)

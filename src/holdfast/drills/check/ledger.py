@@ -41,14 +41,17 @@ def check_ledger(history: LedgerHistory) -> tuple[CheckResult, ...]:
 
 def _check_lost(index: LedgerIndex) -> CheckResult:
     """Check that every member has every acknowledged key, since any member may become the leader."""
-    total = index.acked.bit_count()
-    if not index.finals:
+    total = index.acked_bits.bit_count()
+    if not index.final_keys:
         return unknown_result("lost", NO_FINAL_READ)
     if not total:
         return unknown_result("lost", "No write was acknowledged.")
     return make_result(
         "lost",
-        [_describe_lost_write(index, position) for position in bit_positions(index.acked & ~index.on_all_members)],
+        [
+            _describe_lost_write(index, position)
+            for position in bit_positions(index.acked_bits & ~index.bits_on_all_members)
+        ],
         f"All {total} acknowledged writes are present in the final read.",
         f"{{count}} of {total} acknowledged writes are missing from the final read.",
     )
@@ -56,7 +59,7 @@ def _check_lost(index: LedgerIndex) -> CheckResult:
 
 def _describe_lost_write(index: LedgerIndex, position: int) -> str:
     write = index.writes[position]
-    members_without_key = [member for member, keys in index.finals.items() if not keys.bits >> position & 1]
+    members_without_key = [member for member, keys in index.final_keys.items() if not keys.bits >> position & 1]
     return f"{write.key}, acknowledged at {format_time(write.ended_s)}, is not on {abbreviate(members_without_key)}"
 
 
@@ -66,7 +69,7 @@ def _check_phantom(index: LedgerIndex) -> CheckResult:
         return unknown_result("phantom", NO_READ)
     return make_result(
         "phantom",
-        _unique_keys(keys.unexpected for keys in index.read_results),
+        _unique_keys(keys.unexpected_keys for keys in index.read_results),
         f"No read returned a key that was never written ({len(index.read_results)} reads).",
         "{count} keys were read but never written.",
     )
@@ -76,10 +79,10 @@ def _check_resurrected(index: LedgerIndex) -> CheckResult:
     """Check that no read returned a key whose write was refused."""
     if not index.read_results:
         return unknown_result("resurrected", NO_READ)
-    total = index.refused.bit_count()
+    total = index.refused_bits.bit_count()
     return make_result(
         "resurrected",
-        index.key_names(index.refused & union(keys.bits for keys in index.read_results)),
+        index.key_names(index.refused_bits & union(keys.bits for keys in index.read_results)),
         f"None of {total} refused writes had an effect.",
         f"{{count}} of {total} writes that were certainly refused were read nevertheless.",
     )
@@ -103,13 +106,13 @@ def _unique_keys(groups: Iterable[Iterable[str]]) -> list[str]:
 def _check_vanished(index: LedgerIndex) -> CheckResult:
     """Check that every key that some read returned is still on every member in the end."""
     seen_bits = union(read.bits for read in index.reads)
-    if not index.finals:
+    if not index.final_keys:
         return unknown_result("vanished", NO_FINAL_READ)
     if not seen_bits:
         return unknown_result("vanished", "No read saw any key before the end.")
     return make_result(
         "vanished",
-        index.key_names(seen_bits & ~index.on_all_members),
+        index.key_names(seen_bits & ~index.bits_on_all_members),
         f"All {seen_bits.bit_count()} keys that a client ever saw are present in the final read.",
         f"{{count}} of {seen_bits.bit_count()} keys that a client saw are missing from the final read.",
     )
@@ -117,20 +120,20 @@ def _check_vanished(index: LedgerIndex) -> CheckResult:
 
 def _check_members_agree(history: LedgerHistory) -> CheckResult:
     """Compare the members' final reads. Earlier reads are not compared, because replicas may lag."""
-    members = sorted(history.final)
+    members = sorted(history.final_keys)
     if len(members) < 2:
         return unknown_result(
             "members differ", f"{len(members)} members could be read in the end: nothing to compare."
         )
     first, *others = members
-    counts = Counter(history.final[first])
+    counts = Counter(history.final_keys[first])
     return make_result(
         "members differ",
         [
             f"{_format_keys(counts - other_counts)} on {first} only, "
             f"{_format_keys(other_counts - counts)} on {other} only"
             for other in others
-            if (other_counts := Counter(history.final[other])) != counts
+            if (other_counts := Counter(history.final_keys[other])) != counts
         ],
         f"{len(members)} members have the same {counts.total()} keys: {abbreviate(members)}.",
         f"{{count}} of {len(members)} members have different keys from {first}.",

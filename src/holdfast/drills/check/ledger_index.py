@@ -29,7 +29,7 @@ class Keys:
 
     bits: int
     duplicates: tuple[str, ...] = ()
-    unexpected: tuple[str, ...] = ()
+    unexpected_keys: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,28 +58,28 @@ class LedgerIndex:
     """
 
     writes: tuple[Request, ...]
-    acked: int
-    refused: int
-    primary: tuple[IndexedRead, ...]
-    replicas: tuple[IndexedRead, ...]
-    finals: Mapping[str, Keys]
+    acked_bits: int
+    refused_bits: int
+    primary_reads: tuple[IndexedRead, ...]
+    replica_reads: tuple[IndexedRead, ...]
+    final_keys: Mapping[str, Keys]
     replica_bound_s: float | None
-    known_s: tuple[float, ...]
+    known_since_s: tuple[float, ...]
 
     @property
     def reads(self) -> tuple[IndexedRead, ...]:
         """Return all reads but the final ones."""
-        return self.primary + self.replicas
+        return self.primary_reads + self.replica_reads
 
     @property
     def read_results(self) -> tuple[Keys, ...]:
         """Return the keys of every read, including the final reads."""
-        return (*(read.keys for read in self.reads), *self.finals.values())
+        return (*(read.keys for read in self.reads), *self.final_keys.values())
 
     @property
-    def on_all_members(self) -> int:
+    def bits_on_all_members(self) -> int:
         """Return the bitset of the keys that every member has in the end. Requires at least one final read."""
-        return reduce(and_, (keys.bits for keys in self.finals.values()))
+        return reduce(and_, (keys.bits for keys in self.final_keys.values()))
 
     def key_names(self, bits: int) -> tuple[str, ...]:
         """Return the keys that a bitset stands for."""
@@ -98,13 +98,13 @@ def build_index(history: LedgerHistory) -> LedgerIndex:
     primary = tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == PRIMARY)
     return LedgerIndex(
         writes=writes,
-        acked=_outcome_bitset(writes, Outcome.OK),
-        refused=_outcome_bitset(writes, Outcome.FAIL),
-        primary=primary,
-        replicas=tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == REPLICA),
-        finals={member: encode_keys(keys, index) for member, keys in history.final.items()},
+        acked_bits=_outcome_bitset(writes, Outcome.OK),
+        refused_bits=_outcome_bitset(writes, Outcome.FAIL),
+        primary_reads=primary,
+        replica_reads=tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == REPLICA),
+        final_keys={member: encode_keys(keys, index) for member, keys in history.final_keys.items()},
         replica_bound_s=history.replica_bound_s,
-        known_s=visibility_deadlines(writes, primary),
+        known_since_s=visibility_deadlines(writes, primary),
     )
 
 
@@ -144,14 +144,14 @@ def union(sets: Iterable[int]) -> int:
     return reduce(or_, sets, 0)
 
 
-def visibility_deadlines(writes: Sequence[Request], primary: Iterable[IndexedRead]) -> tuple[float, ...]:
+def visibility_deadlines(writes: Sequence[Request], primary_reads: Iterable[IndexedRead]) -> tuple[float, ...]:
     """Return, for each write, the time after which reads must see it.
 
     Reads of replicas do not count: a replica may show a commit before the leader does, on a healthy cluster too.
     """
     known_s = [write.ended_s if write.outcome is Outcome.OK else math.inf for write in writes]
     seen_bits = 0
-    for indexed_read in sorted(primary, key=lambda indexed_read: indexed_read.read.ended_s):
+    for indexed_read in sorted(primary_reads, key=lambda indexed_read: indexed_read.read.ended_s):
         for position in bit_positions(indexed_read.bits & ~seen_bits):
             known_s[position] = min(known_s[position], indexed_read.read.ended_s)
         seen_bits |= indexed_read.bits

@@ -16,7 +16,7 @@ from holdfast.drills.history import Outcome
 MAX_STATES = 100_000
 """The search gives up without a result after this many states."""
 
-Value = tuple[str, int]
+RegisterState = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,13 +29,15 @@ class Call:
 
     started_s: float
     ended_s: float
-    after: Value
-    expected: str | None = None
+    state_after: RegisterState
+    expected_value: str | None = None
 
-    def apply(self, state: Value) -> Value | None:
+    def apply(self, state: RegisterState) -> RegisterState | None:
         """Return the register's state after this call, or None if the call is impossible in ``state``."""
-        required_state = self.after if self.expected is None else (self.expected, self.after[1] - 1)
-        return self.after if state == required_state else None
+        required_state = (
+            self.state_after if self.expected_value is None else (self.expected_value, self.state_after[1] - 1)
+        )
+        return self.state_after if state == required_state else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,9 +49,9 @@ class SearchState:
     - ``value``: the register's (value, version) after these operations.
     """
 
-    done: int
-    used: int
-    value: Value
+    ordered_bits: int
+    indeterminate_bits: int
+    value: RegisterState
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +64,7 @@ class SearchProblem:
     """
 
     calls: tuple[Call, ...]
-    indeterminate: Mapping[str, tuple[tuple[int, RegisterWrite], ...]]
+    indeterminate_writes: Mapping[str, tuple[tuple[int, RegisterWrite], ...]]
     acked_versions: frozenset[int] = field(default_factory=frozenset)
 
 
@@ -76,11 +78,14 @@ class SearchResult:
 
     linearizable: bool | None
     ordered_calls: int
-    value: Value
+    value: RegisterState
 
 
 def find_linearization(
-    initial: Value, writes: Sequence[RegisterWrite], reads: Sequence[RegisterRead], final: Value | None
+    initial: RegisterState,
+    writes: Sequence[RegisterWrite],
+    reads: Sequence[RegisterRead],
+    final: RegisterState | None,
 ) -> SearchResult:
     """Search for a linearization of one register. ``final`` is its state in the end, or None if it was not read."""
     problem = _build_problem(writes, reads, final)
@@ -88,30 +93,31 @@ def find_linearization(
     stack, visited = [start], {start}
     while stack:
         state = stack.pop()
-        best = max(best, state, key=lambda candidate: candidate.done.bit_count())
-        if state.done.bit_count() == len(problem.calls):
+        best = max(best, state, key=lambda candidate: candidate.ordered_bits.bit_count())
+        if state.ordered_bits.bit_count() == len(problem.calls):
             return SearchResult(True, len(problem.calls), state.value)
         if len(visited) > MAX_STATES:
-            return SearchResult(None, best.done.bit_count(), best.value)
+            return SearchResult(None, best.ordered_bits.bit_count(), best.value)
         successors = {_apply_reads(problem, candidate) for candidate in _write_successors(problem, state)} - visited
         visited |= successors
-        stack.extend(sorted(successors, key=lambda candidate: (candidate.done, candidate.used)))
-    return SearchResult(False, best.done.bit_count(), best.value)
+        stack.extend(sorted(successors, key=lambda candidate: (candidate.ordered_bits, candidate.indeterminate_bits)))
+    return SearchResult(False, best.ordered_bits.bit_count(), best.value)
 
 
 def _build_problem(
-    writes: Sequence[RegisterWrite], reads: Sequence[RegisterRead], final: Value | None
+    writes: Sequence[RegisterWrite], reads: Sequence[RegisterRead], final: RegisterState | None
 ) -> SearchProblem:
     acked = [write for write in writes if write.outcome is Outcome.OK]
     calls = [
-        Call(write.started_s, write.ended_s, (write.value, version_of(write)), write.expected) for write in acked
+        Call(write.started_s, write.ended_s, (write.value, version_of(write)), write.expected_value)
+        for write in acked
     ]
     calls += [Call(read.started_s, read.ended_s, (read.value, read.version)) for read in reads]
     if final:
         calls.append(Call(math.inf, math.inf, final))
     indeterminate_writes: dict[str, list[tuple[int, RegisterWrite]]] = {}
     for position, write in enumerate(write for write in writes if write.outcome is Outcome.INDETERMINATE):
-        indeterminate_writes.setdefault(write.expected, []).append((position, write))
+        indeterminate_writes.setdefault(write.expected_value, []).append((position, write))
     return SearchProblem(
         tuple(sorted(calls, key=lambda call: call.started_s)),
         {value: tuple(group) for value, group in indeterminate_writes.items()},
@@ -144,37 +150,37 @@ def _ready_calls(problem: SearchProblem, ordered_bits: int) -> tuple[list[int], 
 
 def _apply_reads(problem: SearchProblem, state: SearchState) -> SearchState:
     """Linearize every read that matches the current value. Reads change nothing, so deferring them never helps."""
-    ordered_bits, progressed = state.done, True
+    ordered_bits, progressed = state.ordered_bits, True
     while progressed:
         ready, _ = _ready_calls(problem, ordered_bits)
         matching_reads = [position for position in ready if _is_read_of(problem.calls[position], state.value)]
         progressed = bool(matching_reads)
         for position in matching_reads:
             ordered_bits |= 1 << position
-    return SearchState(ordered_bits, state.used, state.value)
+    return SearchState(ordered_bits, state.indeterminate_bits, state.value)
 
 
-def _is_read_of(call: Call, value: Value) -> bool:
-    return call.expected is None and call.after == value
+def _is_read_of(call: Call, value: RegisterState) -> bool:
+    return call.expected_value is None and call.state_after == value
 
 
 def _write_successors(problem: SearchProblem, state: SearchState) -> Iterator[SearchState]:
     """Yield the states that one more write can lead to."""
-    ready, deadline_s = _ready_calls(problem, state.done)
+    ready, deadline_s = _ready_calls(problem, state.ordered_bits)
     for position in ready:
         call = problem.calls[position]
         state_after = call.apply(state.value)
-        if call.expected is not None and state_after:
-            yield SearchState(state.done | 1 << position, state.used, state_after)
+        if call.expected_value is not None and state_after:
+            yield SearchState(state.ordered_bits | 1 << position, state.indeterminate_bits, state_after)
     value, version = state.value
     if version + 1 in problem.acked_versions:
         return
     # Try only one of several equivalent indeterminate writes: the others can still take effect later.
     unused = [
         (position, write)
-        for position, write in problem.indeterminate.get(value, ())
-        if not state.used >> position & 1
+        for position, write in problem.indeterminate_writes.get(value, ())
+        if not state.indeterminate_bits >> position & 1
     ]
     candidates = {write.value: position for position, write in unused if write.started_s <= deadline_s}
     for after_value, position in candidates.items():
-        yield SearchState(state.done, state.used | 1 << position, (after_value, version + 1))
+        yield SearchState(state.ordered_bits, state.indeterminate_bits | 1 << position, (after_value, version + 1))

@@ -22,35 +22,35 @@ def check_stale(index: LedgerIndex) -> CheckResult:
     keys of the last ``replica_bound_s`` seconds. If that bound is None, replica reads are not checked.
     """
     bound_s = index.replica_bound_s
-    replicas = index.replicas if bound_s is not None else ()
-    if not index.primary and not replicas:
+    replicas = index.replica_reads if bound_s is not None else ()
+    if not index.primary_reads and not replicas:
         return unknown_result("stale", "No read at the primary endpoint, and none at a replica that has a bound.")
-    total = len(index.primary) + len(replicas)
+    total = len(index.primary_reads) + len(replicas)
     return make_result(
         "stale",
-        [*_find_stale_reads(index, index.primary, 0.0), *_find_stale_reads(index, replicas, bound_s or 0.0)],
+        [*_find_stale_reads(index, index.primary_reads, 0.0), *_find_stale_reads(index, replicas, bound_s or 0.0)],
         f"Each of {_describe_read_counts(index)} contained all required keys.",
         f"{{count}} of {total} reads ({_describe_read_counts(index)}) lacked keys that were known before.",
     )
 
 
 def _describe_read_counts(index: LedgerIndex) -> str:
-    primary = f"{len(index.primary)} reads at the primary endpoint"
-    if not index.replicas:
+    primary = f"{len(index.primary_reads)} reads at the primary endpoint"
+    if not index.replica_reads:
         return primary
     if index.replica_bound_s is None:
-        return f"{primary} ({len(index.replicas)} at replicas are not judged: no bound is declared)"
-    return f"{primary} and {len(index.replicas)} at replicas (at most {index.replica_bound_s:g} s behind)"
+        return f"{primary} ({len(index.replica_reads)} at replicas are not judged: no bound is declared)"
+    return f"{primary} and {len(index.replica_reads)} at replicas (at most {index.replica_bound_s:g} s behind)"
 
 
 def _find_stale_reads(index: LedgerIndex, reads: Sequence[IndexedRead], bound_s: float) -> Iterator[str]:
     """Describe each read that lacks required keys. Reads are visited in time order, so the required set grows."""
-    positions = sorted(range(len(index.writes)), key=index.known_s.__getitem__)
+    positions = sorted(range(len(index.writes)), key=index.known_since_s.__getitem__)
     required_bits = cursor = 0
     for moment_s, indexed_read in sorted(
         ((_earliest_effect_s(index, read), read) for read in reads), key=lambda pair: pair[0]
     ):
-        while cursor < len(positions) and index.known_s[positions[cursor]] < moment_s - bound_s:
+        while cursor < len(positions) and index.known_since_s[positions[cursor]] < moment_s - bound_s:
             required_bits |= 1 << positions[cursor]
             cursor += 1
         if required_bits & ~indexed_read.bits:
@@ -80,14 +80,16 @@ def check_fork(index: LedgerIndex) -> CheckResult:
 
     Replica reads are exempt: two healthy replicas may show concurrent commits in different orders.
     """
-    if len(index.primary) < 2:
-        return unknown_result("fork", f"{len(index.primary)} reads at the primary endpoint: nothing to compare.")
-    by_size = sorted(index.primary, key=lambda indexed_read: indexed_read.bits.bit_count())
+    if len(index.primary_reads) < 2:
+        return unknown_result(
+            "fork", f"{len(index.primary_reads)} reads at the primary endpoint: nothing to compare."
+        )
+    by_size = sorted(index.primary_reads, key=lambda indexed_read: indexed_read.bits.bit_count())
     return make_result(
         "fork",
         [_describe_fork(index, small, large) for small, large in pairwise(by_size) if small.bits & ~large.bits],
-        f"One order of writes explains all {len(index.primary)} reads at the primary endpoint.",
-        f"{{count}} pairs of {len(index.primary)} reads at the primary endpoint each lack what the other saw.",
+        f"One order of writes explains all {len(index.primary_reads)} reads at the primary endpoint.",
+        f"{{count}} pairs of {len(index.primary_reads)} reads at the primary endpoint each lack what the other saw.",
     )
 
 
@@ -158,7 +160,9 @@ def _find_old_timeline_writes(acknowledged: Sequence[tuple[Request, int]]) -> It
 
 def check_session(index: LedgerIndex) -> CheckResult:
     """Rule 9: at the primary endpoint a session sees its own acknowledged writes and every key it read before."""
-    ordered = sorted(index.primary, key=lambda indexed_read: (indexed_read.read.session, indexed_read.read.started_s))
+    ordered = sorted(
+        index.primary_reads, key=lambda indexed_read: (indexed_read.read.session, indexed_read.read.started_s)
+    )
     reads = group_by_key((indexed_read.read.session, indexed_read) for indexed_read in ordered)
     requirements = _required_by_session(index)
     checked_reads = sum(
@@ -190,10 +194,10 @@ RequiredKeys = tuple[tuple[float, int, int], ...]
 def _required_by_session(index: LedgerIndex) -> dict[str, RequiredKeys]:
     """Return, for each session, the keys that its reads must contain and from when, sorted by time."""
     by_session: dict[str, list[tuple[float, int, int]]] = {}
-    for position in bit_positions(index.acked):
+    for position in bit_positions(index.acked_bits):
         write = index.writes[position]
         by_session.setdefault(write.session, []).append((write.ended_s, 1, position))
-    for indexed_read in index.primary:
+    for indexed_read in index.primary_reads:
         by_session.setdefault(indexed_read.read.session, []).append((indexed_read.read.ended_s, indexed_read.bits, 0))
     return {name: tuple(sorted(requirements)) for name, requirements in by_session.items()}
 

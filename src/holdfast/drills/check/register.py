@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
-from holdfast.drills.check.linearizability import Value, find_linearization, version_of
+from holdfast.drills.check.linearizability import RegisterState, find_linearization, version_of
 from holdfast.drills.check.messages import abbreviate, format_time, make_result, unknown_result
 from holdfast.drills.check.values import RegisterHistory, RegisterRead, RegisterWrite
 from holdfast.drills.history import Outcome
@@ -25,17 +25,17 @@ class Register:
     """
 
     key: str
-    initial: Value
-    acked: tuple[RegisterWrite, ...]
-    indeterminate: tuple[RegisterWrite, ...]
+    initial_state: RegisterState
+    acked_writes: tuple[RegisterWrite, ...]
+    indeterminate_writes: tuple[RegisterWrite, ...]
     reads: tuple[RegisterRead, ...]
-    final: Value | None
-    missing: bool
+    final_state: RegisterState | None
+    is_missing: bool
 
     @property
-    def operations(self) -> int:
+    def operation_count(self) -> int:
         """The number of reads and of writes that may have taken effect."""
-        return len(self.acked) + len(self.indeterminate) + len(self.reads)
+        return len(self.acked_writes) + len(self.indeterminate_writes) + len(self.reads)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class Rule:
 
     name: str
     count_items: Callable[[Register], int]
-    violations: Callable[[Register], Iterable[str]]
+    find_violations: Callable[[Register], Iterable[str]]
     kept_text: str
     broken_text: str
     unknown_text: str
@@ -92,21 +92,23 @@ def split_by_register(history: RegisterHistory) -> tuple[Register, ...]:
     return tuple(
         Register(
             key=key,
-            initial=initial,
-            acked=tuple(write for write in writes.get(key, ()) if write.outcome is Outcome.OK),
-            indeterminate=tuple(write for write in writes.get(key, ()) if write.outcome is Outcome.INDETERMINATE),
+            initial_state=initial,
+            acked_writes=tuple(write for write in writes.get(key, ()) if write.outcome is Outcome.OK),
+            indeterminate_writes=tuple(
+                write for write in writes.get(key, ()) if write.outcome is Outcome.INDETERMINATE
+            ),
             reads=tuple(reads.get(key, ())),
-            final=history.final.get(key),
-            missing=bool(history.final) and key not in history.final,
+            final_state=history.final_states.get(key),
+            is_missing=bool(history.final_states) and key not in history.final_states,
         )
-        for key, initial in sorted(history.initial.items())
+        for key, initial in sorted(history.initial_states.items())
     )
 
 
 def _validate_history(history: RegisterHistory) -> None:
     operations: tuple[RegisterWrite | RegisterRead, ...] = (*history.writes, *history.reads)
     for operation in operations:
-        if operation.key not in history.initial:
+        if operation.key not in history.initial_states:
             raise ValueError(f"register {operation.key} has no initial value")
         if not operation.started_s <= operation.ended_s:
             raise ValueError(
@@ -121,7 +123,7 @@ def _apply_rule(rule: Rule, registers: Sequence[Register]) -> CheckResult:
     total = sum(rule.count_items(register) for register in registers)
     if not total:
         return unknown_result(rule.name, rule.unknown_text)
-    violations = [f"{register.key}: {text}" for register in registers for text in rule.violations(register)]
+    violations = [f"{register.key}: {text}" for register in registers for text in rule.find_violations(register)]
     return make_result(
         rule.name, violations, rule.kept_text.format(total=total), rule.broken_text.replace("{total}", str(total))
     )
@@ -129,7 +131,7 @@ def _apply_rule(rule: Rule, registers: Sequence[Register]) -> CheckResult:
 
 def _find_duplicate_versions(register: Register) -> Iterator[str]:
     """Describe each version that was acknowledged twice: an update is lost, so two leaders accepted writes."""
-    for version, group in groupby(sorted(register.acked, key=version_of), key=version_of):
+    for version, group in groupby(sorted(register.acked_writes, key=version_of), key=version_of):
         writers = [f"{write.session} at {format_time(write.ended_s)}" for write in group]
         if len(writers) > 1:
             yield f"version {version} was acknowledged to {abbreviate(writers)}"
@@ -137,17 +139,19 @@ def _find_duplicate_versions(register: Register) -> Iterator[str]:
 
 def _values_by_version(register: Register) -> dict[int, str]:
     """Return the value of each version that has a known writer."""
-    return {register.initial[1]: register.initial[0]} | {version_of(write): write.value for write in register.acked}
+    return {register.initial_state[1]: register.initial_state[0]} | {
+        version_of(write): write.value for write in register.acked_writes
+    }
 
 
 def _find_value_conflicts(register: Register) -> Iterator[str]:
     """Describe operations that disagree on the value of a version, and reads of values that were never written."""
     values = _values_by_version(register)
-    for write in register.acked:
-        previous_value = values.get(version_of(write) - 1, write.expected)
-        if previous_value != write.expected:
+    for write in register.acked_writes:
+        previous_value = values.get(version_of(write) - 1, write.expected_value)
+        if previous_value != write.expected_value:
             yield (
-                f"{write.session} expected {write.expected} when it created version {write.version}, "
+                f"{write.session} expected {write.expected_value} when it created version {write.version}, "
                 f"but before it was {previous_value}"
             )
     read_values: dict[int, str] = {}
@@ -161,13 +165,13 @@ def _find_value_conflicts(register: Register) -> Iterator[str]:
 
 def _may_have_been_written(register: Register, value: str, until_s: float) -> bool:
     """Return whether an indeterminate write of ``value`` had begun by ``until_s``."""
-    return any(write.value == value and write.started_s <= until_s for write in register.indeterminate)
+    return any(write.value == value and write.started_s <= until_s for write in register.indeterminate_writes)
 
 
 def _version_events(register: Register) -> tuple[VersionEvent, ...]:
     write_events = [
         VersionEvent(write.started_s, write.ended_s, version_of(write), True, write.session)
-        for write in register.acked
+        for write in register.acked_writes
     ]
     read_events = [
         VersionEvent(read.started_s, read.ended_s, read.version, False, read.session) for read in register.reads
@@ -182,7 +186,7 @@ def _find_stale_events(register: Register) -> Iterator[tuple[VersionEvent, str]]
     """
     events = _version_events(register)
     by_end_time = sorted(events, key=lambda event: event.ended_s)
-    newest_version, newest_description, cursor = register.initial[1], "the initial one", 0
+    newest_version, newest_description, cursor = register.initial_state[1], "the initial one", 0
     for event in events:
         while by_end_time[cursor].ended_s < event.started_s:
             if by_end_time[cursor].version > newest_version:
@@ -197,34 +201,34 @@ def _find_final_conflicts(register: Register) -> Iterator[str]:
 
     The final state must be the newest known version, or a later one that an indeterminate write created.
     """
-    if register.missing:
+    if register.is_missing:
         yield "it is missing from the final read"
-    if register.final is None:
+    if register.final_state is None:
         return
-    value, version = register.final
+    value, version = register.final_state
     values = _values_by_version(register)
-    newest_version = max((event.version for event in _version_events(register)), default=register.initial[1])
+    newest_version = max((event.version for event in _version_events(register)), default=register.initial_state[1])
     if version < newest_version:
         yield f"it ended with version {version}, but version {newest_version} was known"
     if values.get(version, value) != value:
         yield f"it ended as {value}, but version {version} was {values[version]}"
-    if version not in values and not any(write.value == value for write in register.indeterminate):
+    if version not in values and not any(write.value == value for write in register.indeterminate_writes):
         yield f"it ended as {value}, which was never written"
-    initial_version = register.initial[1]
+    initial_version = register.initial_state[1]
     acked_count = sum(initial_version < known_version <= version for known_version in values)
     unacked_count = version - initial_version - acked_count
-    if unacked_count > len(register.indeterminate):
+    if unacked_count > len(register.indeterminate_writes):
         yield (
             f"{unacked_count} of its versions were never acknowledged, "
-            f"but only {len(register.indeterminate)} writes have an unknown outcome"
+            f"but only {len(register.indeterminate_writes)} writes have an unknown outcome"
         )
 
 
 RULES = (
     Rule(
         name="register writers",
-        count_items=lambda register: len(register.acked),
-        violations=_find_duplicate_versions,
+        count_items=lambda register: len(register.acked_writes),
+        find_violations=_find_duplicate_versions,
         kept_text="Each of {total} acknowledged versions has one writer.",
         broken_text=(
             "{count} versions were acknowledged to two writers ({total} acknowledgements): an update is lost."
@@ -233,16 +237,16 @@ RULES = (
     ),
     Rule(
         name="register values",
-        count_items=lambda register: len(register.acked) + len(register.reads),
-        violations=_find_value_conflicts,
+        count_items=lambda register: len(register.acked_writes) + len(register.reads),
+        find_violations=_find_value_conflicts,
         kept_text="{total} acknowledgements and reads agree on the value of each version.",
         broken_text="{count} of {total} acknowledgements and reads contradict others about a value.",
         unknown_text="No register was written or read.",
     ),
     Rule(
         name="register order",
-        count_items=lambda register: len(register.acked),
-        violations=lambda register: (text for event, text in _find_stale_events(register) if event.is_write),
+        count_items=lambda register: len(register.acked_writes),
+        find_violations=lambda register: (text for event, text in _find_stale_events(register) if event.is_write),
         kept_text="The versions of {total} acknowledged writes are in chronological order.",
         broken_text="{count} of {total} acknowledged writes created a version that was already outdated.",
         unknown_text="No write to a register was acknowledged.",
@@ -250,15 +254,15 @@ RULES = (
     Rule(
         name="register stale",
         count_items=lambda register: len(register.reads),
-        violations=lambda register: (text for event, text in _find_stale_events(register) if not event.is_write),
+        find_violations=lambda register: (text for event, text in _find_stale_events(register) if not event.is_write),
         kept_text="Each of {total} reads saw the newest version known when it began, or a newer one.",
         broken_text="{count} of {total} reads saw an older version than was known when they began.",
         unknown_text="No register was read.",
     ),
     Rule(
         name="register final",
-        count_items=lambda register: register.missing + (register.final is not None),
-        violations=_find_final_conflicts,
+        count_items=lambda register: register.is_missing + (register.final_state is not None),
+        find_violations=_find_final_conflicts,
         kept_text="{total} registers ended in the state that was acknowledged.",
         broken_text="{count} contradictions between the final state of {total} registers and their acknowledgements.",
         unknown_text="No register could be read in the end.",
@@ -267,13 +271,16 @@ RULES = (
 
 
 def _check_linearizable(registers: Sequence[Register], max_operations: int) -> CheckResult:
-    name, total = "register linearizable", sum(register.operations for register in registers)
+    name, total = "register linearizable", sum(register.operation_count for register in registers)
     if not total:
         return unknown_result(name, "No register was written or read.")
-    searchable = [register for register in registers if register.operations <= max_operations]
+    searchable = [register for register in registers if register.operation_count <= max_operations]
     results = {
         register.key: find_linearization(
-            register.initial, register.acked + register.indeterminate, register.reads, register.final
+            register.initial_state,
+            register.acked_writes + register.indeterminate_writes,
+            register.reads,
+            register.final_state,
         )
         for register in searchable
     }

@@ -31,7 +31,7 @@ class LedgerHistory:
 
     writes: History
     reads: tuple[SetRead, ...]
-    final: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    final_keys: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     replica_bound_s: float | None = None
 
 
@@ -46,7 +46,7 @@ class RegisterWrite:
     session: str
     key: str
     value: str
-    expected: str
+    expected_value: str
     version: int | None
     started_s: float
     ended_s: float
@@ -75,8 +75,8 @@ class RegisterHistory:
 
     writes: tuple[RegisterWrite, ...]
     reads: tuple[RegisterRead, ...]
-    initial: Mapping[str, tuple[str, int]]
-    final: Mapping[str, tuple[str, int]] = field(default_factory=dict)
+    initial_states: Mapping[str, tuple[str, int]]
+    final_states: Mapping[str, tuple[str, int]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +97,7 @@ class BankHistory:
     total: int
     transfers_ok: int
     reads: tuple[BankRead, ...]
-    final: tuple[int, ...] = ()
+    final_balances: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +110,6 @@ class CacheHistory:
     """
 
     writes: History
-    final: frozenset[str] | None
+    final_keys: frozenset[str] | None
     bound_s: float
     failures_s: tuple[tuple[float, float], ...] = ()

@@ -63,9 +63,9 @@ class Bank(SqlLoad):
     """
 
     def __init__(
-        self, connector: SqlConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic, seed: int = 0
+        self, connector: SqlConnector, pace: LoadPace, run_name: str, clock: Clock = time.monotonic, seed: int = 0
     ) -> None:
-        super().__init__(connector, pace, run, clock)
+        super().__init__(connector, pace, run_name, clock)
         self._random = random.Random(seed)  # noqa: S311  # Not a secret, and must be reproducible.
         self._query_balances = partial(_read_balances, dialect=connector.dialect)
         self._reads: list[BankRead] = []

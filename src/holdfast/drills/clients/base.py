@@ -58,7 +58,7 @@ class LoadPace:
     sql_writes_per_s: float = 10.0
     sql_reads_per_s: float = 1.0
     sql_replica_reads_per_s: float = 2.0
-    sql_kept_reads_per_s: float = 1.5
+    sql_long_lived_reads_per_s: float = 1.5
     register_per_s: float = 4.0
     transfers_per_s: float = 4.0
     bank_reads_per_s: float = 1.0
@@ -144,7 +144,7 @@ class Load:
         return {path: tuple(requests) for path, requests in list(self._requests.items())}
 
     @property
-    def skipped(self) -> int:
+    def skipped_requests(self) -> int:
         """The number of requests that were skipped because every session of their host was busy."""
         return 0
 
@@ -190,17 +190,17 @@ class InDoubtError(Exception):
 
 # SQLSTATEs that guarantee no effect. In order: read-only server, server starting or stopping, too many connections,
 # serialization failure, deadlock, lock not available, statement timeout, unique and check violations.
-WITHOUT_EFFECT = frozenset({"25006", "57P03", "53300", "40001", "40P01", "55P03", "57014", "23505", "23514"})
+NO_EFFECT_SQLSTATES = frozenset({"25006", "57P03", "53300", "40001", "40P01", "55P03", "57014", "23505", "23514"})
 # The error codes of a cache that guarantee no effect. In order: the server is a replica, it has too few replicas, its
 # primary is unreachable, it is still loading, it is out of memory.
-WITHOUT_EFFECT_IN_CACHE = frozenset({"READONLY", "NOREPLICAS", "MASTERDOWN", "LOADING", "OOM"})
+NO_EFFECT_CACHE_ERRORS = frozenset({"READONLY", "NOREPLICAS", "MASTERDOWN", "LOADING", "OOM"})
 
 
 def outcome_of(error: Exception) -> Outcome:
     """Classify a write that raised an error: FAIL if it certainly had no effect, else INDETERMINATE."""
     if isinstance(error, NotSentError | NotCommittedError):
         return Outcome.FAIL
-    no_effect_states = WITHOUT_EFFECT | WITHOUT_EFFECT_IN_CACHE
+    no_effect_states = NO_EFFECT_SQLSTATES | NO_EFFECT_CACHE_ERRORS
     return (
         Outcome.FAIL if isinstance(error, RefusedError) and error.state in no_effect_states else Outcome.INDETERMINATE
     )

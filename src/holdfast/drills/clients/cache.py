@@ -22,7 +22,7 @@ FINAL_READ_TIMEOUT_S = 30.0
 class CacheConnector(Connector):
     """Opens sessions on the cache."""
 
-    async def primary(self, host: str) -> CacheSession:
+    async def open_primary(self, host: str) -> CacheSession:
         """Open a session from a host to the primary, through the host's router. Raises NotSentError, WireError."""
         local_port = await self.tunnels.forward_port(host, self.endpoints.port)
         return await open_cache(CacheAddress(local_port, self.endpoints.user, self.password, self.ca), self.timeout_s)
@@ -44,10 +44,14 @@ async def _remove_keys(session: CacheSession, prefix: str) -> None:
 class CacheLoad(SessionLoad[CacheSession]):
     """Writes unique keys to the cache; see `Load`."""
 
-    def __init__(self, connector: CacheConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic) -> None:
-        super().__init__(connector.endpoints.clients, connector.primary, pace.sessions_per_host, pace, clock)
+    def __init__(
+        self, connector: CacheConnector, pace: LoadPace, run_name: str, clock: Clock = time.monotonic
+    ) -> None:
+        super().__init__(
+            connector.endpoints.client_hosts, connector.open_primary, pace.sessions_per_host, pace, clock
+        )
         self._connector = connector
-        self._prefix = f"{DRILL_NAMESPACE}:{run}:"
+        self._prefix = f"{DRILL_NAMESPACE}:{run_name}:"
         self._final_keys: frozenset[str] | None = None
 
     @property
@@ -87,5 +91,5 @@ class CacheLoad(SessionLoad[CacheSession]):
 
     async def _run_from_any_host(self, work: Callable[[CacheSession], Awaitable[T]], timeout_s: float) -> T:
         return await run_from_any_host(
-            self._connector.endpoints.clients, self._connector.primary, work, timeout_s, "the cache"
+            self._connector.endpoints.client_hosts, self._connector.open_primary, work, timeout_s, "the cache"
         )

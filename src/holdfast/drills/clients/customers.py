@@ -33,11 +33,11 @@ class CustomerLoad(Load):
     """
 
     def __init__(
-        self, client: HttpRequester, pace: LoadPace, run: str, clock: Clock = time.monotonic, page: str = "/"
+        self, client: HttpRequester, pace: LoadPace, run_name: str, clock: Clock = time.monotonic, page: str = "/"
     ) -> None:
         super().__init__(pace, clock)
         self._client = client
-        self._key_prefix = f"{run}-"
+        self._key_prefix = f"{run_name}-"
         self._retry_slots = asyncio.Semaphore(MAX_CONCURRENT_RETRIES)
         self._start_page = page
         self._pages: tuple[str, ...] = PAGES
@@ -49,14 +49,14 @@ class CustomerLoad(Load):
     async def prepare(self) -> None:
         """Detect whether the application is the shop, and find its latest order number. Raises LoadError."""
         # If the application is served under a path, the domain's other pages belong to another application.
-        orders, _ = await shop.orders_page(self._client, 0, limit=1) if self._start_page == "/" else (None, "")
+        orders, _ = await shop.read_orders_page(self._client, 0, limit=1) if self._start_page == "/" else (None, "")
         self.is_shop = orders is not None
         if not self.is_shop:
             self._pages = (self._start_page,)
             return
-        existing_orders = await shop.all_orders(self._client)
+        existing_orders = await shop.read_all_orders(self._client)
         self._last_old_order = existing_orders[-1][1] if existing_orders else 0
-        if (await shop.read(self._client, STATIC_PAGE, TIMEOUT_S)).outcome is Outcome.OK:
+        if (await shop.read_page(self._client, STATIC_PAGE, TIMEOUT_S)).outcome is Outcome.OK:
             self._pages = (*PAGES, STATIC_PAGE)
 
     async def start(self, begun_s: float) -> None:
@@ -68,7 +68,7 @@ class CustomerLoad(Load):
 
     async def _read(self, number: int, intended_s: float) -> None:
         page, started_s = self._pages[number % len(self._pages)], self._clock()
-        attempt = await shop.read(self._client, page, self._pace.customers.read_timeout_s, is_shop=self.is_shop)
+        attempt = await shop.read_page(self._client, page, self._pace.customers.read_timeout_s, is_shop=self.is_shop)
         path = STATIC if page == STATIC_PAGE else READ
         request = Request(RequestKind.READ, path, intended_s, started_s, self._clock(), attempt.outcome)
         self.record(replace(request, host=attempt.host, reason=attempt.reason))
@@ -76,26 +76,26 @@ class CustomerLoad(Load):
     async def _order(self, _number: int, intended_s: float) -> None:
         """Place an order, and retry it with the same key while it is indeterminate, up to ``give_up_s``."""
         key, pace, started_s = f"{self._key_prefix}{uuid4().hex}", self._pace.customers, self._clock()
-        attempt = first_attempt = await shop.order(self._client, key, pace.write_timeout_s)
+        attempt = first_attempt = await shop.place_order(self._client, key, pace.write_timeout_s)
         tries, in_doubt = 1, attempt.outcome is Outcome.INDETERMINATE
-        while attempt.repeatable and self._clock() - started_s < pace.give_up_s:
+        while attempt.should_retry and self._clock() - started_s < pace.give_up_s:
             await asyncio.sleep(min(pace.pause_s * 2 ** (tries - 1), pace.pause_max_s))
             async with self._retry_slots:
                 if self._clock() - started_s >= pace.give_up_s:
                     break
-                attempt = await shop.order(self._client, key, pace.write_timeout_s)
+                attempt = await shop.place_order(self._client, key, pace.write_timeout_s)
             tries, in_doubt = tries + 1, in_doubt or attempt.outcome is Outcome.INDETERMINATE
         # An earlier unanswered try may have taken effect even if a later one was refused.
         outcome = Outcome.INDETERMINATE if in_doubt and attempt.outcome is Outcome.FAIL else attempt.outcome
         request = Request(
-            RequestKind.WRITE, WRITE, intended_s, started_s, self._clock(), outcome, tries, key, attempt.order
+            RequestKind.WRITE, WRITE, intended_s, started_s, self._clock(), outcome, tries, key, attempt.order_number
         )
         # Each order is a separate session, which includes its retries.
         self.record(replace(request, host=attempt.host, reason=first_attempt.reason, session=key))
 
     async def _audit(self, _number: int, _intended_s: float) -> None:
         started_s = self._clock()
-        page, _ = await shop.orders_page(self._client, self._last_old_order)
+        page, _ = await shop.read_orders_page(self._client, self._last_old_order)
         if page is not None and len(page) < shop.PAGE_SIZE:
             self._reads.append(SetRead(AUDITOR, PRIMARY, started_s, self._clock(), self._own_keys(page)))
 
@@ -127,6 +127,6 @@ class CustomerLoad(Load):
         """Read all orders placed since the start. On failure, store the reason in ``read_errors``."""
         if self.is_shop:
             try:
-                self.orders = await shop.all_orders(self._client, begin=self._last_old_order)
+                self.orders = await shop.read_all_orders(self._client, after_number=self._last_old_order)
             except LoadError as error:
                 self.read_errors = {EDGE: str(error)}

@@ -52,7 +52,7 @@ def applications(design: Design, ca: Path, site: str = "") -> tuple[Application,
     result = []
     for name, terms in sorted(terms_by_name.items()):
         domain = next(iter(requestable_names(terms.domains)), "")
-        clients = tuple(HttpClient(f"https://{address}", ca, name=domain) for address in addresses)
+        clients = tuple(HttpClient(f"https://{address}", ca, host_header=domain) for address in addresses)
         result.append(Application(name, clients[0], terms.path or "/", clients[1:]))
     return tuple(result)
 
@@ -62,8 +62,8 @@ def _entry_addresses(spec: Spec) -> tuple[str, ...]:
 
     If there is none, a cluster with sites or WireGuard is reached at its edge hosts, and any other not at all.
     """
-    if spec.entry.vip:
-        return (spec.entry.vip,)
+    if spec.edge.vip:
+        return (spec.edge.vip,)
     if not spec.sites and not spec.wireguard:
         return ()
     return tuple(spec.host(name).external_address for name in spec.hosts_of("edge"))
@@ -89,11 +89,11 @@ class Endpoints:
     - ``secret_name``: the name of the password of ``user`` in the vault.
     """
 
-    clients: tuple[str, ...]
+    client_hosts: tuple[str, ...]
     port: int
     servers: tuple[MemberEndpoint, ...]
     user: str
-    secret: str
+    secret_name: str
 
     def host_name(self, address: str) -> str:
         """Return the name of the host with this address, or the address if no server has it."""
@@ -117,11 +117,11 @@ def sql_endpoints(design: Design) -> SqlEndpoints | None:
         return None
     route, terms = routes[0].offer, servers[0].offer.terms
     return SqlEndpoints(
-        clients=tuple(binding.host.name for binding in routes),
+        client_hosts=tuple(binding.host.name for binding in routes),
         port=route.port,
         servers=tuple(map(_make_server, servers)),
         user=terms.account,
-        secret=terms.secret(terms.account),
+        secret_name=terms.secret(terms.account),
         replica_port=route.terms.replica_port,
         database=terms.account,
         dialect=terms.dialect,
@@ -136,11 +136,11 @@ def cache_endpoints(design: Design) -> Endpoints | None:
         return None
     terms = servers[0].offer.terms
     return Endpoints(
-        clients=tuple(binding.host.name for binding in routes),
+        client_hosts=tuple(binding.host.name for binding in routes),
         port=routes[0].offer.port,
         servers=tuple(map(_make_server, servers)),
         user=terms.user,
-        secret=terms.secret,
+        secret_name=terms.secret,
     )
 
 

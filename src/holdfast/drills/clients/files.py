@@ -2,7 +2,7 @@
 
 import asyncio
 
-from holdfast.drills.check.files import CHANGED, ORIGINAL, FileChange, FileHistory, Listing
+from holdfast.drills.check.files import CHANGED_TEXT, ORIGINAL_TEXT, FileChange, FileHistory, Listing
 from holdfast.drills.clients.base import DRILL_NAMESPACE, Clock, Load, LoadError, LoadPace
 from holdfast.drills.clients.endpoints import Tunnels
 from holdfast.model.quoting import shell_argv
@@ -38,7 +38,7 @@ class FileLoad(Load):
     async def prepare(self) -> None:
         """Create the files that will be shortened or deleted. Raises LoadError."""
         names = [name for name in map(_file_name, range(FILE_COUNT)) if not name.startswith("added")]
-        if await self._run(self._hosts[0], shell_argv(_CREATE, self._folder, ORIGINAL, " ".join(names))) is None:
+        if await self._run(self._hosts[0], shell_argv(_CREATE, self._folder, ORIGINAL_TEXT, " ".join(names))) is None:
             raise LoadError(f"cannot create files in {self._folder} on {self._hosts[0]}")
 
     async def start(self, begun_s: float) -> None:
@@ -62,7 +62,7 @@ class FileLoad(Load):
             return
         name = _file_name(number)
         path = f"{self._folder}/{name}"
-        content = None if name.startswith("deleted") else CHANGED
+        content = None if name.startswith("deleted") else CHANGED_TEXT
         host = self._hosts[number // 3 % len(self._hosts)]
         if await self._run(host, shell_argv(_WRITE, path, content) if content else ("rm", path)) is not None:
             self._changes.append(FileChange(name, content, self._clock()))

@@ -45,10 +45,10 @@ class Ledger(SqlLoad):
     Unless that session is terminated after a failover, the deposed leader keeps serving it.
     """
 
-    def __init__(self, connector: SqlConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic) -> None:
-        super().__init__(connector, pace, run, clock, pace.sessions_per_host)
-        self._replica_pool = self._add_pool(connector.replica, 1, 2)
-        self._long_lived_pool = self._add_pool(connector.leader, 1, 1)
+    def __init__(self, connector: SqlConnector, pace: LoadPace, run_name: str, clock: Clock = time.monotonic) -> None:
+        super().__init__(connector, pace, run_name, clock, pace.sessions_per_host)
+        self._replica_pool = self._add_pool(connector.open_replica, 1, 2)
+        self._long_lived_pool = self._add_pool(connector.open_leader, 1, 1)
         self._query_keys = partial(_read_keys, statement=connector.dialect.keys)
         self._reads: list[SetRead] = []
         self._final_by_member: dict[str, tuple[str, ...]] = {}
@@ -76,7 +76,7 @@ class Ledger(SqlLoad):
         replica_reads = partial(self._read, self._replica_pool, READ_REPLICA, REPLICA)
         self._scheduler.begin(self._pace.sql_replica_reads_per_s, replica_reads, begun_s)
         long_lived_reads = partial(self._read, self._long_lived_pool, READ_LONG_LIVED, PRIMARY)
-        self._scheduler.begin(self._pace.sql_kept_reads_per_s, long_lived_reads, begun_s)
+        self._scheduler.begin(self._pace.sql_long_lived_reads_per_s, long_lived_reads, begun_s)
 
     async def _write(self, number: int, intended_s: float) -> None:
         if (slot := self.take_slot(number)) is None:

@@ -42,7 +42,7 @@ class Loads:
         connect: Connect,
         applications: tuple[Application, ...],
         ca: Path,
-        run: str,
+        run_name: str,
         clock: Clock = time.monotonic,
         *,
         shop_only: bool = False,
@@ -60,37 +60,45 @@ class Loads:
         - ``ledgers_only``: omit the registers and the bank, whose rules do not tolerate any lost write.
         - ``changes_files``: add a client of the shared folder.
         """
-        if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run):
-            raise ValueError(f"{run!r} is not a valid run name: it becomes part of keys; use letters, digits and -")
+        if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run_name):
+            raise ValueError(
+                f"{run_name!r} is not a valid run name: it becomes part of keys; use letters, digits and -"
+            )
         pace = LoadPace(CustomerPace(reads_per_s=design.spec.drills_pages_per_s))
         self._tunnels, self._clock = Tunnels(connect), clock
         sql = None if shop_only else sql_endpoints(design)
         # With two sites the cache is not tested, because each site has its own independent cache.
         cache = None if shop_only or len(design.spec.by_site) > 1 else cache_endpoints(design)
         timeout_s = pace.connect_timeout_s
-        sql_connector = SqlConnector(sql, self._tunnels, ca, secrets[sql.secret], timeout_s) if sql else None
+        sql_connector = SqlConnector(sql, self._tunnels, ca, secrets[sql.secret_name], timeout_s) if sql else None
         cache_connector = (
-            CacheConnector(cache, self._tunnels, ca, secrets[cache.secret], timeout_s) if cache else None
+            CacheConnector(cache, self._tunnels, ca, secrets[cache.secret_name], timeout_s) if cache else None
         )
         self._http_clients = [
             client for application in applications for client in (application.client, *application.fallbacks)
         ]
         self.customers = {
             application.name if len(applications) > 1 else "": CustomerLoad(
-                FailoverHttpClient((application.client, *application.fallbacks)), pace, run, clock, application.page
+                FailoverHttpClient((application.client, *application.fallbacks)),
+                pace,
+                run_name,
+                clock,
+                application.page,
             )
             for application in applications
         }
-        self.ledger = Ledger(sql_connector, pace, run, clock) if sql_connector else None
-        self.registers = Registers(sql_connector, pace, run, clock) if sql_connector and not ledgers_only else None
-        self.bank = Bank(sql_connector, pace, run, clock) if sql_connector and not ledgers_only else None
-        self.cache = CacheLoad(cache_connector, pace, run, clock) if cache_connector else None
+        self.ledger = Ledger(sql_connector, pace, run_name, clock) if sql_connector else None
+        self.registers = (
+            Registers(sql_connector, pace, run_name, clock) if sql_connector and not ledgers_only else None
+        )
+        self.bank = Bank(sql_connector, pace, run_name, clock) if sql_connector and not ledgers_only else None
+        self.cache = CacheLoad(cache_connector, pace, run_name, clock) if cache_connector else None
         self.files = _make_file_load(design, self._tunnels, pace, clock) if changes_files else None
         self._sql_connector = sql_connector
         self.begun_s = self.ended_s = 0.0
 
     @property
-    def all(self) -> tuple[Load, ...]:
+    def active_loads(self) -> tuple[Load, ...]:
         """All active loads."""
         return tuple(load for _, load in self._named_loads)
 
@@ -109,17 +117,17 @@ class Loads:
             await create_tables(self._sql_connector, (*ledger.TABLES, *register.TABLES, *bank.TABLES))
         if self.cache:
             await self.cache.clear()
-        await asyncio.gather(*(load.prepare() for load in self.all))
+        await asyncio.gather(*(load.prepare() for load in self.active_loads))
         # Exempt the existing objects from garbage collection; scanning them would pause all clients for 50 ms.
         gc.freeze()
         self.begun_s = self._clock()
-        for load in self.all:
+        for load in self.active_loads:
             await load.start(self.begun_s)
 
     async def stop(self) -> None:
         """Stop issuing requests and wait for running ones. Re-raises unexpected exceptions of the clients."""
         self.ended_s = self._clock()
-        results = await asyncio.gather(*(load.stop() for load in self.all), return_exceptions=True)
+        results = await asyncio.gather(*(load.stop() for load in self.active_loads), return_exceptions=True)
         for error in results:
             if isinstance(error, BaseException):
                 raise error
@@ -129,7 +137,7 @@ class Loads:
 
         Call this after the cluster has recovered. Replicas are given time to replay.
         """
-        errors = await asyncio.gather(*(load.read_back() for load in self.all), return_exceptions=True)
+        errors = await asyncio.gather(*(load.read_back() for load in self.active_loads), return_exceptions=True)
         read_errors: dict[str, str] = {}
         for (application, load), error in zip(self._named_loads, errors, strict=True):
             read_errors |= {qualify_path(source, application): reason for source, reason in load.read_errors.items()}
@@ -150,7 +158,7 @@ class Loads:
 
     async def close(self) -> None:
         """End all sessions and connections; safe to call again."""
-        await asyncio.gather(*(load.close() for load in self.all), return_exceptions=True)
+        await asyncio.gather(*(load.close() for load in self.active_loads), return_exceptions=True)
         await asyncio.gather(self._tunnels.close(), *(client.close() for client in self._http_clients))
 
     @property

@@ -21,17 +21,17 @@ from holdfast.wire.sql import SqlSession
 
 READ, SET = "register read", "register set"
 NAMES = ("x", "y", "z")
-INITIAL = ("0", 0)
+INITIAL_STATE = ("0", 0)
 TABLES = (
     "CREATE TABLE register (k varchar(9) PRIMARY KEY, v text NOT NULL, ver bigint NOT NULL)",
     "INSERT INTO register VALUES ('x', '0', 0), ('y', '0', 0), ('z', '0', 0)",
 )
-GET = "SELECT v, ver FROM register WHERE k = %s"
-ALL = "SELECT k, v, ver FROM register"
+SELECT_ONE = "SELECT v, ver FROM register WHERE k = %s"
+SELECT_ALL = "SELECT k, v, ver FROM register"
 
 
 async def _read_register(session: SqlSession, key: str) -> tuple[str, int]:
-    value, version = (await session.ask(GET, (key,), timeout_s=READ_TIMEOUT_S)).rows[0]
+    value, version = (await session.ask(SELECT_ONE, (key,), timeout_s=READ_TIMEOUT_S)).rows[0]
     return str(value), int(version)
 
 
@@ -44,15 +44,15 @@ async def _compare_and_set(
 
 
 async def _read_all_registers(session: SqlSession) -> dict[str, tuple[str, int]]:
-    rows = (await session.ask(ALL, timeout_s=READ_TIMEOUT_S)).rows
+    rows = (await session.ask(SELECT_ALL, timeout_s=READ_TIMEOUT_S)).rows
     return {str(key): (str(value), int(version)) for key, value, version in rows}
 
 
 class Registers(SqlLoad):
     """The clients of the registers. Each one reads a register, and then sets it unless its value has changed."""
 
-    def __init__(self, connector: SqlConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic) -> None:
-        super().__init__(connector, pace, run, clock)
+    def __init__(self, connector: SqlConnector, pace: LoadPace, run_name: str, clock: Clock = time.monotonic) -> None:
+        super().__init__(connector, pace, run_name, clock)
         self._writes: list[RegisterWrite] = []
         self._reads: list[RegisterRead] = []
         self._final_states: dict[str, tuple[str, int]] = {}
@@ -60,7 +60,7 @@ class Registers(SqlLoad):
     @property
     def history(self) -> RegisterHistory:
         """The history that the clients recorded."""
-        initial = dict.fromkeys(NAMES, INITIAL)
+        initial = dict.fromkeys(NAMES, INITIAL_STATE)
         return RegisterHistory(tuple(self._writes), tuple(self._reads), initial, self._final_states)
 
     async def start(self, begun_s: float) -> None:
@@ -73,7 +73,7 @@ class Registers(SqlLoad):
         # Rotate keys more slowly than hosts, or each host would always use the same register.
         key = NAMES[(number // len(self._hosts)) % len(NAMES)]
         if (value := await self._read(slot, key, intended_s)) is not None:
-            slot.busy = True
+            slot.is_busy = True
             await self._set(slot, key, value)
 
     async def _read(self, slot: Slot[SqlSession], key: str, intended_s: float) -> str | None:

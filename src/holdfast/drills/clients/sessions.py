@@ -95,8 +95,8 @@ class Slot(Generic[L]):
     host: str
     session: str
     connection: L | None = None
-    busy: bool = False
-    opening: bool = False
+    is_busy: bool = False
+    is_connecting: bool = False
     write_count: int = 0
 
 
@@ -134,7 +134,7 @@ class SessionPool(Generic[L]):
         self._session_count = 0
         self.hosts = hosts
         self.slots: list[Slot[L]] = []
-        self.skipped = 0
+        self.skipped_requests = 0
         for _ in range(per_host):
             for host in hosts:
                 self._add_slot(host)
@@ -155,17 +155,17 @@ class SessionPool(Generic[L]):
     def take(self, host: str) -> Slot[L] | None:
         """Return the host's least recently used free slot, or a new one; None if a limit is reached."""
         host_slots = [slot for slot in self.slots if slot.host == host]
-        free_slots = [slot for slot in host_slots if not slot.busy]
+        free_slots = [slot for slot in host_slots if not slot.is_busy]
         slot = next((slot for slot in free_slots if slot.connection), None)
-        if slot is None and sum(slot.opening for slot in host_slots) < self._per_host:
+        if slot is None and sum(slot.is_connecting for slot in host_slots) < self._per_host:
             if free_slots:
                 slot = free_slots[0]
             elif len(host_slots) < self._max_per_host:
                 slot = self._add_slot(host)
         if slot is None:
-            self.skipped += 1
+            self.skipped_requests += 1
             return None
-        slot.busy = True
+        slot.is_busy = True
         # Move the slot to the end, so that slots are used in rotation.
         self.slots.remove(slot)
         self.slots.append(slot)
@@ -187,13 +187,13 @@ class SessionPool(Generic[L]):
             await self._drop(slot)
             raise
         finally:
-            slot.busy = False
+            slot.is_busy = False
         if result.outcome is Outcome.INDETERMINATE:
             slot.session, slot.write_count = self._new_session_name(slot.host), 0
         return result
 
     async def _open(self, slot: Slot[L]) -> L:
-        slot.opening = True
+        slot.is_connecting = True
         try:
             async with asyncio.timeout(self._timeout_s):
                 slot.connection = await self._opener(slot.host)
@@ -202,7 +202,7 @@ class SessionPool(Generic[L]):
         except TimeoutError as error:
             raise NotSentError(f"{slot.host}: no session within {self._timeout_s:g} s") from error
         finally:
-            slot.opening = False
+            slot.is_connecting = False
         return slot.connection
 
     async def _drop(self, slot: Slot[L]) -> None:
@@ -214,7 +214,7 @@ class SessionPool(Generic[L]):
     def hang_up(self) -> None:
         """Abort the connections of all busy slots."""
         for slot in self.slots:
-            if slot.busy and slot.connection:
+            if slot.is_busy and slot.connection:
                 slot.connection.hang_up()
 
     async def close(self) -> None:
@@ -258,9 +258,9 @@ class SessionLoad(Load, Generic[L]):
         return pool
 
     @property
-    def skipped(self) -> int:
+    def skipped_requests(self) -> int:
         """The number of requests for which no pool had a free session."""
-        return sum(pool.skipped for pool in self._pools)
+        return sum(pool.skipped_requests for pool in self._pools)
 
     def take_slot(self, number: int, pool: SessionPool[L] | None = None) -> Slot[L] | None:
         """Take a free slot for request ``number``, rotating through the hosts; None if none is available."""

@@ -26,17 +26,17 @@ class Attempt:
 
     outcome: Outcome
     host: str = ""
-    order: int = 0
+    order_number: int = 0
     reason: str = ""
-    sent: bool = True
+    was_sent: bool = True
 
     @property
-    def repeatable(self) -> bool:
+    def should_retry(self) -> bool:
         """Whether a customer retries: if the try is indeterminate or was never sent, but not after a 4xx."""
-        return self.outcome is Outcome.INDETERMINATE or not self.sent
+        return self.outcome is Outcome.INDETERMINATE or not self.was_sent
 
 
-async def read(client: HttpRequester, path: str, timeout_s: float, *, is_shop: bool = True) -> Attempt:
+async def read_page(client: HttpRequester, path: str, timeout_s: float, *, is_shop: bool = True) -> Attempt:
     """Read a page. Unless ``is_shop`` is true, only the status is checked, not the content."""
     try:
         answer = await client.ask("GET", path, timeout_s=timeout_s)
@@ -53,13 +53,13 @@ async def visit(client: HttpRequester, path: str, timeout_s: float) -> Attempt:
         return Attempt(Outcome.FAIL, reason=str(error))
 
 
-async def order(client: HttpRequester, key: str, timeout_s: float, product: int = 1) -> Attempt:
+async def place_order(client: HttpRequester, key: str, timeout_s: float, product: int = 1) -> Attempt:
     """Order one unit of a product. ``key`` is the idempotency key: repeating it repeats the same order."""
     headers, data = {"Idempotency-Key": key}, {"items": [{"product_id": product, "quantity": 1}]}
     try:
         return judge_order(await client.ask("POST", ORDERS_PATH, timeout_s=timeout_s, data=data, headers=headers))
     except NotSentError as error:
-        return Attempt(Outcome.FAIL, reason=str(error), sent=False)
+        return Attempt(Outcome.FAIL, reason=str(error), was_sent=False)
     except UnansweredError as error:
         return Attempt(Outcome.INDETERMINATE, reason=str(error))
 
@@ -105,7 +105,9 @@ def judge_order(answer: HttpResponse) -> Attempt:
     return Attempt(Outcome.FAIL if refused else Outcome.INDETERMINATE, host, reason=f"HTTP {answer.status}")
 
 
-async def all_orders(client: HttpRequester, timeout_s: float = 60.0, pause_s: float = 0.5, begin: int = 0) -> Orders:
+async def read_all_orders(
+    client: HttpRequester, timeout_s: float = 60.0, pause_s: float = 0.5, after_number: int = 0
+) -> Orders:
     """Return the key and number of every order whose number is above ``after_number``. Raises LoadError.
 
     Call this only after all writers have stopped, because orders may commit out of numerical order.
@@ -113,8 +115,8 @@ async def all_orders(client: HttpRequester, timeout_s: float = 60.0, pause_s: fl
     orders: list[tuple[str, int]] = []
     deadline_s = time.monotonic() + timeout_s
     while True:
-        last_number = orders[-1][1] if orders else begin
-        page, reason = await orders_page(client, last_number)
+        last_number = orders[-1][1] if orders else after_number
+        page, reason = await read_orders_page(client, last_number)
         if page == []:
             return tuple(orders)
         if page is None:
@@ -127,15 +129,15 @@ async def all_orders(client: HttpRequester, timeout_s: float = 60.0, pause_s: fl
         orders += page
 
 
-async def orders_page(
-    client: HttpRequester, after: int, limit: int = PAGE_SIZE
+async def read_orders_page(
+    client: HttpRequester, after_number: int, limit: int = PAGE_SIZE
 ) -> tuple[list[tuple[str, int]] | None, str]:
     """Read the (key, number) pairs of up to ``limit`` orders whose numbers are above ``after_number``.
 
     Returns the pairs and "" on success, or None and the reason on failure.
     """
     try:
-        answer = await client.ask("GET", f"{ORDERS_PATH}?after={after}&limit={limit}", timeout_s=10.0)
+        answer = await client.ask("GET", f"{ORDERS_PATH}?after={after_number}&limit={limit}", timeout_s=10.0)
         orders = parse_json_object(answer.body)["orders"]
         return [(str(entry["idempotency_key"]), int(entry["id"])) for entry in orders], ""
     except (NotSentError, UnansweredError) as error:

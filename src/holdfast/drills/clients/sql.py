@@ -38,15 +38,15 @@ class SqlConnector(Connector):
         """The statements that differ between engines."""
         return self.endpoints.dialect
 
-    async def leader(self, host: str) -> SqlSession:
+    async def open_leader(self, host: str) -> SqlSession:
         """Open a session from a host to the leader, through the host's router. Raises NotSentError, WireError."""
         return await self._open(host, self.endpoints.port)
 
-    async def replica(self, host: str) -> SqlSession:
+    async def open_replica(self, host: str) -> SqlSession:
         """Open a session from a host to a replica, through the host's router. Raises NotSentError, WireError."""
         return await self._open(host, self.endpoints.replica_port)
 
-    async def member(self, server: MemberEndpoint) -> SqlSession:
+    async def open_member(self, server: MemberEndpoint) -> SqlSession:
         """Open a session to one member, from its own host. Raises NotSentError, WireError."""
         return await self._open(server.host, server.port, server.address)
 
@@ -70,7 +70,7 @@ async def execute(session: SqlSession, statement: LiteralString, *values: Any, t
 async def run_on_leader(connector: SqlConnector, work: Callable[[SqlSession], Awaitable[T]], timeout_s: float) -> T:
     """Run ``work`` on the leader from any host, retrying for ``timeout_s``. Raises LoadError."""
     return await run_from_any_host(
-        connector.endpoints.clients, connector.leader, work, timeout_s, "the database's leader"
+        connector.endpoints.client_hosts, connector.open_leader, work, timeout_s, "the database's leader"
     )
 
 
@@ -137,9 +137,9 @@ async def _read_member(
     deadline_s = time.monotonic() + timeout_s
     while True:
         try:
-            session = await asyncio.wait_for(connector.member(server), connector.timeout_s)
+            session = await asyncio.wait_for(connector.open_member(server), connector.timeout_s)
             try:
-                replayed = await session.ask(connector.dialect.replayed, (position,), timeout_s=READ_TIMEOUT_S)
+                replayed = await session.ask(connector.dialect.has_replayed, (position,), timeout_s=READ_TIMEOUT_S)
                 if replayed.rows[0][0]:
                     return Result(Outcome.OK, await read(session))
                 reason = f"it has not replayed {position} yet"
@@ -159,13 +159,13 @@ class SqlLoad(SessionLoad[SqlSession]):
         self,
         connector: SqlConnector,
         pace: LoadPace,
-        run: str,
+        run_name: str,
         clock: Clock = time.monotonic,
         sessions_per_host: int = 1,
     ) -> None:
-        super().__init__(connector.endpoints.clients, connector.leader, sessions_per_host, pace, clock)
+        super().__init__(connector.endpoints.client_hosts, connector.open_leader, sessions_per_host, pace, clock)
         self._connector = connector
-        self._run_name = run
+        self._run_name = run_name
 
 
 def classify_read_result(result: Result[T]) -> Result[T]:

@@ -27,7 +27,7 @@ def faults_of(design: Design) -> tuple[Fault, ...]:
     engine_faults = (
         _adapt_to_layer(fault, component.name, name, design)
         for name, component in design.components.items()
-        for fault in component.drills.faults(tuple(design.contexts[member] for member in design.of(name)))
+        for fault in component.drills.faults(tuple(design.contexts[member] for member in design.members_of(name)))
     )
     faults = tuple(sorted((*generic_faults(design), *engine_faults), key=lambda fault: fault.name))
     names = [fault.name for fault in faults]

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable
 from holdfast.components.injections import hang_unit, keep_down, kill_unit, on_each_host, restart_unit
 from holdfast.design.design import Design
 from holdfast.drills.faults.machines import machine_faults
-from holdfast.drills.faults.partitions import partial_faults
+from holdfast.drills.faults.partitions import partial_partition_faults
 from holdfast.drills.faults.targets import members_offering, qualify_target
 from holdfast.model.fault import Fault, Injection
 from holdfast.model.member import Member
@@ -28,7 +28,7 @@ _CACHE_PROMISE = (
 
 def generic_faults(design: Design) -> tuple[Fault, ...]:
     """Return the faults of every member's units and of every machine."""
-    return (*_member_faults(design), *machine_faults(), *partial_faults(design))
+    return (*_member_faults(design), *machine_faults(), *partial_partition_faults(design))
 
 
 def _member_faults(design: Design) -> Iterable[Fault]:
@@ -50,7 +50,7 @@ def _service_units(design: Design, component: str) -> dict[str, frozenset[str]]:
     hosts_by_unit: dict[str, frozenset[str]] = {}
     # Start with the member that has the most parts, so that the main unit comes first. A member that only votes in
     # elections may lack that unit.
-    for member in sorted(design.of(component), key=lambda candidate: -len(design.parts[candidate])):
+    for member in sorted(design.members_of(component), key=lambda candidate: -len(design.parts[candidate])):
         for part in design.parts[member]:
             if isinstance(part, Unit) and part.running and _has_processes(design, member, part.name):
                 hosts_by_unit[part.name] = hosts_by_unit.get(part.name, frozenset()) | {member.host}

@@ -37,13 +37,13 @@ class Injector:
         self._active: dict[tuple[str, str], Injection] = {}
 
     @property
-    def active(self) -> tuple[tuple[str, str], ...]:
+    def active_injections(self) -> tuple[tuple[str, str], ...]:
         """The machine and id of every injection that may be active."""
         return tuple(self._active)
 
-    async def open(self, places: Iterable[str]) -> None:
+    async def open(self, machines: Iterable[str]) -> None:
         """Connect to the machines concurrently, so that injections start without delay. Raises WireError."""
-        await asyncio.gather(*(self._open(machine) for machine in places))
+        await asyncio.gather(*(self._open(machine) for machine in machines))
 
     async def inject(self, injection: Injection, id: str, undo_after_s: float) -> float:
         """Start the undo timer, then inject a fault; return how many seconds its commands took on the machine.
@@ -52,7 +52,7 @@ class Injector:
         the drill was killed. Raises InjectionError; the fault may be active even then, so the caller must heal it.
         """
         if not injection.is_one_off:
-            self._active[injection.place, id] = injection
+            self._active[injection.host, id] = injection
         request = {
             "do": "inject",
             "id": id,
@@ -61,11 +61,9 @@ class Injector:
         }
         commands = {"inject": _as_lists(injection.inject), "heal": _as_lists(injection.heal)}
         try:
-            answer = await self._ask(injection.place, request | commands)
+            answer = await self._ask(injection.host, request | commands)
         except HelperError as error:
-            raise InjectionError(
-                f"{_format_machine(injection.place)}: {id} could not be injected: {error}"
-            ) from error
+            raise InjectionError(f"{_format_machine(injection.host)}: {id} could not be injected: {error}") from error
         except WireError as error:
             raise InjectionError(f"{id}: cannot tell whether it was injected: {error}") from error
         return float(answer["took_s"])
@@ -73,7 +71,7 @@ class Injector:
     async def evidence(self, injection: Injection) -> tuple[str, ...]:
         """Return the sentences that prove an injection is in effect; empty if any piece of evidence is missing."""
         sentences = await asyncio.gather(
-            *(self._check_evidence(injection.place, check) for check in injection.evidence)
+            *(self._check_evidence(injection.host, check) for check in injection.evidence)
         )
         return tuple(sentences) if all(sentences) else ()
 
@@ -100,14 +98,14 @@ class Injector:
         begun_s = self._clock()
         while True:
             try:
-                answer = await self._ask(injection.place, request)
+                answer = await self._ask(injection.host, request)
                 break
             except (WireError, HelperError) as error:
                 if (waited_s := self._clock() - begun_s) > self._timeout_s:
-                    message = f"{_format_machine(injection.place)}: {id} not undone after {waited_s:.0f} s: {error}"
+                    message = f"{_format_machine(injection.host)}: {id} not undone after {waited_s:.0f} s: {error}"
                     raise InjectionError(message) from error
             await asyncio.sleep(RETRY_S)
-        self._active.pop((injection.place, id), None)
+        self._active.pop((injection.host, id), None)
         return bool(answer["by_switch"])
 
     async def heal_all(self) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from holdfast.components.injections import drop_packets, dropped_packets_evidence, run_transient_unit
-from holdfast.host.disks import MIB, ROOM_MIB
+from holdfast.host.disks import MIB, START_FREE_MIB
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python_argv, shell_argv
@@ -12,7 +12,7 @@ from holdfast.model.quoting import python_argv, shell_argv
 _SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
 _SLOWDOWN_PROMISE = "clients notice nothing but slowness, and no role changes"
 # For comparison, a lab machine writes to its disk 8 to 13 times a second at rest, and 70 to 80 times in a drill.
-ROTATING_WRITES_PER_S, FAILING_WRITES_PER_S = 100, 20
+HARD_DISK_WRITES_PER_S, FAILING_DISK_WRITES_PER_S = 100, 20
 _HOG_UNIT = "holdfast-drill-cpu.service"
 _HOG = """
 import os
@@ -36,7 +36,7 @@ with open(sys.argv[1], "wb", buffering=0) as file:
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
 # A disk counts as full with up to this much free space. Services that crash on a full disk free their temporary
 # files, but no database starts with so little space.
-_FULL_BYTES = ROOM_MIB * MIB
+_FULL_BYTES = START_FREE_MIB * MIB
 # This program allocates space in ever smaller steps, up to the last block available to root.
 _FILL = """
 import os, sys
@@ -218,7 +218,7 @@ def _packet_loss_fault(percent: int) -> Fault:
         f"lose {percent} % of all frames to and from {{hosts}}",
         f"{percent} % of the frames to and from {{hosts}} are lost",
         "loss",
-        lambda hypervisor, targets: (hypervisor.lose(targets.hosts, percent),),
+        lambda hypervisor, targets: (hypervisor.drop_frames(targets.hosts, percent),),
         promise=_SLOWDOWN_PROMISE if percent < 10 else _SERVICE_PROMISE,
     )
 
@@ -242,7 +242,7 @@ def _dns_fault() -> Fault:
     def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         injections = (drop_packets(host, "inside_dns", (), rules) for host in targets.hosts)
         return tuple(
-            Injection(injection.place, injection.inject, injection.heal, (evidence,)) for injection in injections
+            Injection(injection.host, injection.inject, injection.heal, (evidence,)) for injection in injections
         )
 
     promise = "nothing changes: no engine needs a name server to find its peers"
@@ -280,8 +280,8 @@ def _resource_faults() -> tuple[Fault, ...]:
             hold_s=35.0,
             needs=("full_disk",),
         ),
-        _slow_disk_fault("machine-slow-disk", ROTATING_WRITES_PER_S, _SLOWDOWN_PROMISE),
-        _slow_disk_fault("machine-failing-disk", FAILING_WRITES_PER_S, _SERVICE_PROMISE),
+        _slow_disk_fault("machine-slow-disk", HARD_DISK_WRITES_PER_S, _SLOWDOWN_PROMISE),
+        _slow_disk_fault("machine-failing-disk", FAILING_DISK_WRITES_PER_S, _SERVICE_PROMISE),
         _hypervisor_fault(
             "machine-disk-hang",
             "let every write to the disk of {hosts} hang",
@@ -346,11 +346,11 @@ def read_cpu_time(output: Output) -> str:
 
 def _fill_disk(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
     inject = python_argv(_FILL, _FILL_PATH)
-    evidence = Evidence(("df", "--block-size=1", "--output=avail", _FILL_PATH), read_space)
+    evidence = Evidence(("df", "--block-size=1", "--output=avail", _FILL_PATH), read_free_space)
     return tuple(Injection(host, (inject,), (("rm", "--force", _FILL_PATH),), (evidence,)) for host in targets.hosts)
 
 
-def read_space(output: Output) -> str:
+def read_free_space(output: Output) -> str:
     """Return evidence of a full disk from the output of ``df``; "" if too much space is free."""
     if output.exit_code:
         return ""

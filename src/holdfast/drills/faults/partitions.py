@@ -20,7 +20,7 @@ _SERVICE_PROMISE = "clients are served within the promised time, and nothing ack
 _Rules = Callable[[str, str], tuple[tuple[str, ...], tuple[str, ...]]]
 
 
-def partial_faults(design: Design) -> tuple[Fault, ...]:
+def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
     """Return the partial partitions that a design's layers allow."""
     dcs_ports, sql_ports = ports_of(design, "dcs"), _client_ports(design, "sql")
     ssh_port = design.spec.ssh.port

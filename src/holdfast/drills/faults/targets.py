@@ -75,7 +75,7 @@ def is_target_possible(target: str, design: Design) -> bool:
 
 def _has_layer_for(target: str, design: Design) -> bool:
     if target.startswith("vip_"):
-        return bool(design.spec.entry.vip)
+        return bool(design.spec.edge.vip)
     component, _, role = target.rpartition(":")
     kind = _KINDS.get(role, "")
     return not kind or bool(_members(design, kind, component))
@@ -236,7 +236,7 @@ def _cache_shard(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tu
 def _vip_holder(context: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
     """The host that holds the floating address."""
     holders = _holders(context)
-    if not context.design.spec.entry.vip:
+    if not context.design.spec.edge.vip:
         raise TargetError("this cluster has no floating address")
     if len(holders) != 1:
         subject = f"{' and '.join(holders)} hold" if holders else "no host holds"

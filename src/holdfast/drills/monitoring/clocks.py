@@ -61,9 +61,9 @@ class MachineClock:
         return max((abs(after - before) for before, after in pairwise(offsets)), default=0.0)
 
 
-def build_clock(ticks: Iterable[ClockReading]) -> MachineClock | None:
+def build_clock(all_readings: Iterable[ClockReading]) -> MachineClock | None:
     """Build a clock from the sufficiently precise readings. Returns None if there are no readings."""
-    readings = sorted(ticks, key=lambda reading: reading.drill_s)
+    readings = sorted(all_readings, key=lambda reading: reading.drill_s)
     if not readings:
         return None
     limit_s = MAX_ERROR_FACTOR * min(reading.error_s for reading in readings) + ERROR_MARGIN_S

@@ -34,7 +34,7 @@ class StreamLog:
     machine's clock. ``ended_s`` is when the stream ended on the drill's clock, or 0 while it is open.
     """
 
-    place: str
+    machine: str
     mac: str = ""
     clock_readings: list[ClockReading] = field(default_factory=list)
     watch_events: list[Data] = field(default_factory=list)
@@ -55,13 +55,13 @@ class HostMonitor:
 
     def __init__(
         self,
-        place: str,
+        machine: str,
         connect: Connect,
         request: Data,
         clock: Callable[[], float],
         on_event: Callable[[str, Data], None],
     ) -> None:
-        self.machine = place
+        self.machine = machine
         self.wire: Wire | None = None
         self.logs: list[StreamLog] = []
         self.error = ""

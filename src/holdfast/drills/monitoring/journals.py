@@ -12,7 +12,7 @@ from holdfast.drills.monitoring.clocks import MachineClock
 from holdfast.drills.record import Moment
 from holdfast.model.fault import Milestone
 from holdfast.model.member import Member
-from holdfast.model.parts import Unit, value
+from holdfast.model.parts import Unit, value_mark
 from holdfast.runner.fleet import probes_of
 from holdfast.wire.base import Wire
 
@@ -45,7 +45,7 @@ def journal_units(design: Design, member: Member) -> tuple[str, ...]:
 
 def component_milestones(design: Design, component: str) -> tuple[Milestone, ...]:
     """Return a component's milestones. Their unit defaults to the first running unit of its members."""
-    parts = (part for member in design.of(component) for part in design.parts[member])
+    parts = (part for member in design.members_of(component) for part in design.parts[member])
     main_unit = next((part.name for part in parts if isinstance(part, Unit) and part.running), "")
     return tuple(
         replace(milestone, unit=milestone.unit or main_unit)
@@ -164,5 +164,5 @@ def mask_secrets(text: str, secret_names: Mapping[str, str]) -> str:
     for secret, name in sorted(secret_names.items(), key=lambda item: -len(item[0])):
         for line in secret.splitlines():
             if len(line) >= MIN_SECRET_LINE_LENGTH:
-                text = text.replace(line, value(name))
+                text = text.replace(line, value_mark(name))
     return text

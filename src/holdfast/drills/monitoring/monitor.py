@@ -147,20 +147,22 @@ class Monitor:
         spec = self._design.spec
         return {
             "period_s": self._period_s,
-            "address": (spec.at(spec.host(machine_name).site) if machine_name else spec).entry.vip or "",
+            "address": (spec.at(spec.host(machine_name).site) if machine_name else spec).edge.vip or "",
             # A provider's router may answer ARP for the address, and would count as a second holder.
-            "routed": spec.entry.moved_by_provider,
+            "routed": spec.edge.moved_by_provider,
             "watches": [
                 {"key": key, "argv": list(watch.argv), "question": watch.question} for key, watch in watches.items()
             ],
-            "probes": probes_to_run(self._design, self._design.on(machine_name))
+            "probes": probes_to_run(self._design, self._design.members_on(machine_name))
             if machine_name in self._watches
             else [],
         }
 
     def _handle_event(self, machine_name: str, event: Data) -> None:
         if event["event"] == "probed":
-            self._readings[machine_name] = readings_of(self._design, self._design.on(machine_name), event["outputs"])
+            self._readings[machine_name] = readings_of(
+                self._design, self._design.members_on(machine_name), event["outputs"]
+            )
             self._answered_rounds[machine_name] = int(event["n"])
 
     async def _wait_until_ready(self, machine: HostMonitor) -> None:
@@ -202,8 +204,8 @@ class Monitor:
         if self._is_pending(host):
             # The host still sends events, so it is not down.
             timed_out = Reading(State.UNKNOWN, reason="its probes timed out", timed_out=True)
-            return dict.fromkeys(self._design.on(host), timed_out)
-        return unreachable_readings(self._design.on(host), self._machines[host].error or "no answer")
+            return dict.fromkeys(self._design.members_on(host), timed_out)
+        return unreachable_readings(self._design.members_on(host), self._machines[host].error or "no answer")
 
     async def _read_journals(self) -> dict[str, tuple[JournalEntry, ...]]:
         """Return the journals of all hosts that answer."""
@@ -223,7 +225,7 @@ class Monitor:
         if machine.wire is None or clock is None or machine.silent_s > SILENT_S:
             raise WireError(f"{host} does not answer")
         units = dict.fromkeys(
-            unit for member in self._design.on(host) for unit in journals.journal_units(self._design, member)
+            unit for member in self._design.members_on(host) for unit in journals.journal_units(self._design, member)
         )
         journal_read = journals.read_journal(machine.wire, host, units, clock, self._begun_s)
         return await asyncio.wait_for(journal_read, journals.TIMEOUT_S)
@@ -307,11 +309,11 @@ class Monitor:
 
 def address_roles(spec: Spec) -> tuple[Role, ...]:
     """Return the role of holding the floating address, if there is one."""
-    edge_counts = [len(site_spec.hosts_of("edge")) for site_spec in spec.by_site if site_spec.entry.vip]
+    edge_counts = [len(site_spec.hosts_of("edge")) for site_spec in spec.by_site if site_spec.edge.vip]
     if not edge_counts:
         return ()
     activity = f"holds the {ADDRESS_ROLE}"
-    if spec.entry.moved_by_provider:
+    if spec.edge.moved_by_provider:
         # Each host reports only on itself. With two sites these reports are not compared, because each site has its
         # own holder. Two holders are never a violation, because the provider routes the address to only one host.
         return (Role(ADDRESS_ROLE, activity, self_reported=not spec.sites, grace_s=inf),)
@@ -324,7 +326,7 @@ def _watches_on(design: Design, host: str) -> dict[str, Watch]:
     """Return the watches of a host's members, by key."""
     return {
         f"{member.name}/{watch.role}": _scope_to_site(watch, design.contexts[member])
-        for member in design.on(host)
+        for member in design.members_on(host)
         for watch in design.components[member.component].drills.watches(design.contexts[member])
     }
 

@@ -20,24 +20,24 @@ class SampleContext:
 
     watches: Mapping[str, Watch]
     address_role: str
-    macs: Mapping[str, str]
+    machines_by_mac: Mapping[str, str]
 
 
-def extract_samples(log: StreamLog, place: str, context: SampleContext) -> tuple[Sample, ...]:
+def extract_samples(log: StreamLog, machine: str, context: SampleContext) -> tuple[Sample, ...]:
     """Return a stream's answers as samples on the drill's clock, or no samples if its clocks were never read."""
     clock = log.clock
     if clock is None:
         return ()
     samples: list[Sample] = []
     for event in log.watch_events:
-        samples += (_watch_sample(place, context.watches[key], answer, clock) for key, *answer in event["answers"])
+        samples += (_watch_sample(machine, context.watches[key], answer, clock) for key, *answer in event["answers"])
         if event["arp"]:
             asked_s, answered_s, macs = event["arp"]
-            holders = tuple(context.macs.get(mac, mac) for mac in macs)
+            holders = tuple(context.machines_by_mac.get(mac, mac) for mac in macs)
             samples.append(
                 Sample(
                     context.address_role,
-                    place,
+                    machine,
                     holders,
                     clock.from_monotonic(asked_s),
                     clock.from_monotonic(answered_s),
@@ -45,11 +45,11 @@ def extract_samples(log: StreamLog, place: str, context: SampleContext) -> tuple
             )
         elif event["holds"]:
             asked_s, answered_s, is_holder = event["holds"]
-            holders = (place,) if is_holder else ()
+            holders = (machine,) if is_holder else ()
             samples.append(
                 Sample(
                     context.address_role,
-                    place,
+                    machine,
                     holders,
                     clock.from_monotonic(asked_s),
                     clock.from_monotonic(answered_s),
@@ -63,14 +63,14 @@ def _watch_sample(machine: str, watch: Watch, answer: Sequence[float | str], clo
     role_state = watch.read(text)
     # An unreadable answer gets no role, so the caller discards it.
     role = watch.role if role_state else ""
-    holders = (machine,) if role_state and role_state.here else ()
+    holders = (machine,) if role_state and role_state.has_role else ()
     return Sample(
         role,
         machine,
         holders,
         clock.from_monotonic(asked_s),
         clock.from_monotonic(answered_s),
-        role_state.mark if role_state else "",
+        role_state.tenure if role_state else "",
     )
 
 

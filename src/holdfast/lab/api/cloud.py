@@ -12,7 +12,7 @@ from holdfast.lab.topology import addresses_of
 
 # These values are assumptions; they were not measured at any provider.
 LATENCY_S = 0.2
-MOVE_S = 3.0
+MOVE_DURATION_S = 3.0
 REFUSE_EVERY = 3
 # The part of the hourly quota that other programs have left. It refills by one request a second, as at Hetzner.
 REQUEST_QUOTA = 60
@@ -67,7 +67,7 @@ class Move:
     @property
     def ends_s(self) -> float:
         """The time at which the move completes."""
-        return self.began_s + MOVE_S
+        return self.began_s + MOVE_DURATION_S
 
 
 class Cloud:
@@ -85,7 +85,7 @@ class Cloud:
         self._quota_left, self._refilled_s = float(REQUEST_QUOTA), clock()
 
     @property
-    def remaining(self) -> int:
+    def remaining_requests(self) -> int:
         """The number of requests left in the quota."""
         return int(self._quota_left)
 

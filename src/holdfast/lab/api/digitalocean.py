@@ -6,7 +6,7 @@ from typing import Any
 from holdfast.lab.api.cloud import Cloud, Move, Refusal, Request, Response, format_timestamp, resource_id
 from holdfast.lab.topology import anchor_address
 
-PER_HOUR = 5000
+REQUESTS_PER_HOUR = 5000
 REGION = {"name": "Frankfurt 1", "slug": "fra1", "available": True}
 ERRORS = {
     Refusal.UNAUTHORIZED: (401, "unauthorized", "Unable to authenticate you."),
@@ -27,7 +27,7 @@ def handle_request(cloud: Cloud, request: Request) -> Response:
         status, code, message = ERRORS[response]
         response = Response(status, {"id": code, "message": message})
     # DigitalOcean's "reset" header is the time at which the oldest request stops counting against the quota.
-    rate_limit = {"limit": PER_HOUR, "remaining": cloud.remaining, "reset": int(cloud.clock()) + 1}
+    rate_limit = {"limit": REQUESTS_PER_HOUR, "remaining": cloud.remaining_requests, "reset": int(cloud.clock()) + 1}
     return Response(
         response.status, response.body, {f"ratelimit-{name}": str(value) for name, value in rate_limit.items()}
     )

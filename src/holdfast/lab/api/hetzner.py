@@ -4,14 +4,14 @@ from typing import Any
 
 from holdfast.lab.api.cloud import Cloud, Move, Refusal, Request, Response, format_timestamp, resource_id
 
-PER_HOUR = 3600
+REQUESTS_PER_HOUR = 3600
 LOCATION = {"id": 1, "name": "fsn1", "network_zone": "eu-central"}
 ERRORS = {
     Refusal.UNAUTHORIZED: (401, "unauthorized", "unable to authenticate"),
     Refusal.NOT_FOUND: (404, "not_found", "resource not found"),
     Refusal.INVALID: (422, "invalid_input", "invalid input in field 'server'"),
     Refusal.LOCKED: (423, "locked", "there is already an action running for this resource"),
-    Refusal.LIMITED: (429, "rate_limit_exceeded", f"limit of {PER_HOUR} requests per hour reached"),
+    Refusal.LIMITED: (429, "rate_limit_exceeded", f"limit of {REQUESTS_PER_HOUR} requests per hour reached"),
     Refusal.UNAVAILABLE: (503, "unavailable", "service is currently unavailable, please retry"),
 }
 
@@ -26,9 +26,9 @@ def handle_request(cloud: Cloud, request: Request) -> Response:
         response = Response(status, {"error": {"code": code, "message": message, "details": None}})
     # Hetzner's "Reset" header is the time at which the whole quota is restored, not just the next request.
     rate_limit = {
-        "Limit": PER_HOUR,
-        "Remaining": cloud.remaining,
-        "Reset": int(cloud.clock()) + PER_HOUR - cloud.remaining,
+        "Limit": REQUESTS_PER_HOUR,
+        "Remaining": cloud.remaining_requests,
+        "Reset": int(cloud.clock()) + REQUESTS_PER_HOUR - cloud.remaining_requests,
     }
     return Response(
         response.status, response.body, {f"RateLimit-{name}": str(value) for name, value in rate_limit.items()}

@@ -22,7 +22,7 @@ from holdfast.lab.computer import LABS, run
 from holdfast.lab.plan import LabPlan, Topology, parse_plan
 from holdfast.lab.topology import METADATA_ADDRESS
 
-PLAN, LOG = "plan.json", "api.log"
+PLAN_FILE, LOG_FILE = "plan.json", "api.log"
 MOVED = "moved"
 JSON = "application/json"
 POLL_S = 0.05
@@ -50,7 +50,7 @@ class Event:
 
 def read_events(lab: str) -> list[Event]:
     """Return the requests and moves in a lab's API log."""
-    log = LABS / lab / LOG
+    log = LABS / lab / LOG_FILE
     return [Event(**json.loads(line)) for line in log.read_text().splitlines()] if log.exists() else []
 
 
@@ -90,14 +90,14 @@ class ApiServer(ThreadingMixIn, TCPServer):
             self._cloud.finish_moves()
 
     def _read_plan(self) -> LabPlan:
-        return parse_plan((self._lab_dir / PLAN).read_text())
+        return parse_plan((self._lab_dir / PLAN_FILE).read_text())
 
     def _reroute(self, move: Move) -> None:
         run(*provider_rules.floating_move_command(self._cloud.plan, move.address, move.machine))
         self._log_event(Event(time.monotonic(), move.machine.name, move.address, MOVED))
 
     def _log_event(self, event: Event) -> None:
-        with (self._lab_dir / LOG).open("a") as log:
+        with (self._lab_dir / LOG_FILE).open("a") as log:
             print(json.dumps(asdict(event)), file=log)
 
 

@@ -24,7 +24,7 @@ from holdfast.runner.onhost.users import gid, is_uid_free, lacks_group, uid
 # An engine may start a temporary server to check its files.
 VERIFY_TIMEOUT_S = 120
 # Backups of the files that Holdfast replaced, each under its original path.
-FORMER = Path("/var/lib/holdfast/former")
+FORMER_FILES_DIR = Path("/var/lib/holdfast/former")
 EFFECT_RANKS = {"none": 0, "reload": 1, "restart": 2}
 UNIT_FILES = "/etc/systemd/system/"
 KINDS = ("file", "package", "user", "directory", "certificate", "once", "link", "unit", "step")
@@ -41,7 +41,7 @@ def answer(request: Data) -> Data:
     for name in ("vault", "design", "version"):
         ledger[name] = request.get(name, ledger[name])
     write_ledger(ledger)
-    remove(ledger, request["remove"], request["stop"])
+    remove_obsolete(ledger, request["remove"], request["stop"])
     # The ledger's ``owed`` holds the reloads and restarts that are still to be done, by unit.
     ledger["owed"] |= {unit: "restart" for entry in request["members"] for unit in entry.get("restart", ())}
     members = [(entry["name"], group_by_kind(entry["parts"])) for entry in request["members"]]
@@ -52,7 +52,7 @@ def answer(request: Data) -> Data:
     for member, parts_by_kind in members:
         apply_member(ledger, member, parts_by_kind)
     # systemctl and useradd do not flush their links and renames to disk.
-    files.flush(*files.SYSTEM)
+    files.flush(*files.SYSTEM_FOLDERS)
     return {}
 
 
@@ -79,7 +79,9 @@ def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data
     write_files(ledger, member, regular_files)
     try:
         needs_restart = any(ledger["owed"].get(part["name"]) == "restart" for part in parts_by_kind["unit"])
-        verify(parts_by_kind["unit"] if regular_files or parts_by_kind["link"] or needs_restart else [])
+        verify_configurations(
+            parts_by_kind["unit"] if regular_files or parts_by_kind["link"] or needs_restart else []
+        )
         for part in parts_by_kind["once"]:
             mark_once(part)
     except HostError:
@@ -125,8 +127,8 @@ def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
 def back_up_former_file(path: Path) -> None:
     """Back up a file that Holdfast did not write, with its owner and mode, before Holdfast replaces it."""
     if files.is_file(path):
-        files.make_folder(FORMER, 0o700, os.geteuid(), os.getegid())
-        files.copy(path, FORMER / path.relative_to("/"))
+        files.make_folder(FORMER_FILES_DIR, 0o700, os.geteuid(), os.getegid())
+        files.copy(path, FORMER_FILES_DIR / path.relative_to("/"))
 
 
 def add_user(part: Data) -> None:
@@ -158,7 +160,7 @@ def make_link(ledger: Ledger, member: str, part: Data) -> None:
     emit_event(event="done", key=part["key"])
 
 
-def verify(units: list[Data]) -> None:
+def verify_configurations(units: list[Data]) -> None:
     """Have each engine check its new files. Raises HostError with the engine's error message."""
     for part in units:
         if part["verify"] and (result := run(part["verify"], VERIFY_TIMEOUT_S)).exit_code:
@@ -171,26 +173,26 @@ def snapshot(path: Path) -> tuple[bytes, os.stat_result] | None:
     """Return the content and the stat result of a file; None if there is no such file."""
     if not files.is_file(path):
         return None
-    with files.reading(path) as file:
+    with files.open_for_reading(path) as file:
         return file.read(), os.fstat(file.fileno())
 
 
-def restore_snapshot(path: Path, before: tuple[bytes, os.stat_result] | None) -> None:
+def restore_snapshot(path: Path, file_snapshot: tuple[bytes, os.stat_result] | None) -> None:
     """Restore a file from its `snapshot`, or remove it if it did not exist."""
-    if before is None:
+    if file_snapshot is None:
         files.remove(path)
     else:
-        data, status = before
+        data, status = file_snapshot
         files.replace(path, data, stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid)
 
 
-def apply_units(ledger: Ledger, member: str, units: list[Data], changed: list[str]) -> None:
+def apply_units(ledger: Ledger, member: str, units: list[Data], changed_paths: list[str]) -> None:
     """Start, reload, restart or stop units as the design and the ledger demand.
 
-    ``changed`` lists the paths of the files that were just written.
+    ``changed_paths`` lists the paths of the files that were just written.
     """
     names = [part["name"] for part in units]
-    reload_systemd_if_needed(names, changed)
+    reload_systemd_if_needed(names, changed_paths)
     # First reload or restart the system's own units. Units of other members are skipped: they wait for their new
     # files.
     for name in [name for name in ledger["owed"] if name not in names and name not in ledger["units"]]:
@@ -209,13 +211,13 @@ def apply_units(ledger: Ledger, member: str, units: list[Data], changed: list[st
         emit_event(event="done", key=part["key"])
 
 
-def reload_systemd_if_needed(names: list[str], changed: list[str]) -> None:
+def reload_systemd_if_needed(names: list[str], changed_paths: list[str]) -> None:
     """Run ``systemctl daemon-reload`` only if needed, including when an interrupted apply left it undone.
 
     A reload takes a third of a second, or more on a busy server, so it is worth avoiding.
     """
     stale = any(state.get("NeedDaemonReload") == "yes" for state in unit_states(names).values())
-    if stale or any(path.startswith(UNIT_FILES) for path in changed):
+    if stale or any(path.startswith(UNIT_FILES) for path in changed_paths):
         run_checked(["systemctl", "daemon-reload"])
 
 
@@ -257,7 +259,7 @@ def run_step(part: Data) -> bool:
         result = run(part["argv"], part["timeout_s"])
         # Flush now: the step's check may test only that a file exists, and a file's name reaches the disk before its
         # data.
-        files.flush(*files.SYSTEM)
+        files.flush(*files.SYSTEM_FOLDERS)
         if result.exit_code not in (0, os.EX_TEMPFAIL):
             raise HostError(result.failure)
         if output := result.stdout.strip():
@@ -279,7 +281,7 @@ def mark_once(part: Data) -> None:
     emit_event(event="done", key=part["key"])
 
 
-def remove(ledger: Ledger, paths: list[str], units: list[str]) -> None:
+def remove_obsolete(ledger: Ledger, paths: list[str], units: list[str]) -> None:
     """Stop obsolete units, and remove obsolete files unless they have changed since Holdfast wrote them."""
     for name in units:
         run(["systemctl", "disable", "--now", "--quiet", "--", name], 90)
@@ -294,6 +296,6 @@ def remove(ledger: Ledger, paths: list[str], units: list[str]) -> None:
             ledger["files"].pop(path, None)
             emit_event(event="done", key=f"file:{path}")
     if paths or units:
-        files.flush(*files.SYSTEM)
+        files.flush(*files.SYSTEM_FOLDERS)
         write_ledger(ledger)
         run(["systemctl", "daemon-reload"])

@@ -25,11 +25,13 @@ def find_alterations(inspection: Inspection, installed: set[str]) -> Alterations
         overrides=tuple(find_overrides(inspection.units, Path("/etc/systemd"))),
         environment=find_redirecting_variables(assignments),
         limits=tuple(find_low_limits(ask(["systemctl", "show"]).stdout)),
-        damaged=find_damaged_files(ask(["dpkg", "--verify", *packages]).stdout) if packages else (),
-        shadowing=tuple(find_shadowing_files(Path("/usr"))),
-        preloaded=tuple(re.findall(r"^/\S+", read_text_or_empty("/etc/ld.so.preload"), re.MULTILINE)),
-        disowned=tuple(filter(has_wrong_owner, inspection.data)),
-        pinned=tuple(re.findall(r"^\S+", ask(["ip", "-4", "neighbour", "show", "nud", "permanent"]).stdout, re.M)),
+        damaged_files=find_damaged_files(ask(["dpkg", "--verify", *packages]).stdout) if packages else (),
+        shadowing_files=tuple(find_shadowing_files(Path("/usr"))),
+        preloaded_libraries=tuple(re.findall(r"^/\S+", read_text_or_empty("/etc/ld.so.preload"), re.MULTILINE)),
+        misowned_folders=tuple(filter(has_wrong_owner, inspection.data_folders)),
+        static_arp_addresses=tuple(
+            re.findall(r"^\S+", ask(["ip", "-4", "neighbour", "show", "nud", "permanent"]).stdout, re.M)
+        ),
     )
 
 

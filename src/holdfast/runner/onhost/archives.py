@@ -13,19 +13,22 @@ from types import MappingProxyType
 from typing import IO
 
 from holdfast.host.errors import HostError
-from holdfast.host.files import opened
+from holdfast.host.files import open_path
 
 # The UID of the user nobody, who owns all untrusted files. Holdfast follows only links that belong to root.
 NOBODY = 65534
 # Maps archives to directories where they are already unpacked, so that their files can be hard-linked.
-Unpacked = Mapping[tarfile.TarFile, Path]
-NONE_UNPACKED: Unpacked = MappingProxyType({})
+UnpackedDirs = Mapping[tarfile.TarFile, Path]
+NONE_UNPACKED: UnpackedDirs = MappingProxyType({})
 
 
 @contextmanager
 def receive_stdin(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
     """Copy standard input to an anonymous file in a folder, and yield the file. Raises HostError for a wrong size."""
-    with opened(folder, make=True) as folder_fd, tempfile.TemporaryFile(dir=f"/proc/self/fd/{folder_fd}") as file:
+    with (
+        open_path(folder, create_folders=True) as folder_fd,
+        tempfile.TemporaryFile(dir=f"/proc/self/fd/{folder_fd}") as file,
+    ):
         shutil.copyfileobj(sys.stdin.buffer, file)
         if file.tell() != size_bytes:
             raise HostError(f"only {file.tell()} of {size_bytes} bytes arrived")
@@ -34,15 +37,21 @@ def receive_stdin(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
 
 
 def extract(
-    archive: tarfile.TarFile, folder: Path, *more_archives: tarfile.TarFile, unpacked: Unpacked = NONE_UNPACKED
+    archive: tarfile.TarFile,
+    folder: Path,
+    *more_archives: tarfile.TarFile,
+    unpacked_dirs: UnpackedDirs = NONE_UNPACKED,
 ) -> None:
     """Unpack archives into an empty directory as `extract_here` does. Raises HostError."""
-    with opened(folder) as folder_fd:
-        extract_here(archive, Path(f"/proc/self/fd/{folder_fd}"), *more_archives, unpacked=unpacked)
+    with open_path(folder) as folder_fd:
+        extract_here(archive, Path(f"/proc/self/fd/{folder_fd}"), *more_archives, unpacked_dirs=unpacked_dirs)
 
 
 def extract_here(
-    archive: tarfile.TarFile, folder: Path, *more_archives: tarfile.TarFile, unpacked: Unpacked = NONE_UNPACKED
+    archive: tarfile.TarFile,
+    folder: Path,
+    *more_archives: tarfile.TarFile,
+    unpacked_dirs: UnpackedDirs = NONE_UNPACKED,
 ) -> None:
     """Unpack files, directories and links into a new or empty directory that no other user can change.
 
@@ -68,7 +77,7 @@ def extract_here(
         path = folder / member.name
         (path if member.isdir() else path.parent).mkdir(parents=True, exist_ok=True)
         if member.isfile():
-            _extract_file(source, member, path, unpacked.get(source))
+            _extract_file(source, member, path, unpacked_dirs.get(source))
     # Create links last, when all directories exist, so that nothing is ever written through a link.
     links = [folder / member.name for member in members if member.issym()]
     for path, target in zip(links, (member.linkname for member in members if member.issym()), strict=True):
@@ -116,7 +125,7 @@ def _escapes_folder(path: str) -> bool:
 
 def chown_tree(folder: Path, owner: int) -> None:
     """Change the owner and group of a directory tree. Raises HostError for a file with several hard links."""
-    with opened(folder) as top_fd:
+    with open_path(folder) as top_fd:
         for parent, folders, file_names, parent_fd in os.fwalk(".", dir_fd=top_fd):
             for name in (*folders, *file_names):
                 status = os.stat(name, dir_fd=parent_fd, follow_symlinks=False)

@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host.errors import HostError
-from holdfast.host.files import reading
+from holdfast.host.files import open_for_reading
 from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.users import user_name
@@ -25,7 +25,7 @@ KEY_FOLDERS = ("/etc", "/home", "/root", "/srv", "/usr/local/etc", "/var/backups
 KEY_NAME = re.compile(r"(^id_\w+|\.key|\.pem|_key)$")
 PRIVATE_KEY_HEADER = re.compile(rb"^-----BEGIN [A-Z ]*PRIVATE KEY-----", re.MULTILINE)
 KEY_MAX_BYTES, SEARCH_TIMEOUT_S = 100_000, 5.0
-SHADOW, LISTS = Path("/etc/shadow"), Path("/var/lib/apt/lists")
+SHADOW, APT_LISTS = Path("/etc/shadow"), Path("/var/lib/apt/lists")
 NO_SHELLS = ("nologin", "false", "sync")
 KEY_KINDS = ("ssh-", "ecdsa-", "sk-")
 # The format in which dpkg-query lists each package.
@@ -133,7 +133,7 @@ def find_readable_files() -> Iterator[Path]:
 
 def is_private_key(path: Path) -> bool:
     """Return whether a file holds a private key; its content is never reported."""
-    with suppress(OSError, HostError), reading(path) as file:
+    with suppress(OSError, HostError), open_for_reading(path) as file:
         return PRIVATE_KEY_HEADER.search(file.read(KEY_MAX_BYTES)) is not None
     return False
 
@@ -166,7 +166,7 @@ def authorized_keys_path(name: str, user: pwd.struct_passwd) -> Path:
 
 def read_authorized_keys(path: Path) -> list[Data]:
     """Return the keys of a file: kind, length, fingerprint and comment."""
-    with suppress(OSError, HostError), reading(path) as file:
+    with suppress(OSError, HostError), open_for_reading(path) as file:
         lines = file.read(2**20).decode(errors="replace").splitlines()
         return [key for line in lines if (key := parse_authorized_key(line))]
     return []
@@ -212,5 +212,5 @@ def parse_packages(lines: list[str]) -> list[Data]:
 def apt_lists_time_s() -> float:
     """Return the Unix time of apt's newest list, or 0 without any. List files carry their mirror's time."""
     with suppress(OSError):
-        return max((path.stat().st_mtime for path in LISTS.glob("*Release")), default=0.0)
+        return max((path.stat().st_mtime for path in APT_LISTS.glob("*Release")), default=0.0)
     return 0.0

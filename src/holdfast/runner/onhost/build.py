@@ -29,10 +29,10 @@ from holdfast.host.files import (
     link,
     make_folder,
     move,
-    reading,
+    open_for_reading,
     remove,
     replace,
-    scratch,
+    temporary_folder,
 )
 from holdfast.host.ledger import LEDGER, read_ledger
 from holdfast.host.locks import LockBusyError, hold_lock
@@ -120,12 +120,12 @@ def ensure_packages(packages: list[str]) -> None:
     apt.install(read_ledger(), [{"key": f"package:{name}", "name": name, "masked": True} for name in packages])
 
 
-def ensure_build_root(packages: list[str], home: str) -> Path:
+def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
     """Return a Debian root directory with the given packages; it is recreated every two weeks. Raises HostError.
 
     Each application has its own root, so that files left by its packages cannot get into another one's release.
     """
-    root = FOLDER / hashlib.sha256(" ".join((home, *packages)).encode()).hexdigest()[:12]
+    root = FOLDER / hashlib.sha256(" ".join((releases_dir, *packages)).encode()).hexdigest()[:12]
     for unfinished_root in FOLDER.glob("*.new"):
         # If creating it was interrupted, the kernel's file systems are still mounted there.
         mounts = [line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines()]
@@ -160,7 +160,7 @@ def ensure_build_root(packages: list[str], home: str) -> Path:
     # Use the server's settings for name resolution, trusted CAs and package sources.
     for path in ("/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt", "/etc/pip.conf", "/etc/npmrc"):
         if is_file(Path(path)):
-            with reading(Path(path)) as file:
+            with open_for_reading(Path(path)) as file:
                 replace(path_in_root(root, path), file.read(), 0o644)
     return root
 
@@ -239,14 +239,14 @@ def unpack_source(source: IO[bytes], names: dict[str, str], pieces_dir: Path, re
 def send_release(release_dir: Path, excluded: Iterable[str], known_pieces: Iterable[str]) -> None:
     """Send the built release, and then its pieces except for ``known_pieces``. Raises HostError."""
     # Use a separate folder: never write where the untrusted commands have run.
-    with scratch(FOLDER) as work_dir:
+    with temporary_folder(FOLDER) as work_dir:
         piece_paths = split_into_pieces(release_dir, work_dir)
         names = {name: piece_name(digest_of(path), path.lstat().st_mode) for name, path in piece_paths.items()}
         replace(work_dir / PIECES, json.dumps(names).encode(), 0o644)
         send_directory("release", release_dir, (*excluded, *piece_paths), work_dir / PIECES)
         paths = {piece: piece_paths[name] for name, piece in names.items()}
         for piece in sorted(paths.keys() - set(known_pieces)):
-            with scratch(FOLDER) as piece_dir:
+            with temporary_folder(FOLDER) as piece_dir:
                 hard_link(piece_dir / piece, paths[piece])
                 send_directory(piece, piece_dir, ())
 
@@ -268,7 +268,7 @@ def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
             "--null",
             "--files-from=-",
         ]
-        if not (result := commands.run(argv, TIMEOUT_S, feed=b"\0".join(map(os.fsencode, members)))).ok:
+        if not (result := commands.run(argv, TIMEOUT_S, stdin_data=b"\0".join(map(os.fsencode, members)))).ok:
             raise HostError(f"the build output could not be bundled ({result.failure})")
         for member in members:
             discard(release_dir / member)
@@ -365,14 +365,14 @@ def report_progress(process: "subprocess.Popen[bytes]") -> deque[str]:
                 )
 
 
-def send_directory(name: str, folder: Path, excluded: Iterable[str], first: Path | None = None) -> None:
-    """Send a directory as a compressed tar, one chunk per event; ``first``: an extra file to put at its start.
+def send_directory(name: str, folder: Path, excluded_names: Iterable[str], first_file: Path | None = None) -> None:
+    """Send a directory as a compressed tar, one chunk per event; ``first_file``: an extra file to put at its start.
 
     Raises HostError.
     """
     argv = [*TAR, "--use-compress-program=gzip -1", "--sort=name", "--no-wildcards"]
-    argv += [f"--directory={first.parent}", f"./{first.name}"] if first else []
-    argv += [f"--directory={folder}", *(f"--exclude=./{entry}" for entry in excluded), "."]
+    argv += [f"--directory={first_file.parent}", f"./{first_file.name}"] if first_file else []
+    argv += [f"--directory={folder}", *(f"--exclude=./{entry}" for entry in excluded_names), "."]
     with commands.spawn(argv, TIMEOUT_S, stderr=None) as process:
         assert process.stdout
         while data := process.stdout.read(CHUNK_BYTES):

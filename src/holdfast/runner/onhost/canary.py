@@ -33,7 +33,7 @@ WRITE_ONCE = (Verdict.PROTECTED, "the canary could be neither deleted nor overwr
 def answer(request: Data) -> Data:
     """Return the ``verdict`` on whether backups can be destroyed, and the ``reason`` for it. Raises HostError.
 
-    The request has the options of the ``storage``, the ``folder`` of the backups in it, and in ``keys`` the path
+    The request has the options of the ``storage``, the ``folder`` of the backups in it, and in ``key_prefix`` the path
     prefix of the storage's key files on this server.
     """
     storage, key_prefix = request["storage"], request["keys"]
@@ -63,7 +63,7 @@ class S3Object:
     """One object in a bucket; ``key_prefix`` is the path prefix of the storage's key files."""
 
     storage: Data
-    keys: str
+    key_prefix: str
     name: str
 
     def send_request(self, method: str, version: str = "", body: bytes = b"", bypass: bool = False) -> Reply:
@@ -76,7 +76,7 @@ class S3Object:
         if body:
             # Buckets with Object Lock require this header.
             headers["content-md5"] = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
-        tls = ssl.create_default_context(cafile=f"{self.keys}ca" if self.storage["ca"] else None)
+        tls = ssl.create_default_context(cafile=f"{self.key_prefix}ca" if self.storage["ca"] else None)
         # The backup engines accept a private CA without the extensions that Python requires.
         tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         with closing(HTTPSConnection(host, timeout=TIMEOUT_S, context=tls)) as connection:
@@ -100,7 +100,7 @@ class S3Object:
         names, scope = ";".join(headers), f"{now[:8]}/{self.storage['region']}/s3/aws4_request"
         canonical = "\n".join((*request, *map(":".join, headers.items()), "", names, digest))
         text = "\n".join(("AWS4-HMAC-SHA256", now, scope, hashlib.sha256(canonical.encode()).hexdigest()))
-        key = b"AWS4" + Path(f"{self.keys}secret_key").read_bytes().strip()
+        key = b"AWS4" + Path(f"{self.key_prefix}secret_key").read_bytes().strip()
         for message in (*scope.split("/"), text):
             key = hmac.digest(key, message.encode(), "sha256")
         authorization = (
@@ -154,7 +154,7 @@ def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
     with TemporaryDirectory() as folder:
 
         def sftp(*lines: str) -> commands.Result:
-            return commands.run(argv, TIMEOUT_S, feed="\n".join((*lines, "")), cwd=folder)
+            return commands.run(argv, TIMEOUT_S, stdin_data="\n".join((*lines, "")), cwd=folder)
 
         Path(folder, "canary").write_bytes(CONTENT)
         Path(folder, "other").write_bytes(b"overwritten")

@@ -4,7 +4,7 @@ import re
 import time
 
 from holdfast.host import certificates
-from holdfast.host.certificates import paths_of
+from holdfast.host.certificates import certificate_paths
 from holdfast.host.files import digest_of, make_folder, replace
 from holdfast.host.ledger import Ledger, text_digest, write_ledger
 from holdfast.runner.onhost.names import local_host_lines
@@ -17,7 +17,7 @@ OWN_NAMES = "host/names"
 
 def inspect_certificates(parts: list[Data]) -> dict[str, Data]:
     """Return each certificate's state by key: it must exist, have the right issuer, and stay valid long enough."""
-    valid_names = find_valid_certificates([part for part in parts if paths_of(part["name"])[0].is_file()])
+    valid_names = find_valid_certificates([part for part in parts if certificate_paths(part["name"])[0].is_file()])
     return {part["key"]: _certificate_state(part, valid_names) for part in parts}
 
 
@@ -28,7 +28,7 @@ def find_valid_certificates(parts: list[Data]) -> set[str]:
     """
     if not parts:
         return set()
-    paths = [str(paths_of(part["name"])[0]) for part in parts]
+    paths = [str(certificate_paths(part["name"])[0]) for part in parts]
     until_s = time.time() + max(part["renew_s"] for part in parts)
     # Each certificate is passed as its own trust anchor, so only its validity period is checked.
     trusted = [arg for path in paths for arg in ("-trusted", path)]
@@ -38,7 +38,7 @@ def find_valid_certificates(parts: list[Data]) -> set[str]:
 
 
 def _certificate_state(part: Data, valid_names: set[str]) -> Data:
-    certificate, issuer = paths_of(part["name"])
+    certificate, issuer = certificate_paths(part["name"])
     if not (certificate.is_file() and issuer.is_file()):
         return {"state": "absent"}
     if digest_of(issuer) != part["issuer"]:
@@ -59,7 +59,7 @@ def install_certificate(ledger: Ledger, member: str, part: Data) -> None:
 
     The issuer is written last, because `inspect_certificates` takes a matching issuer as proof of a complete install.
     """
-    certificate, issuer = paths_of(part["name"])
+    certificate, issuer = certificate_paths(part["name"])
     make_folder(certificates.FOLDER, 0o700, 0, 0)
     for path, text in ((certificate, part["pem"]), (issuer, part["issuer"])):
         ledger["files"][str(path)] = {"sha256": text_digest(text), "member": member}

@@ -20,11 +20,11 @@ Target = tuple[str, int]
 
 def answer(request: Data) -> Data:
     """Return the outcome of connecting to each (address, port) in ``targets``."""
-    outcomes = tried([(address, port) for address, port in request["targets"]])
+    outcomes = try_connections([(address, port) for address, port in request["targets"]])
     return {"outcomes": [[*target, outcome] for target, outcome in outcomes.items()]}
 
 
-def tried(targets: Sequence[Target], wait_s: float = CONNECT_TIMEOUT_S) -> dict[Target, str]:
+def try_connections(targets: Sequence[Target], wait_s: float = CONNECT_TIMEOUT_S) -> dict[Target, str]:
     """Try to connect to each target; return its outcome: open, refused, silent, or the text of another error."""
     outcomes: dict[Target, str] = {}
     for first in range(0, len(targets), BATCH_SIZE):

@@ -7,5 +7,5 @@ from holdfast.runner.onhost.protocol import Data
 
 def answer(request: Data) -> Data:
     """Run ``argv`` with the text ``stdin`` until it ends or stalls; return its exit code and output."""
-    result = commands.run(request["argv"], DATA_STALL, feed=request["stdin"])
+    result = commands.run(request["argv"], DATA_STALL, stdin_data=request["stdin"])
     return {"exit_code": result.exit_code, "stdout": result.stdout, "stderr": result.stderr}

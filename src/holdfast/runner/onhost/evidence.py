@@ -7,7 +7,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.runner.onhost.connect import OPEN, tried
+from holdfast.runner.onhost.connect import OPEN, try_connections
 from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.systemd import read_unit_properties
@@ -29,7 +29,7 @@ def answer(request: Data) -> Data:
     ``ports`` lists the (address, port) of each service to connect to.
     """
     units: dict[str, Data] = {
-        name: properties | read_halted_state(properties)
+        name: properties | read_suspended_state(properties)
         for name, properties in read_unit_properties(request["units"], UNIT_PROPERTIES).items()
     }
     data_folders = {name: data_folders_of(properties) for name, properties in units.items()}
@@ -48,7 +48,7 @@ def answer(request: Data) -> Data:
     }
 
 
-def read_halted_state(properties: Data) -> Data:
+def read_suspended_state(properties: Data) -> Data:
     """Return ``is_suspended``: whether the main process of a unit has been stopped by a signal such as SIGSTOP."""
     with suppress(OSError):
         state = Path(f"/proc/{properties.get('MainPID') or 0}/stat").read_text().rpartition(")")[2].split()[0]
@@ -115,4 +115,4 @@ def find_wrong_owner(folder: Path, owner: str) -> list[str]:
 
 def find_closed_ports(targets: list[tuple[str, int]]) -> list[list[object]]:
     """Return [address, port, outcome] for each target that accepts no connection."""
-    return [[*target, outcome] for target, outcome in tried(targets).items() if outcome != OPEN]
+    return [[*target, outcome] for target, outcome in try_connections(targets).items() if outcome != OPEN]

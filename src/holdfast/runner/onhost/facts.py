@@ -40,7 +40,7 @@ DEFAULT_TIME_SERVER = "2.debian.pool.ntp.org"
 # A name that is looked up to test the name servers. Any answer shows that they work, even "no such name".
 ANY_NAME = "debian.org"
 # The free space and inodes that a temporary copy of apt's package lists needs.
-LISTS_BYTES, LISTS_INODES = 200 * 10**6, 100
+APT_LISTS_BYTES, APT_LISTS_INODES = 200 * 10**6, 100
 
 
 def answer(request: Data) -> Data:
@@ -49,7 +49,7 @@ def answer(request: Data) -> Data:
     os.environ["RES_OPTIONS"] = "timeout:2 attempts:2"
     is_container = ask(["systemd-detect-virt", "--container", "--quiet"]).ok
     sshd_settings = ask(["sshd", "-T"]).stdout
-    path_statuses = inspect_paths((*inspection.paths, *inspection.data))
+    path_statuses = inspect_paths((*inspection.paths, *inspection.data_folders))
     # Measure first, before apt and the other checks load the disk and the memory.
     flush_s, (memory_bytes, available_bytes) = measure_flush_s("/var/lib"), read_memory()
     installed = installed_packages()
@@ -60,37 +60,39 @@ def answer(request: Data) -> Data:
             find_scratch_folder(path_statuses),
         )
         found_alterations = pool.submit(alterations.find_alterations, inspection, installed)
-        resolved_names = pool.submit(resolve, inspection.names)
+        resolved_names = pool.submit(resolve_names, inspection.names)
         time_servers = pool.submit(check_time_servers, inspection.time_servers, is_container)
         arp_claimants = pool.map(find_arp_claimants, inspection.addresses)
         services = find_foreign_services(inspection.units, inspection.ports, read_ledger())
         facts = PreflightFacts(
             container=is_container,
-            lacking=find_missing_capabilities(read_text_or_empty("/proc/self/status")),
-            mapped=read_text_or_empty("/proc/self/uid_map").split()[:2] not in ([], ["0", "0"]),
+            missing_capabilities=find_missing_capabilities(read_text_or_empty("/proc/self/status")),
+            in_user_namespace=read_text_or_empty("/proc/self/uid_map").split()[:2] not in ([], ["0", "0"]),
             memory_bytes=memory_bytes,
             available_bytes=available_bytes,
-            places=path_statuses,
+            paths=path_statuses,
             flush_s=flush_s,
             synchronised=not is_container and ask(["timedatectl", "show", "-P", "NTPSynchronized"]).stdout == "yes\n",
             default_route=bool(ask(["ip", "-4", "route", "show", "table", "all", "default"]).stdout),
             listeners=tuple(parse_listening_ports(ask(["ss", "-Hlntup"]).stdout)),
-            in_the_way={service["unit"]: tuple(service["ports"]) for service in services},
-            running=list_running_services(),
-            failed=list_units("--failed"),
+            conflicting_services={service["unit"]: tuple(service["ports"]) for service in services},
+            running_units=list_running_services(),
+            failed_units=list_units("--failed"),
             filters=find_filtering_tables(ask(["nft", "--json", "list", "ruleset"]).stdout),
             needs_reboot=needs_reboot(is_container),
             forwards_ports=not re.search("allowtcpforwarding no|disableforwarding yes", sshd_settings),
             accepts_passwords="passwordauthentication yes" in sshd_settings,
-            masked=tuple(unit for unit in inspection.units if Path(UNITS, unit).resolve() == Path(os.devnull)),
-            in_use=tuple(filter(has_data, inspection.data)),
+            masked_units=tuple(unit for unit in inspection.units if Path(UNITS, unit).resolve() == Path(os.devnull)),
+            used_data_folders=tuple(filter(has_data, inspection.data_folders)),
             modes={
-                path: stat.S_IMODE(Path(path).stat().st_mode) for path in inspection.public if Path(path).exists()
+                path: stat.S_IMODE(Path(path).stat().st_mode)
+                for path in inspection.public_paths
+                if Path(path).exists()
             },
             alterations=found_alterations.result(),
             time_servers=time_servers.result(),
-            claimed=dict(zip(inspection.addresses, arp_claimants, strict=True)),
-            resolved=resolved_names.result(),
+            macs_by_address=dict(zip(inspection.addresses, arp_claimants, strict=True)),
+            resolved_names=resolved_names.result(),
             packages=packages.result(),
         )
     return {"facts": records.dump(facts)}
@@ -151,8 +153,10 @@ def has_data(folder: str) -> bool:
 def find_scratch_folder(candidates: Iterable[PathStatus]) -> str:
     """Return a folder for temporary files with enough free space for apt's lists; "" if there is none."""
     writable = (status for status in candidates if not status.read_only and not status.immutable)
-    with_inodes = (status for status in writable if status.free_inodes is None or status.free_inodes > LISTS_INODES)
-    usable_paths = {status.path for status in with_inodes if status.free_bytes > LISTS_BYTES}
+    with_inodes = (
+        status for status in writable if status.free_inodes is None or status.free_inodes > APT_LISTS_INODES
+    )
+    usable_paths = {status.path for status in with_inodes if status.free_bytes > APT_LISTS_BYTES}
     return next((path for path in TEMPORARY_FOLDERS if path in usable_paths), "")
 
 
@@ -168,14 +172,14 @@ def measure_flush_s(folder: str) -> float | None:
     return statistics.median(times) if times else None
 
 
-def check_time_servers(configured: tuple[str, ...], container: bool) -> dict[str, bool]:
+def check_time_servers(configured_servers: tuple[str, ...], is_container: bool) -> dict[str, bool]:
     """Return, for each time server, whether it answers.
 
-    If none of the ``configured`` servers does, those in chrony's configuration are tried too, except in a container.
+    If none of the ``configured_servers`` servers does, those in chrony's configuration are tried too, except in a container.
     """
     with ThreadPoolExecutor(max_workers=8) as pool:
-        answers = dict(zip(configured, pool.map(serves_time, configured), strict=True))
-        fallback = () if container or any(answers.values()) else read_chrony_servers()
+        answers = dict(zip(configured_servers, pool.map(serves_time, configured_servers), strict=True))
+        fallback = () if is_container or any(answers.values()) else read_chrony_servers()
         return answers | dict(zip(fallback, pool.map(serves_time, fallback), strict=True))
 
 
@@ -193,7 +197,7 @@ def serves_time(server: str) -> bool:
     """Return whether a time server answers and is synchronised. All addresses of a pool are queried."""
     with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         addresses = socket.gethostbyname_ex(server)[2]
-        sock.settimeout(NTP_TIMEOUT_S * commands.slowness())
+        sock.settimeout(NTP_TIMEOUT_S * commands.measure_slowness())
         for _ in range(NTP_TRIES):
             for address in addresses:
                 sock.sendto(_NTP_REQUEST, (address, 123))
@@ -204,7 +208,7 @@ def serves_time(server: str) -> bool:
     return False
 
 
-def resolve(names: Iterable[str]) -> dict[str, tuple[str, ...]] | None:
+def resolve_names(names: Iterable[str]) -> dict[str, tuple[str, ...]] | None:
     """Return the IPv4 addresses of names; None if no name server answers."""
     addresses: dict[str, tuple[str, ...]] = {}
     for name in (ANY_NAME, *names):
@@ -262,8 +266,8 @@ def find_filtering_tables(ruleset: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(f"{item['family']} {item['table']}" for item in dropping))
 
 
-def needs_reboot(container: bool) -> bool:
+def needs_reboot(is_container: bool) -> bool:
     """Return whether an update requires a reboot, or has removed the modules of the running kernel."""
-    has_modules = not container and Path("/proc/modules").exists()
+    has_modules = not is_container and Path("/proc/modules").exists()
     modules_removed = has_modules and not Path("/usr/lib/modules", os.uname().release).exists()
     return modules_removed or Path("/run/reboot-required").exists()

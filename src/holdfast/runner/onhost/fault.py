@@ -6,7 +6,7 @@ The request's ``id`` names the fault, and its ``do`` selects one of two actions:
 - ``heal`` runs the commands in ``heal``, or else those that were stored at the injection. The answer's ``by_switch``
   tells whether the switch had already fired.
 
-Both answers give their duration in ``took_s``. `STATE` has one folder for each fault. Neither the folders nor the
+Both answers give their duration in ``took_s``. `FAULTS_DIR` has one folder for each fault. Neither the folders nor the
 switches survive a reboot.
 """
 
@@ -19,21 +19,21 @@ from pathlib import Path
 
 from holdfast.host.commands import DEVNULL, output
 from holdfast.host.errors import HostError
-from holdfast.host.files import is_folder, make_folder, remove, remove_empty, replace
+from holdfast.host.files import is_folder, make_folder, remove, remove_empty_folder, replace
 from holdfast.host.waiting import holds_within
 from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.switch import (
-    ARMED,
-    FIRED,
-    READY,
+    ARMED_FILE,
+    FIRED_FILE,
+    PID_FILE,
     lock_fault,
     read_optional_json,
     run_undo_commands,
     try_command,
 )
 
-STATE = Path("/run/holdfast-drill")
+FAULTS_DIR = Path("/run/holdfast-drill")
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 START_TIMEOUT_S = READY_TIMEOUT_S = 10.0
 POLL_S = 0.005
@@ -64,7 +64,7 @@ def folder_of(fault: str) -> Path:
     """Return the folder of a fault. Raises HostError for an invalid name."""
     if not ID.fullmatch(fault):
         raise HostError(f"{fault!r} is not a valid fault name: use up to 100 letters, digits, '.', '_' and '-'")
-    return STATE / fault
+    return FAULTS_DIR / fault
 
 
 def arm(folder: Path, request: Data) -> None:
@@ -78,10 +78,10 @@ def arm(folder: Path, request: Data) -> None:
         raise HostError(f"fault {folder.name} is already armed: heal it first")
     make_folder(folder, 0o700, os.geteuid(), os.getegid())
     state = {"undo_after_s": request["undo_after_s"], "heal": request["heal"]}
-    for name, text in ((ARMED, json.dumps(state)), ("switch.py", request["switch"])):
+    for name, text in ((ARMED_FILE, json.dumps(state)), ("switch.py", request["switch"])):
         replace(folder / name, text.encode(), 0o600, os.geteuid(), os.getegid())
     start_switch(folder)
-    if not holds_within((folder / READY).exists, READY_TIMEOUT_S, POLL_S):
+    if not holds_within((folder / PID_FILE).exists, READY_TIMEOUT_S, POLL_S):
         remove(folder)
         raise HostError(f"the dead man's switch did not start within {READY_TIMEOUT_S:g} s, so no fault was injected")
 
@@ -112,25 +112,27 @@ def heal(request: Data) -> Data:
     folder = folder_of(request["id"])
     started_s = time.monotonic()
     with lock_fault(folder):
-        fired = (folder / FIRED).exists()
-        if errors := run_undo_commands(request["heal"] or (read_optional_json(folder / ARMED) or {}).get("heal", [])):
+        fired = (folder / FIRED_FILE).exists()
+        if errors := run_undo_commands(
+            request["heal"] or (read_optional_json(folder / ARMED_FILE) or {}).get("heal", [])
+        ):
             raise HostError("; ".join(errors))
         disarm(folder)
     return {"by_switch": fired, "took_s": round(time.monotonic() - started_s, 3)}
 
 
 def disarm(folder: Path) -> None:
-    """Stop a switch and remove its fault's folder, and `STATE` too if that is then empty."""
-    if is_alive(folder):
-        os.kill(read_optional_json(folder / READY), signal.SIGTERM)
+    """Stop a switch and remove its fault's folder, and `FAULTS_DIR` too if that is then empty."""
+    if is_switch_running(folder):
+        os.kill(read_optional_json(folder / PID_FILE), signal.SIGTERM)
     remove(folder)
-    remove_empty(STATE)
+    remove_empty_folder(FAULTS_DIR)
 
 
-def is_alive(folder: Path) -> bool:
+def is_switch_running(folder: Path) -> bool:
     """Return whether the switch of a fault is still running."""
     try:
-        arguments = Path(f"/proc/{read_optional_json(folder / READY)}/cmdline").read_bytes().split(b"\0")
+        arguments = Path(f"/proc/{read_optional_json(folder / PID_FILE)}/cmdline").read_bytes().split(b"\0")
     except (FileNotFoundError, ProcessLookupError):
         return False
     return str(folder).encode() in arguments
@@ -141,12 +143,12 @@ def is_abandoned(folder: Path) -> bool:
 
     The switch has fired or was killed, so nothing will undo the fault any more.
     """
-    return (folder / READY).exists() and not is_alive(folder)
+    return (folder / PID_FILE).exists() and not is_switch_running(folder)
 
 
 def remove_old_faults() -> None:
     """Remove the folders of faults that their switches undid long ago."""
-    for folder in STATE.glob("*"):
-        fired = read_optional_json(folder / FIRED)
+    for folder in FAULTS_DIR.glob("*"):
+        fired = read_optional_json(folder / FIRED_FILE)
         if fired and not fired["complaints"] and time.time() - fired["at"] > FIRED_RETENTION_S:
             remove(folder)

@@ -15,7 +15,7 @@ from holdfast.runner.onhost.task import current_task
 
 HEARTBEAT_TIMEOUT_S = 30.0
 # Exists while this host is being patched, which continues without an operator.
-PATCHING = Path("/run/holdfast-patch/turn")
+PATCHING_MARKER = Path("/run/holdfast-patch/turn")
 
 
 def answer(request: Data) -> Data:
@@ -36,7 +36,7 @@ def _hold(file: TextIO, owner: Data) -> str:
 
     If patching or another command's task is in progress, return a JSON description of that at once instead.
     """
-    if PATCHING.exists() and not owner["command"].startswith("patch"):
+    if PATCHING_MARKER.exists() and not owner["command"].startswith("patch"):
         return json.dumps({"patching": True})
     running_task = current_task()
     if running_task and running_task["command"] != owner["command"]:

@@ -24,10 +24,10 @@ def answer(_request: Data) -> Data:
         host_key=" ".join(read_text_or_empty("/etc/ssh/ssh_host_ed25519_key.pub").split()[:2]),
         hostname=socket.gethostname(),
         architecture=run_checked(["dpkg", "--print-architecture"]).strip(),
-        cards=list_interfaces(),
+        interfaces=list_interfaces(),
         vault=read_ledger()["vault"],
-        slowness=commands.slowness(),
-        fenced=find_fenced_ports(ask(["nft", "--terse", "list", "ruleset"]).stdout),
+        slowness=commands.measure_slowness(),
+        fenced_endpoints=find_fenced_ports(ask(["nft", "--terse", "list", "ruleset"]).stdout),
     )
     return {"identity": records.dump(identity)}
 

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.certificates import paths_of
+from holdfast.host.certificates import certificate_paths
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import read_ledger, text_digest
 from holdfast.runner.onhost import manifests
@@ -59,7 +59,7 @@ def answer(request: Data) -> Data:
         facts["installing"] = ledger["installing"]
         design_paths = {part["path"] for part in parts if part["kind"] in ("file", "link")}
         certificate_parts = parts_by_kind.pop("certificate", [])
-        design_paths |= {str(path) for part in certificate_parts for path in paths_of(part["name"])}
+        design_paths |= {str(path) for part in certificate_parts for path in certificate_paths(part["name"])}
         certificates = inspect_certificates(certificate_parts)
         facts["reissued_certificates"] = {part["name"] for part in certificate_parts if certificates[part["key"]]}
         obsolete_paths = (
@@ -150,7 +150,7 @@ def inspect_user(part: Data, facts: Data) -> Data:
 
 def inspect_directory(part: Data, facts: Data) -> Data:
     """Check that a directory exists with the right owner and mode."""
-    status = files.status(Path(part["path"]))
+    status = files.stat_path(Path(part["path"]))
     return inspect_ownership(part, status) if status and stat.S_ISDIR(status.st_mode) else {"state": "absent"}
 
 
@@ -166,7 +166,7 @@ def inspect_file(part: Data, facts: Data) -> Data:
     path = Path(part["path"])
     if not files.is_file(path):
         return {"state": "absent"}
-    with files.reading(path) as file:
+    with files.open_for_reading(path) as file:
         status = os.fstat(file.fileno())
         actual_digest = hashlib.file_digest(file, "sha256").hexdigest()
         file.seek(0)

@@ -45,7 +45,7 @@ def remove_manifest(folder: Path) -> None:
         files.remove(_metadata_path(folder, kind))
 
 
-def find_damaged(folder: Path) -> list[str] | None:
+def find_damaged_files(folder: Path) -> list[str] | None:
     """Return the names that are missing or changed; None for a directory without a manifest."""
     manifest = _read_json(_metadata_path(folder, "json"))
     if manifest is None:
@@ -84,23 +84,23 @@ def is_live(folder: Path) -> bool:
     )
 
 
-def find_missing_links(folder: Path, beside: str) -> list[Path]:
-    """Return the subdirectories of ``beside``, the dependencies' folder, to which a release has no link yet."""
-    entries = sorted(Path(beside).glob("*")) if beside else []
+def find_missing_links(folder: Path, dependencies_dir: str) -> list[Path]:
+    """Return the subdirectories of ``dependencies_dir``, the dependencies' folder, to which a release has no link yet."""
+    entries = sorted(Path(dependencies_dir).glob("*")) if dependencies_dir else []
     return [entry for entry in entries if entry.is_dir() and not os.path.lexists(folder / entry.name)]
 
 
-def state_of(folder: Path, beside: str) -> Data:
+def state_of(folder: Path, dependencies_dir: str) -> Data:
     """Return an archive's state for a ``look`` request.
 
     ``live`` is true in the result if a service runs from the archive, so that a repair will restart that service.
     """
     if not files.is_folder(folder):
         return {"state": "absent"} | ({"reason": "it is gone", "live": True} if is_live(folder) else {})
-    names = find_damaged(folder)
+    names = find_damaged_files(folder)
     if names is None:
         return {"state": "differs", "reason": "its files were never checked", "unchecked": True}
-    names = names or [entry.name for entry in find_missing_links(folder, beside)]
+    names = names or [entry.name for entry in find_missing_links(folder, dependencies_dir)]
     if not names:
         return {}
     shown = ", ".join(ascii(name[-80:]) for name in names[:NAMES_SHOWN])

@@ -5,14 +5,14 @@ from pathlib import Path
 
 from holdfast.host.ledger import read_ledger
 
-HOSTS, FORMER = Path("/etc/hosts"), Path("/var/lib/holdfast/former/etc/hosts")
+HOSTS, FORMER_HOSTS = Path("/etc/hosts"), Path("/var/lib/holdfast/former/etc/hosts")
 # As in Debian: the hostname resolves even without a network.
 OWN_ADDRESS = "127.0.1.1"
 
 
 def local_host_lines(cluster_hosts: str) -> str:
     """Return the lines of ``/etc/hosts`` to keep in addition to the cluster's own lines, ``cluster_hosts``."""
-    source = FORMER if str(HOSTS) in read_ledger()["files"] else HOSTS
+    source = FORMER_HOSTS if str(HOSTS) in read_ledger()["files"] else HOSTS
     former_hosts = source.read_text(errors="replace") if source.is_file() else ""
     return "\n".join(merge_host_lines(cluster_hosts, former_hosts, socket.gethostname()))
 

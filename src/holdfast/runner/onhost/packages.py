@@ -24,7 +24,7 @@ LOCKS = (
     "/var/lib/apt/lists/lock",
     "/var/cache/apt/archives/lock",
 )
-LISTS = Path("/var/lib/apt/lists")
+APT_LISTS = Path("/var/lib/apt/lists")
 # A new server's first automatic update takes minutes.
 LOCK_TIMEOUT_S, LOCK_POLL_S = 600.0, 1.0
 _LOCKED = re.compile("Could not get lock|frontend lock was locked|is locked by another")
@@ -40,7 +40,7 @@ def install(ledger: Ledger, parts: list[Data]) -> None:
     """Install packages, and mask the units that come with those marked ``masked``. Raises HostError."""
     os.environ |= _INSTALL_ENV
     if ledger["installing"]:
-        repair(ledger)
+        repair_installation(ledger)
     installed = installed_packages()
     if missing := [part for part in parts if part["name"] not in installed]:
         try:
@@ -53,7 +53,7 @@ def install(ledger: Ledger, parts: list[Data]) -> None:
 
 
 def install_missing(ledger: Ledger, parts: list[Data]) -> None:
-    """Install packages, recording them in the ledger first for `repair`. Raises HostError."""
+    """Install packages, recording them in the ledger first for `repair_installation`. Raises HostError."""
     names = {part["name"] for part in parts}
     record_installing(ledger, names)
     run_apt([*_APT, "update"], 300)
@@ -70,7 +70,7 @@ def install_missing(ledger: Ledger, parts: list[Data]) -> None:
         install_with_apt(masked_names)
 
 
-def repair(ledger: Ledger) -> None:
+def repair_installation(ledger: Ledger) -> None:
     """Repair an installation that a power cut may have damaged. Raises HostError.
 
     dpkg flushes its own database, but nothing flushes apt's lists and downloads or the files that package scripts
@@ -78,7 +78,7 @@ def repair(ledger: Ledger) -> None:
     """
     emit_event(event="note", text="a package installation was interrupted: repeating it")
     run_apt([*_APT, "clean"], 60)
-    for path in LISTS.glob("*_*"):
+    for path in APT_LISTS.glob("*_*"):
         files.discard(path)
     run_apt([*_APT, "update"], 300)
     finish_interrupted()
@@ -107,7 +107,7 @@ def record_installing(ledger: Ledger, names: Iterable[str]) -> None:
 
 def flush_installation(ledger: Ledger) -> None:
     """Flush the installed files to disk and clear the ledger's list; dpkg's database is reliable from then on."""
-    files.flush(*files.SYSTEM)
+    files.flush(*files.SYSTEM_FOLDERS)
     record_installing(ledger, ())
 
 

@@ -51,7 +51,7 @@ def run(argv: Argv, timeout_s: commands.Limit = 60.0, low_priority: bool = False
     if low_priority:
         result = commands.run(argv, timeout_s, on_start=lower_priority, env=env, start_new_session=True)
     else:
-        result = commands.run(argv, timeout_s, stretch=True, env=env, process_group=0)
+        result = commands.run(argv, timeout_s, scale_timeout=True, env=env, process_group=0)
     return result.as_text()._replace(program=" ".join(map(str, argv[:4])))
 
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from holdfast.host import records
-from holdfast.model.preflight import Echo, Reach, Route, Target
+from holdfast.model.preflight import Connectivity, Echo, Route, Target
 from holdfast.runner.onhost.echo import MAX_MESSAGE_BYTES, VRRP_HEADER, open_socket, query_suffix
 from holdfast.runner.onhost.protocol import Data
 
@@ -23,7 +23,7 @@ MAX_PARALLEL_TARGETS = 300
 # The MTUs of providers and tunnels, and the minimum that every network supports.
 USUAL_MTUS = (8950, 1500, 1480, 1460, 1450, 1420, 1400, 1380, 1350, 1300, 1280, 1200, 1000, 576)
 # Round trips are timed until one of these limits is reached: samples, lost packets or total time.
-SAMPLES, LOSSES, SAMPLING_S = 30, 3, 0.5
+MAX_SAMPLES, MAX_LOSSES, MAX_SAMPLING_S = 30, 3, 0.5
 _HEADER_BYTES = {"tcp": 40, "udp": 28, "vrrp": 20}
 # Constants from Linux's headers, and the offset of the retransmission counter in struct tcp_info.
 _IP_MTU, _IP_TRANSPARENT, _TCP_INFO, _TOTAL_RETRANS = 14, 19, 11, slice(100, 104)
@@ -37,8 +37,8 @@ def answer(request: Data) -> Data:
     targets = records.load(tuple[Target, ...], request["targets"])
     prober = Prober(request["token"].encode(), TRY_TIMEOUT_S * request["slowness"])
     if request["vip"]:
-        prober.send_as(request["vip"], [target for target in targets if target.protocol == "udp"])
-    return {"reach": records.dump(asyncio.run(prober.reach(targets)))}
+        prober.send_from_address(request["vip"], [target for target in targets if target.protocol == "udp"])
+    return {"reach": records.dump(asyncio.run(prober.test_paths(targets)))}
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class Prober:
     timeout_s: float
     tries: int = TRIES
 
-    async def reach(self, targets: Sequence[Target]) -> Reach:
+    async def test_paths(self, targets: Sequence[Target]) -> Connectivity:
         """Try every target, then measure the route to each host that answered."""
         echoes = await self.collect_echoes(targets)
         # Measure each route over TCP if possible, as it carries the data. It sorts last, so the dictionary keeps it.
@@ -57,7 +57,7 @@ class Prober:
         reachable = {
             target.host: target for target, echo in ordered if echo.host == target.host and target.protocol != "vrrp"
         }
-        return Reach(echoes, tuple(await asyncio.gather(*map(self.measure_route, reachable.values()))))
+        return Connectivity(echoes, tuple(await asyncio.gather(*map(self.measure_route, reachable.values()))))
 
     async def collect_echoes(self, targets: Sequence[Target]) -> tuple[tuple[Target, Echo], ...]:
         """Try targets concurrently, and return each with its reply."""
@@ -73,9 +73,9 @@ class Prober:
         round_trips_s: list[float] = []
         lost_count = 0
         while (
-            len(round_trips_s) < SAMPLES
-            and lost_count < LOSSES
-            and len(round_trips_s) * min(round_trips_s, default=0) < SAMPLING_S
+            len(round_trips_s) < MAX_SAMPLES
+            and lost_count < MAX_LOSSES
+            and len(round_trips_s) * min(round_trips_s, default=0) < MAX_SAMPLING_S
         ):
             if (round_trip_s := (await self.exchange(target))[1]) is None:
                 lost_count += 1
@@ -129,7 +129,7 @@ class Prober:
         except OSError as error:
             return Echo(error=os.strerror(error.errno or 0).lower()), None
 
-    def send_as(self, address: str, targets: Sequence[Target]) -> None:
+    def send_from_address(self, address: str, targets: Sequence[Target]) -> None:
         """Send requests from a source address that this host does not have. `echo` reports later if they arrived."""
         with suppress(OSError), open_socket("udp") as sock:
             sock.setsockopt(socket.IPPROTO_IP, _IP_TRANSPARENT, 1)

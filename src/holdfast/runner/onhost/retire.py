@@ -5,7 +5,7 @@ from pathlib import Path
 from holdfast.host import files
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import LEDGER, Ledger, read_ledger, write_ledger
-from holdfast.runner.onhost.act import FORMER, UNIT_FILES
+from holdfast.runner.onhost.act import FORMER_FILES_DIR, UNIT_FILES
 from holdfast.runner.onhost.processes import ask, run, run_checked
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.systemd import unit_states
@@ -66,25 +66,27 @@ def stop_units(ledger: Ledger, units: list[str]) -> None:
     write_ledger(ledger)
 
 
-def clear_server(ledger: Ledger, system: list[str], unmask: list[str]) -> list[str]:
+def clear_server(ledger: Ledger, system_members: list[str], masked_units: list[str]) -> list[str]:
     """Remove everything Holdfast put here, the ledger last; return the files kept because they were modified.
 
-    ``system`` lists the system members. Their units keep running if they come from Debian, since the server still
-    needs them, for example to set its clock. ``unmask`` lists the units that Holdfast had masked.
+    ``system_members`` lists the system members. Their units keep running if they come from Debian, since the server still
+    needs them, for example to set its clock. ``masked_units`` lists the units that Holdfast had masked.
     """
     units = members_by_unit(ledger)
-    stop_units(ledger, [name for name in units if units[name] not in system])
-    stop_units(ledger, [name for name in units if units[name] in system and UNIT_FILES + name in ledger["files"]])
+    stop_units(ledger, [name for name in units if units[name] not in system_members])
+    stop_units(
+        ledger, [name for name in units if units[name] in system_members and UNIT_FILES + name in ledger["files"]]
+    )
     drop_nft_tables()
     modified = [
         path for path, entry in ledger["files"].items() if not restore_original_file(Path(path), entry["sha256"])
     ]
-    if unmask:
-        run_checked(["systemctl", "unmask", "--quiet", "--", *unmask])
+    if masked_units:
+        run_checked(["systemctl", "unmask", "--quiet", "--", *masked_units])
     run_checked(["systemctl", "daemon-reload"])
     for path in (
         *OWN_FOLDERS,
-        *(child for child in LEDGER.parent.iterdir() if child not in (LEDGER, FORMER)),
+        *(child for child in LEDGER.parent.iterdir() if child not in (LEDGER, FORMER_FILES_DIR)),
         LEDGER,
     ):
         files.remove(path)
@@ -102,7 +104,7 @@ def drop_nft_tables() -> None:
 
 def restore_original_file(path: Path, written_sha256: str) -> bool:
     """Restore a file's original, or remove the file if it had none; return False if it was modified since."""
-    former = FORMER / path.relative_to("/")
+    former = FORMER_FILES_DIR / path.relative_to("/")
     if files.digest_of(path) not in ("", written_sha256, files.digest_of(former)):
         return False
     if files.is_file(former):

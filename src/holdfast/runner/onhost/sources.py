@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from holdfast.host.commands import Result
-from holdfast.model.preflight import Packages
+from holdfast.model.preflight import PackageState
 from holdfast.runner.onhost.packages import LOCKS, find_lock_holder
 from holdfast.runner.onhost.processes import run
 
@@ -30,18 +30,20 @@ Acquire::http::Timeout "{timeout_s}";
 """
 
 
-def examine_packages(missing: tuple[str, ...], folder: str) -> Packages:
+def examine_packages(missing_packages: tuple[str, ...], folder: str) -> PackageState:
     """Return the state of apt and dpkg. ``folder`` has space for package lists; "" skips querying the sources."""
-    report = Packages(
-        missing, unfinished=find_unfinished_packages(), locked_by=next(filter(None, map(find_lock_holder, LOCKS)), "")
+    report = PackageState(
+        missing_packages,
+        unfinished=find_unfinished_packages(),
+        locked_by=next(filter(None, map(find_lock_holder, LOCKS)), ""),
     )
     if not folder:
         return report
     with tempfile.TemporaryDirectory(prefix="holdfast-preflight-", dir=folder) as temp_dir:
-        return _query_apt(replace(report, asked=True), Path(temp_dir))
+        return _query_apt(replace(report, queried_sources=True), Path(temp_dir))
 
 
-def _query_apt(report: Packages, folder: Path) -> Packages:
+def _query_apt(report: PackageState, folder: Path) -> PackageState:
     # apt downloads as a separate user.
     folder.chmod(0o755)
     (folder / "lists/partial").mkdir(parents=True)
@@ -69,7 +71,7 @@ def _query_apt(report: Packages, folder: Path) -> Packages:
     if (install := apt("install", "--simulate", "--no-install-recommends", "--", *report.missing)).timed_out:
         return replace(report, timed_out=True)
     removed = tuple(re.findall(r"^Remv (\S+)", install.stdout, re.MULTILINE))
-    return replace(report, removed=removed, install_error="" if install.ok else explain_install_failure(install))
+    return replace(report, to_remove=removed, install_error="" if install.ok else explain_install_failure(install))
 
 
 def parse_debian_codenames(indexes: Iterable[str]) -> tuple[str, ...]:

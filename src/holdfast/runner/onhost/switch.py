@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any
 
 # The files in a fault's folder: its state, the PID of the waiting switch, and the record that the switch fired.
-ARMED = "armed.json"
-READY = "pid"
-FIRED = "fired.json"
+ARMED_FILE = "armed.json"
+PID_FILE = "pid"
+FIRED_FILE = "fired.json"
 COMMAND_TIMEOUT_S = 120.0
 # A failed command is retried: something it depends on may still be recovering.
 PAUSES_S = (0.5, 1.0, 2.0, 4.0, 0.0)
@@ -25,13 +25,13 @@ PAUSES_S = (0.5, 1.0, 2.0, 4.0, 0.0)
 
 def main(folder: Path) -> None:
     """Wait until the fault's time is up, then undo it unless it has been undone already."""
-    state = json.loads((folder / ARMED).read_text())
-    write_atomically(folder / READY, str(os.getpid()))
+    state = json.loads((folder / ARMED_FILE).read_text())
+    write_atomically(folder / PID_FILE, str(os.getpid()))
     time.sleep(state["undo_after_s"])
     with lock_fault(folder):
-        if (folder / ARMED).exists():
+        if (folder / ARMED_FILE).exists():
             failures = run_undo_commands(state["heal"])
-            write_atomically(folder / FIRED, json.dumps({"at": time.time(), "complaints": failures}))
+            write_atomically(folder / FIRED_FILE, json.dumps({"at": time.time(), "complaints": failures}))
 
 
 @contextmanager

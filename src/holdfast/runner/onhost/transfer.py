@@ -17,7 +17,7 @@ from holdfast.runner.onhost.processes import lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
 
 # While this marker is in a folder, the files there are a copy that may be overwritten.
-SEEDING = ".seeding"
+SEEDING_MARKER = ".seeding"
 CHUNK_BYTES = 192 * 1024
 
 
@@ -47,7 +47,7 @@ def answer(request: Data) -> Data:
             raise HostError(f"{folder}: {obstacle}")
         receive_files(folder, map(json.loads, sys.stdin.buffer))
     else:
-        files.remove(folder / SEEDING)
+        files.remove(folder / SEEDING_MARKER)
     return {}
 
 
@@ -72,19 +72,19 @@ def begin_seeding(folder: Path, patterns: list[str]) -> str:
 
     Returns their new location, or "" if nothing was moved.
     """
-    if files.is_folder(folder / SEEDING):
+    if files.is_folder(folder / SEEDING_MARKER):
         return ""
     aside_dir = _put_aside(folder, patterns, "former")
-    files.make_folder(folder / SEEDING)
+    files.make_folder(folder / SEEDING_MARKER)
     return aside_dir
 
 
 def abandon_seeding(folder: Path, patterns: list[str]) -> str:
     """Move an unfinished copy aside; return its new location, or "" if nothing was moved."""
-    if not files.is_folder(folder / SEEDING):
+    if not files.is_folder(folder / SEEDING_MARKER):
         return ""
     aside_dir = _put_aside(folder, patterns, "partial")
-    files.remove(folder / SEEDING)
+    files.remove(folder / SEEDING_MARKER)
     return aside_dir
 
 
@@ -92,7 +92,7 @@ def _put_aside(folder: Path, patterns: list[str], label: str) -> str:
     aside_dir = folder / time.strftime(f".{label}-%Y%m%d-%H%M%S", time.gmtime())
     for name in sorted(list_entries(folder, patterns)):
         # A missing entry was already moved with its directory.
-        if files.status(folder / name):
+        if files.stat_path(folder / name):
             files.make_folder((aside_dir / name).parent, 0o700)
             files.move(folder / name, aside_dir / name)
     return str(aside_dir) if files.is_folder(aside_dir) else ""
@@ -104,7 +104,7 @@ def send_files(folder: Path, names: Iterable[str]) -> None:
         if files.is_folder(path := path_within(folder, name)):
             emit_event(event="directory", name=name)
             continue
-        with suppress(FileNotFoundError), files.reading(path) as file:
+        with suppress(FileNotFoundError), files.open_for_reading(path) as file:
             emit_event(event="file", name=name, time_ns=os.fstat(file.fileno()).st_mtime_ns)
             while chunk := file.read(CHUNK_BYTES):
                 emit_event(event="chunk", data=base64.b64encode(chunk).decode())

@@ -66,14 +66,16 @@ def dpkg_file_lists(package: str) -> list[Path]:
     return [plain] if plain.exists() else list(DPKG_INFO.glob(f"{package}:*.list"))
 
 
-def find_outdated_units(packages: Mapping[str, Iterable[str]], facts: Mapping[str, Data]) -> dict[str, str]:
+def find_outdated_units(
+    packages: Mapping[str, Iterable[str]], properties_by_unit: Mapping[str, Data]
+) -> dict[str, str]:
     """Return the units that still run code replaced by an update, each with the package or file that was replaced.
 
     ``packages`` maps each unit to the packages whose files it reads only at startup (Python programs).
-    ``facts`` has the systemd properties of those units.
+    ``properties_by_unit`` has the systemd properties of those units.
     """
     outdated_units: dict[str, str] = {}
-    for unit, started_s in parse_start_times(facts).items():
+    for unit, started_s in parse_start_times(properties_by_unit).items():
         updated = (
             name for name in packages[unit] if any(path.stat().st_mtime > started_s for path in dpkg_file_lists(name))
         )
@@ -91,12 +93,17 @@ def find_outdated_units(packages: Mapping[str, Iterable[str]], facts: Mapping[st
     return outdated_units
 
 
-def parse_start_times(facts: Mapping[str, Data]) -> dict[str, float]:
+def parse_start_times(properties_by_unit: Mapping[str, Data]) -> dict[str, float]:
     """Return the start time (Unix time) of the main process of each active unit."""
     timestamps = {
-        name: properties.get("ExecMainStartTimestamp", "").removeprefix("@") for name, properties in facts.items()
+        name: properties.get("ExecMainStartTimestamp", "").removeprefix("@")
+        for name, properties in properties_by_unit.items()
     }
-    return {name: float(text) for name, text in timestamps.items() if text and facts[name]["ActiveState"] == "active"}
+    return {
+        name: float(text)
+        for name, text in timestamps.items()
+        if text and properties_by_unit[name]["ActiveState"] == "active"
+    }
 
 
 def list_pids() -> list[str]:

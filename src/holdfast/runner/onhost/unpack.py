@@ -26,10 +26,10 @@ from holdfast.host.files import (
     link_mark,
     make_folder,
     move,
-    reading,
+    open_for_reading,
     remove,
     replacing,
-    scratch,
+    temporary_folder,
 )
 from holdfast.host.ledger import Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost import manifests
@@ -96,7 +96,7 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
     """Unpack an archive beside its destination, then rename it into place. An intact existing copy is kept."""
     path = Path(archive_part["path"])
     pieces_dir = path.parent / PIECES
-    with scratch(path.parent) as new_dir:
+    with temporary_folder(path.parent) as new_dir:
         with tarfile.open(fileobj=file) as archive:
             names = read_piece_index(archive)
             extract_with_bundles(archive, new_dir, names, pieces_dir, find_predecessor(ledger, path))
@@ -130,7 +130,7 @@ def swap_into_place(ledger: Ledger, part: Data, new_dir: Path) -> None:
         write_ledger(ledger)
     # Flush first, so that the destination is missing only for a moment.
     flush(new_dir)
-    with scratch(path.parent) as old_dir:
+    with temporary_folder(path.parent) as old_dir:
         if os.path.lexists(path):
             move(path, old_dir / path.name)
         move(new_dir, path)
@@ -142,29 +142,41 @@ def find_predecessor(ledger: Ledger, path: Path) -> Path | None:
         release for release in map(Path, ledger["archives"]) if release.parent == path.parent and release != path
     ]
     return next(
-        (release for release in others[-1:] if is_file(release / PIECES) and manifests.find_damaged(release) == []),
+        (
+            release
+            for release in others[-1:]
+            if is_file(release / PIECES) and manifests.find_damaged_files(release) == []
+        ),
         None,
     )
 
 
 def extract_with_bundles(
-    archive: tarfile.TarFile, folder: Path, names: Mapping[str, str], pieces_dir: Path, former: Path | None = None
+    archive: tarfile.TarFile,
+    folder: Path,
+    names: Mapping[str, str],
+    pieces_dir: Path,
+    previous_release: Path | None = None,
 ) -> None:
     """Unpack an archive and the bundles among ``names``, which are stored in ``pieces_dir``. Raises HostError.
 
-    If the release ``former`` has the same bundle, its files are hard-linked instead of being written again.
+    If the release ``previous_release`` has the same bundle, its files are hard-linked instead of being written again.
     """
-    former_pieces = set(json.loads((former / PIECES).read_bytes()).values()) if former else set()
+    former_pieces = set(json.loads((previous_release / PIECES).read_bytes()).values()) if previous_release else set()
     with ExitStack() as stack:
         bundles = {
-            stack.enter_context(tarfile.open(fileobj=stack.enter_context(reading(pieces_dir / piece)))): piece
+            stack.enter_context(
+                tarfile.open(fileobj=stack.enter_context(open_for_reading(pieces_dir / piece)))
+            ): piece
             for name, piece in names.items()
             if name.startswith(BUNDLES)
         }
         unpacked = {
-            bundle: former.resolve() for bundle, piece in bundles.items() if former and piece in former_pieces
+            bundle: previous_release.resolve()
+            for bundle, piece in bundles.items()
+            if previous_release and piece in former_pieces
         }
-        extract(archive, folder, *bundles, unpacked=unpacked)
+        extract(archive, folder, *bundles, unpacked_dirs=unpacked)
 
 
 def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:
@@ -178,13 +190,13 @@ def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:
     return names
 
 
-def prune_archives(ledger: Ledger, home: Path, keep: int) -> None:
-    """Remove all but the newest ``keep`` archives in ``home``, sparing any that a link or another archive needs."""
-    archives = [path for path in ledger["archives"] if Path(path).is_relative_to(home)]
+def prune_archives(ledger: Ledger, releases_dir: Path, keep_count: int) -> None:
+    """Remove all but the newest ``keep_count`` archives in ``releases_dir``, sparing any that a link or another archive needs."""
+    archives = [path for path in ledger["archives"] if Path(path).is_relative_to(releases_dir)]
     linked = {entry["sha256"] for entry in ledger["files"].values()}
     inner_links = [link for path in archives for link in Path(path).glob("*") if link.is_symlink()]
     linked |= {link_mark(str(link.readlink().parent)) for link in inner_links}
-    for path in archives[:-keep]:
+    for path in archives[:-keep_count]:
         if link_mark(path) not in linked:
             remove(Path(path))
             manifests.remove_manifest(Path(path))

@@ -62,14 +62,14 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
     if not spec.wireguard and not identity.interface_with(host.address):
         addresses = [
             address
-            for interface in identity.cards
+            for interface in identity.interfaces
             for address in interface.addresses
             if not IPv4Interface(address).is_loopback
         ]
         problem = f"no interface has its address {host.address}; it has {', '.join(addresses) or 'none'}"
         remedy = "bring that interface up, or correct the address option; a provider's NAT address goes under public"
         yield refusal(Check.ADDRESS, host.name, problem, remedy)
-    elif macs := facts.claimed.get(host.address):
+    elif macs := facts.macs_by_address.get(host.address):
         problem = f"another machine ({macs[0]}) also answers for its address {host.address}"
         yield warning(
             Check.ADDRESS, host.name, problem, "unless that is a router with proxy ARP, renumber one of them"
@@ -84,7 +84,7 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
             yield refusal(Check.ADDRESS, host.name, problem, "correct the public option in the cluster file")
     if not spec.wireguard:
         return
-    for interface in identity.cards:
+    for interface in identity.interfaces:
         if any(IPv4Interface(address).network.overlaps(spec.network) for address in interface.addresses):
             problem = f"the network of {interface.name} overlaps the tunnel's network {spec.network}"
             yield warning(Check.ADDRESS, host.name, problem, "choose another network in the cluster file")
@@ -93,7 +93,7 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
 def find_interface_towards(identity: Identity, address: str) -> InterfaceInfo | None:
     """Return the interface whose subnet contains ``address``, where neighbours resolve the address by ARP."""
     networks = (
-        (interface, IPv4Interface(cidr).network) for interface in identity.cards for cidr in interface.addresses
+        (interface, IPv4Interface(cidr).network) for interface in identity.interfaces for cidr in interface.addresses
     )
     return next(
         (interface for interface, subnet in networks if subnet.prefixlen < 32 and IPv4Address(address) in subnet),
@@ -103,11 +103,11 @@ def find_interface_towards(identity: Identity, address: str) -> InterfaceInfo | 
 
 def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[Finding]:
     """Check that an edge host can take over the floating address."""
-    entry = site.entry
+    entry = site.edge
     if (
         entry.vip
         and entry.interface
-        and entry.interface not in (names := [interface.name for interface in identity.cards])
+        and entry.interface not in (names := [interface.name for interface in identity.interfaces])
     ):
         problem = f"it has no interface {entry.interface} that is up, only {', '.join(names)}"
         yield refusal(Check.VIP, host, problem, "correct or remove the interface option of the edge layer")
@@ -121,12 +121,12 @@ def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[F
 
 def check_vip_unused(site: Spec, host: str, identity: Identity, facts: PreflightFacts) -> Iterator[Finding]:
     """Check that the floating address of a cluster that is not running yet is unused."""
-    vip, is_moved_by_provider = site.entry.vip or "", site.entry.moved_by_provider
+    vip, is_moved_by_provider = site.edge.vip or "", site.edge.moved_by_provider
     if interface := identity.interface_with(vip):
         problem = f"the floating address {vip} is already set on {interface.name}"
         remedy = "remove it from the server's network settings: Holdfast sets it on one host at a time"
         yield (warning if is_moved_by_provider else refusal)(Check.VIP, host, problem, remedy)
-    elif not is_moved_by_provider and (macs := facts.claimed.get(vip)):
+    elif not is_moved_by_provider and (macs := facts.macs_by_address.get(vip)):
         problem = f"the floating address {vip} is in use by {macs[0]}"
         yield refusal(Check.VIP, host, problem, "choose a free address for vip, outside the range of DHCP")
 
@@ -134,15 +134,15 @@ def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Preflight
 def check_domains(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check that the resolved domains point to the cluster."""
     cluster_addresses = {
-        *(site.entry.vip for site in spec.by_site),
+        *(site.edge.vip for site in spec.by_site),
         *(cluster_host.external_address for cluster_host in spec.hosts),
     }
     # If the cluster is behind the user's own router, its public address is not in the cluster file.
     has_public_address = (
         any(IPv4Address(address).is_global for address in cluster_addresses if address)
-        and not spec.entry.is_behind_balancer
+        and not spec.edge.is_behind_balancer
     )
-    for name, addresses in (facts.resolved or {}).items():
+    for name, addresses in (facts.resolved_names or {}).items():
         if name in spec.domains and (
             not addresses or (has_public_address and cluster_addresses.isdisjoint(addresses))
         ):

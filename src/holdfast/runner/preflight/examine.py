@@ -14,7 +14,7 @@ from holdfast.host import records
 from holdfast.model.domains import is_wildcard
 from holdfast.model.finding import Finding
 from holdfast.model.parts import Package
-from holdfast.model.preflight import Echo, Identity, Inspection, PreflightFacts, Reach, Target
+from holdfast.model.preflight import Connectivity, Echo, Identity, Inspection, PreflightFacts, Target
 from holdfast.model.spec import Spec
 from holdfast.runner import agent
 from holdfast.runner.agent import Data
@@ -46,17 +46,17 @@ async def examine(
 def build_inspection(design: Design, host: str) -> Inspection:
     """Return the request for the facts of a new host."""
     spec, host_spec = design.spec, design.spec.host(host)
-    parts = (part for member in design.on(host) for part in design.parts[member] if isinstance(part, Package))
-    data_folders = (Path(folder) for member in design.on(host) for folder in data_folders_of(design, member))
+    parts = (part for member in design.members_on(host) for part in design.parts[member] if isinstance(part, Package))
+    data_folders = (Path(folder) for member in design.members_on(host) for folder in data_folders_of(design, member))
     return Inspection(
         packages=tuple(sorted({part.name for part in parts if not part.physical_only})),
         paths=tuple(machine.REQUIRED_FREE),
-        public=tuple(machine.REQUIRED_MODES),
+        public_paths=tuple(machine.REQUIRED_MODES),
         time_servers=spec.time_servers,
-        addresses=tuple(filter(None, (host_spec.address, spec.at(host_spec.site).entry.vip))),
-        names=tuple(name for name in spec.domains if spec.entry.acme and not is_wildcard(name)),
+        addresses=tuple(filter(None, (host_spec.address, spec.at(host_spec.site).edge.vip))),
+        names=tuple(name for name in spec.domains if spec.edge.acme and not is_wildcard(name)),
         # Check an engine's whole folder, such as /var/lib/etcd: another cluster would use another subfolder.
-        data=tuple(sorted({str(Path(*folder.parts[:4])) for folder in data_folders})),
+        data_folders=tuple(sorted({str(Path(*folder.parts[:4])) for folder in data_folders})),
         **claimed_units_and_ports(design, host),
     )
 
@@ -143,7 +143,7 @@ class _Examination:
         paths = [
             (source, target)
             for source, target in network.list_required_paths(self.design, testable_hosts, listeners)
-            if f"{target.address}:{target.port}" not in identities[source].fenced
+            if f"{target.address}:{target.port}" not in identities[source].fenced_endpoints
         ]
         public_targets = network.public_targets(self.design, listeners)
         all_targets = {*public_targets, *(target for _, target in paths)}
@@ -168,10 +168,10 @@ class _Examination:
             vips = _select_vips_to_test(spec, {host: identities[host] for host in testable_hosts})
             slowness = max(identity.slowness for identity in identities.values())
 
-            async def reach(host: str, wire: Wire) -> Reach:
+            async def reach(host: str, wire: Wire) -> Connectivity:
                 targets = [target for source, target in paths if source == host and target in listening_targets]
                 request = {"targets": records.dump(targets), "token": self.token, "vip": vips.get(host, "")}
-                return await _request_record(wire, "reach", Reach, slowness=slowness, **request)
+                return await _request_record(wire, "reach", Connectivity, slowness=slowness, **request)
 
             prober = Prober(self.token.encode(), PUBLIC_TRY_TIMEOUT_S * slowness, PUBLIC_TRIES)
             public_probe = prober.collect_echoes(
@@ -235,7 +235,7 @@ class _EchoListener:
 def judge_network(
     spec: Spec,
     identities: Mapping[str, Identity],
-    reaches: Mapping[str, Reach],
+    reaches: Mapping[str, Connectivity],
     public_echoes: Iterable[tuple[Target, Echo]],
 ) -> Iterator[Finding]:
     """Yield the problems of the paths between hosts, and from the operator's computer to them. Pure."""
@@ -263,8 +263,8 @@ def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict
     """
     vips: dict[str, str] = {}
     for site in spec.by_site:
-        vip = site.entry.vip
-        if not vip or site.entry.moved_by_provider or spec.wireguard:
+        vip = site.edge.vip
+        if not vip or site.edge.moved_by_provider or spec.wireguard:
             continue
         if any(identity.vault or identity.interface_with(vip) for identity in identities.values()):
             continue

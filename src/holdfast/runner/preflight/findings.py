@@ -57,12 +57,12 @@ def merge_obstacles(obstacles: Iterable[Finding]) -> tuple[Finding, ...]:
 class Preflight:
     """The result of a preflight. It examines the new hosts, and skips those that are already set up."""
 
-    examined: tuple[str, ...]
-    set_up: tuple[str, ...]
+    examined_hosts: tuple[str, ...]
+    existing_hosts: tuple[str, ...]
     obstacles: tuple[Finding, ...]
 
     @property
-    def refuses(self) -> bool:
+    def blocks_apply(self) -> bool:
         """Whether an obstacle must be fixed before an apply."""
         return any(obstacle.fails_preflight for obstacle in self.obstacles)
 
@@ -72,10 +72,15 @@ class Preflight:
             {
                 "check": obstacle.check,
                 "hosts": obstacle.hosts,
-                "what": obstacle.what,
+                "what": obstacle.message,
                 "remedy": obstacle.remedy,
                 "refuses": obstacle.fails_preflight,
             }
             for obstacle in self.obstacles
         ]
-        return {"schema_version": 1, "examined": self.examined, "set_up": self.set_up, "obstacles": obstacles}
+        return {
+            "schema_version": 1,
+            "examined": self.examined_hosts,
+            "set_up": self.existing_hosts,
+            "obstacles": obstacles,
+        }

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from holdfast.design.design import Design
 from holdfast.model.finding import Finding
-from holdfast.model.preflight import TEMPORARY_FOLDERS, Alterations, Packages, PathStatus, PreflightFacts
+from holdfast.model.preflight import TEMPORARY_FOLDERS, Alterations, PackageState, PathStatus, PreflightFacts
 from holdfast.model.spec import Spec
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.model.warnings import KEYS_ONLY_REMEDY, PASSWORD_LOGIN
@@ -70,10 +70,10 @@ def check_machine(design: Design, host: str, facts: PreflightFacts) -> Iterator[
     """Yield all problems of a server that do not involve other hosts."""
     yield from check_privileges(host, facts)
     yield from check_memory(design.spec, host, facts)
-    for path_status in facts.places:
+    for path_status in facts.paths:
         yield from check_mount(host, path_status)
     yield from check_permissions(host, facts.modes)
-    yield from check_free_space(host, facts.places)
+    yield from check_free_space(host, facts.paths)
     yield from check_flush_time(host, facts.flush_s)
     yield from check_time_servers(host, facts)
     yield from check_dns_and_gateway(host, facts)
@@ -93,10 +93,10 @@ def format_size(size_bytes: int) -> str:
 def check_privileges(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check that root has full privileges."""
     remedy = "use a virtual machine, or a privileged container with a network of its own"
-    if facts.lacking:
-        problem = f"root lacks {', '.join(facts.lacking)}, as in an unprivileged container"
+    if facts.missing_capabilities:
+        problem = f"root lacks {', '.join(facts.missing_capabilities)}, as in an unprivileged container"
         yield refusal(Check.CONTAINER, host, problem, remedy)
-    elif facts.mapped:
+    elif facts.in_user_namespace:
         problem = "it is an unprivileged container: shared folders, containers and kernel settings may not work"
         yield warning(Check.CONTAINER, host, problem, remedy)
 
@@ -156,9 +156,11 @@ def check_permissions(host: str, modes: Mapping[str, int]) -> Iterator[Finding]:
             yield refusal(Check.MOUNT, host, problem, f"chmod {mode | needed:o} {path}")
 
 
-def check_free_space(host: str, places: tuple[PathStatus, ...]) -> Iterator[Finding]:
+def check_free_space(host: str, statuses: tuple[PathStatus, ...]) -> Iterator[Finding]:
     """Check the free space and inodes of each file system against its most demanding path."""
-    sorted_statuses = sorted(places, key=lambda status: (REQUIRED_FREE.get(status.path, _LARGE_MINIMUM), status.path))
+    sorted_statuses = sorted(
+        statuses, key=lambda status: (REQUIRED_FREE.get(status.path, _LARGE_MINIMUM), status.path)
+    )
     for status in {status.mount: status for status in sorted_statuses if not status.read_only}.values():
         need_bytes, need_inodes = REQUIRED_FREE.get(status.path, _LARGE_MINIMUM)
         problem = f"{status.mount} has {format_size(status.free_bytes)} free of {format_size(status.size_bytes)}"
@@ -197,7 +199,7 @@ def check_dns_and_gateway(host: str, facts: PreflightFacts) -> Iterator[Finding]
 
     A proxy may replace both, so `check_apt_sources` checks that packages are reachable.
     """
-    if facts.resolved is None:
+    if facts.resolved_names is None:
         remedy = "correct /etc/resolv.conf, and allow outgoing port 53"
         yield warning(Check.DNS, host, "no DNS server answers, so names cannot be resolved", remedy)
     if not facts.default_route:
@@ -205,7 +207,7 @@ def check_dns_and_gateway(host: str, facts: PreflightFacts) -> Iterator[Finding]
         yield warning(Check.ADDRESS, host, problem, "configure a default gateway")
 
 
-def check_apt_sources(host: str, packages: Packages) -> Iterator[Finding]:
+def check_apt_sources(host: str, packages: PackageState) -> Iterator[Finding]:
     """Check apt's sources. A failing source blocks an apply only if there is something to install."""
     remedy = "correct /etc/apt/sources.list, sources.list.d or apt's proxy, until apt-get update succeeds"
     has_debian = SUITE in packages.releases
@@ -215,7 +217,7 @@ def check_apt_sources(host: str, packages: Packages) -> Iterator[Finding]:
         blocks_apply = packages.missing and (packages.update_fails or packages.install_error)
         problem = f"a package source fails: {next(iter(packages.source_errors), 'apt-get update failed')}"
         yield (refusal if blocks_apply else warning)(Check.PACKAGES, host, problem, remedy)
-    elif packages.asked and not has_debian:
+    elif packages.queried_sources and not has_debian:
         problem = f"apt has no source for Debian {DEBIAN} ({SUITE})"
         yield warning(Check.PACKAGES, host, problem, f"add Debian's {SUITE} in /etc/apt/sources.list.d")
     if has_debian and f"{SUITE}-security" not in packages.releases and not packages.source_errors:
@@ -226,12 +228,12 @@ def check_apt_sources(host: str, packages: Packages) -> Iterator[Finding]:
         yield warning(Check.PACKAGES, host, problem, f"keep only the sources for {SUITE}")
 
 
-def check_installation(host: str, packages: Packages) -> Iterator[Finding]:
+def check_installation(host: str, packages: PackageState) -> Iterator[Finding]:
     """Check that the design's packages can be installed."""
     if packages.install_error and not packages.source_errors:
         remedy = "check the names in the cluster file, apt's sources, apt-mark showhold and /etc/apt/preferences.d"
         yield refusal(Check.PACKAGES, host, f"packages cannot be installed: {packages.install_error}", remedy)
-    if removed := sorted(set(packages.removed) - _EXPECTED_REMOVALS):
+    if removed := sorted(set(packages.to_remove) - _EXPECTED_REMOVALS):
         problem = f"the packages of the cluster would replace {', '.join(removed)}"
         yield warning(Check.PACKAGES, host, problem, "make sure that nothing needs them")
     if packages.locked_by:
@@ -245,7 +247,7 @@ def check_installation(host: str, packages: Packages) -> Iterator[Finding]:
 
 def check_services(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check a server's other services, packet filters, pending reboot and sshd settings."""
-    conflicting = sorted(CONFLICTING_SERVICES.keys() & set(facts.running))
+    conflicting = sorted(CONFLICTING_SERVICES.keys() & set(facts.running_units))
     for unit in conflicting:
         reason, remedy = CONFLICTING_SERVICES[unit]
         yield warning(Check.SERVICES, host, f"{unit.removesuffix('.service')} is active: {reason}", remedy)
@@ -253,8 +255,8 @@ def check_services(host: str, facts: PreflightFacts) -> Iterator[Finding]:
         for table in facts.filters:
             problem = f"the nftables table {table} drops packets: {_OWN_FIREWALL}"
             yield warning(Check.SERVICES, host, problem, f"nft delete table {table}, and stop loading it at boot")
-    if facts.failed:
-        problem = f"{', '.join(facts.failed)} failed, and a host with a failed unit does not count as healthy"
+    if facts.failed_units:
+        problem = f"{', '.join(facts.failed_units)} failed, and a host with a failed unit does not count as healthy"
         yield warning(Check.SERVICES, host, problem, "fix or disable it, then: systemctl reset-failed")
     if facts.needs_reboot:
         yield warning(Check.SERVICES, host, "an update requires a reboot", "reboot it now, before it is in use")
@@ -267,29 +269,45 @@ def check_services(host: str, facts: PreflightFacts) -> Iterator[Finding]:
 
 def check_leftovers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check for masked units and old data left from an earlier use of the server."""
-    if facts.masked:
-        problem = f"somebody has masked {', '.join(facts.masked)}, which the cluster needs"
+    if facts.masked_units:
+        problem = f"somebody has masked {', '.join(facts.masked_units)}, which the cluster needs"
         yield warning(Check.SERVICES, host, problem, "find out why: apply will unmask it")
-    for folder in facts.in_use:
+    for folder in facts.used_data_folders:
         remedy = "move it away, or reinstall the server: an engine may mistake it for its own data"
         yield warning(Check.SERVICES, host, f"{folder} holds data from an earlier use", remedy)
 
 
-def check_alterations(host: str, altered: Alterations) -> Iterator[Finding]:
+def check_alterations(host: str, alterations: Alterations) -> Iterator[Finding]:
     """Check for system modifications that the engines would inherit. They may be intentional, so they only warn."""
     for names, problem, remedy in (
-        (altered.overrides, "units of the cluster are overridden by", "remove them, then: systemctl daemon-reload"),
         (
-            altered.environment,
+            alterations.overrides,
+            "units of the cluster are overridden by",
+            "remove them, then: systemctl daemon-reload",
+        ),
+        (
+            alterations.environment,
             "services or commands inherit",
             f"unset them in /etc/environment or {_SYSTEMD_CONFIG_HINT}",
         ),
-        (altered.limits, "systemd's default limits are too low", f"remove them from {_SYSTEMD_CONFIG_HINT}"),
-        (altered.damaged, "files of packages are missing or changed", "find them with dpkg --search, and reinstall"),
-        (altered.shadowing, "Debian's programs or Python modules are shadowed by", "remove them from /usr/local"),
-        (altered.preloaded, "every program preloads", "remove them from /etc/ld.so.preload"),
-        (altered.disowned, "an engine's user does not own its folder", "correct the owner with chown"),
-        (altered.pinned, "a permanent ARP entry would not follow a failover", "ip neighbour delete ADDRESS dev NAME"),
+        (alterations.limits, "systemd's default limits are too low", f"remove them from {_SYSTEMD_CONFIG_HINT}"),
+        (
+            alterations.damaged_files,
+            "files of packages are missing or changed",
+            "find them with dpkg --search, and reinstall",
+        ),
+        (
+            alterations.shadowing_files,
+            "Debian's programs or Python modules are shadowed by",
+            "remove them from /usr/local",
+        ),
+        (alterations.preloaded_libraries, "every program preloads", "remove them from /etc/ld.so.preload"),
+        (alterations.misowned_folders, "an engine's user does not own its folder", "correct the owner with chown"),
+        (
+            alterations.static_arp_addresses,
+            "a permanent ARP entry would not follow a failover",
+            "ip neighbour delete ADDRESS dev NAME",
+        ),
     ):
         if names:
             yield warning(Check.SYSTEM, host, f"{problem}: {', '.join(names[:5])}", remedy)
@@ -297,19 +315,19 @@ def check_alterations(host: str, altered: Alterations) -> Iterator[Finding]:
 
 def listening_ports_of(design: Design, host: str) -> frozenset[tuple[str, int]]:
     """Return the protocols and ports that the members of a host will listen on."""
-    declared = [design.declarations[member] for member in design.on(host)]
+    declared = [design.declarations[member] for member in design.members_on(host)]
     udp = (("udp", peer.port) for declaration in declared for peer in declaration.peers if peer.protocol == "udp")
     return frozenset((*udp, *(("tcp", port) for declaration in declared for port in declaration.listening_ports)))
 
 
 def check_ports(host: str, facts: PreflightFacts, needed_ports: frozenset[tuple[str, int]]) -> Iterator[Finding]:
     """Check for other programs that occupy the ports and units that the design needs."""
-    for unit, used_ports in facts.in_the_way.items():
+    for unit, used_ports in facts.conflicting_services.items():
         on_ports = f" on port {', '.join(used_ports)}" if used_ports else ""
         problem = f"{unit} runs{on_ports}, and conflicts with a service of the cluster"
         yield refusal(Check.TAKEOVER, host, problem, "stop and disable it; apply --take-over does that for a service")
     for listener in facts.listeners:
-        if (listener.protocol, listener.port) in needed_ports and listener.unit not in facts.in_the_way:
+        if (listener.protocol, listener.port) in needed_ports and listener.unit not in facts.conflicting_services:
             problem = (
                 f"{listener.program} ({listener.unit}) uses {listener.protocol.upper()} port {listener.port}, "
                 "which the cluster needs"

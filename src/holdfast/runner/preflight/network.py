@@ -6,7 +6,7 @@ from holdfast.design.design import Design
 from holdfast.model.component import TUNNEL_PACKET_BYTES
 from holdfast.model.finding import Finding
 from holdfast.model.grouping import group_by_key
-from holdfast.model.preflight import Echo, Identity, Reach, Route, Target
+from holdfast.model.preflight import Connectivity, Echo, Identity, Route, Target
 from holdfast.model.spec import Spec
 from holdfast.runner.preflight.addresses import NO_ARP_REMEDY, outer_address
 from holdfast.runner.preflight.findings import Check, refusal, warning
@@ -14,7 +14,7 @@ from holdfast.runner.preflight.findings import Check, refusal, warning
 # Every commit waits for a round trip within its site. Only a site switch waits for one between the sites.
 ROUND_TRIP_WARN_S, BETWEEN_SITES_WARN_S = 0.01, 0.2
 # One or two late replies are normal on a busy machine.
-LOST_WARN = 3
+LOST_PACKETS_WARN = 3
 _FIREWALLS = "in the provider's firewall and on the servers"
 NetworkPath = tuple[str, Target]
 
@@ -57,7 +57,7 @@ def public_targets(design: Design, hosts: Collection[str]) -> tuple[Target, ...]
     targets = {
         Target(host.name, host.external_address, "tcp", port)
         for host, port in offered
-        if not spec.entry.is_behind_balancer and (host.public or not (host.ssh or spec.ssh.jump))
+        if not spec.edge.is_behind_balancer and (host.public or not (host.ssh or spec.ssh.jump))
     }
     return tuple(sorted(targets))
 
@@ -68,7 +68,7 @@ def format_ports(targets: Iterable[Target]) -> str:
     return " and ".join(f"{protocol} {', '.join(numbers)}" for protocol, numbers in ports.items())
 
 
-def check_blocked_paths(reaches: Mapping[str, Reach]) -> Iterator[Finding]:
+def check_blocked_paths(reaches: Mapping[str, Connectivity]) -> Iterator[Finding]:
     """Check for paths that got no reply. Sources with the same failure are reported together."""
     failed_targets = group_by_key(
         ((source, target.host, target.address, echo.error, target.protocol == "vrrp"), target)
@@ -96,7 +96,7 @@ def check_blocked_paths(reaches: Mapping[str, Reach]) -> Iterator[Finding]:
             yield refusal(Check.VRRP, str(host), problem, remedy)
 
 
-def check_seen_addresses(spec: Spec, source: str, reach: Reach) -> Iterator[Finding]:
+def check_seen_addresses(spec: Spec, source: str, reach: Connectivity) -> Iterator[Finding]:
     """Check for replies from the wrong host, and for packets that arrive with an unexpected source address."""
     expected_address = outer_address(spec, spec.host(source))
     for target, echo in reach.echoes:
@@ -114,9 +114,9 @@ def check_seen_addresses(spec: Spec, source: str, reach: Reach) -> Iterator[Find
             yield refusal(Check.ADDRESS, source, problem, remedy)
 
 
-def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Finding]:
+def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Connectivity]) -> Iterator[Finding]:
     """Check for paths that deliver small packets but silently drop full-size ones."""
-    holes = [(source, route) for source, route in _list_routes(reaches) if route.passes_bytes < route.mtu]
+    holes = [(source, route) for source, route in _list_routes(reaches) if route.max_packet_bytes < route.mtu]
     for (host, mtu), host_holes in group_by_key(
         ((route.host, route.mtu), (source, route)) for source, route in holes
     ).items():
@@ -124,7 +124,7 @@ def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[
             f"packets of {mtu} bytes from {', '.join(source for source, _ in host_holes)} are dropped, "
             "so connections would hang"
         )
-        passes_bytes = min(route.passes_bytes for _, route in host_holes)
+        passes_bytes = min(route.max_packet_bytes for _, route in host_holes)
         remedy = "set the MTU of the interfaces to that of their network"
         if passes_bytes:
             remedy += f": {passes_bytes} works"
@@ -135,10 +135,10 @@ def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[
         yield (refusal if is_certain else warning)(Check.MTU, host, problem, remedy)
 
 
-def check_packet_loss(reaches: Mapping[str, Reach]) -> Iterator[Finding]:
+def check_packet_loss(reaches: Mapping[str, Connectivity]) -> Iterator[Finding]:
     """Check how many packets were lost between each pair of hosts."""
     for (host, peer), routes in _group_routes_by_pair(reaches).items():
-        if (lost := sum(route.lost for route in routes)) >= LOST_WARN:
+        if (lost := sum(route.lost for route in routes)) >= LOST_PACKETS_WARN:
             problem = (
                 f"packets are lost: {lost} of {sum(route.sent for route in routes)} tries between {host} and {peer}"
             )
@@ -146,7 +146,7 @@ def check_packet_loss(reaches: Mapping[str, Reach]) -> Iterator[Finding]:
             yield warning(Check.LOSS, (host, peer), problem, remedy)
 
 
-def check_latency(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Finding]:
+def check_latency(spec: Spec, reaches: Mapping[str, Connectivity]) -> Iterator[Finding]:
     """Check the round-trip time between each pair of hosts, using the faster measurement."""
     for pair, routes in _group_routes_by_pair(reaches).items():
         round_trip_s = min(route.round_trip_s for route in routes)
@@ -160,11 +160,11 @@ def check_latency(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Finding]
             yield warning(Check.DELAY, pair, f"{problem}, and commits wait for it", remedy)
 
 
-def _list_routes(reaches: Mapping[str, Reach]) -> list[tuple[str, Route]]:
+def _list_routes(reaches: Mapping[str, Connectivity]) -> list[tuple[str, Route]]:
     return [(source, route) for source, reach in sorted(reaches.items()) for route in reach.routes]
 
 
-def _group_routes_by_pair(reaches: Mapping[str, Reach]) -> dict[tuple[str, ...], list[Route]]:
+def _group_routes_by_pair(reaches: Mapping[str, Connectivity]) -> dict[tuple[str, ...], list[Route]]:
     return group_by_key((tuple(sorted((source, route.host))), route) for source, route in _list_routes(reaches))
 
 
@@ -205,7 +205,7 @@ def check_public_ports(
 
 
 def check_vip_filtering(
-    vip: str, reaches: Mapping[str, Reach], seen_sources: Mapping[str, Collection[str]]
+    vip: str, reaches: Mapping[str, Connectivity], seen_sources: Mapping[str, Collection[str]]
 ) -> Iterator[Finding]:
     """Check that datagrams from the floating address arrived where ordinary ones did.
 

@@ -36,8 +36,8 @@ class SystemInfo:
     """The output of `SCRIPT`, with the times at which it started and ended by this computer's clock."""
 
     output: Output
-    asked_s: float
-    answered_s: float
+    started_s: float
+    ended_s: float
 
     @property
     def values(self) -> dict[str, str]:
@@ -59,7 +59,7 @@ async def explain_failure(host: str, wire: Wire) -> None:
         return
     # Without any output there is nothing to explain, so the original error stands.
     if (system_info.output.stdout or system_info.output.stderr) and (obstacle := check_usable(host, system_info)):
-        raise WireError(f"{host}: {obstacle.what}; {obstacle.remedy}")
+        raise WireError(f"{host}: {obstacle.message}; {obstacle.remedy}")
 
 
 def check_usable(host: str, system_info: SystemInfo) -> Finding | None:
@@ -90,7 +90,7 @@ def check_usable(host: str, system_info: SystemInfo) -> Finding | None:
 def check_clock(host: str, system_info: SystemInfo) -> Iterator[Finding]:
     """Compare a server's clock with this computer's, allowing for the duration of the request."""
     now_s = float(system_info.values["now"])
-    ahead_s, behind_s = now_s - system_info.answered_s, system_info.asked_s - now_s
+    ahead_s, behind_s = now_s - system_info.ended_s, system_info.started_s - now_s
     if (offset_s := max(ahead_s, behind_s)) > CLOCK_WARN_S:
         problem = f"its clock is {offset_s:.0f} s {'ahead of' if ahead_s > 0 else 'behind'} this computer's"
         remedy = "correct the wrong clock: timedatectl set-ntp true, or date --set"

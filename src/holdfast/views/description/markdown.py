@@ -29,7 +29,7 @@ NEXT_STEPS = (
 def render_description(subject: Subject, day: str, picture: str = "") -> str:
     """Return the document, dated ``day``. ``picture`` is the Markdown block that shows the topology, if any."""
     findings = (*subject.findings, *site_weaknesses(subject.design.spec))
-    weaknesses = unique(f"{capitalize_first(finding.what.rstrip('.'))}." for finding in findings)
+    weaknesses = unique(f"{capitalize_first(finding.message.rstrip('.'))}." for finding in findings)
     blocks = (
         f"# Design document: {escape_markdown(subject.spec.name)}",
         f"{day} · design {subject.design.name} · written by Holdfast {__version__}",

@@ -9,7 +9,7 @@ from holdfast.design.planning.size import estimate_load
 from holdfast.design.planning.units import format_rough_duration
 from holdfast.model.dump import Dumps
 from holdfast.model.progress import format_decimal_size
-from holdfast.model.spec import SiteOptions
+from holdfast.model.spec import ApplicationOptions
 from holdfast.model.sql import SqlTerms
 from holdfast.moving.plan import FETCH_SHARE, FILES_PER_S, SWITCH_S, Move, Transfer, estimate_outage_s
 from holdfast.views.report.markdown import bullets
@@ -90,12 +90,12 @@ def _exceeds_night(transfer: Transfer) -> bool:
 
 def _find_dumps(design: Design, application: str) -> Dumps | None:
     """Return how an application's database is imported, or None if it has no database in the cluster."""
-    servers = design.contexts[design.of(design.member_name_for(application))[0]].bound(SqlTerms)
+    servers = design.contexts[design.members_of(design.member_name_for(application))[0]].bindings_of(SqlTerms)
     return next((server.offer.terms.dumps for server in servers if server.offer.terms.dumps), None)
 
 
 def _upload_folders(design: Design, application: str) -> tuple[str, ...]:
-    return SiteOptions.of(design.spec.layers[application]).files
+    return ApplicationOptions.of(design.spec.layers[application]).files
 
 
 def _app_option(design: Design, application: str) -> str:
@@ -120,7 +120,7 @@ def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
                 f"took {format_rough_duration(rehearsal.took_s)}."
             )
         elif transfer.size_bytes:
-            per_file = f", and a second for every {FILES_PER_S:g} files" if transfer.files else ""
+            per_file = f", and a second for every {FILES_PER_S:g} files" if transfer.file_count else ""
             rate = format_decimal_size(transfer.bytes_per_s)
             yield f"{estimate}, assuming {rate} a second, uncompressed{per_file}."
         else:
@@ -150,7 +150,7 @@ def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
 
 def _move_steps(design: Design, application: str, contents: str) -> Iterator[str]:
     dumps, folders = _find_dumps(design, application), _upload_folders(design, application)
-    export_command = dumps.export if dumps else ""
+    export_command = dumps.export_command if dumps else ""
     dump_argument = " old.dump" if export_command else ""
     options = f"{dump_argument}{' --files FOLDER' if folders else ''}{_app_option(design, application)}"
     other_folders = f", and likewise for {join_names(folders[1:])}" if folders[1:] else ""
@@ -174,7 +174,7 @@ def _move_steps(design: Design, application: str, contents: str) -> Iterator[str
         f"**Copy {contents} again,** with the same commands. The import replaces the rehearsal's data and checks "
         "that everything has arrived. If it fails, repeat it or reopen the old site."
     )
-    target = "the load balancer" if design.spec.entry.is_behind_balancer else "the cluster's public address"
+    target = "the load balancer" if design.spec.edge.is_behind_balancer else "the cluster's public address"
     yield f"**Switch.** Test the new site, switch mail and payments on, and point DNS at {target}. The outage ends."
     backup = "Run `holdfast backup run`. " if design.spec.of_kind("backup") else ""
     yield f"**Afterwards.** {backup}Keep the old system, closed, for two weeks. {REIMPORT_WARNING}"

@@ -51,7 +51,7 @@ def list_situations(subject: Subject) -> Iterator[Situation]:
             "The main site is cut off or destroyed",
             "Nothing works until the standby site has taken over",
             "The latest changes, and the contents of any cache",
-            "Somebody decides to switch sites" + ("" if subject.spec.entry.announce else ", and changes DNS"),
+            "Somebody decides to switch sites" + ("" if subject.spec.edge.announce else ", and changes DNS"),
         )
     if subject.stores_data:
         yield _accidental_deletion(subject)
@@ -94,7 +94,7 @@ def _describe_data_loss(cost: Cost) -> str:
         for outage in cost.outages.values()
         if outage.impact in (Impact.DATABASE, Impact.UPLOADS, Impact.EVERYBODY)
     ]
-    if losses := unique(outage.lost for outage in outages if outage.lost):
+    if losses := unique(outage.data_loss for outage in outages if outage.data_loss):
         return f"Possibly {join_names(losses)}"
     return "None, if the disks survive" if any(outage.lasts_until_repair for outage in outages) else "None"
 
@@ -109,7 +109,7 @@ def _accidental_deletion(subject: Subject) -> Situation:
 
 def _total_loss(subject: Subject) -> Situation:
     event, visitor_impact = "A fire destroys all servers", "The service is unreachable until it is rebuilt"
-    if not subject.offsite:
+    if not subject.offsite_locations:
         return Situation(event, visitor_impact, "Everything in the cluster", "None: there is no off-site backup")
     data_loss = "The last minute of databases, and the last hour of files"
     return Situation(event, visitor_impact, data_loss, "Somebody restores the off-site backup to new servers")

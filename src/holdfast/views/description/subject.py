@@ -9,7 +9,7 @@ from holdfast.design.design import Design
 from holdfast.design.planning.proposal import Proposal
 from holdfast.model.finding import Finding
 from holdfast.model.monitoring import MonitoringOptions
-from holdfast.model.spec import SiteOptions, Spec
+from holdfast.model.spec import ApplicationOptions, Spec
 from holdfast.model.storage import BackupOptions, repositories
 from holdfast.moving.plan import Move
 from holdfast.runner.runs import RunSummary
@@ -61,18 +61,20 @@ class Subject:
         return next(map(BackupOptions.of, self.spec.of_kind("backup")), None)
 
     @property
-    def offsite(self) -> tuple[str, ...]:
+    def offsite_locations(self) -> tuple[str, ...]:
         """The locations of the repositories that survive the loss of all servers."""
         all_repositories = (repo for layer in self.spec.of_kind("backup") for repo in repositories(self.spec, layer))
-        return tuple(repo.place for repo in all_repositories if repo.elsewhere)
+        return tuple(repo.location for repo in all_repositories if repo.offsite)
 
     @property
     def stores_data(self) -> bool:
         """Whether the cluster has a database or a folder for uploads."""
-        app_options = (layer.options for layer in self.spec.layers.values() if isinstance(layer.options, SiteOptions))
+        app_options = (
+            layer.options for layer in self.spec.layers.values() if isinstance(layer.options, ApplicationOptions)
+        )
         return bool(self.spec.of_kind("database")) or any(options.files for options in app_options)
 
     @property
-    def alerts_somebody(self) -> bool:
+    def has_alert_receiver(self) -> bool:
         """Whether alerts have a receiver."""
         return any(MonitoringOptions.of(layer).has_alert_receiver for layer in self.spec.layers.values())

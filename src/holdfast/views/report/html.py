@@ -32,7 +32,7 @@ addEventListener('afterprint',()=>drills.forEach(d=>{d.open=d.dataset.was==='tru
 """
 
 
-def html(proof: Proof) -> str:
+def render_html(proof: Proof) -> str:
     """Return the HTML report of a proof, which is the result of a suite of drills."""
     max_points = min(latency.MAX_POINTS, _MAX_PAGE_POINTS // max(len(proof.drills), 1))
     body = (
@@ -69,7 +69,7 @@ def _figures(drill: DrillRecord, name: str, max_points: int) -> Iterator[str]:
     moment_kinds = {moment.kind for moment in drill.moments}
     legend_entries = [(f'<span class="swatch {kind}"></span>', label) for kind, label in _SWATCHES.items()]
     legend_entries += [(mark, label) for kind, mark, label in timeline.legend() if kind in moment_kinds]
-    yield _figure("Timeline", timeline.timeline(drill, name), legend_entries, events_table(drill))
+    yield _figure("Timeline", timeline.draw_timeline(drill, name), legend_entries, events_table(drill))
     if plot := latency.latency_plot(drill, name, max_points):
         yield _figure("Latency of every operation", plot, latency.legend(), _latency_table(drill))
 

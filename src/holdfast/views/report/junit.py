@@ -18,7 +18,7 @@ from holdfast.views.report.outcomes import (
 from holdfast.views.svg_elements import tag, xml
 
 
-def junit(proof: Proof) -> str:
+def render_junit(proof: Proof) -> str:
     """Return the JUnit document of a proof."""
     counts = count_verdicts(proof)
     totals: dict[str, str | float] = {

@@ -40,7 +40,7 @@ _TERMS = (
 )
 
 
-def markdown(proof: Proof) -> str:
+def render_markdown(proof: Proof) -> str:
     """Return the whole report. `html.py` renders the same parts, with pictures between them."""
     blocks = [*title_blocks(proof), *overview_blocks(proof)]
     for index, drill in enumerate(proof.drills, 1):
@@ -138,8 +138,8 @@ def _promises_table(proof: Proof) -> str:
             result.promise.target,
             result.promise.measured,
             result.promise.verdict.value,
-            result.drill,
-            str(result.drills),
+            result.drill_title,
+            str(result.drill_count),
         )
         for result in worst_promises(proof.drills)
     )

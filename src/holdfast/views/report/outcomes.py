@@ -40,8 +40,8 @@ class WorstResult:
     """
 
     promise: Promise
-    drill: str
-    drills: int
+    drill_title: str
+    drill_count: int
 
 
 def format_duration(value_s: float | None) -> str:
@@ -127,7 +127,7 @@ def count_violations(drills: Iterable[DrillRecord]) -> int:
 
 def summarize_proof(proof: Proof) -> str:
     """Summarize a proof in one line: the numbers of violations, drills, writes and faults, and the seed."""
-    confirmed_faults = [fault for fault in injected_faults(proof) if fault.confirmed]
+    confirmed_faults = [fault for fault in injected_faults(proof) if fault.is_confirmed]
     totals = f"{counted(len(proof.drills), 'drill')}, {_format_plural(count_writes(proof), 'acknowledged write')}"
     return f"{_describe_violations(proof)} in {totals}, {counted(len(confirmed_faults), 'fault')}, seed {proof.seed}"
 

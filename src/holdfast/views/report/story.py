@@ -55,15 +55,15 @@ class DemoResult:
         return longest_gap(success_times(self.history, kind), span.from_s, span.to_s).length_s
 
     @property
-    def kept(self) -> bool | None:
+    def promises_kept(self) -> bool | None:
         """Whether the promises were kept; None (inconclusive) if no write succeeded before the cut."""
         if not [at_s for at_s in success_times(self.history, RequestKind.WRITE) if at_s < self.outage.from_s]:
             return None
         met_rto = self.writes_came_back and self.gap_s(RequestKind.WRITE) <= self.promised_rto_s
-        return met_rto and not self.broken and self.healthy_after_s is not None
+        return met_rto and not self.broken_checks and self.healthy_after_s is not None
 
     @property
-    def broken(self) -> tuple[CheckResult, ...]:
+    def broken_checks(self) -> tuple[CheckResult, ...]:
         """The checks in ``checks`` that have found a violation."""
         return tuple(check for check in self.checks if check.verdict is Verdict.BROKEN)
 
@@ -73,7 +73,7 @@ class DemoResult:
             "schema_version": 1,
             "host": self.host,
             "leader": self.leader,
-            "kept": self.kept,
+            "kept": self.promises_kept,
             "promised_rto_s": self.promised_rto_s,
             "read_gap_s": self.gap_s(RequestKind.READ),
             "write_gap_s": self.gap_s(RequestKind.WRITE),
@@ -95,7 +95,7 @@ def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoRes
     (fault,), loads = drill.faults, drill.loads
     shop = next((customer for customer in loads.customers.values() if customer.is_shop), None)
     orders = shop.history if shop else None
-    if not shop or not orders or not orders.final:
+    if not shop or not orders or not orders.final_keys:
         raise DrillError(
             f"the orders could not be counted: {', '.join(drill.read_errors.values()) or 'there is no shop'}"
         )
@@ -158,7 +158,7 @@ def _describe_latency(statistics: PathStatistics) -> str:
 def _describe_order_loss(result: DemoResult) -> tuple[str, ...]:
     writes = result.writes
     summary = f"Loss: {writes.lost} of {writes.acknowledged} acknowledged orders lost (all were read back)."
-    return (summary, *(f"  {check.rule}: {check.text} {', '.join(check.examples)}" for check in result.broken))
+    return (summary, *(f"  {check.rule}: {check.text} {', '.join(check.examples)}" for check in result.broken_checks))
 
 
 def _describe_recovery(result: DemoResult) -> str:
@@ -173,7 +173,7 @@ def _describe_recovery(result: DemoResult) -> str:
 
 def describe_verdict(result: DemoResult) -> str:
     """Return the verdict with its sample size, because one power cut proves nothing about the next."""
-    if result.kept is None:
+    if result.promises_kept is None:
         return "Verdict: unknown, because no order was acknowledged before the power was cut."
     count = f"1 power cut, {result.writes.acknowledged} acknowledged orders"
-    return f"Verdict: the promise was {'kept' if result.kept else 'BROKEN'} ({count})."
+    return f"Verdict: the promise was {'kept' if result.promises_kept else 'BROKEN'} ({count})."

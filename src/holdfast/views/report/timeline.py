@@ -50,7 +50,7 @@ class PlacedMoment:
     label_on_left: bool = False
 
 
-def timeline(drill: DrillRecord, name: str) -> str:
+def draw_timeline(drill: DrillRecord, name: str) -> str:
     """Return the timeline; ``name`` makes its ids unique on the page."""
     time_scale = TimeScale(drill.length_s)
     body: list[str] = []
@@ -94,12 +94,12 @@ def _draw_separator(y: float) -> str:
 
 def _draw_fault(fault: InjectedFault, time_scale: TimeScale, y: float) -> str:
     box = time_scale.box(fault.from_s, fault.to_s, y, 16)
-    caveat = "" if fault.confirmed else " (without evidence)"
+    caveat = "" if fault.is_confirmed else " (without evidence)"
     label = truncate(f"{fault.fault}: {format_list(fault.hosts, 4)}{caveat}", 60)
     label_width = _CHAR_WIDTH * len(label) + 12
-    class_ = "fault" if fault.confirmed else "fault blunt"
+    class_ = "fault" if fault.is_confirmed else "fault blunt"
     if box.width > label_width:
-        caption = text(box.x + 8, y + 12, label, "on-fault" if fault.confirmed else "note")
+        caption = text(box.x + 8, y + 12, label, "on-fault" if fault.is_confirmed else "note")
     elif box.right + label_width < RIGHT:
         caption = text(box.right + 6, y + 12, label, "note")
     else:
@@ -144,7 +144,7 @@ def _draw_gap(gap: Gap, time_scale: TimeScale, y: float) -> str:
     box = time_scale.box(gap.from_s, gap.to_s, y, 18)
     label = format_duration(gap.length_s)
     if box.width >= _CHAR_WIDTH * len(label) + 8:
-        return rect(box, "hole", 2) + text(box.middle, y + 13, label, "hole-name", "middle")
+        return rect(box, "hole", 2) + text(box.centre_x, y + 13, label, "hole-name", "middle")
     fits_on_right = box.right + _CHAR_WIDTH * len(label) + 12 < RIGHT
     caption = text(
         box.right + 6 if fits_on_right else box.x - 6, y + 13, label, "on-served", "start" if fits_on_right else "end"

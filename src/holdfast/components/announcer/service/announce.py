@@ -36,9 +36,9 @@ ANNOUNCE_ERRORS = (HostError, LookupError, TypeError, ValueError)
 def current_claim(settings: AnnouncerSettings) -> str | None:
     """Return the current term ("" without sites) if traffic belongs on this host, else None."""
     try:
-        if settings.holder and not holds_address(settings):
+        if settings.holder_file and not holds_address(settings):
             return None
-        return Path(settings.in_charge).read_text().strip() if settings.in_charge else ""
+        return Path(settings.in_charge_file).read_text().strip() if settings.in_charge_file else ""
     except FileNotFoundError:
         return None
 
@@ -46,12 +46,12 @@ def current_claim(settings: AnnouncerSettings) -> str | None:
 def holds_address(settings: AnnouncerSettings) -> bool:
     """Return whether this host was elected and has the address. A network manager may add the address by itself."""
     argv = ("ip", "address", "show", "to", settings.addresses[0])
-    return Path(settings.holder).read_text().strip() == "1" and bool(commands.output(argv, settings.timeout_s))
+    return Path(settings.holder_file).read_text().strip() == "1" and bool(commands.output(argv, settings.timeout_s))
 
 
 def provider_api(settings: AnnouncerSettings) -> Hetzner | DigitalOcean:
     """Return a client for the configured provider's API. Raises HostError if the key file holds no plain token."""
-    token = Path(settings.key).read_text().strip()
+    token = Path(settings.key_file).read_text().strip()
     if not re.fullmatch(r"[!-~]+", token):
         raise HostError("the key file must hold the API token, and nothing else")
     return PROVIDERS[settings.provider](settings.endpoint, token, settings.addresses[0])
@@ -62,7 +62,7 @@ def must_not_reclaim(settings: AnnouncerSettings, done_file: Path) -> bool:
 
     That is so if it is isolated and had the address recently: if the address has gone, a live host has taken it.
     """
-    alone_file = Path(settings.alone)
+    alone_file = Path(settings.alone_file)
     is_alone = alone_file.exists() and alone_file.read_text().strip() == "1"
     return settings.can_locate_address and is_alone and time.time() - done_file.stat().st_mtime < RECLAIM_DELAY_S
 
@@ -81,19 +81,19 @@ def address_stays(settings: AnnouncerSettings, term: str) -> bool:
     def is_gone() -> bool:
         return current_claim(settings) != term or not make_mover(settings, term).is_here()
 
-    return not holds_within(is_gone, settings.takes_s, interval_s=POLL_S)
+    return not holds_within(is_gone, settings.move_duration_s, interval_s=POLL_S)
 
 
 def bring_address_here(settings: AnnouncerSettings, term: str, is_new_claim: bool, may_move: bool) -> None:
     """Move the address here if it is elsewhere, and wait until it has arrived. Raises one of `ANNOUNCE_ERRORS`."""
     mover = make_mover(settings, term)
-    if mover.is_here() and (not (is_new_claim and settings.holder) or address_stays(settings, term)):
+    if mover.is_here() and (not (is_new_claim and settings.holder_file) or address_stays(settings, term)):
         return
     if not may_move:
         raise HostError("another host has taken the address, and this host is isolated: not reclaiming it yet")
-    if settings.holder:
+    if settings.holder_file:
         # The query above has used up part of the settling time.
-        held_s = time.time() - Path(settings.holder).stat().st_mtime
+        held_s = time.time() - Path(settings.holder_file).stat().st_mtime
         time.sleep(min(SETTLE_S, max(0.0, SETTLE_S - held_s)))
     if current_claim(settings) != term:
         return
@@ -104,7 +104,7 @@ def bring_address_here(settings: AnnouncerSettings, term: str, is_new_claim: boo
         "the provider to move the address",
         lambda: current_claim(settings) != term or mover.has_arrived(),
         settings.timeout_s,
-        max(POLL_S, settings.takes_s / 10),
+        max(POLL_S, settings.move_duration_s / 10),
     )
 
 
@@ -113,9 +113,9 @@ def announce(settings: AnnouncerSettings, term: str | None) -> None:
 
     An address that other hosts could hold is verified on every run, because an isolated host may have claimed it.
     """
-    done_file, fingerprint = Path(settings.state, "done"), f"{term} {settings}"
+    done_file, fingerprint = Path(settings.state_dir, "done"), f"{term} {settings}"
     is_new_claim = not done_file.exists() or done_file.read_text() != fingerprint
-    if term is not None and (is_new_claim or settings.holder or settings.can_locate_address):
+    if term is not None and (is_new_claim or settings.holder_file or settings.can_locate_address):
         bring_address_here(
             settings, term, is_new_claim, may_move=is_new_claim or not must_not_reclaim(settings, done_file)
         )
@@ -133,14 +133,14 @@ def backoff_s(settings: AnnouncerSettings, failures: int, error: Exception) -> f
     The first failure is retried at once, because visitors are waiting.
     """
     longest_s = LONGEST_PAUSE_S if settings.provider else LONGEST_PAUSE_OF_HOOK_S
-    retry_after_s = min(error.retry_s, LONGEST_RETRY_AFTER_S) if isinstance(error, ApiError) else 0.0
+    retry_after_s = min(error.retry_after_s, LONGEST_RETRY_AFTER_S) if isinstance(error, ApiError) else 0.0
     return max(retry_after_s, min(longest_s, 1.5 ** min(failures - 1, 20) - 1))
 
 
 def format_error(settings: AnnouncerSettings, error: Exception) -> str:
     """Format an error as one readable line."""
     text = str(error) if isinstance(error, HostError) else f"unexpected response: {error!r}"
-    return masked_last_line(text, Path(settings.key).read_text())
+    return masked_last_line(text, Path(settings.key_file).read_text())
 
 
 def try_announce(settings: AnnouncerSettings) -> bool:
@@ -148,8 +148,8 @@ def try_announce(settings: AnnouncerSettings) -> bool:
 
     The backoff is not left to systemd, which would keep waiting after the address came back or a new key arrived.
     """
-    term, key_file = current_claim(settings), Path(settings.key)
-    count_file, report_file = Path(settings.state, "failures"), Path(settings.state, "announce")
+    term, key_file = current_claim(settings), Path(settings.key_file)
+    count_file, report_file = Path(settings.state_dir, "failures"), Path(settings.state_dir, "announce")
     key_text = key_file.read_text()
     try:
         announce(settings, term)
@@ -184,11 +184,11 @@ def dry_run(settings: AnnouncerSettings) -> str:
 def main(verb: str, settings_file: str) -> int:
     """Run the command ``verb``. Return 1 if systemd must start it again."""
     settings = records.read(AnnouncerSettings, Path(settings_file))
-    Path(settings.state).mkdir(mode=0o700, exist_ok=True)
+    Path(settings.state_dir).mkdir(mode=0o700, exist_ok=True)
     if verb == "announce":
         return int(not try_announce(settings))
     failure = dry_run(settings)
-    Path(settings.state, verb).write_text(failure)
+    Path(settings.state_dir, verb).write_text(failure)
     if failure:
         print(f"{verb} failed: {failure}")
     return 0

@@ -21,25 +21,25 @@ class Hook:
     def is_here(self) -> bool:
         """Return whether traffic is known to come here. The user's command exits with 0 for yes and 1 for no."""
         return (
-            bool(self.settings.is_here)
-            and self._run(("sh", "-ec", self.settings.is_here), valid_exit_codes=(0, 1)) == 0
+            bool(self.settings.is_here_command)
+            and self._run(("sh", "-ec", self.settings.is_here_command), valid_exit_codes=(0, 1)) == 0
         )
 
     def move(self) -> None:
         """Direct traffic here."""
-        self._change(self.settings.command, is_dry_run=False)
+        self._direct_traffic(self.settings.command, is_dry_run=False)
 
     def has_arrived(self) -> bool:
         """Return whether the move is complete. Without an ``is_here`` command, it is assumed to be."""
-        return not self.settings.is_here or self.is_here()
+        return not self.settings.is_here_command or self.is_here()
 
     def dry_run(self) -> None:
         """Test whether the configured credentials allow a move, without changing anything."""
-        self._change(self.settings.dry_run, is_dry_run=True)
+        self._direct_traffic(self.settings.dry_run_command, is_dry_run=True)
 
-    def _change(self, command: str, is_dry_run: bool) -> None:
-        if self.settings.dns:
-            self._run(("nsupdate", "-v", "-k", self.settings.key), nsupdate_script(self.settings, is_dry_run))
+    def _direct_traffic(self, command: str, is_dry_run: bool) -> None:
+        if self.settings.dns_server:
+            self._run(("nsupdate", "-v", "-k", self.settings.key_file), nsupdate_script(self.settings, is_dry_run))
         else:
             self._run(("sh", "-ec", command))
 
@@ -49,11 +49,13 @@ class Hook:
             "HOLDFAST_TERM": self.term,
             "HOLDFAST_HOST": self.settings.host,
             "HOLDFAST_ADDRESS": self.settings.addresses[0],
-            "HOLDFAST_KEY_FILE": self.settings.key,
+            "HOLDFAST_KEY_FILE": self.settings.key_file,
         }
         # The command gets its own process group, so that a timeout also kills its children. Otherwise they might move
         # the address much later.
-        result = commands.run(argv, self.settings.timeout_s, feed=stdin, env=environment, process_group=0).as_text()
+        result = commands.run(
+            argv, self.settings.timeout_s, stdin_data=stdin, env=environment, process_group=0
+        ).as_text()
         if result.exit_code not in valid_exit_codes:
             raise HostError((result.stderr or result.stdout).strip() or f"exit code {result.exit_code}")
         return result.exit_code
@@ -61,8 +63,8 @@ class Hook:
 
 def nsupdate_script(settings: AnnouncerSettings, is_dry_run: bool) -> str:
     """Return the input of nsupdate: one atomic update for each name, as they may be in different zones."""
-    lines = [f"server {settings.dns}"]
-    for name in settings.names:
+    lines = [f"server {settings.dns_server}"]
+    for name in settings.domains:
         additions = (f"update add {name}. {TTL_S} A {address}" for address in settings.addresses)
         # Deleting a record that does not exist changes nothing, but needs the same key and the same permission.
         lines += [f"update delete {name}. A 0.0.0.0"] if is_dry_run else [f"update delete {name}. A", *additions]

@@ -20,9 +20,9 @@ TIMEOUT_S = 10.0
 class ApiError(HostError):
     """An API returned an error. ``retry_after_s`` is its Retry-After header, or 0 without one."""
 
-    def __init__(self, message: str, retry_s: float) -> None:
+    def __init__(self, message: str, retry_after_s: float) -> None:
         super().__init__(message)
-        self.retry_s = retry_s
+        self.retry_after_s = retry_after_s
 
 
 def request(endpoint: str, path: str, token: str = "", body: object = None) -> Any:

@@ -2,7 +2,21 @@
 
 from dataclasses import dataclass
 
+from holdfast.model.stored_keys import stored_keys
 
+
+@stored_keys(
+    state_dir="state",
+    key_file="key",
+    in_charge_file="in_charge",
+    holder_file="holder",
+    alone_file="alone",
+    move_duration_s="takes_s",
+    is_here_command="is_here",
+    dry_run_command="dry_run",
+    dns_server="dns",
+    domains="names",
+)
 @dataclass(frozen=True, slots=True)
 class AnnouncerSettings:
     """The options of ``announce``, and facts about this host.
@@ -18,29 +32,29 @@ class AnnouncerSettings:
     - ``dns_server``, ``domains``: the name server to update, if any, and the names to update there.
     """
 
-    state: str
-    key: str
+    state_dir: str
+    key_file: str
     site: str
-    in_charge: str
-    holder: str
-    alone: str
+    in_charge_file: str
+    holder_file: str
+    alone_file: str
     host: str
     addresses: list[str]
     provider: str
     endpoint: str
-    takes_s: float
+    move_duration_s: float
     command: str
-    is_here: str
-    dry_run: str
-    dns: str
-    names: list[str]
+    is_here_command: str
+    dry_run_command: str
+    dns_server: str
+    domains: list[str]
 
     @property
     def can_locate_address(self) -> bool:
         """Whether there is a way to learn where the address is."""
-        return bool(self.provider or self.is_here)
+        return bool(self.provider or self.is_here_command)
 
     @property
     def timeout_s(self) -> float:
         """The time limit of a command or a move. It is generous, because starting over is no faster than waiting."""
-        return max(30.0, 2 * self.takes_s)
+        return max(30.0, 2 * self.move_duration_s)

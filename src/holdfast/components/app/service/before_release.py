@@ -23,6 +23,7 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, retry_call
+from holdfast.model.stored_keys import stored_keys
 
 # A migration may be cancelled so that it does not block other sessions. These are the pauses before its retries.
 PAUSES_S = (5, 10, 20, 30, 45, 60, 60, 60, 60)
@@ -32,6 +33,7 @@ NO_LOCK_CONFLICT, CANCELLED_FOR_LOCK, BLOCKED_TOO_LONG = 0, 3, 4
 QUERY_TIMEOUT_S, RECORD_TIMEOUT_S = 120.0, 60.0
 
 
+@stored_keys(environment_file="environment", database_program="database", history_file="file")
 @dataclass(frozen=True, slots=True)
 class BeforeReleaseSettings:
     """The settings of this program.
@@ -46,16 +48,16 @@ class BeforeReleaseSettings:
     application: str
     user: str
     runner: str
-    environment: str
-    database: str
-    file: str
+    environment_file: str
+    database_program: str
+    history_file: str
     longest_lock_s: int
 
 
 def main(path: str, verb: str, *arguments: str) -> None:
     """Run the subcommand ``verb`` with the settings in ``path``."""
     settings = records.parse(BeforeReleaseSettings, Path(path).read_text())
-    history = DatabaseHistory(settings) if settings.database else FileHistory(Path(settings.file))
+    history = DatabaseHistory(settings) if settings.database_program else FileHistory(Path(settings.history_file))
     try:
         if verb == "known":
             sys.exit(0 if arguments[0] in history.read() else "not done yet")
@@ -123,7 +125,7 @@ class DatabaseHistory:
     """The record of releases in the application's database, accessed through a program of its engine."""
 
     def __init__(self, settings: BeforeReleaseSettings) -> None:
-        self.argv = (settings.database, settings.environment, settings.user)
+        self.argv = (settings.database_program, settings.environment_file, settings.user)
         self.name = settings.application
 
     def read(self) -> dict[str, float]:
@@ -139,7 +141,7 @@ class DatabaseHistory:
         return self._query("now").strip()
 
     def _query(self, *arguments: str) -> str:
-        return commands.run((*self.argv, *arguments), QUERY_TIMEOUT_S, stretch=True).stdout_or_raise()
+        return commands.run((*self.argv, *arguments), QUERY_TIMEOUT_S, scale_timeout=True).stdout_or_raise()
 
 
 def run(
@@ -174,7 +176,7 @@ def run_once(
     settings: BeforeReleaseSettings, history: DatabaseHistory | FileHistory, folder: str, command: str
 ) -> tuple[int, int]:
     """Run the command once. Return its exit code and that of the database's watcher."""
-    environment = os.environ | {"HOLDFAST_ENVIRONMENT": settings.environment, "HOLDFAST_UNIT": current_unit()}
+    environment = os.environ | {"HOLDFAST_ENVIRONMENT": settings.environment_file, "HOLDFAST_UNIT": current_unit()}
     argv = [settings.runner, folder, "sh", "-ec", command]
     # No timeout is needed here: the systemd unit that runs this program has one.
     migrate = partial(commands.run, argv, FOREVER, env=environment, stdout=None, stderr=None)

@@ -49,7 +49,9 @@ def _should_apply(setting: Setting) -> bool:
     # A path of the old server would break every page.
     is_gone = setting.value.startswith("/") and not os.path.lexists(setting.value)
     return not (
-        setting.partial or setting.name in MANAGED_SETTINGS or (is_gone and setting.name != "session.cookie_path")
+        setting.is_conditional
+        or setting.name in MANAGED_SETTINGS
+        or (is_gone and setting.name != "session.cookie_path")
     )
 
 
@@ -66,7 +68,7 @@ def to_directory_section(folder: Path, text: str, known_directives: Collection[s
     known_lines = (
         directive.text
         for directive in parse_directives(text)
-        if all(map(is_known, (directive.text, *directive.inside)))
+        if all(map(is_known, (directive.text, *directive.sections)))
     )
     rules = HTTPS.sub("%{ENV:VISITOR_HTTPS}", "\n".join(known_lines))
     block = f'<Directory "{folder}">\nAllowOverride None\n{rules}\n</Directory>\n'

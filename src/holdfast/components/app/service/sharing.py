@@ -74,7 +74,7 @@ def walk(folder: Path) -> Iterator[Path]:
 def merge(local_folder: Path, shared_folder: Path) -> None:
     """Copy a local folder's files into the shared folder, and replace it with a link to the shared one."""
     if not local_folder.is_symlink():
-        files.remove_empty(local_folder)
+        files.remove_empty_folder(local_folder)
         if local_folder.is_dir():
             copy_and_set_aside(local_folder, shared_folder)
     if not local_folder.is_symlink() or local_folder.readlink() != shared_folder:

@@ -22,6 +22,7 @@ from holdfast.host.dcs import DcsError, DcsGateway
 from holdfast.host.notify import notify
 from holdfast.host.peers import client_tls_context
 from holdfast.host.waiting import FOREVER
+from holdfast.model.stored_keys import stored_keys
 
 Data = dict[str, Any]
 # The lifetime of the lease, and the interval between renewals.
@@ -41,14 +42,16 @@ UNIT_PROPERTIES = "Id,ActiveState,SubState,NRestarts,ExecMainStatus"
 STOPPED = "stopped"
 
 
+@stored_keys(calendar="at")
 class Job(NamedTuple):
     """A scheduled job: its calendar expression, its unit, and how long a restart waits for it."""
 
-    at: str
+    calendar: str
     unit: str
     stop_within_s: int
 
 
+@stored_keys(tls_dir="tls")
 class GuardSettings(NamedTuple):
     """The guard's settings.
 
@@ -60,7 +63,7 @@ class GuardSettings(NamedTuple):
 
     lock: str
     host: str
-    tls: str
+    tls_dir: str
     endpoints: list[str]
     target: str
     units: list[str]
@@ -73,7 +76,7 @@ class LockStore:
     def __init__(self, settings: GuardSettings) -> None:
         # Certificates are read again for each connection.
         self._brokers = DcsGateway(
-            settings.endpoints, "", lambda: client_tls_context(settings.tls), timeout_s=REQUEST_TIMEOUT_S
+            settings.endpoints, "", lambda: client_tls_context(settings.tls_dir), timeout_s=REQUEST_TIMEOUT_S
         )
         self._lock = settings.lock
 
@@ -176,7 +179,7 @@ def find_overdue_jobs(store: LockStore, settings: GuardSettings) -> list[str]:
         if last_run.get("result") == STOPPED:
             log(f"job {name} was interrupted on {last_run['host']} by a restart: it runs again")
             due_units.append(job.unit)
-        elif last_run and next_due(job.at, datetime.fromisoformat(last_run["due"])) < now:
+        elif last_run and next_due(job.calendar, datetime.fromisoformat(last_run["due"])) < now:
             due_units.append(job.unit)
         else:
             last_run["due"] = now.isoformat()
@@ -197,7 +200,7 @@ def next_due(calendar: str, after: datetime) -> datetime:
 
 def record_job_event(settings: GuardSettings, event: str, name: str) -> None:
     """Record in the dcs that a job began, or that it ended and with which result."""
-    store, now, calendar = LockStore(settings), datetime.now(UTC), settings.jobs[name].at
+    store, now, calendar = LockStore(settings), datetime.now(UTC), settings.jobs[name].calendar
     with suppress(DcsError):
         job_state: Data = json.loads(store.read(f"jobs/{name}") or "{}")
         if event == "began":

@@ -13,9 +13,9 @@ from pathlib import Path
 from holdfast.host import files
 
 # Debian's sshd reads both of these files.
-KEYS, LEGACY_KEYS = "authorized_keys", "authorized_keys2"
+KEYS_FILE, LEGACY_KEYS_FILE = "authorized_keys", "authorized_keys2"
 # Removed keys are saved in this file, which sshd does not read.
-REMOVED = "removed_keys"
+REMOVED_KEYS_FILE = "removed_keys"
 
 
 def read_keys(path: Path) -> list[str]:
@@ -29,7 +29,7 @@ def find_unlisted_keys(folder: Path, allowed_keys: list[str]) -> list[str]:
     key_blobs = {line.split()[1] for line in allowed_keys}
     return [
         line
-        for name in (KEYS, LEGACY_KEYS)
+        for name in (KEYS_FILE, LEGACY_KEYS_FILE)
         for line in read_keys(folder / name)
         if key_blobs.isdisjoint(line.split())
     ]
@@ -37,17 +37,17 @@ def find_unlisted_keys(folder: Path, allowed_keys: list[str]) -> list[str]:
 
 def has_only_allowed_keys(folder: Path, allowed_keys: list[str]) -> bool:
     """Return whether exactly the allowed keys may log in."""
-    return read_keys(folder / KEYS) == allowed_keys and not read_keys(folder / LEGACY_KEYS)
+    return read_keys(folder / KEYS_FILE) == allowed_keys and not read_keys(folder / LEGACY_KEYS_FILE)
 
 
 def authorize_only(folder: Path, allowed_keys: list[str]) -> None:
     """Authorize exactly the allowed keys. A full disk or a power cut leaves either the old file or the new one."""
     folder.mkdir(mode=0o700, exist_ok=True)
-    removed_keys = [*read_keys(folder / REMOVED), *find_unlisted_keys(folder, allowed_keys)]
-    files.replace(folder / REMOVED, "".join(f"{line}\n" for line in removed_keys), 0o600)
+    removed_keys = [*read_keys(folder / REMOVED_KEYS_FILE), *find_unlisted_keys(folder, allowed_keys)]
+    files.replace(folder / REMOVED_KEYS_FILE, "".join(f"{line}\n" for line in removed_keys), 0o600)
     header = "# Written by Holdfast from ssh.operators. The next apply removes all other keys."
-    files.replace(folder / KEYS, "".join(f"{line}\n" for line in (header, *allowed_keys)), 0o600)
-    files.remove(folder / LEGACY_KEYS)
+    files.replace(folder / KEYS_FILE, "".join(f"{line}\n" for line in (header, *allowed_keys)), 0o600)
+    files.remove(folder / LEGACY_KEYS_FILE)
 
 
 def main(verb: str, user_name: str, list_file: str) -> None:

@@ -21,9 +21,9 @@ from holdfast.host.mounts import DISK_FILE_SYSTEMS, file_systems
 MOUNTS = Path("/proc/self/mounts")
 # This reserve is on the same disk as the ledger, which every apply has to write.
 MAIN_RESERVE = Path("/var/lib/holdfast/reserve")
-DATA = "/var/lib/"
+DATA_PREFIX = "/var/lib/"
 # Podman's mounts here are temporary, and their contents are on another disk anyway.
-CONTAINERS = "/var/lib/containers"
+CONTAINERS_FOLDER = "/var/lib/containers"
 MIB = 2**20
 RESERVE_MAX_MIB = 1024
 # The reserve is 1/20 of its disk. The disk counts as full when its free space is below 1/4 of the reserve.
@@ -31,9 +31,9 @@ DISK_DIVISOR, FULL_DIVISOR = 20, 4
 # A reserve is created only if this many times its size is free, so that it does not fill the disk itself.
 MIN_FREE_RESERVES = 3
 DU_TIMEOUT_S = 12.0
-DELETED = " (deleted)"
+DELETED_SUFFIX = " (deleted)"
 # du skips these folders: they hold most of the files and take longest to scan, but never fill a disk.
-PROGRAMS = ("/usr/lib", "/usr/share")
+PROGRAM_FOLDERS = ("/usr/lib", "/usr/share")
 
 
 def reserve_paths(mounts: str) -> list[Path]:
@@ -41,10 +41,10 @@ def reserve_paths(mounts: str) -> list[Path]:
     data_mounts = [
         mount_point
         for mount_point, kind in file_systems(mounts).items()
-        if mount_point.startswith(DATA) and kind in DISK_FILE_SYSTEMS
+        if mount_point.startswith(DATA_PREFIX) and kind in DISK_FILE_SYSTEMS
     ]
     mount_points = sorted(
-        {Path(mount_point) for mount_point in data_mounts if not mount_point.startswith(CONTAINERS)}
+        {Path(mount_point) for mount_point in data_mounts if not mount_point.startswith(CONTAINERS_FOLDER)}
     )
     return [
         MAIN_RESERVE,
@@ -92,8 +92,8 @@ def deleted_files(folder: Path, skipped_folders: Sequence[str], min_mib: int) ->
         with suppress(OSError):
             path = Path(link).readlink()
             is_on_disk = path.is_relative_to(folder) and not any(map(path.is_relative_to, skipped_folders))
-            if is_on_disk and path.name.endswith(DELETED) and not str(path).startswith("/memfd:"):
-                file_stat, name = Path(link).stat(), str(path).removesuffix(DELETED)
+            if is_on_disk and path.name.endswith(DELETED_SUFFIX) and not str(path).startswith("/memfd:"):
+                file_stat, name = Path(link).stat(), str(path).removesuffix(DELETED_SUFFIX)
                 description = f"{name}, deleted but held open by process {link.split('/')[2]}"
                 by_inode.setdefault(file_stat.st_ino, (file_stat.st_blocks * 512 // MIB, description))
     return [entry for entry in by_inode.values() if entry[0] >= min_mib]
@@ -102,7 +102,7 @@ def deleted_files(folder: Path, skipped_folders: Sequence[str], min_mib: int) ->
 def describe_usage(folder: Path, total_mib: int) -> str:
     """Describe the paths that take at least a tenth of ``total_mib``. Return "" if du timed out without any."""
     # `du -x` is not used: on an overlay file system, each file seems to be on a different device than its folder.
-    skipped_folders, min_mib = (*PROGRAMS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
+    skipped_folders, min_mib = (*PROGRAM_FOLDERS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
     argv = [
         "du",
         "-am",

@@ -19,7 +19,7 @@ HOUR_S, DAY_S = 3600.0, 86400.0
 STATES = {-1: "unavailable", 0: "ok", 1: "starting", 2: "degraded", 3: "unknown", 4: "down"}
 SILENCE_DURATION = timedelta(hours=12)
 LONGEST_HOURS = 24.0 * 90
-POINTS = 240
+POINTS_PER_CURVE = 240
 SHORTEST_STEP_S, SHORTEST_RANGE_S = 15.0, 60.0
 LOG_FIELDS = ("_time", "host", "unit", "program", "level", "_msg")
 MAX_LOG_LINES, MAX_CHANGES = 200, 50
@@ -106,7 +106,7 @@ def forecasts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     for title, usage_expression in sources.settings["limits"]:
         for labels, points in sources.curves(usage_expression, end_s - 14 * DAY_S, end_s, HOUR_S):
             if fit := forecast_exhaustion(points):
-                days = {"days": fit.days, "earliest": fit.earliest, "latest": fit.latest}
+                days = {"days": fit.days, "earliest": fit.earliest_days, "latest": fit.latest_days}
                 predictions.append({"what": title.format(**labels), "used": points[-1][1], **days})
     return sorted(predictions, key=lambda prediction: float(prediction["days"]))
 
@@ -121,7 +121,7 @@ def _expiries(sources: Sources) -> Iterator[Data]:
 def charts(sources: Sources, parameters: QueryParameters) -> list[Data]:
     """Return all charts over the last hours: a curve for each host."""
     length_s = min(float(parameters.get("hours", "24")), LONGEST_HOURS) * HOUR_S
-    end_s, step_s = time.time(), max(length_s / POINTS, SHORTEST_STEP_S)
+    end_s, step_s = time.time(), max(length_s / POINTS_PER_CURVE, SHORTEST_STEP_S)
     metric_charts = []
     for title, unit, expression in sources.settings["charts"]:
         query = expression.replace("$range", f"{max(step_s, SHORTEST_RANGE_S):.0f}s")
@@ -138,7 +138,7 @@ def _request_charts(sources: Sources, length_s: float, step_s: float) -> Iterato
     for title, status_filter in (("Requests", ""), ("Requests that failed", " http.status:>=500")):
         query = f"_time:{length_s:.0f}s file:=http{status_filter} | stats by (_time:{step_s:.0f}s, host) count() n"
         curves: dict[str, list[tuple[float, float]]] = {}
-        for row in sources.log_lines(query, POINTS * 100):
+        for row in sources.log_lines(query, POINTS_PER_CURVE * 100):
             curves.setdefault(row["host"], []).append((parse_timestamp(row["_time"]), int(row["n"]) / step_s))
         yield {"title": title, "unit": "a second", "curves": sorted(curves.items())}
 

@@ -16,8 +16,8 @@ class Forecast:
     """The days until a resource is used up: the best estimate, and the bounds of its confidence interval."""
 
     days: float
-    earliest: float
-    latest: float
+    earliest_days: float
+    latest_days: float
 
 
 def forecast_exhaustion(points: Sequence[tuple[float, float]]) -> Forecast | None:

@@ -37,7 +37,7 @@ def main(settings_file: str, verb: str, *args: str) -> None:
         case "answer":
             exchange.serve(settings, socket.socket(fileno=0))
         case "hook" if settings.dns:
-            dns01.hook(settings.dns, args[0], args[1:])
+            dns01.handle_hook_event(settings.dns, args[0], args[1:])
 
 
 if __name__ == "__main__":

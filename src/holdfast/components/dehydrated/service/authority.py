@@ -26,14 +26,14 @@ def read_last_ordered(settings: AcmeSettings) -> Bundle | None:
     return Bundle(settings.authority, chain, key, settings.generation)
 
 
-def order(settings: AcmeSettings, names: tuple[str, ...]) -> None:
+def order_certificate(settings: AcmeSettings, names: tuple[str, ...]) -> None:
     """Order a certificate, which `read_last_ordered` then returns. Raises HostError with the authority's reason."""
     _refuse_repeat(settings, names)
     _remove_damaged_files(settings)
     _run_dehydrated(settings, TIMEOUT_S, "--register", "--accept-terms")
     domain_args = ("--domain", " ".join(names), "--alias", _certificate_folder(settings).name)
     _run_dehydrated(settings, ORDER_TIMEOUT_S, "--cron", "--force", *domain_args)
-    files.flush(settings.state)
+    files.flush(settings.state_dir)
 
 
 def _refuse_repeat(settings: AcmeSettings, names: tuple[str, ...]) -> None:
@@ -44,13 +44,13 @@ def _refuse_repeat(settings: AcmeSettings, names: tuple[str, ...]) -> None:
     bundle = read_last_ordered(settings)
     if bundle and (issued := parse_bundle(bundle)) and issued.names == set(names):
         age_s = time.time() - (_certificate_folder(settings) / "fullchain.pem").stat().st_mtime
-        if 0 <= age_s < (issued.end - issued.begin) * DUE_FRACTION:
+        if 0 <= age_s < (issued.not_after_s - issued.not_before_s) * DUE_FRACTION:
             raise HostError(f"the same certificate was ordered {age_s / 3600:.0f} hours ago: is the clock right?")
 
 
 def _remove_damaged_files(settings: AcmeSettings) -> None:
     """Remove account keys and certificates that a power cut left half written. Both can be obtained again."""
-    for key in settings.state.glob("accounts/*/account_key.pem"):
+    for key in settings.state_dir.glob("accounts/*/account_key.pem"):
         result = commands.run(("openssl", "pkey", "-noout", "-in", key), TIMEOUT_S)
         if not result.ok and not result.timed_out:
             files.remove(key.parent)
@@ -60,7 +60,7 @@ def _remove_damaged_files(settings: AcmeSettings) -> None:
 
 def _run_dehydrated(settings: AcmeSettings, timeout_s: float, *args: str) -> None:
     # dehydrated's own lock would survive a power cut.
-    argv = ("dehydrated", "--config", str(settings.config), "--no-lock", *args)
+    argv = ("dehydrated", "--config", str(settings.config_file), "--no-lock", *args)
     result = commands.run(argv, timeout_s, process_group=0)
     if not result.ok:
         raise HostError(extract_failure_reason(result))
@@ -79,4 +79,4 @@ def _certificate_folder(settings: AcmeSettings) -> Path:
     """
     suffix = f"-{crc32(settings.authority.encode()):08x}" if settings.authority else ""
     suffix += f"-{settings.generation}" if settings.generation else ""
-    return settings.state / "certs" / f"edge{suffix}"
+    return settings.state_dir / "certs" / f"edge{suffix}"

@@ -31,12 +31,12 @@ class IssuedCertificate:
 
     bundle: Bundle
     names: frozenset[str]
-    begin: float
-    end: float
+    not_before_s: float
+    not_after_s: float
 
     def remaining_fraction(self, now: float) -> float:
         """Return the remaining fraction of the lifetime, which is negative after expiry."""
-        return (self.end - now) / max(self.end - self.begin, 1)
+        return (self.not_after_s - now) / max(self.not_after_s - self.not_before_s, 1)
 
     def covered_domains(self, domains: Iterable[str]) -> tuple[str, ...]:
         """Return those of ``domains`` that the certificate is valid for."""
@@ -55,7 +55,7 @@ def parse_bundle(bundle: Bundle) -> IssuedCertificate | None:
 
 
 def _run_openssl(pem: str, *args: str) -> str:
-    result = commands.run(("openssl", *args), TIMEOUT_S, feed=pem)
+    result = commands.run(("openssl", *args), TIMEOUT_S, stdin_data=pem)
     # A timeout raises: it must not look like a missing certificate and cause an order.
     return result.stdout_or_raise() if result.ok or result.timed_out else ""
 
@@ -79,7 +79,7 @@ def choose_best_certificate(
             certificate.bundle.generation == generation,
             certificate.remaining_fraction(now) > URGENT_FRACTION,
             len(certificate.covered_domains(domains)),
-            certificate.begin,
+            certificate.not_before_s,
             certificate.bundle.chain,
         )
 

@@ -25,20 +25,20 @@ _NAME = re.compile(r"(\w[\w-]*\.)+", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class TxtRecord:
     """A TXT record that the authority will look for."""
 
     name: str
     value: str
 
 
-def parse_challenge_records(args: Sequence[str]) -> tuple[Record, ...]:
+def parse_challenge_records(args: Sequence[str]) -> tuple[TxtRecord, ...]:
     """Return the records that dehydrated requests. Each has three arguments: domain, token and value."""
     pairs = zip(args[::3], args[2::3], strict=True)
-    return tuple(Record(f"_acme-challenge.{domain.removeprefix('*.')}", value) for domain, value in pairs)
+    return tuple(TxtRecord(f"_acme-challenge.{domain.removeprefix('*.')}", value) for domain, value in pairs)
 
 
-def hook(dns: DnsSettings, event: str, args: Sequence[str]) -> None:
+def handle_hook_event(dns: DnsSettings, event: str, args: Sequence[str]) -> None:
     """Handle one of dehydrated's hook events; most are ignored. Raises HostError."""
     if event == "deploy_challenge":
         records = [follow_cnames(dns, record) for record in parse_challenge_records(args)]
@@ -52,7 +52,7 @@ def hook(dns: DnsSettings, event: str, args: Sequence[str]) -> None:
             _change_record(dns, "remove", follow_cnames(dns, record))
 
 
-def follow_cnames(dns: DnsSettings, record: Record) -> Record:
+def follow_cnames(dns: DnsSettings, record: TxtRecord) -> TxtRecord:
     """Return the record moved to the end of its CNAME chain, where the authority will look. Raises HostError."""
     name = record.name
     for _ in range(MAX_CNAMES):
@@ -73,28 +73,31 @@ def _resolve_cname(dns: DnsSettings, name: str) -> str:
     return targets[0].lower().removesuffix(".") if targets and _NAME.fullmatch(targets[0]) else ""
 
 
-def format_nsupdate_input(server: str, action: Action, record: Record) -> str:
+def format_nsupdate_input(server: str, action: Action, record: TxtRecord) -> str:
     """Return the input for nsupdate. Other values are kept: a domain and its wildcard share one challenge name."""
     change = f"add {record.name}. {TTL_S}" if action == "add" else f"delete {record.name}."
     return f'server {server}\nupdate {change} TXT "{record.value}"\nsend\n'
 
 
-def _change_record(dns: DnsSettings, action: Action, record: Record) -> None:
+def _change_record(dns: DnsSettings, action: Action, record: TxtRecord) -> None:
     if dns.server:
         result = commands.run(
-            ("nsupdate", "-v", "-k", dns.key), TIMEOUT_S, feed=format_nsupdate_input(dns.server, action, record)
+            ("nsupdate", "-v", "-k", dns.key_file),
+            TIMEOUT_S,
+            stdin_data=format_nsupdate_input(dns.server, action, record),
         )
     else:
         environment = os.environ | {
             "HOLDFAST_ACTION": action,
             "HOLDFAST_RECORD": record.name,
             "HOLDFAST_VALUE": record.value,
-            "HOLDFAST_KEY_FILE": str(dns.key),
+            "HOLDFAST_KEY_FILE": str(dns.key_file),
         }
         result = commands.run(("sh", "-ec", dns.command), TIMEOUT_S, env=environment)
     if not result.ok:
         reason = (
-            masked_last_line(result.stderr or result.stdout, dns.key.read_text()) or f"exit code {result.exit_code}"
+            masked_last_line(result.stderr or result.stdout, dns.key_file.read_text())
+            or f"exit code {result.exit_code}"
         )
         raise HostError(f"acme_dns could not {action} {record.name}: {reason}")
 
@@ -108,7 +111,7 @@ def _find_name_servers(dns: DnsSettings, name: str) -> tuple[str, ...]:
     return primary
 
 
-def _is_served(record: Record, servers: Iterable[str]) -> bool:
+def _is_served(record: TxtRecord, servers: Iterable[str]) -> bool:
     """Return whether at least one server answers, and all that answer have the record."""
     answers = [answer for server in servers if (answer := _dig((server,), record.name, "TXT")) is not None]
     return bool(answers) and all(f'"{record.value}"' in answer for answer in answers)

@@ -32,25 +32,25 @@ class Survey:
     """The best certificate of all hosts, the peers whose flag is raised, and the unreachable peers."""
 
     certificate: IssuedCertificate | None
-    ordering: frozenset[str]
-    unreachable: frozenset[str]
+    ordering_peers: frozenset[str]
+    unreachable_peers: frozenset[str]
 
 
 def survey_peers(settings: AcmeSettings) -> Survey:
     """Offer this host's certificate to all peers, and adopt the best of theirs. Raises HostError."""
     local_message, context = (
         _make_message(store.find_best_certificate(settings)),
-        peers.client_tls_context(settings.tls),
+        peers.client_tls_context(settings.tls_dir),
     )
 
     def query_peer(host: str) -> Message:
         address = settings.peers[host]
-        with peers.dial((address, settings.port), address, context, CONNECT_TIMEOUT_S) as link:
+        with peers.open_tls_socket((address, settings.port), address, context, CONNECT_TIMEOUT_S) as link:
             peers.send(link, local_message)
             return next(peers.receive(Message, link, ANSWER_TIMEOUT_S))
 
     answers, unreachable = peers.query_peers(settings.peers, query_peer)
-    certificate = store.adopt(settings, [answer.bundle for answer in answers.values()])
+    certificate = store.install_best_certificate(settings, [answer.bundle for answer in answers.values()])
     return Survey(
         certificate, frozenset(host for host, answer in answers.items() if answer.is_ordering), frozenset(unreachable)
     )
@@ -58,7 +58,7 @@ def survey_peers(settings: AcmeSettings) -> Survey:
 
 def serve(settings: AcmeSettings, connection: socket.socket) -> None:
     """Answer one connection, if it comes from an edge host. Raises HostError."""
-    peers.TlsServer(settings.tls, partial(_reply, settings), CONNECT_TIMEOUT_S).serve_connection(connection)
+    peers.TlsServer(settings.tls_dir, partial(_reply, settings), CONNECT_TIMEOUT_S).serve_connection(connection)
 
 
 def _reply(settings: AcmeSettings, link: ssl.SSLSocket) -> None:
@@ -68,7 +68,7 @@ def _reply(settings: AcmeSettings, link: ssl.SSLSocket) -> None:
     local_message = _make_message(store.find_best_certificate(settings), is_ordering)
     peers.send(link, local_message)
     if peer_message.bundle not in (None, local_message.bundle):
-        store.adopt(settings, [peer_message.bundle])
+        store.install_best_certificate(settings, [peer_message.bundle])
 
 
 def _is_ordering(settings: AcmeSettings) -> bool:

@@ -16,17 +16,17 @@ Names = tuple[str, ...]
 class NameSelection:
     """The names that stay in the certificate, those to add, and those that do not resolve."""
 
-    retained: Names
-    new: Names
-    unresolved: Names
+    retained_names: Names
+    new_names: Names
+    unresolved_names: Names
 
-    def orders(self, is_due: bool) -> tuple[Names, ...]:
+    def plan_orders(self, is_due: bool) -> tuple[Names, ...]:
         """Return the lists of names to order, to be tried in turn until one succeeds.
 
         The second list omits the new names, so that a new name that points to another server cannot block a renewal.
         """
-        full_order = (self.retained + self.new,) if self.new else ()
-        renewal = (self.retained,) if is_due and self.retained else ()
+        full_order = (self.retained_names + self.new_names,) if self.new_names else ()
+        renewal = (self.retained_names,) if is_due and self.retained_names else ()
         return tuple(map(_drop_redundant_names, full_order + renewal))
 
 
@@ -36,7 +36,7 @@ def _drop_redundant_names(names: Names) -> Names:
 
 
 def classify_names(
-    domains: Iterable[str], covered: Collection[str], has_time: bool, resolves: Callable[[str], bool | None]
+    domains: Iterable[str], covered_names: Collection[str], has_time: bool, resolves: Callable[[str], bool | None]
 ) -> NameSelection:
     """Classify the domains as retained, new or unresolved.
 
@@ -46,7 +46,7 @@ def classify_names(
     """
     retained_names, new_names, unresolved_names = list[str](), list[str](), list[str]()
     for name in domains:
-        if name in covered and (has_time or resolves(name) is not False):
+        if name in covered_names and (has_time or resolves(name) is not False):
             retained_names.append(name)
         elif resolves(name):
             new_names.append(name)

@@ -20,9 +20,9 @@ from .settings import AcmeSettings
 
 # How long to wait for an unreachable host before ordering. It may have the certificate, and only be booting or in the
 # middle of an apply.
-SILENCE_S = 60.0
+UNREACHABLE_WAIT_S = 60.0
 TURN_TIMEOUT_S = 1200.0
-LOOK_S, RETRY_S = 5.0, 15.0
+SURVEY_INTERVAL_S, RETRY_S = 5.0, 15.0
 
 
 class Turn(Enum):
@@ -35,16 +35,20 @@ class Turn(Enum):
 
 def decide_turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
     """Return the host's next action. Of two hosts that see each other's flag, the first by name keeps its flag up."""
-    if any(other < host for other in peer_survey.ordering):
+    if any(other < host for other in peer_survey.ordering_peers):
         return Turn.GIVE_WAY
-    return Turn.WAIT if peer_survey.ordering or (peer_survey.unreachable and waited_s < SILENCE_S) else Turn.ORDER
+    return (
+        Turn.WAIT
+        if peer_survey.ordering_peers or (peer_survey.unreachable_peers and waited_s < UNREACHABLE_WAIT_S)
+        else Turn.ORDER
+    )
 
 
 def is_due(peer_survey: Survey, host_count: int, now: float) -> bool:
     """Return whether to renew. A host that reaches less than half of the hosts waits until renewal is urgent."""
     if not peer_survey.certificate:
         return True
-    is_in_minority = 2 * len(peer_survey.unreachable) > host_count
+    is_in_minority = 2 * len(peer_survey.unreachable_peers) > host_count
     return peer_survey.certificate.remaining_fraction(now) <= (URGENT_FRACTION if is_in_minority else DUE_FRACTION)
 
 
@@ -65,7 +69,7 @@ def _take_turn(settings: AcmeSettings) -> str | None:
 
     Returns the same message as `renew`, or None if this host must give way to another.
     """
-    for waited_s in polls(TURN_TIMEOUT_S, LOOK_S):
+    for waited_s in polls(TURN_TIMEOUT_S, SURVEY_INTERVAL_S):
         peer_survey = exchange.survey_peers(settings)
         selection, orders = _plan_orders(settings, peer_survey)
         if not orders:
@@ -77,7 +81,7 @@ def _take_turn(settings: AcmeSettings) -> str | None:
                 refusal = _order_with_fallback(settings, orders)
                 exchange.survey_peers(settings)
                 return (
-                    f"refused for {', '.join(selection.new)}: {refusal}"
+                    f"refused for {', '.join(selection.new_names)}: {refusal}"
                     if refusal
                     else _describe_missing_names(selection)
                 )
@@ -93,23 +97,23 @@ def _plan_orders(settings: AcmeSettings, peer_survey: Survey) -> tuple[NameSelec
     covered_names = certificate.covered_domains(settings.names) if certificate else ()
     has_time = certificate is not None and certificate.remaining_fraction(now) > URGENT_FRACTION
     selection = classify_names(settings.names, covered_names, has_time and not is_distrusted, resolves)
-    return selection, selection.orders(is_distrusted or is_due(peer_survey, len(settings.peers) + 1, now))
+    return selection, selection.plan_orders(is_distrusted or is_due(peer_survey, len(settings.peers) + 1, now))
 
 
 def _order_with_fallback(settings: AcmeSettings, orders: tuple[Names, ...]) -> str:
     """Try the first order, then the second. Returns why the first was refused, or "". Raises HostError."""
     try:
-        authority.order(settings, orders[0])
+        authority.order_certificate(settings, orders[0])
     except HostError as error:
         if not orders[1:]:
             raise
-        authority.order(settings, orders[1])
+        authority.order_certificate(settings, orders[1])
         return str(error)
     return ""
 
 
 def _describe_missing_names(selection: NameSelection) -> str:
-    unresolved_names = ", ".join(selection.unresolved)
-    if not selection.retained + selection.new:
+    unresolved_names = ", ".join(selection.unresolved_names)
+    if not selection.retained_names + selection.new_names:
         return f"none of the domains resolves: {unresolved_names}"
     return f"cannot resolve {unresolved_names}: the certificate covers the other domains" if unresolved_names else ""

@@ -3,16 +3,20 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+from holdfast.model.stored_keys import stored_keys
 
+
+@stored_keys(key_file="key")
 @dataclass(frozen=True, slots=True)
 class DnsSettings:
     """How to set a TXT record: by dynamic updates to ``server``, or by ``command``. Both use ``key_file``."""
 
     server: str
     command: str
-    key: Path
+    key_file: Path
 
 
+@stored_keys(internal_certificate="own_certificate", internal_key="own_key")
 @dataclass(frozen=True, slots=True)
 class EdgeSettings:
     """The edge's unit, the certificate and key that it reads, and the internal ones from the cluster's own CA."""
@@ -20,10 +24,11 @@ class EdgeSettings:
     unit: str
     certificate: Path
     key: Path
-    own_certificate: Path
-    own_key: Path
+    internal_certificate: Path
+    internal_key: Path
 
 
+@stored_keys(tls_dir="tls", config_file="config", state_dir="state")
 @dataclass(frozen=True, slots=True)
 class AcmeSettings:
     """The settings of one edge host.
@@ -40,11 +45,11 @@ class AcmeSettings:
     host: str
     peers: dict[str, str]
     port: int
-    tls: Path
+    tls_dir: Path
     names: tuple[str, ...]
     authority: str
-    config: Path
-    state: Path
+    config_file: Path
+    state_dir: Path
     edge: EdgeSettings
     dns: DnsSettings | None
     generation: str = ""
@@ -52,9 +57,9 @@ class AcmeSettings:
     @property
     def failure_file(self) -> Path:
         """The file that records why the last renewal failed or left out names."""
-        return self.state / "failure"
+        return self.state_dir / "failure"
 
     @property
     def ordering_lock(self) -> Path:
         """The lock that is held while this host orders a certificate or waits for its turn."""
-        return self.state / "ordering.lock"
+        return self.state_dir / "ordering.lock"

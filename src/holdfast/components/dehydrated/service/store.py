@@ -13,20 +13,24 @@ from .settings import AcmeSettings, EdgeSettings
 LOCK, TIMEOUT_S = "store.lock", 120.0
 
 
-def find_best_certificate(settings: AcmeSettings, offered: Iterable[Bundle | None] = ()) -> IssuedCertificate | None:
+def find_best_certificate(
+    settings: AcmeSettings, peer_bundles: Iterable[Bundle | None] = ()
+) -> IssuedCertificate | None:
     """Return the best of this host's certificates and ``peer_bundles``. Raises HostError.
 
     The last ordered certificate counts even if the power failed before it was installed.
     """
-    bundles = {_read_installed(settings), authority.read_last_ordered(settings), *offered}
+    bundles = {_read_installed(settings), authority.read_last_ordered(settings), *peer_bundles}
     certificates = filter(None, map(parse_bundle, filter(None, bundles)))
     return choose_best_certificate(certificates, settings.authority, settings.names, time.time(), settings.generation)
 
 
-def adopt(settings: AcmeSettings, offered: Iterable[Bundle | None] = ()) -> IssuedCertificate | None:
+def install_best_certificate(
+    settings: AcmeSettings, peer_bundles: Iterable[Bundle | None] = ()
+) -> IssuedCertificate | None:
     """Install the best available certificate for the edge, and return it. Raises HostError."""
-    with locks.hold_lock(settings.state / LOCK, TIMEOUT_S):
-        certificate = find_best_certificate(settings, offered)
+    with locks.hold_lock(settings.state_dir / LOCK, TIMEOUT_S):
+        certificate = find_best_certificate(settings, peer_bundles)
         if certificate and (
             certificate.bundle != _read_installed(settings) or not _combined_pem(settings.edge).exists()
         ):
@@ -41,8 +45,8 @@ def adopt(settings: AcmeSettings, offered: Iterable[Bundle | None] = ()) -> Issu
 def link_internal_certificate(settings: AcmeSettings) -> None:
     """Serve the certificate from the cluster's own CA until there is a public one."""
     edge = settings.edge
-    with locks.hold_lock(settings.state / LOCK, TIMEOUT_S):
-        for path, internal_path in ((edge.key, edge.own_key), (edge.certificate, edge.own_certificate)):
+    with locks.hold_lock(settings.state_dir / LOCK, TIMEOUT_S):
+        for path, internal_path in ((edge.key, edge.internal_key), (edge.certificate, edge.internal_certificate)):
             if not path.exists():
                 files.link(path, str(internal_path))
 
@@ -63,7 +67,7 @@ def _combined_pem(edge: EdgeSettings) -> Path:
 
 
 def _state_file(settings: AcmeSettings) -> Path:
-    return settings.state / "installed.json"
+    return settings.state_dir / "installed.json"
 
 
 def _read_installed(settings: AcmeSettings) -> Bundle | None:

@@ -21,13 +21,14 @@ from typing import Any, NamedTuple
 from holdfast.host import peers, records
 from holdfast.host.dcs import DcsError, DcsGateway, JsonObject, decode_base64, encode_base64
 from holdfast.host.notify import notify
+from holdfast.model.stored_keys import stored_keys
 
 TIMEOUT_S = 2.0
 # The key under a lock's prefix that names the holder and carries the lease.
 HOLDER_KEY = "host"
 # These limits keep a client from filling etcd, which would prevent failover. etcd keeps up to two hours of history,
 # so one host can store at most 40 MB through each broker.
-REQUEST_MAX_BYTES, WRITES_PER_S, BURST, NOTES_MAX = 1024, 5, 500, 1000
+REQUEST_MAX_BYTES, WRITES_PER_S, WRITE_BURST, NOTES_MAX = 1024, 5, 500, 1000
 LEASE_MAX_S = 60
 # The rate limits are stored here. The folder survives a restart of the broker. A reboot clears it, which is necessary
 # because the stored times come from the monotonic clock.
@@ -41,6 +42,7 @@ class Grant(NamedTuple):
     hosts: dict[str, str]
 
 
+@stored_keys(listen_address="listen", tls_folder="tls", etcd_endpoint="member", etcd_tls_folder="member_tls")
 class BrokerSettings(NamedTuple):
     """The broker's settings.
 
@@ -49,10 +51,10 @@ class BrokerSettings(NamedTuple):
     - ``locks``: the grant of each lock, by the lock's name.
     """
 
-    listen: peers.Address
-    tls: str
-    member: str
-    member_tls: str
+    listen_address: peers.Address
+    tls_folder: str
+    etcd_endpoint: str
+    etcd_tls_folder: str
     locks: dict[str, Grant]
 
 
@@ -138,7 +140,7 @@ class RateLimit:
         """Count one write by a host. Raises RefusedError if it exceeds the limit."""
         with self._mutex:
             full_at = max(self._full_at.get(host, now_s), now_s) + 1 / WRITES_PER_S
-            if full_at - now_s > BURST / WRITES_PER_S:
+            if full_at - now_s > WRITE_BURST / WRITES_PER_S:
                 raise RefusedError(f"{host} writes more than {WRITES_PER_S} times a second")
             self._full_at[host] = full_at
             # A full /run must not stop all jobs.
@@ -183,8 +185,8 @@ class Broker:
         if not host:
             raise RefusedError("this host may not use that lock; check whether holdfast plan shows changes")
         # One connection, and so one handshake, serves all etcd calls of a request.
-        context = partial(peers.client_tls_context, settings.member_tls)
-        etcd = DcsGateway([settings.member], "/v3", context, timeout_s=TIMEOUT_S, keep_alive=True)
+        context = partial(peers.client_tls_context, settings.etcd_tls_folder)
+        etcd = DcsGateway([settings.etcd_endpoint], "/v3", context, timeout_s=TIMEOUT_S, keep_alive=True)
         return host, Lock(etcd, grant.prefix)
 
 
@@ -227,7 +229,9 @@ class Handler(BaseHTTPRequestHandler):
 def main(settings_file: Path) -> None:
     """Serve until the service is stopped."""
     settings, broker = records.read(BrokerSettings, settings_file), Broker(settings_file, RUN_FOLDER)
-    peers.TlsServer(settings.tls, lambda connection: Handler(broker, connection), TIMEOUT_S).listen(settings.listen)
+    peers.TlsServer(settings.tls_folder, lambda connection: Handler(broker, connection), TIMEOUT_S).listen(
+        settings.listen_address
+    )
     notify("READY=1")
     signal.pause()
 

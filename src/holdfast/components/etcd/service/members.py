@@ -12,7 +12,7 @@ from itertools import cycle
 from typing import Any
 
 from holdfast.host import peers
-from holdfast.host.dcs import ask_once
+from holdfast.host.dcs import post_once
 from holdfast.host.waiting import retry_call
 
 TLS = "/etc/etcd/tls"
@@ -40,7 +40,7 @@ def remove(send_request: SendRequest, local_url: str, peer_url: str) -> None:
 
 def main(verb: str, local_url: str, *urls: str) -> None:
     """Retry the change with each URL in turn until it succeeds or times out."""
-    send_request = partial(ask_once, context=peers.client_tls_context(TLS), timeout_s=REQUEST_TIMEOUT_S)
+    send_request = partial(post_once, context=peers.client_tls_context(TLS), timeout_s=REQUEST_TIMEOUT_S)
     change, url_cycle = {"promote": promote, "remove": remove}[verb], cycle(urls)
     try:
         if urls:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import crashes, peers, quarantine
-from holdfast.host.dcs import ask_once
+from holdfast.host.dcs import post_once
 from holdfast.host.waiting import retry_call
 
 TLS = "/etc/etcd/tls"
@@ -43,7 +43,7 @@ class Cluster:
 
     def request(self, url: str, path: str, body: MemberEntry) -> MemberEntry:
         """Call the membership API of one member and return its response. Raises one of `REQUEST_ERRORS`."""
-        response: MemberEntry = ask_once(url, f"/v3/cluster/member/{path}", body, self.context, REQUEST_TIMEOUT_S)
+        response: MemberEntry = post_once(url, f"/v3/cluster/member/{path}", body, self.context, REQUEST_TIMEOUT_S)
         return response
 
     def list_members(self) -> tuple[str, list[MemberEntry]] | None:

@@ -25,6 +25,7 @@ from pathlib import Path
 from holdfast.host import commands, files, peers, records
 from holdfast.host.ledger import read_ledger
 from holdfast.host.waiting import FOREVER, polls
+from holdfast.model.stored_keys import stored_keys
 
 SETTINGS, RULES = Path("/etc/holdfast/lockout.json"), "/etc/holdfast/lockout.nft"
 MARKER = Path("/var/lib/holdfast/lockout/locked-out")
@@ -32,6 +33,7 @@ MARKER = Path("/var/lib/holdfast/lockout/locked-out")
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 2.0, 10.0
 
 
+@stored_keys(revoked_tokens="revoked", multi_host_token="grown_token")
 @dataclass(frozen=True, slots=True)
 class LockoutSettings:
     """The lockout settings of one host.
@@ -49,16 +51,19 @@ class LockoutSettings:
     member: str
     port: int
     token: str
-    revoked: list[str]
+    revoked_tokens: list[str]
     peers: list[str]
     notify_until: dict[str, float]
     vip_if_alone: str = ""
-    grown_token: str = ""
+    multi_host_token: str = ""
 
 
 def exchange_tokens(settings: LockoutSettings, connection: socket.socket) -> list[str]:
     """Send the published tokens to a peer, and return those that it sends. Raises one of `peers.PEER_ERRORS`."""
-    peers.send(connection, [*settings.revoked, settings.grown_token] if settings.peers else settings.revoked)
+    peers.send(
+        connection,
+        [*settings.revoked_tokens, settings.multi_host_token] if settings.peers else settings.revoked_tokens,
+    )
     return next(peers.receive(list[str], connection, ANSWER_TIMEOUT_S))
 
 
@@ -85,8 +90,8 @@ def has_successor(settings: LockoutSettings) -> bool:
             is_other_host = connection.getsockname()[0] != address
             # A lost host lacks some of the tokens, so it is not a successor. It locks itself out on receiving them.
             return is_other_host and set(exchange_tokens(settings, connection)) >= {
-                settings.grown_token,
-                *settings.revoked,
+                settings.multi_host_token,
+                *settings.revoked_tokens,
             }
     except peers.PEER_ERRORS:
         return False

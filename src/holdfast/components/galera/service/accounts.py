@@ -12,7 +12,7 @@ from holdfast.host.waiting import polls
 
 from .decision import READY, RUNS
 from .facts import SOCKET, GaleraFacts, read_facts
-from .peers import state_of, states
+from .peers import fetch_state, fetch_states
 from .roles import SYNCED
 from .session import TRANSIENT_ERRORS, Session, SqlError, quoted
 from .state import SeedingProgress
@@ -105,18 +105,18 @@ def wait_for_server(facts: GaleraFacts) -> None:
     """
     seed = SeedingProgress()
     for _ in polls(TIMEOUT_S, 0.5):
-        state = state_of(facts, facts.own)
-        if state.phase == RUNS and state.state == SYNCED:
+        state = fetch_state(facts, facts.host)
+        if state.phase == RUNS and state.wsrep_state == SYNCED:
             return
         if state.phase == READY:
-            seed = next((peer.seed for peer in states(facts, facts.members).values() if peer.seed), seed)
-    print(state.why or "the server does not answer")
-    sys.exit(os.EX_TEMPFAIL if state.phase != READY or seed.restores else 1)
+            seed = next((peer.seed for peer in fetch_states(facts, facts.members).values() if peer.seed), seed)
+    print(state.reason or "the server does not answer")
+    sys.exit(os.EX_TEMPFAIL if state.phase != READY or seed.backup_description else 1)
 
 
 def main(facts: GaleraFacts, session: Session, action: str) -> None:
     """Create the accounts, or check them and exit with 1 if any is missing."""
-    passwords = records.read(dict[str, list[str]], facts.accounts)
+    passwords = records.read(dict[str, list[str]], facts.accounts_file)
     if action == "check":
         is_due = (
             find_missing_accounts(session, passwords)

@@ -13,7 +13,7 @@ from holdfast.host.waiting import FOREVER, holds_within, wait_until
 
 from .decision import RUNS
 from .facts import GaleraFacts, read_facts
-from .peers import states
+from .peers import fetch_states
 from .state import MemberState
 
 GARBD = ("/usr/bin/garbd", "--cfg", "/etc/mysql/garbd.cnf")
@@ -50,8 +50,8 @@ def main(facts: GaleraFacts, state_file: Path) -> None:
     """Vote in one cluster until that cluster ends. systemd restarts this program for the next one."""
 
     def poll_members() -> States:
-        member_states = states(facts, facts.members)
-        records.write(state_file, {"why": explain_missing_vote(facts.own, member_states)})
+        member_states = fetch_states(facts, facts.members)
+        records.write(state_file, {"why": explain_missing_vote(facts.host, member_states)})
         return member_states
 
     joined_clusters = wait_until("a cluster", lambda: running_clusters(poll_members()), FOREVER, POLL_S)

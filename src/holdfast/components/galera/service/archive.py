@@ -21,11 +21,12 @@ from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest, repository_fault
 from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, SKEW_S, is_backup_due, retry_at
+from holdfast.model.stored_keys import stored_keys
 
 from .archive_progress import FOLDER, ArchiveProgress, BackupRun, RepositoryState, read_progress, update_progress
 from .catalog import CatalogEntry, find_archive_position, find_gaps, has_gap_after, restorable_until
 from .facts import DATA, HINTS, SOCKET, USER, GaleraFacts, read_facts_as_root
-from .peers import state_of, states
+from .peers import fetch_state, fetch_states
 from .roles import WRITER, choose_archivist, has_current_binlog
 from .state import MemberState
 from .store import query_tool, read_catalog, upload
@@ -56,15 +57,16 @@ exit 1
 """
 
 
+@stored_keys(after_number="after", last_number="upto", created_at="made")
 @dataclass(frozen=True, slots=True)
 class LocalBinlog:
     """A binlog file on this host. `catalog.CatalogEntry` explains the fields of the same names."""
 
     path: str
     name: str
-    after: int
-    upto: int
-    made: int
+    after_number: int
+    last_number: int
+    created_at: int
 
 
 def local_binlogs() -> list[LocalBinlog]:
@@ -76,7 +78,7 @@ def read_last_transaction() -> int:
     """Return the number of the last transaction in this host's binlog. Raises HostError."""
     if not (binlogs := local_binlogs()):
         raise HostError("the database has written no binlog on this host")
-    return binlogs[-1].upto
+    return binlogs[-1].last_number
 
 
 # Binlog
@@ -86,38 +88,38 @@ def is_archivist(facts: GaleraFacts, state: MemberState) -> bool:
     """Return whether this member archives the binlog. At a standby site no member does."""
     if not has_current_binlog(state) or state.read_only:
         return False
-    if choose_archivist(state.members, state.writer) == facts.own and not state.corrupt:
+    if choose_archivist(state.members, state.writer) == facts.host and not state.damage:
         return True
-    members = states(facts, facts.others) | {facts.own: state}
+    members = fetch_states(facts, facts.other_members) | {facts.host: state}
     candidates = [name for name in state.members if name in members and has_current_binlog(members[name])]
-    corrupt = [name for name in candidates if members[name].corrupt]
-    return choose_archivist(candidates, state.writer, corrupt) == facts.own
+    corrupt = [name for name in candidates if members[name].damage]
+    return choose_archivist(candidates, state.writer, corrupt) == facts.host
 
 
 def is_backup_source(facts: GaleraFacts, state: MemberState) -> bool:
     """Return whether full backups are this member's duty, given that it archives the binlog."""
-    if choose_archivist(state.members, state.writer) == facts.own:
+    if choose_archivist(state.members, state.writer) == facts.host:
         return True
-    corrupt = [name for name, other in states(facts, facts.others).items() if other.corrupt]
-    return choose_archivist(state.members, state.writer, corrupt) == facts.own
+    corrupt = [name for name, other in fetch_states(facts, facts.other_members).items() if other.damage]
+    return choose_archivist(state.members, state.writer, corrupt) == facts.host
 
 
 def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     """Archive new binlog and start a backup that is due, if these are this member's duties."""
-    state = state_of(facts, facts.own)
+    state = fetch_state(facts, facts.host)
     # The list of repositories is empty while an apply removes the backups: it changes the facts before this timer.
-    repositories = archive_binlogs(facts, state.cluster) if facts.places and is_archivist(facts, state) else {}
+    repositories = archive_binlogs(facts, state.cluster) if facts.repositories and is_archivist(facts, state) else {}
     update_progress(timer_ran_at=time.time(), repositories=repositories)
     # While the usual archivist is joining, the member that archives in its place may be the writer or the donor. A
     # full backup would slow those down, so it waits for the usual archivist, even if it becomes overdue.
     is_source = bool(repositories) and is_backup_source(facts, state)
     # A corrupt member keeps reporting its failed backup until it is rebuilt.
-    is_other_responsible = has_current_binlog(state) and not is_source and not state.corrupt
-    last_run = read_progress().backup
+    is_other_responsible = has_current_binlog(state) and not is_source and not state.damage
+    last_run = read_progress().last_run
     if (
         failures := unresolved_failures(last_run, repositories, is_other_responsible=is_other_responsible)
-    ) != last_run.wrong:
-        update_progress(last_run=replace(last_run, wrong=failures))
+    ) != last_run.errors:
+        update_progress(last_run=replace(last_run, errors=failures))
     if is_source and due_repositories(time.time(), facts.schedule, read_progress()):
         commands.systemctl("start", "--no-block", BACKUP_UNIT).stdout_or_raise()
 
@@ -127,20 +129,20 @@ def archive_binlogs(facts: GaleraFacts, history: str, *, relist: bool = False) -
 
     With ``relist``, the repositories are listed first, even if their recorded states are recent.
     """
-    binlogs, recorded_states = local_binlogs(), read_progress().places
-    oldest_number, newest_number = (binlogs[0].after, binlogs[-1].upto) if binlogs else (0, 0)
+    binlogs, recorded_states = local_binlogs(), read_progress().repositories
+    oldest_number, newest_number = (binlogs[0].after_number, binlogs[-1].last_number) if binlogs else (0, 0)
     needs_listing = relist or any(
-        is_stale(recorded_states.get(repository), history, newest_number) for repository in facts.places
+        is_stale(recorded_states.get(repository), history, newest_number) for repository in facts.repositories
     )
     current_states = query_repositories(facts, history, oldest_number) if needs_listing else recorded_states
 
     def archive_to(repository: str) -> RepositoryState:
         new_state = upload_binlogs(facts, repository, binlogs, current_states[repository])
-        failing_since = recorded_states.get(repository, RepositoryState()).since or time.time()
-        return replace(new_state, since=failing_since if new_state.why else 0)
+        failing_since = recorded_states.get(repository, RepositoryState()).failing_since or time.time()
+        return replace(new_state, failing_since=failing_since if new_state.error else 0)
 
-    with ThreadPoolExecutor(max(len(facts.places), 1)) as pool:
-        return dict(zip(facts.places, pool.map(archive_to, facts.places), strict=True))
+    with ThreadPoolExecutor(max(len(facts.repositories), 1)) as pool:
+        return dict(zip(facts.repositories, pool.map(archive_to, facts.repositories), strict=True))
 
 
 def is_stale(recorded_state: RepositoryState | None, history: str, newest_number: int) -> bool:
@@ -148,11 +150,11 @@ def is_stale(recorded_state: RepositoryState | None, history: str, newest_number
     if (
         not recorded_state
         or recorded_state.history != history
-        or recorded_state.why
-        or time.time() - recorded_state.listed > RELIST_EVERY_S
+        or recorded_state.error
+        or time.time() - recorded_state.listed_at > RELIST_EVERY_S
     ):
         return True
-    return newest_number != recorded_state.reach and time.time() - recorded_state.at > STALE_AFTER_S
+    return newest_number != recorded_state.last_archived and time.time() - recorded_state.updated_at > STALE_AFTER_S
 
 
 def query_repositories(facts: GaleraFacts, history: str, oldest_number: int) -> dict[str, RepositoryState]:
@@ -162,14 +164,14 @@ def query_repositories(facts: GaleraFacts, history: str, oldest_number: int) -> 
     """
     catalog, errors = read_catalog(facts)
     by_repository, now = {}, time.time()
-    for repository in facts.places:
+    for repository in facts.repositories:
         entries = [entry for entry in catalog if entry.repository == repository]
-        start_times = (entry.begun for entry in entries if entry.full and entry.history == history)
+        start_times = (entry.started_at for entry in entries if entry.is_full and entry.history == history)
         # Ignore backups that a wrong clock has dated in the future. Otherwise no further backup would become due.
         last_backup_at = max((started_at for started_at in start_times if started_at <= now + SKEW_S), default=0)
         last_archived = find_archive_position(entries, history, oldest_number)
         by_repository[repository] = RepositoryState(
-            history, now, last_archived, last_backup_at, why=errors.get(repository, ""), listed=now
+            history, now, last_archived, last_backup_at, error=errors.get(repository, ""), listed_at=now
         )
     return by_repository
 
@@ -178,20 +180,25 @@ def upload_binlogs(
     facts: GaleraFacts, repository: str, binlogs: Sequence[LocalBinlog], state: RepositoryState
 ) -> RepositoryState:
     """Upload the binlog files that a repository lacks, and return its new state."""
-    last_archived, has_gap = state.reach, state.gap
-    if state.why or last_archived is None:
+    last_archived, has_gap = state.last_archived, state.has_gap
+    if state.error or last_archived is None:
         # Binlog is useless without a backup.
         return state
     for binlog in binlogs:
-        if binlog.upto <= last_archived:
+        if binlog.last_number <= last_archived:
             continue
-        tags = (f"history={state.history}", f"after={binlog.after}", f"upto={binlog.upto}", f"made={binlog.made}")
+        tags = (
+            f"history={state.history}",
+            f"after={binlog.after_number}",
+            f"upto={binlog.last_number}",
+            f"made={binlog.created_at}",
+        )
         try:
             upload(facts, repository, "log", binlog.name, tags, "cat", binlog.path)
         except HostError as error:
-            return replace(state, reach=last_archived, gap=has_gap, why=str(error))
-        last_archived, has_gap = binlog.upto, has_gap or binlog.after > last_archived
-    return replace(state, reach=last_archived, gap=has_gap, at=time.time())
+            return replace(state, last_archived=last_archived, has_gap=has_gap, error=str(error))
+        last_archived, has_gap = binlog.last_number, has_gap or binlog.after_number > last_archived
+    return replace(state, last_archived=last_archived, has_gap=has_gap, updated_at=time.time())
 
 
 # Backups
@@ -205,23 +212,29 @@ def unresolved_failures(
     ``is_other_responsible`` means that another member or site now makes the backups. This member will never retry
     then, so all its failures count as resolved.
     """
-    superseded = {name for name, state in repositories.items() if state.backup > last_run.at + last_run.took}
+    superseded = {
+        name
+        for name, state in repositories.items()
+        if state.last_backup_at > last_run.started_at + last_run.duration_s
+    }
     # A repository that has left the cluster file is never retried.
-    resolved = superseded | {name for name in last_run.wrong if repositories and name not in repositories}
+    resolved = superseded | {name for name in last_run.errors if repositories and name not in repositories}
     return (
         {}
         if is_other_responsible
-        else {name: reason for name, reason in last_run.wrong.items() if name not in resolved}
+        else {name: reason for name, reason in last_run.errors.items() if name not in resolved}
     )
 
 
 def due_repositories(now: float, schedule: str, progress: ArchiveProgress) -> list[str]:
     """Return the reachable repositories that lack today's backup, or have a binlog gap since their last one."""
-    last_run = progress.backup
-    if last_run.wrong and now < retry_at(last_run.at, last_run.at + last_run.took, was_retry=last_run.was_retry):
+    last_run = progress.last_run
+    if last_run.errors and now < retry_at(
+        last_run.started_at, last_run.started_at + last_run.duration_s, was_retry=last_run.was_retry
+    ):
         return []
-    reachable = ((name, state) for name, state in progress.places.items() if not state.why)
-    return [name for name, state in reachable if state.gap or is_backup_due(now, schedule, state.backup)]
+    reachable = ((name, state) for name, state in progress.repositories.items() if not state.error)
+    return [name for name, state in reachable if state.has_gap or is_backup_due(now, schedule, state.last_backup_at)]
 
 
 def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
@@ -232,10 +245,12 @@ def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
     with locks.hold_lock(FOLDER / "backup.lock", DATA_TIMEOUT_S):
         started_at, failures = time.time(), dict[str, str]()
         # Decided under the lock: a backup that has just ended may have been the one that was due.
-        repositories = due_repositories(started_at, facts.schedule, read_progress()) if only_due else facts.places
+        repositories = (
+            due_repositories(started_at, facts.schedule, read_progress()) if only_due else facts.repositories
+        )
         if not repositories:
             return failures
-        if not (history := state_of(facts, facts.own).cluster):
+        if not (history := fetch_state(facts, facts.host).cluster):
             raise HostError("the database does not run on this host")
         for repository in repositories:
             try:
@@ -243,8 +258,8 @@ def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
             except HostError as error:
                 failures[repository] = str(error)
         progress = read_progress()
-        run = BackupRun(started_at, time.time() - started_at, failures, was_retry=bool(progress.backup.wrong))
-        newest_backup_at = started_at if len(failures) < len(repositories) else progress.newest_backup
+        run = BackupRun(started_at, time.time() - started_at, failures, was_retry=bool(progress.last_run.errors))
+        newest_backup_at = started_at if len(failures) < len(repositories) else progress.newest_backup_at
         update_progress(repositories={}, last_run=run, newest_backup_at=newest_backup_at)
         return failures
 
@@ -252,7 +267,7 @@ def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
 def upload_backup(facts: GaleraFacts, repository: str, history: str) -> None:
     """Make a full backup in one repository. Raises HostError."""
     # mariadb-backup silently copies a zeroed page, and such backups would displace the clean ones.
-    if damage := state_of(facts, facts.own).corrupt:
+    if damage := fetch_state(facts, facts.host).damage:
         raise HostError(f"the data is corrupt: {damage}")
     tags = (f"history={history}", f"after={read_last_transaction()}")
     upload(facts, repository, "full", "all.mbstream", tags, "bash", "-c", BACKUP_SCRIPT)
@@ -263,8 +278,8 @@ def back_up_now(facts: GaleraFacts) -> None:
 
     First waits until the server serves, because after a restore it may still be receiving a state transfer.
     """
-    if not holds_within(lambda: state_of(facts, facts.own).role, SST_TIMEOUT_S, 1.0):
-        reason = state_of(facts, facts.own).why or "it does not answer"
+    if not holds_within(lambda: fetch_state(facts, facts.host).role, SST_TIMEOUT_S, 1.0):
+        reason = fetch_state(facts, facts.host).reason or "it does not answer"
         raise HostError(f"the database on this host does not serve: {reason}")
     if failures := back_up(facts):
         raise HostError("; ".join(f"{repository}: {reason}" for repository, reason in failures.items()))
@@ -275,17 +290,17 @@ def back_up_now(facts: GaleraFacts) -> None:
 
 def list_repositories(facts: GaleraFacts, *, thorough: bool) -> list[dict[str, object]]:
     """Describe every repository. If ``thorough``, archive new binlog first and report its failures."""
-    state, problems = state_of(facts, facts.own), {}
+    state, problems = fetch_state(facts, facts.host), {}
     # The writer uploads its binlog as well: if the archivist has just had an SST, it lacks the binlog from before.
     if thorough and (state.role == WRITER or is_archivist(facts, state)):
         problems = {
-            name: repository_state.why
+            name: repository_state.error
             for name, repository_state in archive_binlogs(facts, state.cluster, relist=True).items()
         }
     catalog, errors = read_catalog(facts)
-    if state.corrupt or any("corrupt" in reason for reason in read_progress().backup.wrong.values()):
-        problems |= list_damaged_attempts(facts.own, read_progress().backup, catalog)
-    return [describe_repository(name, catalog, (problems | errors).get(name, "")) for name in facts.places]
+    if state.damage or any("corrupt" in reason for reason in read_progress().last_run.errors.values()):
+        problems |= list_damaged_attempts(facts.host, read_progress().last_run, catalog)
+    return [describe_repository(name, catalog, (problems | errors).get(name, "")) for name in facts.repositories]
 
 
 def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[CatalogEntry]) -> dict[str, str]:
@@ -293,10 +308,10 @@ def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[Cata
 
     Repositories that have received a full backup since that run are left out.
     """
-    superseded = {entry.repository for entry in catalog if entry.full and entry.begun > last_run.at}
+    superseded = {entry.repository for entry in catalog if entry.is_full and entry.started_at > last_run.started_at}
     return {
         name: f"the last backup from {host} failed: {reason}"
-        for name, reason in last_run.wrong.items()
+        for name, reason in last_run.errors.items()
         if name not in superseded
     }
 
@@ -306,7 +321,7 @@ def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
     catalog, errors = read_catalog(facts, folder)
     return [
         describe_repository(name, catalog, errors.get(name, "")) | {"proven": 0}
-        for name in facts.places
+        for name in facts.repositories
         if ":" in name
     ]
 
@@ -314,9 +329,9 @@ def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
 def describe_repository(repository: str, catalog: Sequence[CatalogEntry], problem: str) -> dict[str, object]:
     """Describe a repository: its backups, the latest time that it can restore, and the gaps before that."""
     entries = [entry for entry in catalog if entry.repository == repository]
-    full_backups = sorted((entry for entry in entries if entry.full), key=lambda entry: entry.ended)
+    full_backups = sorted((entry for entry in entries if entry.is_full), key=lambda entry: entry.ended_at)
     test_results = [
-        not backup.fault for backup in sorted(full_backups, key=lambda backup: backup.tested) if backup.tested
+        not backup.fault for backup in sorted(full_backups, key=lambda backup: backup.tested_at) if backup.tested_at
     ]
     return {
         "place": repository,
@@ -326,7 +341,7 @@ def describe_repository(repository: str, catalog: Sequence[CatalogEntry], proble
         "newest": restorable_until(entries, full_backups[-1]) if full_backups else 0,
         "gaps": find_gaps(entries, full_backups),
         "is_cut": bool(full_backups) and has_gap_after(entries, full_backups[-1]),
-        "proven": read_progress().proofs.get(repository, RestoreTest()).proven,
+        "proven": read_progress().test_results.get(repository, RestoreTest()).last_passed_at,
     }
 
 

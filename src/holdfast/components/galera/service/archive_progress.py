@@ -6,12 +6,22 @@ from typing import Any
 
 from holdfast.host import locks, records
 from holdfast.host.restore_tests import RestoreTest
+from holdfast.model.stored_keys import stored_keys
 
 # Only root writes here.
 FOLDER = Path("/var/lib/galera-archive")
 LOCK_TIMEOUT_S = 600.0
 
 
+@stored_keys(
+    updated_at="at",
+    last_archived="reach",
+    last_backup_at="backup",
+    has_gap="gap",
+    error="why",
+    failing_since="since",
+    listed_at="listed",
+)
 @dataclass(frozen=True, slots=True)
 class RepositoryState:
     """What one repository contains of one ``history`` (see `catalog.py`). Times are Unix times.
@@ -26,34 +36,44 @@ class RepositoryState:
     """
 
     history: str = ""
-    at: float = 0
-    reach: int | None = None
-    backup: float = 0
-    gap: bool = False
-    why: str = ""
-    since: float = 0
-    listed: float = 0
+    updated_at: float = 0
+    last_archived: int | None = None
+    last_backup_at: float = 0
+    has_gap: bool = False
+    error: str = ""
+    failing_since: float = 0
+    listed_at: float = 0
 
     @property
     def incomplete_reason(self) -> str:
         """Why the repository cannot restore the last transaction, or "" if it can."""
-        if self.why:
-            return self.why
-        if self.reach is None:
+        if self.error:
+            return self.error
+        if self.last_archived is None:
             return "it has no backup"
-        return "binlog is missing" if self.gap else ""
+        return "binlog is missing" if self.has_gap else ""
 
 
+@stored_keys(started_at="at", duration_s="took", errors="wrong")
 @dataclass(frozen=True, slots=True)
 class BackupRun:
     """One run of full backups. ``started_at`` is a Unix time, and ``errors`` is keyed by repository."""
 
-    at: float = 0
-    took: float = 0
-    wrong: dict[str, str] = field(default_factory=dict)
+    started_at: float = 0
+    duration_s: float = 0
+    errors: dict[str, str] = field(default_factory=dict)
     was_retry: bool = False
 
 
+@stored_keys(
+    timer_ran_at="at",
+    repositories="places",
+    last_run="backup",
+    newest_backup_at="newest_backup",
+    test_results="proofs",
+    partial_restore_at="given",
+    copy_opened_at="opened",
+)
 @dataclass(frozen=True, slots=True)
 class ArchiveProgress:
     """The contents of the state file. Times are Unix times.
@@ -69,14 +89,14 @@ class ArchiveProgress:
     - ``copy_opened_at``: when the last restored copy was opened for inspection.
     """
 
-    at: float = 0
-    places: dict[str, RepositoryState] = field(default_factory=dict)
-    backup: BackupRun = field(default_factory=BackupRun)
-    newest_backup: float = 0
-    proofs: dict[str, RestoreTest] = field(default_factory=dict)
+    timer_ran_at: float = 0
+    repositories: dict[str, RepositoryState] = field(default_factory=dict)
+    last_run: BackupRun = field(default_factory=BackupRun)
+    newest_backup_at: float = 0
+    test_results: dict[str, RestoreTest] = field(default_factory=dict)
     replay_next: frozenset[str] = frozenset()
-    given: float = 0
-    opened: float = 0
+    partial_restore_at: float = 0
+    copy_opened_at: float = 0
 
 
 def read_progress() -> ArchiveProgress:

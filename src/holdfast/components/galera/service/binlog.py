@@ -44,7 +44,7 @@ class Transaction:
     started_at: int
     start_offset: int
     end_offset: int
-    drops: str = ""
+    drop_description: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class BinlogHeader:
     """A file's header: its creation time (Unix time), and the number of the last transaction before the file."""
 
     created_at: int
-    after: int
+    after_number: int
 
 
 def read_binlog_header(binlog: bytes, domain: int) -> BinlogHeader:

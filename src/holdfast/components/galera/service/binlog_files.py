@@ -51,14 +51,20 @@ def describe_files(domain: int) -> Iterator[dict[str, Any]]:
             headers.append(read_binlog_header(file.read(HEAD_BYTES), domain))
     for index, (path, header) in enumerate(zip(all_paths, headers, strict=True)):
         if index + 1 < len(headers):
-            last_number = headers[index + 1].after
+            last_number = headers[index + 1].after_number
         else:
             last_number = max(
                 (transaction.number for transaction in read_transactions(path.read_bytes(), domain)),
-                default=header.after,
+                default=header.after_number,
             )
         name = f"{path.name}-{header.created_at}"
-        yield {"path": str(path), "name": name, "after": header.after, "upto": last_number, "made": header.created_at}
+        yield {
+            "path": str(path),
+            "name": name,
+            "after": header.after_number,
+            "upto": last_number,
+            "made": header.created_at,
+        }
 
 
 def clip_to_takeover(takeover_number: int, binlogs: Iterator[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -94,10 +100,10 @@ def find_last_drop(domain: int) -> dict[str, Any]:
         drops = [
             transaction
             for transaction in read_transactions(path.read_bytes(), domain)
-            if is_user_data_drop(transaction.drops)
+            if is_user_data_drop(transaction.drop_description)
         ]
         if drops:
-            return {"before": drops[-1].number, "at": drops[-1].started_at, "what": drops[-1].drops}
+            return {"before": drops[-1].number, "at": drops[-1].started_at, "what": drops[-1].drop_description}
     return {}
 
 
@@ -150,11 +156,13 @@ def take_until_target(candidates: list[Transaction], target: RecoveryTarget) -> 
 def main(facts: GaleraFacts, action: str, *args: str) -> None:
     """Run an action of the command line, and print its result as JSON."""
     if action == "files":
-        takeover_number = json.loads(Path(facts.report).read_text())["details"]["opened"] if facts.report else 0
-        binlogs = list(describe_files(facts.domain))
+        takeover_number = (
+            json.loads(Path(facts.site_report_file).read_text())["details"]["opened"] if facts.site_report_file else 0
+        )
+        binlogs = list(describe_files(facts.gtid_domain))
         print(json.dumps(clip_to_takeover(takeover_number or read_takeover(TAKEOVER_FILE, binlogs), iter(binlogs))))
     elif action == "drop":
-        print(json.dumps(find_last_drop(facts.domain)))
+        print(json.dumps(find_last_drop(facts.gtid_domain)))
     else:
         file, folder, number, target_json = args
         target = records.parse(RecoveryTarget, target_json)

@@ -12,6 +12,7 @@ from itertools import pairwise
 from typing import Any
 
 from holdfast.host.errors import HostError
+from holdfast.model.stored_keys import stored_keys
 
 from .state import RecoveryTarget
 
@@ -20,6 +21,15 @@ class NoBackupError(HostError):
     """No backup leads to the recovery target; the message gives the reason."""
 
 
+@stored_keys(
+    started_at="begun",
+    ended_at="ended",
+    is_full="full",
+    after_number="after",
+    last_number="upto",
+    created_at="made",
+    tested_at="tested",
+)
 @dataclass(frozen=True, slots=True)
 class CatalogEntry:
     """A full backup or a binlog file in a repository. Times are Unix times.
@@ -37,17 +47,17 @@ class CatalogEntry:
     id: str
     name: str
     host: str
-    begun: float
-    ended: float
+    started_at: float
+    ended_at: float
     data_bytes: int
     stored_bytes: int
-    full: bool
+    is_full: bool
     history: str
-    after: int
-    upto: int = 0
-    made: float = 0
+    after_number: int
+    last_number: int = 0
+    created_at: float = 0
     fault: str = ""
-    tested: float = 0
+    tested_at: float = 0
 
 
 def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> CatalogEntry:
@@ -58,17 +68,17 @@ def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> CatalogEntr
         id=stream["id"],
         name=stream["name"],
         host=stream["host"],
-        begun=stream["begun"],
-        ended=stream["ended"],
+        started_at=stream["begun"],
+        ended_at=stream["ended"],
         data_bytes=stream["data_bytes"],
         stored_bytes=stream["stored_bytes"],
-        full=stream["what"] == "full",
+        is_full=stream["what"] == "full",
         history=tags["history"],
-        after=int(tags["after"]),
-        upto=int(tags.get("upto", 0)),
-        made=int(tags.get("made", 0)),
+        after_number=int(tags["after"]),
+        last_number=int(tags.get("upto", 0)),
+        created_at=int(tags.get("made", 0)),
         fault=stream.get("fault", ""),
-        tested=stream.get("tested", 0),
+        tested_at=stream.get("tested", 0),
     )
 
 
@@ -77,7 +87,7 @@ def history_at(catalog: Iterable[CatalogEntry], errors: Mapping[str, str], unix_
 
     Raises NoBackupError, whose message includes the ``errors`` of the repositories that did not answer.
     """
-    starts = [(entry.made or entry.begun, entry.history) for entry in catalog]
+    starts = [(entry.created_at or entry.started_at, entry.history) for entry in catalog]
     earlier_starts = [start for start in starts if start[0] <= unix_time]
     if not earlier_starts:
         raise NoBackupError("; ".join(("no backup is that old", *errors.values())))
@@ -89,8 +99,10 @@ def choose_seed_backup(catalog: Sequence[CatalogEntry], errors: Mapping[str, str
 
     ``errors``: why repositories did not answer. Raises NoBackupError if there may be backups, but none is usable.
     """
-    if full_backups := [entry for entry in catalog if entry.full]:
-        return choose_base_backup(catalog, RecoveryTarget(max(full_backups, key=lambda entry: entry.ended).history))
+    if full_backups := [entry for entry in catalog if entry.is_full]:
+        return choose_base_backup(
+            catalog, RecoveryTarget(max(full_backups, key=lambda entry: entry.ended_at).history)
+        )
     if errors:
         raise NoBackupError(f"cannot determine whether there are backups: {'; '.join(errors.values())}")
     if catalog:
@@ -104,19 +116,25 @@ def choose_base_backup(catalog: Sequence[CatalogEntry], target: RecoveryTarget) 
     If the newest backup has a fault, an older clean one is preferred. The exception is a gap in the binlog between
     the two, because the older backup would then lose commits.
     """
-    backups = [backup for backup in catalog if backup.full and backup.history == target.history]
-    candidates = [backup for backup in backups if not target.at or backup.ended <= target.at]
+    backups = [backup for backup in catalog if backup.is_full and backup.history == target.history]
+    candidates = [backup for backup in backups if not target.before_time or backup.ended_at <= target.before_time]
     if not candidates:
         raise NoBackupError("no backup ended before the recovery target" if backups else "there is no backup")
     # Sort by transaction number before time, because a clock may have been wrong.
-    candidates.sort(key=lambda backup: (backup.after, backup.ended), reverse=True)
+    candidates.sort(key=lambda backup: (backup.after_number, backup.ended_at), reverse=True)
     clean_backup = next((backup for backup in candidates if not backup.fault), candidates[0])
-    return clean_backup if last_reachable_transaction(catalog, clean_backup) >= candidates[0].after else candidates[0]
+    return (
+        clean_backup
+        if last_reachable_transaction(catalog, clean_backup) >= candidates[0].after_number
+        else candidates[0]
+    )
 
 
 def last_reachable_transaction(catalog: Iterable[CatalogEntry], base: CatalogEntry) -> int:
     """Return the last transaction that a recovery from a backup can reach."""
-    return max((base.after, *(binlog.upto for binlog in binlogs_after(catalog, base, base.after))))
+    return max(
+        (base.after_number, *(binlog.last_number for binlog in binlogs_after(catalog, base, base.after_number)))
+    )
 
 
 def binlogs_after(catalog: Iterable[CatalogEntry], base: CatalogEntry, number: int) -> tuple[CatalogEntry, ...]:
@@ -124,24 +142,26 @@ def binlogs_after(catalog: Iterable[CatalogEntry], base: CatalogEntry, number: i
 
     Files of the same member are preferred for as long as possible.
     """
-    binlogs = [binlog for binlog in catalog if not binlog.full and binlog.history == base.history]
+    binlogs = [binlog for binlog in catalog if not binlog.is_full and binlog.history == base.history]
     chosen: list[CatalogEntry] = []
     host = base.host
-    while candidates := [binlog for binlog in binlogs if binlog.after <= number < binlog.upto]:
-        chosen.append(max(candidates, key=lambda binlog: (binlog.host == host, binlog.upto)))
-        number, host = chosen[-1].upto, chosen[-1].host
+    while candidates := [binlog for binlog in binlogs if binlog.after_number <= number < binlog.last_number]:
+        chosen.append(max(candidates, key=lambda binlog: (binlog.host == host, binlog.last_number)))
+        number, host = chosen[-1].last_number, chosen[-1].host
     return tuple(chosen)
 
 
 def restorable_until(catalog: Iterable[CatalogEntry], base: CatalogEntry) -> float:
     """Return the latest time that a recovery from a backup can reach."""
-    return max([base.ended, *(binlog.begun for binlog in binlogs_after(catalog, base, base.after)[-1:])])
+    return max(
+        [base.ended_at, *(binlog.started_at for binlog in binlogs_after(catalog, base, base.after_number)[-1:])]
+    )
 
 
 def has_gap_after(catalog: Sequence[CatalogEntry], base: CatalogEntry) -> bool:
     """Return whether the binlog after a backup has a gap, and continues beyond it."""
     last_reachable = last_reachable_transaction(catalog, base)
-    return any(entry.history == base.history and entry.after > last_reachable for entry in catalog)
+    return any(entry.history == base.history and entry.after_number > last_reachable for entry in catalog)
 
 
 def find_gaps(catalog: Sequence[CatalogEntry], full_backups: Iterable[CatalogEntry]) -> list[tuple[float, float]]:
@@ -151,15 +171,15 @@ def find_gaps(catalog: Sequence[CatalogEntry], full_backups: Iterable[CatalogEnt
         if earlier.history == later.history and not has_gap_after(catalog, earlier):
             continue
         gap_start = restorable_until(catalog, earlier)
-        if gap_start < later.ended:
-            periods.append((gap_start, later.ended))
+        if gap_start < later.ended_at:
+            periods.append((gap_start, later.ended_at))
     return periods
 
 
 def without_newest_backup(catalog: Sequence[CatalogEntry], history: str) -> Sequence[CatalogEntry]:
     """Return the catalog without a history's newest backup, unless the binlog after the previous one has a gap."""
     full_backups = sorted(
-        (entry for entry in catalog if entry.full and entry.history == history), key=lambda entry: entry.ended
+        (entry for entry in catalog if entry.is_full and entry.history == history), key=lambda entry: entry.ended_at
     )
     if len(full_backups) < 2 or has_gap_after(catalog, full_backups[-2]):
         return catalog
@@ -168,11 +188,11 @@ def without_newest_backup(catalog: Sequence[CatalogEntry], history: str) -> Sequ
 
 def lacks_binlog(catalog: Sequence[CatalogEntry], base: CatalogEntry, target: RecoveryTarget, number: int) -> bool:
     """Return whether a recovery stops short of its target, given that the binlog ends at transaction ``number``."""
-    if target.before:
-        return number + 1 < target.before
-    has_later_entries = any(entry.history == target.history and entry.after > number for entry in catalog)
+    if target.before_number:
+        return number + 1 < target.before_number
+    has_later_entries = any(entry.history == target.history and entry.after_number > number for entry in catalog)
     # A target without a time is the end of its history.
-    return has_later_entries and restorable_until(catalog, base) < (target.at or math.inf)
+    return has_later_entries and restorable_until(catalog, base) < (target.before_time or math.inf)
 
 
 def find_archive_position(catalog: Sequence[CatalogEntry], history: str, oldest_number: int) -> int | None:
@@ -183,10 +203,10 @@ def find_archive_position(catalog: Sequence[CatalogEntry], history: str, oldest_
     gap.
     """
     position = None
-    bases = (entry for entry in catalog if entry.full and entry.history == history)
-    for base in sorted(bases, key=lambda entry: entry.after):
-        binlogs = binlogs_after(catalog, base, base.after)
-        position = binlogs[-1].upto if binlogs else base.after
+    bases = (entry for entry in catalog if entry.is_full and entry.history == history)
+    for base in sorted(bases, key=lambda entry: entry.after_number):
+        binlogs = binlogs_after(catalog, base, base.after_number)
+        position = binlogs[-1].last_number if binlogs else base.after_number
         if position >= oldest_number:
             break
     return position

@@ -19,20 +19,20 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .accounts import grant_patterns
 from .facts import DATA, USER, GaleraFacts, read_facts
-from .peers import state_of, states
+from .peers import fetch_state, fetch_states
 from .roles import WRITER
 from .session import Session, identifier, quoted
 from .survey import find_unsafe_tables
 
 OLD_PREFIX, NEW_PREFIX = "holdfast_old_", "holdfast_new_"
 CONFINED_USER_PREFIX = "holdfast_confined_"
-UNFINISHED = "its conversion is unfinished; run this without --drop-old"
-UNREPLICATED = "other members may have rows in it that this one never had; check each member, then add --force"
+UNFINISHED_REASON = "its conversion is unfinished; run this without --drop-old"
+UNREPLICATED_REASON = "other members may have rows in it that this one never had; check each member, then add --force"
 MAX_NAME_LENGTH = 64
 # A conversion needs disk space for three copies on every member: the altered old table, the new table, and the
 # binlog.
 NEEDED_COPIES = 3
-KEY = "`holdfast_row` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
+ROW_ID_DEFINITION = "`holdfast_row` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
 # Streaming replication lets a table be larger than a write-set. The sql_mode preserves an id of 0.
 SESSION_SETTINGS = (
     "SET wsrep_trx_fragment_size = 16777216, wsrep_trx_fragment_unit = bytes, sql_mode = NO_AUTO_VALUE_ON_ZERO"
@@ -42,7 +42,7 @@ CREATE_JOURNAL = """CREATE TABLE IF NOT EXISTS holdfast.converting
     (db VARCHAR(64), name VARCHAR(64), member VARCHAR(255), PRIMARY KEY (db, name)) COLLATE utf8mb4_bin"""
 # One row for each old table. ``replicated``: all members had the same rows. ``copied``: the new table has received
 # all rows of the old one.
-OLD_TABLES = """CREATE TABLE IF NOT EXISTS holdfast.old_tables (db VARCHAR(64), name VARCHAR(64),
+CREATE_OLD_TABLES = """CREATE TABLE IF NOT EXISTS holdfast.old_tables (db VARCHAR(64), name VARCHAR(64),
     replicated BOOL DEFAULT FALSE, copied BOOL DEFAULT FALSE, PRIMARY KEY (db, name)) COLLATE utf8mb4_bin"""
 
 
@@ -68,7 +68,7 @@ def table_exists(session: Session, database: str, table: str) -> bool:
 
 
 def record_old_table(session: Session, database: str, table: str, **flags: bool) -> None:
-    """Set columns of `OLD_TABLES` for a table's old version. Raises HostError."""
+    """Set columns of `CREATE_OLD_TABLES` for a table's old version. Raises HostError."""
     values = ", ".join(f"{name} = {int(value)}" for name, value in flags.items())
     row = f"db = {quoted(database)}, name = {quoted(prefixed_name(OLD_PREFIX, table))}, {values}"
     session.query(f"INSERT INTO holdfast.old_tables SET {row} ON DUPLICATE KEY UPDATE {values}", DATA_TIMEOUT_S)
@@ -81,7 +81,11 @@ def primary_key_clause(session: Session, database: str, table: str) -> str:
     auto_increment_columns = query_schema(
         session, "COLUMN_NAME", "COLUMNS", database, table, "AND EXTRA LIKE '%auto_increment%'"
     )
-    return f"ADD PRIMARY KEY ({identifier(auto_increment_columns[0])})," if auto_increment_columns else f"ADD {KEY},"
+    return (
+        f"ADD PRIMARY KEY ({identifier(auto_increment_columns[0])}),"
+        if auto_increment_columns
+        else f"ADD {ROW_ID_DEFINITION},"
+    )
 
 
 def safe_form_clauses(session: Session, database: str, table: str) -> str:
@@ -185,7 +189,7 @@ def is_unfinished(has_live: bool, has_old: bool, has_new: bool, *, copied: bool)
 def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
     """Return the tables whose conversion is unfinished, each with the member on which it began. Raises HostError."""
     session.query(CREATE_JOURNAL, DATA_TIMEOUT_S)
-    session.query(OLD_TABLES, DATA_TIMEOUT_S)
+    session.query(CREATE_OLD_TABLES, DATA_TIMEOUT_S)
     copied_tables = session.rows("SELECT db, name FROM holdfast.old_tables WHERE copied")
     journal = session.rows("SELECT db, name, member FROM holdfast.converting")
     return {
@@ -205,12 +209,12 @@ def convert(facts: GaleraFacts, session: Session) -> bool:
     """Convert every unsafe table, print the outcome, and return whether all are safe now. Raises HostError."""
     session.query(SESSION_SETTINGS)
     unfinished, failure_count = find_unfinished(session), 0
-    for name, state in states(facts, facts.others).items():
+    for name, state in fetch_states(facts, facts.other_members).items():
         for table_name in state.tables.unreplicated:
             print(f"on {name}: {table_name}; its rows are not copied, and stay on that member in {OLD_PREFIX}*")
     for database, table in (*unfinished, *((schema, name) for schema, name, *_ in find_unsafe_tables(session))):
         try:
-            if (member := unfinished.get((database, table), facts.own)) != facts.own:
+            if (member := unfinished.get((database, table), facts.host)) != facts.host:
                 raise HostError(f"its conversion began on {member}, which has its rows: make that the writer again")
             if (database, table) not in unfinished:
                 begin_conversion(session, database, table)
@@ -232,7 +236,10 @@ def drop_old(session: Session, *, force: bool) -> bool:
     kept_count = 0
     for table in (row for row in tables if row[1].startswith(OLD_PREFIX)):
         if table in needed_tables or not (force or table in replicated_tables):
-            print(f"{'.'.join(table)}: kept: {UNFINISHED if table in needed_tables else UNREPLICATED}", flush=True)
+            print(
+                f"{'.'.join(table)}: kept: {UNFINISHED_REASON if table in needed_tables else UNREPLICATED_REASON}",
+                flush=True,
+            )
             kept_count += 1
         else:
             session.query(f"DROP TABLE IF EXISTS {identifier(*table)}", DATA_TIMEOUT_S)
@@ -244,7 +251,7 @@ def main(facts: GaleraFacts, *args: str) -> None:
     """Convert the tables, or drop the old ones. Raises HostError, SystemExit."""
     if args not in ((), ("--drop-old",), ("--drop-old", "--force")):
         sys.exit(__doc__)
-    if (state := state_of(facts, facts.own)).role != WRITER:
+    if (state := fetch_state(facts, facts.host)).role != WRITER:
         raise HostError(f"run this on the writer ({state.writer or 'there is none'}): applications see its rows")
     with closing(Session()) as session:
         succeeded = drop_old(session, force="--force" in args) if args else convert(facts, session)

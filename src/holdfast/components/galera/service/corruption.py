@@ -15,7 +15,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .facts import CORRUPT, DATA, HINTS
+from .facts import DAMAGE_FILE, DATA, HINTS
 from .session import TRANSIENT_ERRORS, Session, SqlError, identifier
 
 POLL_S, REREAD_S = 2.0, 0.5
@@ -48,7 +48,7 @@ def compute_crc32c(data: bytes) -> int:
 
 def read_page(path: Path, number: int) -> bytes:
     """Return a page of a tablespace; b"" if there is none."""
-    with suppress(OSError), files.reading(path) as file:
+    with suppress(OSError), files.open_for_reading(path) as file:
         file.seek(number * PAGE_BYTES)
         return file.read(PAGE_BYTES)
     return b""
@@ -103,8 +103,8 @@ class CorruptionDetector:
         for _ in polls(FOREVER, POLL_S):
             with suppress(HostError, OSError):
                 hints = {path.read_text(errors="replace") for path in HINTS.glob("*")}
-                if hints and not CORRUPT.exists() and (damage := self._find_damage(hints)):
-                    files.replace(CORRUPT, f"{damage}\n")
+                if hints and not DAMAGE_FILE.exists() and (damage := self._find_damage(hints)):
+                    files.replace(DAMAGE_FILE, f"{damage}\n")
                     print(f"this member is corrupt: {damage}", flush=True)
 
     def _find_damage(self, hints: set[str]) -> str:

@@ -16,14 +16,14 @@ from pathlib import Path
 from holdfast.host import disks, files, quarantine
 from holdfast.host.errors import HostError
 
-from .facts import COPIES, DATA, INCOMPLETE_MARKER_FOLDER, OBSOLETE, SST_REFUSED, read_facts
+from .facts import COPIES, DATA, INCOMPLETE_MARKER_FOLDER, OBSOLETE_DATA_FILE, SST_REFUSED, read_facts
 
 # The next three paths lie inside the data directory, which is a mount point: nothing can be renamed out of it.
 QUARANTINE = f"{COPIES.name}/quarantine"
 # The old files are collected here, so that they enter the quarantine in one step.
-OUTGOING = f"{COPIES.name}/outgoing"
+OUTGOING_FOLDER = f"{COPIES.name}/outgoing"
 # Exists from the removal of the old data until new data is in place.
-CLEARED = ".cleared"
+CLEARED_MARKER = ".cleared"
 _SYSTEM_FOLDERS = ("mysql", "performance_schema", "sys", "#binlog_cache_files")
 # These files stay, because a joining server and its SST script are using them.
 _IN_USE = ("galera.cache", "grastate.dat", "gvwstate.dat", "sst_in_progress", "wsrep_sst.pid")
@@ -56,9 +56,9 @@ def check_space(data_dir: Path) -> str:
 def clear(data_dir: Path, *, keep: bool = True) -> None:
     """Mark a data directory as incomplete; quarantine its contents if ``keep``, else delete them. Raises OSError."""
     files.make_folder(data_dir / INCOMPLETE_MARKER_FOLDER, 0o700)
-    outgoing = data_dir / OUTGOING
+    outgoing = data_dir / OUTGOING_FOLDER
     # Only real data enters the quarantine. An empty database or an incomplete transfer would displace an older entry.
-    if keep and has_databases(data_dir) and not (data_dir / CLEARED).exists():
+    if keep and has_databases(data_dir) and not (data_dir / CLEARED_MARKER).exists():
         files.make_folder(outgoing, 0o700)
     for path in list_contents(data_dir):
         if path.name in _IN_USE:
@@ -69,7 +69,7 @@ def clear(data_dir: Path, *, keep: bool = True) -> None:
             files.remove(path)
     if outgoing.exists():
         move_to_quarantine(outgoing, data_dir / QUARANTINE)
-    files.replace(data_dir / CLEARED, "")
+    files.replace(data_dir / CLEARED_MARKER, "")
 
 
 def move_tree(source: Path, target: Path) -> None:
@@ -82,7 +82,7 @@ def move_tree(source: Path, target: Path) -> None:
         files.make_folder(target, 0o700)
         for path in source.iterdir():
             move_tree(path, target / path.name)
-        files.remove_empty(source)
+        files.remove_empty_folder(source)
 
 
 def move_to_quarantine(source: Path, folder: Path) -> None:
@@ -99,7 +99,7 @@ def main(reason: str) -> None:
     Raises OSError, or NoSpaceError before any change.
     """
     if reason == "transfer":
-        keep = has_databases(DATA) and not OBSOLETE.exists()
+        keep = has_databases(DATA) and not OBSOLETE_DATA_FILE.exists()
         if keep and (refusal := check_space(DATA)):
             SST_REFUSED.touch()
             raise quarantine.NoSpaceError(f"cannot keep the present data during a state transfer: {refusal}")

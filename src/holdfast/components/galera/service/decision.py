@@ -41,8 +41,8 @@ class LastView:
     ``own_uuid`` and ``members`` are node UUIDs, which change whenever a server restarts.
     """
 
-    own: str
-    view: str
+    own_uuid: str
+    view_id: str
     members: frozenset[str]
 
 
@@ -65,11 +65,11 @@ class BootstrapState:
     cluster: str = NO_CLUSTER
     position: int = -1
     last_view: LastView | None = None
-    without: frozenset[str] = frozenset()
-    why: str = ""
-    ended: frozenset[str] = frozenset()
+    lost_members: frozenset[str] = frozenset()
+    reason: str = ""
+    ended_histories: frozenset[str] = frozenset()
     was_synced: bool = False
-    corrupt: str = ""
+    damage: str = ""
 
     @property
     def is_empty(self) -> bool:
@@ -82,7 +82,7 @@ class Decision:
     """A member's next action and its reason: ``join``, ``start`` a cluster, ``wait``, or ``forget`` its last view."""
 
     action: str
-    why: str
+    reason: str
 
 
 def decide(host: str, member_names: Iterable[str], answers: Mapping[str, BootstrapState]) -> Decision:
@@ -129,12 +129,12 @@ def discount_ended_histories(answers: Mapping[str, BootstrapState]) -> Mapping[s
 
 def ended_histories(answers: Iterable[BootstrapState]) -> frozenset[str]:
     """Return the histories that were ended by a restore."""
-    return frozenset(name for answer in answers for name in answer.ended)
+    return frozenset(name for answer in answers for name in answer.ended_histories)
 
 
 def _without_data(answer: BootstrapState) -> BootstrapState:
     if answer.phase == RUNS:
-        return replace(answer, phase=BUSY, why="still runs with data from before a restore")
+        return replace(answer, phase=BUSY, reason="still runs with data from before a restore")
     return replace(answer, cluster=NO_CLUSTER, position=-1, last_view=None)
 
 
@@ -142,7 +142,7 @@ def find_last_primary(ready: Mapping[str, BootstrapState]) -> frozenset[str]:
     """Return the members of the last primary component if all are ready and one was synced, else an empty set."""
     for answer in (candidate for candidate in ready.values() if candidate.was_synced and not candidate.is_empty):
         same_view = {
-            other.last_view.own: name
+            other.last_view.own_uuid: name
             for name, other in ready.items()
             if other.last_view and _is_same_view(other.last_view, answer.last_view)
         }
@@ -152,15 +152,15 @@ def find_last_primary(ready: Mapping[str, BootstrapState]) -> frozenset[str]:
 
 
 def _is_same_view(view: LastView, other: LastView | None) -> bool:
-    return other is not None and (view.view, view.members) == (other.view, other.members)
+    return other is not None and (view.view_id, view.members) == (other.view_id, other.members)
 
 
 def describe_missing(member_names: Iterable[str], answers: Mapping[str, BootstrapState]) -> list[str]:
     """Describe each member that a start must wait for. Only a member that does not answer can count as lost."""
-    lost = frozenset(name for answer in answers.values() for name in answer.without)
+    lost = frozenset(name for answer in answers.values() for name in answer.lost_members)
     silent = [f"{name}, which does not answer" for name in member_names if name not in answers and name not in lost]
     busy = [
-        f"{name}, which {answers[name].why or 'is not ready to start'}"
+        f"{name}, which {answers[name].reason or 'is not ready to start'}"
         for name in member_names
         if name in answers and answers[name].phase != READY
     ]
@@ -173,7 +173,7 @@ def find_newest(member_names: Iterable[str], answers: Mapping[str, BootstrapStat
     # A corrupt member with later commits still wins. The others get those commits by an incremental transfer (IST),
     # which reads no damaged page.
     return min(
-        present, key=lambda name: (answers[name].is_empty, -answers[name].position, bool(answers[name].corrupt))
+        present, key=lambda name: (answers[name].is_empty, -answers[name].position, bool(answers[name].damage))
     )
 
 

@@ -18,8 +18,8 @@ from holdfast.host.errors import HostError, TimedOutError
 from .accounts import REPLICATION_ACCOUNT, REPLICATION_PRIVILEGES, grant_patterns, hash_password
 from .decision import RUNS
 from .facts import USER, GaleraFacts, read_facts, read_options
-from .peers import state_of
-from .session import Disconnected, Session, quoted
+from .peers import fetch_state
+from .session import DisconnectedError, Session, quoted
 from .state import Drift
 
 MAX_REPORTED_ACCOUNTS = 10
@@ -62,9 +62,9 @@ def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[st
 
     Raises HostError, OSError.
     """
-    options = _DEFAULTS | read_options(facts.parameters)
+    options = _DEFAULTS | read_options(facts.parameters_file)
     expected = {name: options[name].strip("'") for name in (*_CONFIGURED, *_DEFAULTS)} | _QUORUM_OPTIONS
-    if facts.report:
+    if facts.site_report_file:
         # With two sites, `site.py` switches read_only on and off.
         del expected["read_only"]
     if "expire_logs_days" in options:
@@ -143,7 +143,7 @@ def find_drift(facts: GaleraFacts) -> Drift:
         session.query("SET wsrep_sync_wait = 0")
         changes = compare_settings(facts, session).items()
         settings = [f"{name} is {actual or 'empty'} instead of {expected}" for name, (actual, expected) in changes]
-        accounts = list(compare_accounts(session, records.read(dict[str, list[str]], facts.accounts)))
+        accounts = list(compare_accounts(session, records.read(dict[str, list[str]], facts.accounts_file)))
     return Drift(tuple(settings), tuple(accounts[:MAX_REPORTED_ACCOUNTS]))
 
 
@@ -166,7 +166,7 @@ class DriftCheck:
 
 def main(facts: GaleraFacts, session: Session, action: str) -> None:
     """Reset the settings that have drifted; for "check", exit with 1 if there are any. Raises HostError, OSError."""
-    if state_of(facts, facts.own).phase != RUNS:
+    if fetch_state(facts, facts.host).phase != RUNS:
         # The server reads its option files when it starts.
         return
     for name, (actual, expected) in compare_settings(facts, session).items():
@@ -182,7 +182,7 @@ def main(facts: GaleraFacts, session: Session, action: str) -> None:
 
 if __name__ == "__main__":
     try:
-        with closing(Session()) as connection, suppress(Disconnected):
+        with closing(Session()) as connection, suppress(DisconnectedError):
             main(read_facts(sys.argv[1]), connection, sys.argv[2])
     except (HostError, OSError) as error:
         print(error, file=sys.stderr)

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.host import commands, records
+from holdfast.model.stored_keys import stored_keys
 
 from .decision import LastView, read_last_view
 
@@ -28,33 +29,48 @@ COPIES = DATA / ".copies"
 # These programs use it to mark incomplete data too.
 INCOMPLETE_MARKER_FOLDER = ".sst"
 # Our `mariadb-backup` creates this file when all data of an SST has arrived.
-RECEIVED = Path("/run/mysqld/sst-received")
+SST_RECEIVED_FILE = Path("/run/mysqld/sst-received")
 # Tells `datadir.py` that a restore has ended this data's history, so that the data need not be kept.
-OBSOLETE = Path("/run/mysqld/obsolete")
+OBSOLETE_DATA_FILE = Path("/run/mysqld/obsolete")
 # `datadir.py` creates this file when the disk has no space to keep the old data during an SST.
 SST_REFUSED = Path("/run/mysqld/sst-refused")
 # The damage that `corruption.py` has found. It is removed with the data, and is in no backup or state transfer.
-CORRUPT = DATA / "holdfast.corrupt"
+DAMAGE_FILE = DATA / "holdfast.corrupt"
 # Log lines about damage, which `corruption.py` verifies.
 HINTS = Path("/run/mysqld/hints")
 # The `ForcedBootstrap` that `force.py` writes.
-FORCED = Path("/run/mysqld/forced.json")
+FORCED_BOOTSTRAP_FILE = Path("/run/mysqld/forced.json")
 # The UUID of a history that must not continue, because all other members were given up (`survivor.py`).
-ABANDONED = DATA / "abandoned-history"
+ABANDONED_HISTORY_FILE = DATA / "abandoned-history"
 # When no member has data, the bootstrapping member creates this file to ask `seed.py` for data from the backups.
 SEED_WANTED = Path("/run/mysqld/seed")
 # Once this file exists, that member may start with an empty database instead.
-EMPTY = Path("/run/mysqld/empty")
+START_EMPTY_FILE = Path("/run/mysqld/empty")
 # The `SeedingProgress` of `seed.py`.
-SEED_NOTE = Path("/run/galera-seed/note.json")
+SEED_PROGRESS_FILE = Path("/run/galera-seed/note.json")
 # The outcome of the seeding, which the next apply prints.
-SEEDED = Path("/var/lib/galera-archive/seeded")
+SEED_MESSAGE_FILE = Path("/var/lib/galera-archive/seeded")
 # An operator writes a transaction number into this file, to end the seeded data before that transaction.
 SEED_BEFORE = Path("/run/galera-seed/before")
 # The changes that a member has received and not applied, when they outgrow the ring buffer.
 GCACHE_PAGES = "gcache.page.*"
 
 
+@stored_keys(
+    host="own",
+    tls_folder="tls",
+    starting_file="starting",
+    drain_file="leaving",
+    membership_file="seen",
+    ended_histories_file="ended",
+    accounts_file="accounts",
+    parameters_file="parameters",
+    gtid_domain="domain",
+    store_program="store",
+    repositories="places",
+    check_queries="questions",
+    site_report_file="report",
+)
 @dataclass(frozen=True, slots=True)
 class GaleraFacts:
     """The configuration of a member's programs.
@@ -76,30 +92,30 @@ class GaleraFacts:
     - ``layer``: the layer's name in the memory budget.
     """
 
-    own: str
+    host: str
     members: dict[str, str]
     port: int
     status_port: int
-    tls: str
-    starting: Path
-    leaving: Path
-    seen: Path
-    ended: Path
-    accounts: Path
-    parameters: Path
-    domain: int
-    store: str
-    places: list[str]
+    tls_folder: str
+    starting_file: Path
+    drain_file: Path
+    membership_file: Path
+    ended_histories_file: Path
+    accounts_file: Path
+    parameters_file: Path
+    gtid_domain: int
+    store_program: str
+    repositories: list[str]
     schedule: str
-    questions: dict[str, str]
-    report: str = ""
+    check_queries: dict[str, str]
+    site_report_file: str = ""
     copy_options: tuple[str, ...] = ()
     layer: str = ""
 
     @property
-    def others(self) -> tuple[str, ...]:
+    def other_members(self) -> tuple[str, ...]:
         """The names of the other members."""
-        return tuple(name for name in self.members if name != self.own)
+        return tuple(name for name in self.members if name != self.host)
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +125,7 @@ class DrainMarker:
     until_s: float = 0.0
 
 
+@stored_keys(last_seen="last", synced_view_id="synced_in")
 @dataclass(frozen=True, slots=True)
 class MembershipRecord:
     """The cluster's membership, as this member last saw it.
@@ -119,15 +136,16 @@ class MembershipRecord:
     """
 
     members: tuple[str, ...] = ()
-    last: dict[str, float] = field(default_factory=dict)
-    synced_in: str = ""
+    last_seen: dict[str, float] = field(default_factory=dict)
+    synced_view_id: str = ""
 
 
+@stored_keys(lost_members="without")
 @dataclass(frozen=True, slots=True)
 class ForcedBootstrap:
     """The members that an operator has declared lost. Valid only for the start that is waiting now."""
 
-    without: frozenset[str] = frozenset()
+    lost_members: frozenset[str] = frozenset()
 
 
 def load_last_view() -> LastView | None:
@@ -141,7 +159,7 @@ def load_last_view() -> LastView | None:
 def read_damage() -> str:
     """Return the description of known damage in this member's data, or ""."""
     try:
-        return CORRUPT.read_text(errors="replace").strip() or "it was marked as corrupt"
+        return DAMAGE_FILE.read_text(errors="replace").strip() or "it was marked as corrupt"
     except OSError:
         return ""
 

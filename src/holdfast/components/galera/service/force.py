@@ -11,9 +11,9 @@ from holdfast.host import records
 from holdfast.host.waiting import holds_within
 
 from .decision import READY, RUNS, discount_ended_histories
-from .facts import FORCED, ForcedBootstrap, GaleraFacts, MembershipRecord, read_facts
+from .facts import FORCED_BOOTSTRAP_FILE, ForcedBootstrap, GaleraFacts, MembershipRecord, read_facts
 from .guard import kill_server, server_pid
-from .peers import state_of, states
+from .peers import fetch_state, fetch_states
 from .state import NO_QUORUM, MemberState
 
 RESTART_TIMEOUT_S = 600.0
@@ -21,19 +21,19 @@ RESTART_TIMEOUT_S = 600.0
 
 def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
     """Print what would be lost, and proceed if ``lost_hosts`` names exactly the missing members."""
-    member_states = states(facts, facts.members)
+    member_states = fetch_states(facts, facts.members)
     silent_hosts = [name for name in facts.members if name not in member_states]
     for name, state in member_states.items():
         print(f"{name} {state.phase}: position {state.position if state.cluster else 'unknown'}")
-    local_state = member_states.get(facts.own, MemberState())
-    if local_state.phase != READY and local_state.why != NO_QUORUM:
+    local_state = member_states.get(facts.host, MemberState())
+    if local_state.phase != READY and local_state.reason != NO_QUORUM:
         sys.exit("this member does not wait for others: there is nothing to force")
     if not silent_hosts:
         sys.exit("every member answers: there is nothing to force")
     if running_hosts := [name for name, state in member_states.items() if state.phase == RUNS]:
         sys.exit(f"{', '.join(running_hosts)} runs the cluster: there is nothing to force")
-    last_seen = records.read_or(MembershipRecord, facts.seen, MembershipRecord()).last
-    answers = discount_ended_histories({name: state.answer for name, state in member_states.items()})
+    last_seen = records.read_or(MembershipRecord, facts.membership_file, MembershipRecord()).last_seen
+    answers = discount_ended_histories({name: state.bootstrap_state for name, state in member_states.items()})
     for name in silent_hosts:
         print(
             describe_loss(name, last_seen, others_have_data=not all(answer.is_empty for answer in answers.values()))
@@ -44,9 +44,9 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
         # The server runs without a quorum, so restart it. Setting pc.bootstrap instead would keep the cluster's UUID,
         # which must change. Other members without a quorum restart by themselves once this one waits.
         kill_server(server_pid(), NO_QUORUM)
-        if not holds_within(lambda: state_of(facts, facts.own).phase == READY, RESTART_TIMEOUT_S, 0.5):
+        if not holds_within(lambda: fetch_state(facts, facts.host).phase == READY, RESTART_TIMEOUT_S, 0.5):
             sys.exit("the server is still recovering its data: run this again when it waits for the others")
-    records.write(FORCED, ForcedBootstrap(frozenset(silent_hosts)))
+    records.write(FORCED_BOOTSTRAP_FILE, ForcedBootstrap(frozenset(silent_hosts)))
     time.sleep(2)
     print("the remaining member with the newest data bootstraps the cluster.")
     print(

@@ -16,10 +16,10 @@ from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 
 from .facts import DATA, GCACHE_PAGES, GaleraFacts
-from .peers import states
+from .peers import fetch_states
 from .roles import ServerStatus
 from .session import Session
-from .stuck import PAUSING_REPORTED_S, Act, StuckSigns, choose_remedy, is_spare, update_pausing
+from .stuck import PAUSING_REPORTED_S, Remedy, StuckSigns, choose_remedy, is_dispensable, update_pausing
 
 PID_FILE = Path("/run/mysqld/mysqld.pid")
 POLL_S, RETRY_S = 0.2, 1.0
@@ -44,7 +44,7 @@ class Guard:
 
     def record_status(self, server: ServerStatus | None) -> None:
         """Record the server's latest status. None means that the server has exited."""
-        self._server, self._silent_s = server if server and server.primary else None, 0.0
+        self._server, self._silent_s = server if server and server.is_primary else None, 0.0
 
     @property
     def is_member(self) -> bool:
@@ -66,7 +66,7 @@ class Guard:
                 self._pausing_s, self._caught_up_s, self._aside_pausing_s = 0.0, 0.0, None
                 continue
             action, reason = choose_remedy(self._update_signs(server, elapsed_s))
-            if action is not Act.NOTHING and now_s >= next_remedy_s:
+            if action is not Remedy.NOTHING and now_s >= next_remedy_s:
                 next_remedy_s = now_s + RETRY_S
                 # The remedy is retried if the server does not answer (HostError), certificates are being replaced
                 # (OSError), or no thread can be started (RuntimeError).
@@ -88,13 +88,15 @@ class Guard:
         disk_fault = self._disk.describe_fault() or (backlog_fault() if server.stands_aside else "")
         return StuckSigns(disk_fault, self._silent_s, self._pausing_s, self._aside_pausing_s, self._caught_up_s)
 
-    def _apply_remedy(self, action: Act, reason: str, server: ServerStatus) -> None:
-        if action is not Act.RETURN and not self._is_spare(server):
+    def _apply_remedy(self, action: Remedy, reason: str, server: ServerStatus) -> None:
+        if action is not Remedy.RETURN and not self._is_spare(server):
             return
-        if action is Act.KILL:
+        if action is Remedy.KILL:
             kill_server(server_pid(), reason)
             return
-        limit, message = (NO_FC_LIMIT, "standing aside") if action is Act.STAND_ASIDE else (FC_LIMIT, "serving again")
+        limit, message = (
+            (NO_FC_LIMIT, "standing aside") if action is Remedy.STAND_ASIDE else (FC_LIMIT, "serving again")
+        )
         with closing(Session()) as session:
             session.query(f"SET GLOBAL wsrep_provider_options = 'gcs.fc_limit={limit}'")
         print(f"{reason}: {message}", flush=True)
@@ -102,8 +104,8 @@ class Guard:
     def _is_spare(self, server: ServerStatus) -> bool:
         facts = self._facts
         arbitrator_count = sum(name not in facts.members for name in server.members)
-        others = states(facts, [name for name in facts.others if name in server.members])
-        return is_spare(facts.own, server.members, arbitrator_count, others.values())
+        others = fetch_states(facts, [name for name in facts.other_members if name in server.members])
+        return is_dispensable(facts.host, server.members, arbitrator_count, others.values())
 
 
 def backlog_fault() -> str:

@@ -10,11 +10,11 @@ from .state import MemberState
 TIMEOUT_S = 1.5
 
 
-def states(facts: GaleraFacts, names: Collection[str]) -> dict[str, MemberState]:
+def fetch_states(facts: GaleraFacts, names: Collection[str]) -> dict[str, MemberState]:
     """Fetch the states of members in parallel. Members that do not answer are left out."""
     if not names:
         return {}
-    context = peers.anonymous_tls_context(facts.tls)
+    context = peers.anonymous_tls_context(facts.tls_folder)
 
     def ask(name: str) -> MemberState:
         return peers.get(MemberState, f"{facts.members[name]}:{facts.status_port}", "/state", context, TIMEOUT_S)
@@ -22,6 +22,6 @@ def states(facts: GaleraFacts, names: Collection[str]) -> dict[str, MemberState]
     return peers.query_peers(names, ask)[0]
 
 
-def state_of(facts: GaleraFacts, name: str) -> MemberState:
+def fetch_state(facts: GaleraFacts, name: str) -> MemberState:
     """Fetch a member's state. Its phase is "" if the member does not answer."""
-    return states(facts, (name,)).get(name, MemberState())
+    return fetch_states(facts, (name,)).get(name, MemberState())

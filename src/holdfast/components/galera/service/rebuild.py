@@ -5,14 +5,14 @@ import sys
 from holdfast.host.errors import HostError
 
 from .facts import GaleraFacts, read_facts_as_root
-from .peers import states
+from .peers import fetch_states
 from .restore import start_server, stop_server
-from .store import FACTS, TOOL, as_server
+from .store import FACTS, TOOL, run_as_server_user
 
 
 def require_donor(facts: GaleraFacts) -> None:
     """Raise HostError unless another member serves and has no known damage."""
-    if not any(state.role and not state.corrupt for state in states(facts, facts.others).values()):
+    if not any(state.role and not state.damage for state in fetch_states(facts, facts.other_members).values()):
         raise HostError("no other member serves an intact copy, so this member keeps its data")
 
 
@@ -23,7 +23,7 @@ def main(facts: GaleraFacts) -> None:
     try:
         # Check again: stopping can take minutes, in which the donor may have failed.
         require_donor(facts)
-        print(as_server(TOOL, "datadir", FACTS, "rebuild") or "the old data was not kept")
+        print(run_as_server_user(TOOL, "datadir", FACTS, "rebuild") or "the old data was not kept")
     finally:
         start_server()
 

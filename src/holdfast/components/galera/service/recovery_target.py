@@ -17,34 +17,34 @@ from holdfast.host.errors import HostError
 from .catalog import history_at
 from .decision import NO_CLUSTER, ended_histories
 from .facts import GaleraFacts, read_facts_as_root
-from .peers import states
+from .peers import fetch_states
 from .state import DAMAGED, DONE, PREPARED, SEED, MemberState, RecoveryTarget, Restore, dump_without_none
 from .store import query_tool, read_catalog
 
 
 def list_choices(facts: GaleraFacts, request: str) -> list[Restore]:
     """Return the restores that can run now for the operator's ``request``. Raises HostError."""
-    member_states = states(facts, facts.members)
+    member_states = fetch_states(facts, facts.members)
     restores_by_host = {name: state.restore for name, state in member_states.items() if state.restore}
     if damaged := [
-        f"on {name}, {restore.what}" for name, restore in restores_by_host.items() if restore.phase == DAMAGED
+        f"on {name}, {restore.description}" for name, restore in restores_by_host.items() if restore.phase == DAMAGED
     ]:
         raise HostError("; ".join(damaged))
-    last_restore = max(restores_by_host.values(), key=lambda restore: float(restore.since), default=Restore())
+    last_restore = max(restores_by_host.values(), key=lambda restore: float(restore.planned_at), default=Restore())
     if last_restore.phase not in ("", DONE):
         if request == "undo":
-            return [replace(last_restore, given_up=True)]
-        if last_restore.wanted == request:
+            return [replace(last_restore, is_abandoned=True)]
+        if last_restore.request == request:
             return [last_restore]
         if last_restore.phase != PREPARED:
             raise HostError(
-                f"a restore is unfinished ({last_restore.wanted}): run it again, or roll it back with --undo"
+                f"a restore is unfinished ({last_restore.request}): run it again, or roll it back with --undo"
             )
         # The last restore has only prepared a copy, and no member has stopped. The new restore replaces that copy, so
         # it runs on the same host.
-        new_restore = plan_restore(facts, request, last_restore.past or Restore(), member_states)
+        new_restore = plan_restore(facts, request, last_restore.previous or Restore(), member_states)
         return [replace(new_restore, host=last_restore.host)]
-    if last_restore.wanted != request:
+    if last_restore.request != request:
         return [plan_restore(facts, request, last_restore, member_states)]
     try:
         return [last_restore, plan_restore(facts, request, last_restore, member_states)]
@@ -61,7 +61,7 @@ def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) 
     """
     if serving := [state.cluster for state in member_states if state.role]:
         return serving[0]
-    ended = ended_histories(state.answer for state in member_states)
+    ended = ended_histories(state.bootstrap_state for state in member_states)
     histories = {state.cluster for state in member_states} - {"", NO_CLUSTER, *ended}
     return histories.pop() if len(histories) == 1 else history_at(*read_catalog(facts), time.time())
 
@@ -71,34 +71,43 @@ def plan_restore(
 ) -> Restore:
     """Return a new restore for the operator's ``request``. Raises HostError."""
     history = current_history(facts, member_states.values())
-    restore = Restore(request, since=str(time.time()), left=history)
+    restore = Restore(request, planned_at=str(time.time()), old_history=history)
     moment, _, folder = request.partition("@")
     if folder:
         target_time = 0.0 if moment == "latest" else datetime.fromisoformat(moment).timestamp()
         other_history = history_at(*read_catalog(facts, folder), target_time or time.time())
-        return replace(restore, at=target_time, goal=RecoveryTarget(other_history, target_time, folder=folder))
+        return replace(
+            restore, target_time=target_time, target=RecoveryTarget(other_history, target_time, folder=folder)
+        )
     if request == "latest":
-        return replace(restore, goal=RecoveryTarget(history))
+        return replace(restore, target=RecoveryTarget(history))
     if request == "undo":
-        if not last_restore.until or last_restore.wanted == SEED:
+        if not last_restore.finished_at or last_restore.request == SEED:
             raise HostError("nothing was restored here yet, so there is nothing to undo")
-        return replace(restore, at=float(last_restore.until), goal=RecoveryTarget(last_restore.left))
+        return replace(
+            restore, target_time=float(last_restore.finished_at), target=RecoveryTarget(last_restore.old_history)
+        )
     if request == "before-drop":
         drop = query_tool("binlog_files", "drop")
         if not drop:
             raise HostError("no dropped table or database was found in the binlog: give the time with --to")
         return replace(
-            restore, at=drop["at"], what=drop["what"], goal=RecoveryTarget(history, drop["at"], drop["before"])
+            restore,
+            target_time=drop["at"],
+            description=drop["what"],
+            target=RecoveryTarget(history, drop["at"], drop["before"]),
         )
     target_time = datetime.fromisoformat(request).astimezone(UTC).timestamp()
     return replace(
-        restore, at=target_time, goal=RecoveryTarget(history_at(*read_catalog(facts), target_time), target_time)
+        restore,
+        target_time=target_time,
+        target=RecoveryTarget(history_at(*read_catalog(facts), target_time), target_time),
     )
 
 
 if __name__ == "__main__":
     facts = read_facts_as_root(sys.argv[1])
-    if not facts.store:
+    if not facts.store_program:
         sys.exit("this database has no backups: add backup: {} under layers, and apply")
     try:
         print(json.dumps([dump_without_none(restore) for restore in list_choices(facts, sys.argv[2])]))

@@ -8,7 +8,7 @@ from pathlib import Path
 from holdfast.host.errors import HostError
 
 from .facts import read_facts, read_options
-from .session import Disconnected, Session, quoted
+from .session import DisconnectedError, Session, quoted
 from .sizing import measure_variables
 
 TIMEOUT_S = 10.0
@@ -45,7 +45,7 @@ def main(session: Session, path: Path, computed_variables: Mapping[str, str]) ->
             *reload_statements(path.read_text(), changed_variables, {**computed_variables, **read_options(path)}),
         ):
             session.query(statement, TIMEOUT_S)
-    except Disconnected as error:
+    except DisconnectedError as error:
         print(f"{error}; it reads its files when it starts")
     except HostError as error:
         sys.exit(f"the reload failed: {error}")
@@ -54,4 +54,4 @@ def main(session: Session, path: Path, computed_variables: Mapping[str, str]) ->
 if __name__ == "__main__":
     facts = read_facts(sys.argv[1])
     with closing(Session()) as connection:
-        main(connection, facts.parameters, measure_variables(facts))
+        main(connection, facts.parameters_file, measure_variables(facts))

@@ -67,14 +67,14 @@ class ReplicationSource:
     @property
     def login(self) -> tuple[str, ...]:
         """The client options for connecting to this source."""
-        tls = (f"--ssl-ca={self.facts.tls}/ca.crt", "--ssl-verify-server-cert")
+        tls = (f"--ssl-ca={self.facts.tls_folder}/ca.crt", "--ssl-verify-server-cert")
         return (f"--host={self.address}", f"--port={self.facts.port}", f"--user={REPLICATION_ACCOUNT}", *tls)
 
     def session(self) -> "closing[RemoteSession]":
         """Return a session on this source."""
         facts = self.facts
         return closing(
-            RemoteSession(self.address, facts.port, REPLICATION_ACCOUNT, self.password, f"{facts.tls}/ca.crt")
+            RemoteSession(self.address, facts.port, REPLICATION_ACCOUNT, self.password, f"{facts.tls_folder}/ca.crt")
         )
 
     def query(self, statement: str) -> str:
@@ -104,7 +104,7 @@ class FetchedDump:
 
     file: Path
     objects: tuple[StoredObject, ...]
-    start: int
+    start_number: int
 
 
 def _environment(password: str = "") -> dict[str, str]:
@@ -116,7 +116,7 @@ def last_number_in_position(position: str, domain: int) -> int:
     return next((int(gtid.rpartition("-")[2]) for gtid in position.split(",") if gtid.startswith(f"{domain}-")), 0)
 
 
-def last_logged(session: Session, domain: int) -> int:
+def read_last_logged_number(session: Session, domain: int) -> int:
     """Return the last transaction of a domain in this member's binlog."""
     return last_number_in_position(session.query("SELECT @@gtid_binlog_pos")[0], domain)
 
@@ -147,7 +147,7 @@ def connect(session: Session, source: ReplicationSource, after_number: int) -> N
         f"SET GLOBAL gtid_slave_pos = {quoted(position)}",
         f"""CHANGE MASTER {CONNECTION} TO MASTER_HOST = {quoted(source.address)}, MASTER_PORT = {source.facts.port},
             MASTER_USER = '{REPLICATION_ACCOUNT}', MASTER_PASSWORD = {quoted(source.password)}, MASTER_SSL = 1,
-            MASTER_SSL_CA = '{source.facts.tls}/ca.crt', MASTER_SSL_VERIFY_SERVER_CERT = 1,
+            MASTER_SSL_CA = '{source.facts.tls_folder}/ca.crt', MASTER_SSL_VERIFY_SERVER_CERT = 1,
             MASTER_USE_GTID = slave_pos, DO_DOMAIN_IDS = ({source.domain})""",
         f"SET default_master_connection = {CONNECTION}",
         f"SET GLOBAL replicate_wild_ignore_table = '{','.join(f'{name}.%' for name in LOCAL_DATABASES)}'",

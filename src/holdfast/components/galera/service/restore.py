@@ -22,40 +22,46 @@ from .archive import archive_binlogs, upload_backup
 from .catalog import CatalogEntry, choose_base_backup
 from .decision import RESTORES, RUNS
 from .facts import COPIES, DATA, LAST_VIEW, GaleraFacts, read_facts_as_root
-from .peers import state_of, states
+from .peers import fetch_state, fetch_states
 from .restore_journal import (
-    ARCHIVED,
-    ENDED,
-    RESTORE,
-    UNSAVED,
+    ARCHIVED_BINLOG_FILE,
+    ENDED_HISTORIES_FILE,
+    JOURNAL_FILE,
+    NO_UNDO_BACKUP_FILE,
     read_ended_histories,
     read_last_restore,
     write_ended_histories,
 )
 from .restored_copy import copy_in, recover, stop
 from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, dump_without_none
-from .store import FACTS, TOOL, as_server, read_catalog
+from .store import FACTS, TOOL, read_catalog, run_as_server_user
 
 UNIT = "mariadb.service"
 # The restored data until it is in place, and the data that it replaces.
-COPY, FORMER = COPIES / "restored", COPIES / "former"
+RESTORED_DATA, FORMER_DATA = COPIES / "restored", COPIES / "former"
 STOP_TIMEOUT_S, START_TIMEOUT_S = 600.0, 180.0
 
 
 def record_phase(job: Restore, phase: str) -> None:
     """Record a phase in the journal, which also keeps the last finished restore for a rollback to reinstate."""
     journal = read_last_restore()
-    previous = replace(journal, past=None) if journal.phase == DONE and journal.since != job.since else journal.past
-    finished_at = str(time.time()) if phase == DONE else job.until
+    previous = (
+        replace(journal, previous=None)
+        if journal.phase == DONE and journal.planned_at != job.planned_at
+        else journal.previous
+    )
+    finished_at = str(time.time()) if phase == DONE else job.finished_at
     # The journal must not reach the disk before the data that it describes.
     files.flush(DATA)
-    records.write(RESTORE, dump_without_none(replace(job, phase=phase, past=previous, until=finished_at)))
+    records.write(
+        JOURNAL_FILE, dump_without_none(replace(job, phase=phase, previous=previous, finished_at=finished_at))
+    )
 
 
 def read_phase(job: Restore) -> str:
     """Return the phase of ``job`` on this host, or "" if it has not begun here."""
     journal = read_last_restore()
-    return journal.phase if journal.since == job.since else ""
+    return journal.phase if journal.planned_at == job.planned_at else ""
 
 
 def stop_server() -> None:
@@ -70,18 +76,20 @@ def start_server() -> None:
 
 def prepare(facts: GaleraFacts, job: Restore) -> None:
     """Restore the backup beside the database. Raises HostError, in which case nothing has changed."""
-    if role := state_of(facts, facts.own).role:
+    if role := fetch_state(facts, facts.host).role:
         # The recovery target may lie in the last half minute, whose binlog is not archived yet.
-        archive_binlogs(facts, job.left, relist=True)
-    catalog, errors = read_catalog(facts, job.goal.folder)
-    last_number = recover_beside_database(facts, job.goal, catalog, check_sites=bool(facts.report))
+        archive_binlogs(facts, job.old_history, relist=True)
+    catalog, errors = read_catalog(facts, job.target.folder)
+    last_number = recover_beside_database(facts, job.target, catalog, check_sites=bool(facts.site_report_file))
     # --undo must be able to return to the current data. If the copy has just replayed the whole binlog, the existing
     # backups are proven to lead there. Otherwise make a new backup.
-    if role and job.goal != RecoveryTarget(job.left):
-        back_up_current_data(facts, job, [repository for repository in facts.places if repository not in errors])
+    if role and job.target != RecoveryTarget(job.old_history):
+        back_up_current_data(
+            facts, job, [repository for repository in facts.repositories if repository not in errors]
+        )
     elif not role:
         # The current data cannot be backed up, and its last binlog may reach no repository.
-        records.write(UNSAVED, job.since)
+        records.write(NO_UNDO_BACKUP_FILE, job.planned_at)
     record_phase(job, PREPARED)
     print(f"restored up to transaction {last_number}; the database keeps running until all members stop")
 
@@ -90,13 +98,13 @@ def back_up_current_data(facts: GaleraFacts, job: Restore, repositories: Iterabl
     """Back up the data for --undo in the first repository that accepts it. If none does, `finish` keeps the data."""
     for repository in repositories:
         try:
-            upload_backup(facts, repository, job.left)
+            upload_backup(facts, repository, job.old_history)
         except HostError as error:
             print(f"{repository} did not accept a backup of the current data: {error}")
         else:
-            files.remove(UNSAVED)
+            files.remove(NO_UNDO_BACKUP_FILE)
             return
-    records.write(UNSAVED, job.since)
+    records.write(NO_UNDO_BACKUP_FILE, job.planned_at)
 
 
 def recover_beside_database(
@@ -106,13 +114,13 @@ def recover_beside_database(
     if read_last_restore().phase not in (RESTORES, RESTORED):
         # A power cut at the end of the last restore may have left this folder. A rollback would take it for the data
         # that this restore has replaced.
-        as_server("rm", "-rf", "--", str(FORMER))
-    with copy_in(COPY).restoring(choose_base_backup(catalog, target).data_bytes):
-        number = recover(facts, COPY, target, catalog)
+        run_as_server_user("rm", "-rf", "--", str(FORMER_DATA))
+    with copy_in(RESTORED_DATA).restoring(choose_base_backup(catalog, target).data_bytes):
+        number = recover(facts, RESTORED_DATA, target, catalog)
         if check_sites:
-            as_server(TOOL, "site_restore", FACTS, str(COPY / "socket"))
-        stop(COPY)
-    as_server("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(COPY))
+            run_as_server_user(TOOL, "site_restore", FACTS, str(RESTORED_DATA / "socket"))
+        stop(RESTORED_DATA)
+    run_as_server_user("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(RESTORED_DATA))
     return number
 
 
@@ -122,7 +130,7 @@ def put_in_place(facts: GaleraFacts, job: Restore) -> None:
     run_in_copies_folder(PUT_IN_PLACE_SCRIPT)
     # `run.py` gives the restored data a new UUID only if its history counts as ended. So end the target's history
     # too: it may be that of another site's backups, which no restore here has ended.
-    write_ended_histories(ENDED, read_ended_histories(facts) | {job.left, job.goal.history})
+    write_ended_histories(ENDED_HISTORIES_FILE, read_ended_histories(facts) | {job.old_history, job.target.history})
 
 
 def hold(facts: GaleraFacts, job: Restore) -> None:
@@ -130,13 +138,13 @@ def hold(facts: GaleraFacts, job: Restore) -> None:
 
     The member that stops last also archives its binlog.
     """
-    if job.host == facts.own:
+    if job.host == facts.host:
         record_phase(job, RESTORES)
     stop_server()
     # The last primary component no longer matters.
-    as_server("rm", "-f", str(LAST_VIEW))
-    if job.former == facts.own:
-        repositories = archive_binlogs(facts, job.left, relist=True)
+    run_as_server_user("rm", "-f", str(LAST_VIEW))
+    if job.last_host == facts.host:
+        repositories = archive_binlogs(facts, job.old_history, relist=True)
         incomplete_repositories = [
             f"{repository} ({reason})"
             for repository, state in repositories.items()
@@ -152,13 +160,13 @@ def hold(facts: GaleraFacts, job: Restore) -> None:
             if incomplete_repositories and len(incomplete_repositories) == len(repositories)
             else {}
         )
-        records.write(ARCHIVED, {"since": job.since, **failure_marker})
+        records.write(ARCHIVED_BINLOG_FILE, {"since": job.planned_at, **failure_marker})
     start_server()
 
 
 def describe_running_members(facts: GaleraFacts) -> str:
     """Return the names of the other members that run in a cluster, "" for none."""
-    return ", ".join(name for name, state in states(facts, facts.others).items() if state.phase == RUNS)
+    return ", ".join(name for name, state in fetch_states(facts, facts.other_members).items() if state.phase == RUNS)
 
 
 def finish(facts: GaleraFacts, job: Restore) -> None:
@@ -169,16 +177,18 @@ def finish(facts: GaleraFacts, job: Restore) -> None:
         put_in_place(facts, job)
         record_phase(job, RESTORED)
         start_server()
-    if not holds_within(lambda: state_of(facts, facts.own).role, START_TIMEOUT_S, 0.5):
+    if not holds_within(lambda: fetch_state(facts, facts.host).role, START_TIMEOUT_S, 0.5):
         raise HostError(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
     # Passwords may have changed since the recovery target.
-    as_server(TOOL, "accounts", FACTS, "apply")
-    is_binlog_unarchived = any(state.unarchived == job.since for state in states(facts, facts.members).values())
-    if is_binlog_unarchived or records.read_or(str, UNSAVED, "") == job.since:
-        run_in_copies_folder(f"[ ! -d former ] || {{ mv former before-{job.since} && sync -f .; }}")
+    run_as_server_user(TOOL, "accounts", FACTS, "apply")
+    is_binlog_unarchived = any(
+        state.unarchived_restore_id == job.planned_at for state in fetch_states(facts, facts.members).values()
+    )
+    if is_binlog_unarchived or records.read_or(str, NO_UNDO_BACKUP_FILE, "") == job.planned_at:
+        run_in_copies_folder(f"[ ! -d former ] || {{ mv former before-{job.planned_at} && sync -f .; }}")
         print(f"--undo may lack some of the former data, so it is kept in {COPIES}/before-*")
     record_phase(job, DONE)
-    as_server("rm", "-rf", "--", str(FORMER))
+    run_as_server_user("rm", "-rf", "--", str(FORMER_DATA))
     print("the database runs with the restored data; the other members get a state transfer")
 
 
@@ -214,7 +224,7 @@ sync -f .
 
 def run_in_copies_folder(script: str) -> None:
     """Run a shell script as the server's user in the folder of the copies. Raises HostError."""
-    as_server("sh", "-c", f'mkdir -p "$0" && cd "$0"\n{script}', str(COPIES))
+    run_as_server_user("sh", "-c", f'mkdir -p "$0" && cd "$0"\n{script}', str(COPIES))
 
 
 def undo(facts: GaleraFacts, job: Restore) -> None:
@@ -234,14 +244,14 @@ def roll_back(facts: GaleraFacts, job: Restore) -> str:
     if has_stopped:
         stop_server()
         run_in_copies_folder(ROLL_BACK_SCRIPT)
-        write_ended_histories(ENDED, read_ended_histories(facts) - {job.left})
-    if journal.past and journal.past.phase:
-        records.write(RESTORE, dump_without_none(journal.past))
+        write_ended_histories(ENDED_HISTORIES_FILE, read_ended_histories(facts) - {job.old_history})
+    if journal.previous and journal.previous.phase:
+        records.write(JOURNAL_FILE, dump_without_none(journal.previous))
     else:
-        files.remove(RESTORE)
+        files.remove(JOURNAL_FILE)
     if has_stopped:
         start_server()
-    copy_in(COPY).remove()
+    copy_in(RESTORED_DATA).remove()
     return "the cluster continues with its previous data"
 
 

@@ -12,26 +12,26 @@ from .facts import GaleraFacts
 from .state import DONE, PREPARED, RESTORED, Restore
 
 T = TypeVar("T")
-RESTORE = Path("/var/lib/galera-archive/restore.json")
+JOURNAL_FILE = Path("/var/lib/galera-archive/restore.json")
 # Names the `Restore` for which this member, as the last one to stop, has archived its binlog.
-ARCHIVED = Path("/var/lib/galera-archive/handed-over.json")
+ARCHIVED_BINLOG_FILE = Path("/var/lib/galera-archive/handed-over.json")
 # The `Restore.planned_at` of a restore that could make no full backup of the data that it replaces.
-UNSAVED = Path("/var/lib/galera-archive/unsaved.json")
+NO_UNDO_BACKUP_FILE = Path("/var/lib/galera-archive/unsaved.json")
 # The histories that restores on this host have ended.
-ENDED = Path("/var/lib/galera-archive/ended.json")
+ENDED_HISTORIES_FILE = Path("/var/lib/galera-archive/ended.json")
 
 
 def read_last_restore() -> Restore:
     """Return the last restore that began on this host. Raises HostError."""
     phases = (PREPARED, RESTORES, RESTORED, DONE)
-    return _read(Restore, RESTORE, lambda restore: restore.since and restore.phase in phases) or Restore()
+    return _read(Restore, JOURNAL_FILE, lambda restore: restore.planned_at and restore.phase in phases) or Restore()
 
 
 def read_ended_histories(facts: GaleraFacts) -> frozenset[str]:
     """Return the histories that this host has recorded as ended by a restore. Raises HostError."""
-    by_local_restores = _read(dict[str, frozenset[str]], ENDED, lambda record: "ended" in record) or {}
+    by_local_restores = _read(dict[str, frozenset[str]], ENDED_HISTORIES_FILE, lambda record: "ended" in record) or {}
     # This file may be lost or damaged: the other members report its contents again.
-    by_other_hosts = records.read_or(dict[str, frozenset[str]], facts.ended, {})
+    by_other_hosts = records.read_or(dict[str, frozenset[str]], facts.ended_histories_file, {})
     return frozenset().union(*by_local_restores.values(), *by_other_hosts.values())
 
 

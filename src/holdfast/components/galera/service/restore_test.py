@@ -20,12 +20,12 @@ from .archive import archive_binlogs, read_last_transaction
 from .archive_progress import read_progress, update_progress
 from .catalog import CatalogEntry, choose_base_backup, has_gap_after, without_newest_backup
 from .facts import COPIES, USER, GaleraFacts, read_facts_as_root
-from .peers import state_of
+from .peers import fetch_state
 from .restored_copy import copy_in, recover, run_sql
 from .roles import WRITER
 from .session import identifier
 from .state import RecoveryTarget
-from .store import as_server, read_catalog, upload
+from .store import read_catalog, run_as_server_user, upload
 
 UNIT, READER = "galera-proof.service", "holdfast_reader"
 # How long a gap in the binlog may take to close: three runs of the archive timer.
@@ -34,24 +34,26 @@ GAP_TIMEOUT_S = 90.0
 
 def list_results() -> list[tuple[str, RestoreTest]]:
     """Return the last test of every repository, each with its subject."""
-    return [(f"the backup on {repository}", result) for repository, result in read_progress().proofs.items()]
+    return [(f"the backup on {repository}", result) for repository, result in read_progress().test_results.items()]
 
 
 def run_restore_test(facts: GaleraFacts) -> None:
     """Test the repository that is next in turn, and record the result."""
-    started_at, state = time.time(), state_of(facts, facts.own)
+    started_at, state = time.time(), fetch_state(facts, facts.host)
     if state.read_only:
         print("the site in charge makes the backups, and tests them")
     elif state.role == WRITER and len(facts.members) > 1:
         print(restore_tests.ON_LEADER_MESSAGE)
     else:
         # Forget repositories that have left the cluster file. Otherwise their last failure would be reported forever.
-        earlier_results = {name: result for name, result in read_progress().proofs.items() if name in facts.places}
+        earlier_results = {
+            name: result for name, result in read_progress().test_results.items() if name in facts.repositories
+        }
         catalog, errors = read_catalog(facts)
         # A repository that cannot be listed may have backups, so it gets its turn too, and fails.
-        testable_repositories = sorted({*errors, *(entry.repository for entry in catalog if entry.full)})
+        testable_repositories = sorted({*errors, *(entry.repository for entry in catalog if entry.is_full)})
         test = partial(restore_and_read, facts, state.cluster)
-        update_progress(test_results=restore_tests.run_next(testable_repositories, earlier_results, test))
+        update_progress(test_results=restore_tests.run_next_test(testable_repositories, earlier_results, test))
     restore_tests.print_results(list_results(), started_at)
 
 
@@ -71,12 +73,15 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
     target = RecoveryTarget(history)
     base = choose_base_backup(catalog, target)
     publish = partial(record_test_result, facts, base)
-    with copy_in(COPIES / "proof").temporary(base.data_bytes) as folder, restore_tests.publishing_result(publish):
+    with (
+        copy_in(COPIES / "proof").restoring_temporarily(base.data_bytes) as folder,
+        restore_tests.publishing_result(publish),
+    ):
         socket, number = folder / "socket", recover(facts, folder, target, catalog)
         if number < last_committed:
             raise HostError(f"the restored data ends at transaction {number}, but {last_committed} were committed")
         table_count = check_tables(socket)
-        for database, query in facts.questions.items():
+        for database, query in facts.check_queries.items():
             answer = query_as_reader(socket, database, query)
             if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
                 raise HostError(f"in {database}, {query} returns {answer or 'nothing'}")
@@ -120,7 +125,9 @@ def query_as_reader(socket: Path, database: str, query: str) -> str:
 
 def check_tables(socket: Path) -> int:
     """Check all rows and indexes of every table, and return the number of tables. Raises HostError."""
-    stdout = as_server("mariadb-check", "--no-defaults", f"--socket={socket}", "--all-databases", "--extended")
+    stdout = run_as_server_user(
+        "mariadb-check", "--no-defaults", f"--socket={socket}", "--all-databases", "--extended"
+    )
     lines = [line for line in stdout.splitlines() if "." in line.partition(" ")[0]]
     if failures := [line for line in lines if not line.endswith(("OK", "support check"))]:
         raise HostError("; ".join(failures[:3]))
@@ -130,7 +137,7 @@ def check_tables(socket: Path) -> int:
 if __name__ == "__main__":
     try:
         if sys.argv[2] == "now":
-            sys.exit(not restore_tests.run_now(UNIT, list_results))
+            sys.exit(not restore_tests.run_test_unit(UNIT, list_results))
         # The probe reports a bad backup, with the reason. The unit fails only if there is no result at all.
         run_restore_test(read_facts_as_root(sys.argv[1]))
     except HostError as error:

@@ -20,7 +20,7 @@ from .archive_progress import FOLDER, update_progress
 from .catalog import CatalogEntry, binlogs_after, choose_base_backup, lacks_binlog, restorable_until
 from .facts import COPIES, LARGE_PACKETS, USER, GaleraFacts, read_facts_as_root
 from .state import RecoveryTarget
-from .store import as_server, download, query_tool, read_catalog
+from .store import download, query_tool, read_catalog, run_as_server_user
 
 UNIT = "galera-copy.service"
 SERVER_COMMAND = (
@@ -72,7 +72,7 @@ class ReplayError(HostError):
 
 def copy_in(folder: Path) -> RestoredCopy:
     """Return the copy in a folder."""
-    return RestoredCopy(folder, as_server, stop)
+    return RestoredCopy(folder, run_as_server_user, stop)
 
 
 def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: Sequence[CatalogEntry]) -> int:
@@ -84,15 +84,15 @@ def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: S
     if base.fault:
         print(f"backup {base.id} {base.fault}, but no clean one leads to the recovery target", flush=True)
     download(facts, base, "mbstream", "--extract", "--directory", str(folder), folder=target.folder)
-    as_server("mariadb-backup", "--prepare", "--use-memory=256M", f"--target-dir={folder}")
+    run_as_server_user("mariadb-backup", "--prepare", "--use-memory=256M", f"--target-dir={folder}")
     number = read_position(facts, folder)
-    print(f"restored the backup of {format_utc_second(base.begun)} from {base.repository}", flush=True)
+    print(f"restored the backup of {format_utc_second(base.started_at)} from {base.repository}", flush=True)
     start(facts, folder)
     for binlog in binlogs_after(catalog, base, number):
         file = folder / binlog.name
         download(facts, binlog, "dd", f"of={file}", "status=none", folder=target.folder)
         result = query_tool("binlog_files", "replay", str(file), str(folder), str(number), records.to_json(target))
-        as_server("rm", "--", str(file))
+        run_as_server_user("rm", "--", str(file))
         if "failed" in result:
             raise ReplayError(result["failed"], result["at"], result["why"])
         number = int(result["number"])
@@ -108,7 +108,9 @@ def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: S
 
 def read_position(facts: GaleraFacts, folder: Path) -> int:
     """Return the last transaction in the files of a copy. Raises HostError."""
-    output = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER_COMMAND, *facts.copy_options, *path_options(folder))
+    output = run_as_server_user(
+        "sh", "-c", '"$0" "$@" 2>&1', *RECOVER_COMMAND, *facts.copy_options, *path_options(folder)
+    )
     match = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", output)
     if not match:
         raise HostError("cannot determine the last transaction of the backup")
@@ -124,22 +126,22 @@ def start(facts: GaleraFacts, folder: Path) -> None:
     """Start a server on a copy, reachable only through its socket. Raises HostError."""
     log = f"--log-error={folder / 'server.log'}"
     # Detached, so that it leaves no zombie and `stop` sees it exit.
-    as_server(
+    run_as_server_user(
         "sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER_COMMAND, *facts.copy_options, *path_options(folder), log
     )
     for _ in polls(START_TIMEOUT_S, 0.2):
         with suppress(HostError):
             run_sql(folder / "socket", "SELECT 1", START_TIMEOUT_S)
             return
-    raise HostError(f"the copy does not start: {as_server('tail', '-n', '3', str(folder / 'server.log'))}")
+    raise HostError(f"the copy does not start: {run_as_server_user('tail', '-n', '3', str(folder / 'server.log'))}")
 
 
 def stop(folder: Path) -> None:
     """Stop the server of a copy, if it runs, and wait until it exits. Raises HostError."""
-    pid = as_server("sh", "-c", 'cat "$0" 2>/dev/null || true', str(folder / "pid"))
+    pid = run_as_server_user("sh", "-c", 'cat "$0" 2>/dev/null || true', str(folder / "pid"))
     if not is_server_of(pid, folder):
         return
-    as_server("kill", pid)
+    run_as_server_user("kill", pid)
     wait_until("the server of the copy to stop", lambda: not Path("/proc", pid).exists(), STOP_TIMEOUT_S, 0.1)
 
 
@@ -155,7 +157,7 @@ def is_server_of(pid: str, folder: Path) -> bool:
 def run_sql(socket: Path, statement: str, timeout_s: float = DATA_TIMEOUT_S, user: str = USER) -> str:
     """Run a statement on the server at ``socket``, and return the client's output. Raises HostError."""
     options = ("--no-defaults", f"--socket={socket}", f"--user={user}", "--skip-column-names", "--batch")
-    return as_server("mariadb", *options, "--execute", statement, timeout_s=timeout_s)
+    return run_as_server_user("mariadb", *options, "--execute", statement, timeout_s=timeout_s)
 
 
 @contextmanager
@@ -163,7 +165,7 @@ def temporary_copy(
     facts: GaleraFacts, name: str, target: RecoveryTarget, catalog: Sequence[CatalogEntry]
 ) -> Iterator[tuple[Path, int]]:
     """Run a copy for the duration of the block; yield its socket and its last transaction. Raises HostError."""
-    with copy_in(COPIES / name).temporary(choose_base_backup(catalog, target).data_bytes) as folder:
+    with copy_in(COPIES / name).restoring_temporarily(choose_base_backup(catalog, target).data_bytes) as folder:
         yield folder / "socket", recover(facts, folder, target, catalog)
 
 

@@ -25,9 +25,9 @@ class ServerStatus:
     - ``stands_aside``: it lags, and has stopped requesting flow control (`stuck.py`).
     """
 
-    primary: bool
-    ready: bool
-    state: int
+    is_primary: bool
+    is_ready: bool
+    wsrep_state: int
     members: tuple[str, ...]
     cluster: str
     position: int
@@ -40,15 +40,15 @@ class ServerStatus:
     @property
     def serves(self) -> bool:
         """Whether clients may be sent to it."""
-        return self.primary and self.ready and self.state in (DONOR, SYNCED)
+        return self.is_primary and self.is_ready and self.wsrep_state in (DONOR, SYNCED)
 
 
 def parse_server_status(status: Mapping[str, str], members: Sequence[str], writer: str) -> ServerStatus:
     """Parse the status variables of a server. ``members`` are the members of its cluster."""
     return ServerStatus(
-        primary=status.get("wsrep_cluster_status") == "Primary",
-        ready=status.get("wsrep_ready") == "ON",
-        state=int(status.get("wsrep_local_state", 0)),
+        is_primary=status.get("wsrep_cluster_status") == "Primary",
+        is_ready=status.get("wsrep_ready") == "ON",
+        wsrep_state=int(status.get("wsrep_local_state", 0)),
         members=tuple(sorted(members)),
         cluster=status.get("wsrep_cluster_state_uuid", ""),
         position=int(status.get("wsrep_last_committed", -1)),
@@ -74,7 +74,7 @@ def has_current_binlog(state: MemberState) -> bool:
 
     That includes a member that stands aside (`stuck.py`), which has no role but is still synced.
     """
-    return bool(state.role) or state.state == SYNCED
+    return bool(state.role) or state.wsrep_state == SYNCED
 
 
 def choose_archivist(members: Sequence[str], writer: str, corrupt_members: Collection[str] = ()) -> str:
@@ -89,7 +89,7 @@ def choose_archivist(members: Sequence[str], writer: str, corrupt_members: Colle
 
 def healthy_replicas(others: Mapping[str, MemberState]) -> list[str]:
     """Return the replicas that can take over the clients of a corrupt member."""
-    return [name for name, state in others.items() if state.role == REPLICA and not (state.corrupt or state.trouble)]
+    return [name for name, state in others.items() if state.role == REPLICA and not (state.damage or state.trouble)]
 
 
 def should_claim(server: ServerStatus) -> bool:

@@ -18,22 +18,22 @@ from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, polls
 
-from .datadir import CLEARED, check_space, clear, has_databases, list_contents
+from .datadir import CLEARED_MARKER, check_space, clear, has_databases, list_contents
 from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, BootstrapState, Decision, decide, ended_histories
 from .facts import (
-    ABANDONED,
+    ABANDONED_HISTORY_FILE,
     DATA,
-    EMPTY,
-    FORCED,
+    FORCED_BOOTSTRAP_FILE,
     GCACHE_PAGES,
     INCOMPLETE_MARKER_FOLDER,
     LAST_VIEW,
-    OBSOLETE,
-    RECEIVED,
-    SEED_NOTE,
+    OBSOLETE_DATA_FILE,
+    SEED_PROGRESS_FILE,
     SEED_WANTED,
     SITE_CONNECTION,
+    SST_RECEIVED_FILE,
     SST_REFUSED,
+    START_EMPTY_FILE,
     ForcedBootstrap,
     GaleraFacts,
     MembershipRecord,
@@ -42,11 +42,11 @@ from .facts import (
     read_facts,
     read_options,
 )
-from .peers import states
+from .peers import fetch_states
 from .restore_journal import read_ended_histories, read_last_restore, write_ended_histories
 from .roles import REPLICA
 from .sizing import measure_variables, server_options
-from .state import DONE, RESTORED, SEED, MemberState, Restore, SeedingProgress, dump_without_none, state_from_answer
+from .state import DONE, RESTORED, SEED, MemberState, Restore, SeedingProgress, build_waiting_state, dump_without_none
 
 SERVER = "/usr/sbin/mariadbd"
 LOG_FILTER = "/usr/local/lib/holdfast/galera-log-filter"
@@ -74,30 +74,34 @@ REMIND_S = 60.0
 
 def main(facts: GaleraFacts) -> None:
     """Wait for this member's turn, and exec the server to join or bootstrap. Raises HostError, OSError."""
-    failed_starts = count_failed_starts(records.read_or(MemberState, facts.starting, MemberState()), time.monotonic())
-    starting_state = MemberState(BUSY, why=describe_start(failed_starts))
+    failed_starts = count_failed_starts(
+        records.read_or(MemberState, facts.starting_file, MemberState()), time.monotonic()
+    )
+    starting_state = MemberState(BUSY, reason=describe_start(failed_starts))
     publish_state(facts, starting_state)
     # The marker files of an earlier start do not apply to this one.
-    for path in (FORCED, EMPTY, SEED_WANTED, RECEIVED, OBSOLETE):
+    for path in (FORCED_BOOTSTRAP_FILE, START_EMPTY_FILE, SEED_WANTED, SST_RECEIVED_FILE, OBSOLETE_DATA_FILE):
         path.unlink(missing_ok=True)
     wait_for_restore(facts)
     wait_for_free_space(facts)
     publish_state(facts, starting_state)
     initialize_if_incomplete(DATA)
     reset_replication(DATA)
-    sizing_options = server_options(measure_variables(facts), read_options(facts.parameters))
+    sizing_options = server_options(measure_variables(facts), read_options(facts.parameters_file))
     cluster, position = recover_position(*sizing_options)
     start_position, ended_clusters = f"{cluster}:{position}", read_ended_histories(facts)
     if cluster in ended_clusters and is_restored(cluster, restore := read_last_restore()):
         # The restored data becomes a new cluster, which gets its UUID when it starts.
-        cluster, start_position = f"restored {restore.since}", f"{NO_CLUSTER}:-1"
+        cluster, start_position = f"restored {restore.planned_at}", f"{NO_CLUSTER}:-1"
     print(f"has position {position} of cluster {cluster}", flush=True)
     view = load_last_view()
     was_synced = (
-        view is not None and view.view == records.read_or(MembershipRecord, facts.seen, MembershipRecord()).synced_in
+        view is not None
+        and view.view_id
+        == records.read_or(MembershipRecord, facts.membership_file, MembershipRecord()).synced_view_id
     )
     answer = BootstrapState(
-        READY, cluster, position, view, ended=ended_clusters, was_synced=was_synced, corrupt=read_damage()
+        READY, cluster, position, view, ended_histories=ended_clusters, was_synced=was_synced, damage=read_damage()
     )
     options = wait_for_turn(facts, answer)
     # Galera would bootstrap by itself from this file, but only `decision.py` may decide that.
@@ -105,7 +109,7 @@ def main(facts: GaleraFacts) -> None:
     # Publish a joiner's pid, which exec preserves. The server writes its pid file only after the state transfer.
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
     publish_state(
-        facts, replace(starting_state, failed=failed_starts, begun_s=time.monotonic(), joiner_pid=joiner_pid)
+        facts, replace(starting_state, failed_starts=failed_starts, started_s=time.monotonic(), joiner_pid=joiner_pid)
     )
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
     # A host of version 1.0.0 lacks the filter, because `restore --survivor` updates only the Python modules there.
@@ -116,7 +120,7 @@ def main(facts: GaleraFacts) -> None:
 
 def publish_state(facts: GaleraFacts, state: MemberState) -> None:
     """Write the state that `status.py` serves until the server answers."""
-    records.write(facts.starting, dump_without_none(state))
+    records.write(facts.starting_file, dump_without_none(state))
 
 
 def is_restored(cluster: str, restore: Restore) -> bool:
@@ -125,7 +129,7 @@ def is_restored(cluster: str, restore: Restore) -> bool:
     The journal alone does not show that. It still names this restore after a later one, on another host, has made the
     data obsolete.
     """
-    return restore.phase in (RESTORED, DONE) and cluster == restore.goal.history
+    return restore.phase in (RESTORED, DONE) and cluster == restore.target.history
 
 
 def wait_for_restore(facts: GaleraFacts) -> None:
@@ -133,10 +137,10 @@ def wait_for_restore(facts: GaleraFacts) -> None:
     for _ in polls(FOREVER, POLL_S):
         if (restore := read_last_restore()).phase != RESTORES:
             return
-        if restore.wanted == SEED:
+        if restore.request == SEED:
             # After a power cut there may be no operator to resume the seeding.
             SEED_WANTED.touch()
-        publish_state(facts, MemberState(RESTORES, why="is restoring a backup"))
+        publish_state(facts, MemberState(RESTORES, reason="is restoring a backup"))
 
 
 def wait_for_free_space(facts: GaleraFacts) -> None:
@@ -148,14 +152,18 @@ def wait_for_free_space(facts: GaleraFacts) -> None:
     # free.
     freed_mib = sum(path.stat().st_size for path in DATA.glob("*/#sql-*.ibd")) // disks.MIB
     for _ in polls(FOREVER, 2 * POLL_S):
-        if not (reason := disks.describe_full_disk(DATA, disks.ROOM_MIB - freed_mib)):
+        if not (reason := disks.describe_full_disk(DATA, disks.START_FREE_MIB - freed_mib)):
             return
-        publish_state(facts, MemberState(BUSY, why=f"waits for free disk space: {reason}"))
+        publish_state(facts, MemberState(BUSY, reason=f"waits for free disk space: {reason}"))
 
 
 def count_failed_starts(previous: MemberState, now_s: float) -> int:
     """Return how many starts in a row have failed. ``previous`` is the state that the last start published."""
-    return previous.failed + 1 if previous.begun_s is not None and now_s - previous.begun_s < EARLY_EXIT_S else 0
+    return (
+        previous.failed_starts + 1
+        if previous.started_s is not None and now_s - previous.started_s < EARLY_EXIT_S
+        else 0
+    )
 
 
 def describe_start(failed_starts: int) -> str:
@@ -186,7 +194,7 @@ def initialize_if_incomplete(data_dir: Path, install: tuple[str, ...] = INSTALL)
             raise TimedOutError(result.failure)
         files.flush(data_dir)
         files.remove(marker)
-    files.remove(data_dir / CLEARED)
+    files.remove(data_dir / CLEARED_MARKER)
 
 
 def is_half_installed(data_dir: Path) -> bool:
@@ -233,54 +241,66 @@ def wait_for_turn(facts: GaleraFacts, own_answer: BootstrapState) -> list[str]:
     logged_reason, logged_s = "", 0.0
     # A missing member may have the newest data, so only an operator may end this wait.
     for _ in polls(FOREVER, POLL_S):
-        own_answer = replace(own_answer, without=records.read_or(ForcedBootstrap, FORCED, ForcedBootstrap()).without)
-        member_states = states(facts, facts.others)
-        answers = {name: state.answer for name, state in member_states.items()} | {facts.own: own_answer}
-        decision, seed = decide(facts.own, facts.members, answers), None
+        own_answer = replace(
+            own_answer,
+            lost_members=records.read_or(ForcedBootstrap, FORCED_BOOTSTRAP_FILE, ForcedBootstrap()).lost_members,
+        )
+        member_states = fetch_states(facts, facts.other_members)
+        answers = {name: state.bootstrap_state for name, state in member_states.items()} | {facts.host: own_answer}
+        decision, seed = decide(facts.host, facts.members, answers), None
         if decision.action == "forget":
             files.remove(LAST_VIEW)
-            own_answer, decision = replace(own_answer, last_view=None), Decision("wait", decision.why)
+            own_answer, decision = replace(own_answer, last_view=None), Decision("wait", decision.reason)
         if decision.action == "join" and SST_REFUSED.exists() and (refusal := check_space(DATA)):
             decision = Decision("wait", f"needs a full state transfer, and cannot keep its old data: {refusal}")
-        if decision.action == "start" and own_answer.is_empty and facts.store and not EMPTY.exists():
+        if (
+            decision.action == "start"
+            and own_answer.is_empty
+            and facts.store_program
+            and not START_EMPTY_FILE.exists()
+        ):
             SEED_WANTED.touch()
-            seed = records.read_or(SeedingProgress, SEED_NOTE, SeedingProgress())
-            decision = Decision("wait", describe_seeding(seed, facts.own))
+            seed = records.read_or(SeedingProgress, SEED_PROGRESS_FILE, SeedingProgress())
+            decision = Decision("wait", describe_seeding(seed, facts.host))
         else:
             SEED_WANTED.unlink(missing_ok=True)
-        if decision.why != logged_reason or time.monotonic() - logged_s > REMIND_S:
-            print(f"{decision.action}: {decision.why}", flush=True)
-            logged_reason, logged_s = decision.why, time.monotonic()
+        if decision.reason != logged_reason or time.monotonic() - logged_s > REMIND_S:
+            print(f"{decision.action}: {decision.reason}", flush=True)
+            logged_reason, logged_s = decision.reason, time.monotonic()
         if decision.action != "wait":
             break
-        publish_state(facts, state_from_answer(replace(own_answer, why=decision.why), seed))
+        publish_state(facts, build_waiting_state(replace(own_answer, reason=decision.reason), seed))
     SST_REFUSED.unlink(missing_ok=True)
     if decision.action == "join":
         # Only now is it certain that the cluster continues with the restored data.
         running_members = [answer for answer in answers.values() if answer.phase == RUNS]
-        write_ended_histories(facts.ended, own_answer.ended | ended_histories(running_members))
+        write_ended_histories(
+            facts.ended_histories_file, own_answer.ended_histories | ended_histories(running_members)
+        )
         if own_answer.cluster in ended_histories(running_members):
-            OBSOLETE.touch()
+            OBSOLETE_DATA_FILE.touch()
         return donor_options(member_states)
     # The operator may have forced the start on another host.
-    is_forced = any(answer.without for answer in answers.values())
-    is_forced = is_forced or (ABANDONED.exists() and ABANDONED.read_text() == own_answer.cluster)
+    is_forced = any(answer.lost_members for answer in answers.values())
+    is_forced = is_forced or (
+        ABANDONED_HISTORY_FILE.exists() and ABANDONED_HISTORY_FILE.read_text() == own_answer.cluster
+    )
     allow_bootstrap(new_uuid=is_forced)
     return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if is_forced else [])]
 
 
 def describe_seeding(seed: SeedingProgress, host: str) -> str:
     """Describe the wait of a member that is to bootstrap a cluster without data."""
-    if seed.failed is not None:
-        remedy = f"to ignore its backups and start empty, run this on {host}: touch {EMPTY}"
-        return f"the database has no data yet: {seed.failed}; {remedy}"
-    return f"restores {seed.restores}" if seed.restores else "has no data, and looks for backups"
+    if seed.error is not None:
+        remedy = f"to ignore its backups and start empty, run this on {host}: touch {START_EMPTY_FILE}"
+        return f"the database has no data yet: {seed.error}; {remedy}"
+    return f"restores {seed.backup_description}" if seed.backup_description else "has no data, and looks for backups"
 
 
 def donor_options(member_states: Mapping[str, MemberState]) -> list[str]:
     """Return the option that prefers replicas as donors, and rules out corrupt members if a sound one serves."""
-    sound = [name for name, state in member_states.items() if state.role and not state.corrupt]
-    if sound and any(state.corrupt for state in member_states.values()):
+    sound = [name for name, state in member_states.items() if state.role and not state.damage]
+    if sound and any(state.damage for state in member_states.values()):
         return [f"--wsrep-sst-donor={','.join(sorted(sound, key=lambda name: member_states[name].role != REPLICA))}"]
     replicas = [name for name in sound if member_states[name].role == REPLICA]
     # The trailing comma allows any other donor.
@@ -301,7 +321,7 @@ def allow_bootstrap(*, new_uuid: bool) -> None:
 
 def give_up(facts: GaleraFacts, reason: str) -> NoReturn:
     """Publish why this member cannot start, and exit after a pause, so that the reason can be read before a retry."""
-    publish_state(facts, MemberState(BUSY, why=f"cannot start: {reason}"))
+    publish_state(facts, MemberState(BUSY, reason=f"cannot start: {reason}"))
     print(reason, flush=True)
     time.sleep(RETRY_S)
     sys.exit(1)

@@ -19,13 +19,21 @@ from holdfast.model.backup_schedule import format_utc_second
 
 from .catalog import binlogs_after, choose_seed_backup, lacks_binlog, restorable_until
 from .decision import READY, RESTORES
-from .facts import EMPTY, SEED_BEFORE, SEED_NOTE, SEED_WANTED, SEEDED, GaleraFacts, read_facts_as_root
-from .peers import state_of
-from .restore import FORMER, put_in_place, record_phase, recover_beside_database, start_server
+from .facts import (
+    SEED_BEFORE,
+    SEED_MESSAGE_FILE,
+    SEED_PROGRESS_FILE,
+    SEED_WANTED,
+    START_EMPTY_FILE,
+    GaleraFacts,
+    read_facts_as_root,
+)
+from .peers import fetch_state
+from .restore import FORMER_DATA, put_in_place, record_phase, recover_beside_database, start_server
 from .restore_journal import read_last_restore
 from .restored_copy import ReplayError
 from .state import DONE, SEED, RecoveryTarget, Restore, SeedingProgress, dump_without_none
-from .store import FACTS, TOOL, as_server, read_catalog
+from .store import FACTS, TOOL, read_catalog, run_as_server_user
 
 PAUSE_S = 1.0
 # An operator creates this file to accept the backups of the reachable repositories.
@@ -35,7 +43,7 @@ SKIP_UNREACHABLE = SEED_BEFORE.with_name("skip-unreachable")
 def main(facts: GaleraFacts, standby: str = "", other_folder: str = "") -> None:
     """Take the next step of seeding this member. Raises HostError."""
     restore = read_last_restore()
-    if (restore.wanted, restore.phase) == (SEED, RESTORES):
+    if (restore.request, restore.phase) == (SEED, RESTORES):
         start_with_restored_data(facts, restore)
     elif not is_seed_wanted(facts):
         # The member's state does not show the request yet. systemd reruns this program while the file exists.
@@ -48,61 +56,65 @@ def main(facts: GaleraFacts, standby: str = "", other_folder: str = "") -> None:
 
 def is_seed_wanted(facts: GaleraFacts) -> bool:
     """Return whether this member is waiting to be seeded."""
-    state = state_of(facts, facts.own)
+    state = fetch_state(facts, facts.host)
     return state.phase == READY and state.seed is not None
 
 
 def allow_empty() -> None:
     """Allow the member to start empty, for this start only. Raises HostError if it has withdrawn its request."""
-    as_server("mv", "--", str(SEED_WANTED), str(EMPTY))
+    run_as_server_user("mv", "--", str(SEED_WANTED), str(START_EMPTY_FILE))
 
 
 def seed(facts: GaleraFacts, other_folder: str) -> None:
     """Start the member with the data of the backups, or empty if there are none. Raises HostError."""
     catalog, errors = read_catalog(facts)
-    if errors and any(entry.full for entry in catalog) and not SKIP_UNREACHABLE.exists():
-        remedy = f"to use the others, run this on {facts.own}: touch {SKIP_UNREACHABLE}"
+    if errors and any(entry.is_full for entry in catalog) and not SKIP_UNREACHABLE.exists():
+        remedy = f"to use the others, run this on {facts.host}: touch {SKIP_UNREACHABLE}"
         raise HostError(
             f"a repository that may have newer data cannot be read: {'; '.join(errors.values())}; {remedy}"
         )
     base = choose_seed_backup(catalog, errors)
     if other_folder:
         other_catalog, other_errors = read_catalog(facts, other_folder)
-        other_site_backup_at = max((entry.ended for entry in other_catalog if entry.full), default=0)
-        own_backup_at = max((entry.ended for entry in catalog if entry.full), default=0)
+        other_site_backup_at = max((entry.ended_at for entry in other_catalog if entry.is_full), default=0)
+        own_backup_at = max((entry.ended_at for entry in catalog if entry.is_full), default=0)
         refuse_outdated(own_backup_at, other_site_backup_at, other_folder, other_errors.values())
     if base is None:
         print("no repository has a backup: this is a new database")
         allow_empty()
         return
     records.write(
-        SEED_NOTE,
+        SEED_PROGRESS_FILE,
         dump_without_none(
-            SeedingProgress(restores=f"the backup of {format_utc_second(base.begun)} from {base.repository}")
+            SeedingProgress(
+                backup_description=f"the backup of {format_utc_second(base.started_at)} from {base.repository}"
+            )
         ),
     )
     # If the binlog has a gap, restore up to the gap. No better data exists, and there may be no operator to ask.
-    usable_entries = (base, *binlogs_after(catalog, base, base.after))
-    has_gap = lacks_binlog(catalog, base, RecoveryTarget(base.history), max(base.after, usable_entries[-1].upto))
-    target = RecoveryTarget(base.history, before=records.read_or(int, SEED_BEFORE, 0))
+    usable_entries = (base, *binlogs_after(catalog, base, base.after_number))
+    has_gap = lacks_binlog(
+        catalog, base, RecoveryTarget(base.history), max(base.after_number, usable_entries[-1].last_number)
+    )
+    target = RecoveryTarget(base.history, before_number=records.read_or(int, SEED_BEFORE, 0))
     try:
         recover_beside_database(facts, target, usable_entries if has_gap else catalog)
     except ReplayError as error:
         # Unlike a gap, this error may be temporary, such as a full disk. So only an operator may decide to give up
         # the remaining transactions.
         remedy = (
-            f"to start without it and all later ones, run this on {facts.own}: echo {error.number} > {SEED_BEFORE}"
+            f"to start without it and all later ones, run this on {facts.host}: echo {error.number} > {SEED_BEFORE}"
         )
         raise HostError(f"{error}; {remedy}") from None
     if not is_seed_wanted(facts):
         raise HostError("this member does not wait for data any more")
     extent = f"it has all writes until {format_utc_second(restorable_until(catalog, base))}"
     extent += "; later changes are lost because of a gap in the binlog" if has_gap else ""
-    if target.before:
-        extent = f"as you asked, it ends before transaction {target.before}"
+    if target.before_number:
+        extent = f"as you asked, it ends before transaction {target.before_number}"
     caveats = "".join(f"; {name} did not answer, and may have newer data" for name in errors)
-    files.replace(SEEDED, f"the database comes from its backups: {extent}{caveats}\n")
-    job = Restore(SEED, since=str(time.time()), left=base.history, goal=target)
+    files.replace(SEED_MESSAGE_FILE, f"the database comes from its backups: {extent}{caveats}\n")
+    job = Restore(SEED, planned_at=str(time.time()), old_history=base.history, target=target)
     record_phase(job, RESTORES)
     start_with_restored_data(facts, job)
 
@@ -110,16 +122,16 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
 def start_with_restored_data(facts: GaleraFacts, job: Restore) -> None:
     """Put the data in place, and start the member. Seeding is never rolled back, since there was no data before."""
     put_in_place(facts, job)
-    as_server(TOOL, "datadir", FACTS, "seeded")
+    run_as_server_user(TOOL, "datadir", FACTS, "seeded")
     record_phase(job, DONE)
     files.remove(SKIP_UNREACHABLE)
     start_server()
-    as_server("rm", "-rf", "--", str(FORMER))
+    run_as_server_user("rm", "-rf", "--", str(FORMER_DATA))
 
 
 if __name__ == "__main__":
     try:
         main(read_facts_as_root(sys.argv[1]), *sys.argv[2:])
     except (HostError, OSError) as error:
-        records.write(SEED_NOTE, dump_without_none(SeedingProgress(failed=str(error))))
+        records.write(SEED_PROGRESS_FILE, dump_without_none(SeedingProgress(error=str(error))))
         sys.exit(str(error))

@@ -36,11 +36,11 @@ _SESSIONS = """SELECT CONCAT(ID, ' ', COMMAND <> 'Sleep' OR trx_id IS NOT NULL) 
     WHERE HOST LIKE '%:%' AND COMMAND <> 'Binlog Dump'"""
 
 
-class Disconnected(HostError):
+class DisconnectedError(HostError):
     """The session has ended without an answer."""
 
 
-class NotRunning(Disconnected):
+class NotRunningError(DisconnectedError):
     """Nothing listens on the server's socket."""
 
 
@@ -116,7 +116,7 @@ class Session:
         if code := unix_socket.connect_ex(self._path):
             unix_socket.close()
             if code in (errno.ENOENT, errno.ECONNREFUSED):
-                raise NotRunning("the server does not run")
+                raise NotRunningError("the server does not run")
             raise HostError(f"cannot connect to the server: {os.strerror(code)}")
         connection.connect(unix_socket)
         return connection
@@ -170,7 +170,7 @@ def _translate_error(error: Exception, timeout_s: float) -> HostError:
     if isinstance(error.__context__, TimeoutError):
         return TimedOutError(f"no answer within {timeout_s:g} s")
     code, message = error.args if len(error.args) == 2 else (0, str(error))
-    return Disconnected(f"ERROR {code}: {message}") if code in _CONNECTION_LOST else SqlError(code, message)
+    return DisconnectedError(f"ERROR {code}: {message}") if code in _CONNECTION_LOST else SqlError(code, message)
 
 
 def quoted(text: str) -> str:

@@ -21,7 +21,7 @@ from . import replication
 from .accounts import REPLICATION_ACCOUNT
 from .datadir import move_to_quarantine
 from .facts import COPIES, TAKEOVER_FILE, GaleraFacts, read_facts
-from .replication import TIMEOUT_S, ReplicationSource, disconnect, last_logged, read_link
+from .replication import TIMEOUT_S, ReplicationSource, disconnect, read_last_logged_number, read_link
 from .session import MISSING_OBJECT_ERRORS, Session, SqlError, kill_session, list_client_sessions, quoted
 from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
 
@@ -50,14 +50,14 @@ class SiteMember:
     session: Session
     layer: str
     site: str
-    near: list[str]
-    far: dict[str, str]
-    far_domain: int
+    local_hosts: list[str]
+    remote_hosts: dict[str, str]
+    remote_domain: int
     password: str
 
     def source(self, host: str) -> ReplicationSource:
         """Return a member of the other site."""
-        return ReplicationSource(self.facts, self.far[host], self.password, self.far_domain)
+        return ReplicationSource(self.facts, self.remote_hosts[host], self.password, self.remote_domain)
 
     def read_heartbeat_and_lineage(self) -> tuple[Heartbeat, Lineage]:
         """Read the heartbeat and the lineage from the database."""
@@ -102,7 +102,10 @@ def load_site_member(facts: GaleraFacts, session: Session, settings_file: Path) 
 
 def lead(member: SiteMember, view: SiteView) -> None:
     """Take the next step of the site in charge."""
-    (heartbeat, lineage), remote_reports = member.read_heartbeat_and_lineage(), view.reports(member.layer, member.far)
+    (heartbeat, lineage), remote_reports = (
+        member.read_heartbeat_and_lineage(),
+        view.reports(member.layer, member.remote_hosts),
+    )
     step = leading_step(member.site, view.term, heartbeat, lineage, remote_reports)
     if step is Step.FOLLOW:
         follow(member, view, lineage)
@@ -111,13 +114,15 @@ def lead(member: SiteMember, view: SiteView) -> None:
         if not heartbeat.site:
             member.write_value(HEARTBEAT, heartbeat)
         heartbeat, _ = member.read_heartbeat_and_lineage()
-        member.write_value(LINEAGE, Lineage(last_logged(member.session, member.facts.domain), heartbeat.token))
+        member.write_value(
+            LINEAGE, Lineage(read_last_logged_number(member.session, member.facts.gtid_domain), heartbeat.token)
+        )
         member.write_heartbeat(heartbeat, view.term.number)
         print("this site may write")
-    elif step is Step.BEAT and abs(time.time() - heartbeat.at) > BEAT_S - POLL_S:
-        if lineage.source:
+    elif step is Step.BEAT and abs(time.time() - heartbeat.written_at) > BEAT_S - POLL_S:
+        if lineage.source_history:
             disconnect(member.session)
-            member.write_value(LINEAGE, replace(lineage, source=""))
+            member.write_value(LINEAGE, replace(lineage, source_history=""))
         member.write_heartbeat(heartbeat, view.term.number)
 
 
@@ -128,11 +133,11 @@ def _reports_of_current_term(view: SiteView, layer: str, hosts: Iterable[str]) -
 def stand_by(member: SiteMember, view: SiteView, active_hosts: set[str]) -> None:
     """Take the next step of the standby site. ``active_hosts`` are the members that are in its cluster now."""
     local_reports = _reports_of_current_term(view, member.layer, active_hosts)
-    remote_reports = _reports_of_current_term(view, member.layer, member.far)
+    remote_reports = _reports_of_current_term(view, member.layer, member.remote_hosts)
     if not all(host in local_reports and local_reports[host].fenced for host in active_hosts):
         return
     heartbeat, lineage = member.read_heartbeat_and_lineage()
-    host = max((host for host, report in remote_reports.items() if report.writes), default="")
+    host = max((host for host, report in remote_reports.items() if report.accepts_writes), default="")
     step = standby_step(member.site, view.term, heartbeat, lineage, remote_reports.get(host))
     if step is Step.CLOSE:
         member.write_heartbeat(heartbeat, view.term.number, final=True)
@@ -150,27 +155,35 @@ def stand_by(member: SiteMember, view: SiteView, active_hosts: set[str]) -> None
 
 def record_source(member: SiteMember, lineage: Lineage, writer: Report, start_number: int) -> None:
     """Record that this site's data equals that of the other site's ``writer`` as of transaction ``start_number``."""
-    stale_number = last_logged(member.session, member.far_domain)
+    stale_number = read_last_logged_number(member.session, member.remote_domain)
     member.write_value(
         LINEAGE,
-        replace(lineage, source=writer.details["history"], start=start_number, stale=stale_number, copying=False),
+        replace(
+            lineage,
+            source_history=writer.details["history"],
+            start_number=start_number,
+            stale_number=stale_number,
+            is_copying=False,
+        ),
     )
 
 
 def follow(member: SiteMember, view: SiteView, lineage: Lineage) -> None:
     """Replicate from a member of the other site that has the history which this site follows."""
-    remote_reports, link = view.reports(member.layer, member.far), read_link(member.session)
+    remote_reports, link = view.reports(member.layer, member.remote_hosts), read_link(member.session)
     sources = {
-        member.far[host]: host
+        member.remote_hosts[host]: host
         for host, report in remote_reports.items()
-        if report.details["history"] == lineage.source
+        if report.details["history"] == lineage.source_history
     }
     if not sources or link.busy or (link.runs and link.address in sources):
         return
     disconnect(member.session)
-    host, last_number = max(sources.values()), last_logged(member.session, member.far_domain)
+    host, last_number = max(sources.values()), read_last_logged_number(member.session, member.remote_domain)
     replication.connect(
-        member.session, member.source(host), lineage.start if last_number == lineage.stale else last_number
+        member.session,
+        member.source(host),
+        lineage.start_number if last_number == lineage.stale_number else last_number,
     )
     print(f"this site follows {host}")
 
@@ -187,7 +200,7 @@ def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
         )
     fetched_dump = replication.fetch(member.source(host), COPIES / "other-site.sql.gz")
     disconnect(member.session)
-    if not lineage.copying:
+    if not lineage.is_copying:
         # There are two quarantines, so that data which is merely outdated never displaces writes that only this site
         # has.
         quarantine_folder, dump_folder = (
@@ -197,10 +210,10 @@ def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
         replication.dump(dump_folder / "all.sql.gz")
         move_to_quarantine(dump_folder, quarantine_folder)
     # Dumps take long: this site may have been put in charge meanwhile.
-    if sites.view().term.site != member.site:
-        member.write_value(LINEAGE, Lineage(copying=True))
+    if sites.read_view().term.site != member.site:
+        member.write_value(LINEAGE, Lineage(is_copying=True))
         replication.load(fetched_dump)
-        record_source(member, Lineage(), writer, fetched_dump.start)
+        record_source(member, Lineage(), writer, fetched_dump.start_number)
     fetched_dump.file.unlink()
 
 
@@ -240,26 +253,31 @@ def read_membership(session: Session) -> tuple[str | None, str, list[str]]:
 
 def reconcile(member: SiteMember) -> Report:
     """Take one step, and return this member's report. Raises one of `RECONCILE_ERRORS`."""
-    session, view = member.session, sites.view()
+    session, view = member.session, sites.read_view()
     if view.term.site != member.site and is_writable(session):
         demote(session)
     writer, cluster, active_hosts = read_membership(session)
-    if writer != member.facts.own:
+    if writer != member.facts.host:
         disconnect(session)
     elif view.in_charge:
         lead(member, view)
     elif view.term.site != member.site:
-        stand_by(member, view, set(member.near).intersection(active_hosts))
+        stand_by(member, view, set(member.local_hosts).intersection(active_hosts))
     heartbeat, lineage = member.read_heartbeat_and_lineage()
     writes = view.in_charge and may_write(member.site, view.term, heartbeat, lineage)
     set_writable(session, writes)
     is_own_heartbeat = heartbeat.site == member.site
     follows = bool(
-        lineage.source and not is_own_heartbeat and (writer != member.facts.own or read_link(session).runs)
+        lineage.source_history and not is_own_heartbeat and (writer != member.facts.host or read_link(session).runs)
     )
-    history = f"{cluster}/{lineage.opened}" if is_own_heartbeat else None
-    details = {"history": history, "origin": heartbeat.origin, "opened": lineage.opened, "token": lineage.token}
-    complete_until = 0.0 if lineage.copying else heartbeat.at
+    history = f"{cluster}/{lineage.takeover_number}" if is_own_heartbeat else None
+    details = {
+        "history": history,
+        "origin": heartbeat.origin,
+        "opened": lineage.takeover_number,
+        "token": lineage.takeover_token,
+    }
+    complete_until = 0.0 if lineage.is_copying else heartbeat.written_at
     return Report(view.term.number, writes, not writes, follows, [heartbeat.number], complete_until, details)
 
 
@@ -272,7 +290,7 @@ def main(member: SiteMember) -> None:
     for _ in polls(FOREVER, RETRY_S):
         try:
             for _ in polls(FOREVER, POLL_S):
-                sites.report(member.layer, report := reconcile(member))
+                sites.publish_report(member.layer, report := reconcile(member))
                 if report.details["opened"] not in (0, records.read_or(int, TAKEOVER_FILE, 0)):
                     files.replace(TAKEOVER_FILE, str(report.details["opened"]))
                 logged_error = ""

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from holdfast.model.site_state import Report, Term
+from holdfast.model.stored_keys import stored_keys
 
 # - BEAT: write the next heartbeat.
 # - OPEN: take over, by writing this site's first heartbeat.
@@ -20,6 +21,7 @@ Step = Enum("Step", "WAIT BEAT OPEN CLOSE FOLLOW TURN COPY")
 Reports = Mapping[str, Report]
 
 
+@stored_keys(is_final="final", written_at="at")
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
     """The newest heartbeat in a database.
@@ -30,16 +32,24 @@ class Heartbeat:
     number: int = 0
     site: str = ""
     term: int = 0
-    final: bool = False
+    is_final: bool = False
     origin: str = ""
-    at: float = 0.0
+    written_at: float = 0.0
 
     @property
     def token(self) -> str:
         """The identifier of a final heartbeat; "" for any other."""
-        return f"{self.term}/{self.number}" if self.final else ""
+        return f"{self.term}/{self.number}" if self.is_final else ""
 
 
+@stored_keys(
+    takeover_number="opened",
+    takeover_token="token",
+    source_history="source",
+    start_number="start",
+    stale_number="stale",
+    is_copying="copying",
+)
 @dataclass(frozen=True, slots=True)
 class Lineage:
     """Where a site's data comes from. The site's members share it, but it is not replicated to the other site.
@@ -53,28 +63,30 @@ class Lineage:
     - ``is_copying``: a dump is being loaded, so the data is incomplete.
     """
 
-    opened: int = 0
-    token: str = ""
-    source: str = ""
-    start: int = 0
-    stale: int = 0
-    copying: bool = False
+    takeover_number: int = 0
+    takeover_token: str = ""
+    source_history: str = ""
+    start_number: int = 0
+    stale_number: int = 0
+    is_copying: bool = False
 
 
 def may_write(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage) -> bool:
     """Return whether the data allows writes from clients. The caller checks that the site is in charge."""
-    return (heartbeat.site, heartbeat.term) == (site, term.number) and not heartbeat.final and not lineage.copying
+    return (
+        (heartbeat.site, heartbeat.term) == (site, term.number) and not heartbeat.is_final and not lineage.is_copying
+    )
 
 
 def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, remote_reports: Reports) -> Step:
     """Return the next step of the site in charge. ``remote_reports`` are those of the other site's members."""
     if may_write(site, term, heartbeat, lineage):
         return Step.BEAT
-    if lineage.copying or heartbeat.term > term.number:
+    if lineage.is_copying or heartbeat.term > term.number:
         return Step.WAIT
     if not heartbeat.site:
         return Step.OPEN if term.number == 1 else Step.WAIT
-    is_other_site_lost = term.lost and not any(report.writes for report in remote_reports.values())
+    is_other_site_lost = term.lost and not any(report.accepts_writes for report in remote_reports.values())
     # The other site reports the current term, and has made no writes of its own. That is the case after this site was
     # restored to a time in an earlier term.
     has_no_remote_writes = remote_reports and all(
@@ -82,25 +94,25 @@ def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, 
     )
     if heartbeat.site != site:
         # Data with the other site's heartbeat, but without a source, comes from that site's backups.
-        is_restored = has_no_remote_writes and not lineage.source
+        is_restored = has_no_remote_writes and not lineage.source_history
         return (
             Step.OPEN
-            if is_other_site_lost or is_restored or (heartbeat.final and heartbeat.term == term.number)
+            if is_other_site_lost or is_restored or (heartbeat.is_final and heartbeat.term == term.number)
             else Step.FOLLOW
         )
-    return Step.BEAT if is_other_site_lost or (has_no_remote_writes and not heartbeat.final) else Step.WAIT
+    return Step.BEAT if is_other_site_lost or (has_no_remote_writes and not heartbeat.is_final) else Step.WAIT
 
 
 def standby_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, writer: Report | None) -> Step:
     """Return the standby site's next step, once its members are read-only. ``writer`` is the other site's writer."""
-    is_own_data = heartbeat.site == site and not lineage.copying
+    is_own_data = heartbeat.site == site and not lineage.is_copying
     if heartbeat.term > term.number:
         return Step.WAIT
-    if is_own_data and not heartbeat.final:
+    if is_own_data and not heartbeat.is_final:
         return Step.CLOSE
     if not writer:
         return Step.WAIT
-    if lineage.source == writer.details["history"]:
+    if lineage.source_history == writer.details["history"]:
         return Step.FOLLOW
     return Step.TURN if is_own_data and heartbeat.token == writer.details["token"] else Step.COPY
 

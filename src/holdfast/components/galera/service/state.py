@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holdfast.host import records
+from holdfast.model.stored_keys import stored_keys
 
 from .decision import NO_CLUSTER, BootstrapState, LastView
 
@@ -20,6 +21,7 @@ NO_QUORUM = "runs without a quorum"
 SEED = "seed"
 
 
+@stored_keys(before_time="at", before_number="before")
 @dataclass(frozen=True, slots=True)
 class RecoveryTarget:
     """The point in a ``history`` at which a recovery ends.
@@ -30,20 +32,32 @@ class RecoveryTarget:
     """
 
     history: str
-    at: float = 0
-    before: int = 0
+    before_time: float = 0
+    before_number: int = 0
     folder: str | None = None
 
     def includes(self, number: int, started_at: float) -> bool:
         """Return whether to replay the transaction ``number``, which began at the Unix time ``started_at``."""
-        if self.before:
-            return number < self.before
-        return not self.at or started_at < self.at
+        if self.before_number:
+            return number < self.before_number
+        return not self.before_time or started_at < self.before_time
 
 
 NO_TARGET = RecoveryTarget("")
 
 
+@stored_keys(
+    request="wanted",
+    planned_at="since",
+    old_history="left",
+    target="goal",
+    target_time="at",
+    description="what",
+    finished_at="until",
+    last_host="former",
+    previous="past",
+    is_abandoned="given_up",
+)
 @dataclass(frozen=True, slots=True)
 class Restore:
     """One restore of the whole cluster. ``Restore()`` stands for none. Times are Unix times.
@@ -59,26 +73,27 @@ class Restore:
     - ``is_abandoned``: the operator has asked for a rollback.
     """
 
-    wanted: str = ""
-    since: str = ""
-    left: str = ""
-    goal: RecoveryTarget = NO_TARGET
-    at: float = 0
-    what: str = ""
+    request: str = ""
+    planned_at: str = ""
+    old_history: str = ""
+    target: RecoveryTarget = NO_TARGET
+    target_time: float = 0
+    description: str = ""
     phase: str = ""
-    until: str | None = None
+    finished_at: str | None = None
     host: str | None = None
-    former: str | None = None
-    past: "Restore | None" = None
-    given_up: bool | None = None
+    last_host: str | None = None
+    previous: "Restore | None" = None
+    is_abandoned: bool | None = None
 
 
+@stored_keys(backup_description="restores", error="failed")
 @dataclass(frozen=True, slots=True)
 class SeedingProgress:
     """The progress of `seed.py`: a description of the backup that it is restoring, or the error that stopped it."""
 
-    restores: str | None = None
-    failed: str | None = None
+    backup_description: str | None = None
+    error: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,20 +116,33 @@ class Drift:
     error: str = ""
 
 
+@stored_keys(
+    reason="why",
+    ended_histories="ended",
+    damage="corrupt",
+    wsrep_state="state",
+    slow_change="applying",
+    last_view="note",
+    lost_members="without",
+    failed_starts="failed",
+    started_s="begun_s",
+    archived_restore_id="handed_over",
+    unarchived_restore_id="unarchived",
+)
 @dataclass(frozen=True, slots=True)
 class MemberState:
     """A member's state; ``phase`` is "" if it does not answer. See `decision.BootstrapState` and `roles.py`."""
 
     phase: str = ""
     role: str = ""
-    why: str = ""
+    reason: str = ""
     cluster: str = ""
     position: int = -1
-    ended: frozenset[str] = frozenset()
+    ended_histories: frozenset[str] = frozenset()
     # A description of the corruption in its data, or "".
-    corrupt: str = ""
+    damage: str = ""
     # The following fields are set while its server runs.
-    state: int = 0
+    wsrep_state: int = 0
     members: tuple[str, ...] = ()
     arbitrators: tuple[str, ...] = ()
     writer: str = ""
@@ -122,57 +150,57 @@ class MemberState:
     # Why the other members must not rely on it (`guard.py`).
     trouble: str = ""
     # A change that it has been applying for a long time, and its unsafe tables (`survey.py`).
-    applying: str = ""
+    slow_change: str = ""
     tables: UnsafeTables = NO_TABLES
     drift: Drift | None = None
     # The folders in which repairs have kept old data.
     quarantines: tuple[str, ...] = ()
     # The following fields are set while it waits for the others. The tuple has the fields of a `LastView`.
-    note: tuple[str, str, frozenset[str]] | None = None
+    last_view: tuple[str, str, frozenset[str]] | None = None
     was_synced: bool = False
-    without: frozenset[str] = frozenset()
+    lost_members: frozenset[str] = frozenset()
     seed: SeedingProgress | None = None
     # The following fields are set while its server starts. The time is monotonic.
-    failed: int = 0
-    begun_s: float | None = None
+    failed_starts: int = 0
+    started_s: float | None = None
     joiner_pid: int | None = None
     # The last restore that began on this member.
     restore: Restore | None = None
     # The `Restore.planned_at` of the last restore for which this member had to archive its binlog.
-    handed_over: str | None = None
+    archived_restore_id: str | None = None
     # The same value if that archiving was incomplete in every repository; otherwise None.
-    unarchived: str | None = None
+    unarchived_restore_id: str | None = None
 
     @property
-    def answer(self) -> BootstrapState:
+    def bootstrap_state(self) -> BootstrapState:
         """The part of this state that `decision.py` needs."""
-        view, cluster = LastView(*self.note) if self.note else None, self.cluster or NO_CLUSTER
+        view, cluster = LastView(*self.last_view) if self.last_view else None, self.cluster or NO_CLUSTER
         return BootstrapState(
             self.phase,
             cluster,
             self.position,
             view,
-            self.without,
-            self.why,
-            self.ended,
+            self.lost_members,
+            self.reason,
+            self.ended_histories,
             self.was_synced,
-            self.corrupt,
+            self.damage,
         )
 
 
-def state_from_answer(answer: BootstrapState, seed: SeedingProgress | None) -> MemberState:
+def build_waiting_state(answer: BootstrapState, seed: SeedingProgress | None) -> MemberState:
     """Return the state of a member that waits for the others."""
     view = answer.last_view
     return MemberState(
         answer.phase,
-        why=answer.why,
+        reason=answer.reason,
         cluster=answer.cluster,
         position=answer.position,
-        ended=answer.ended,
-        note=(view.own, view.view, view.members) if view else None,
+        ended_histories=answer.ended_histories,
+        last_view=(view.own_uuid, view.view_id, view.members) if view else None,
         was_synced=answer.was_synced,
-        corrupt=answer.corrupt,
-        without=answer.without,
+        damage=answer.damage,
+        lost_members=answer.lost_members,
         seed=seed,
     )
 

@@ -28,7 +28,7 @@ from .drift import DriftCheck
 from .facts import (
     DATA,
     INCOMPLETE_MARKER_FOLDER,
-    RECEIVED,
+    SST_RECEIVED_FILE,
     DrainMarker,
     GaleraFacts,
     MembershipRecord,
@@ -38,10 +38,10 @@ from .facts import (
 )
 from .guard import NO_FC_LIMIT, Guard, kill_server, server_pid
 from .metrics import METRICS_QUERY, render_metrics
-from .peers import states
-from .restore_journal import ARCHIVED, read_ended_histories, read_last_restore
+from .peers import fetch_states
+from .restore_journal import ARCHIVED_BINLOG_FILE, read_ended_histories, read_last_restore
 from .roles import WRITER, ServerStatus, healthy_replicas, is_left_out, parse_server_status, role_of, should_claim
-from .session import MISSING_OBJECT_ERRORS, NotRunning, Session, SqlError, change_writer, quoted
+from .session import MISSING_OBJECT_ERRORS, NotRunningError, Session, SqlError, change_writer, quoted
 from .state import DAMAGED, NO_QUORUM, MemberState, Restore, dump_without_none
 from .survey import Survey
 
@@ -86,7 +86,7 @@ class MemberMonitor:
     """This host's member. One thread polls its server, and other threads answer requests."""
 
     def __init__(self, facts: GaleraFacts, session: Session) -> None:
-        self.facts, self.guard, self.survey = facts, Guard(facts), Survey(facts.parameters)
+        self.facts, self.guard, self.survey = facts, Guard(facts), Survey(facts.parameters_file)
         self._session, self.drift = session, DriftCheck(facts)
         self._server: ServerStatus | None = None
         self._status_at_s = self._recorded_at_s = self._metrics_at_s = 0.0
@@ -115,7 +115,7 @@ class MemberMonitor:
                 self._metrics_at_s = time.monotonic()
                 self._yield_if_corrupt(server)
         except HostError as error:
-            self._down_reason = "does not run" if isinstance(error, NotRunning) else f"hangs: {error}"
+            self._down_reason = "does not run" if isinstance(error, NotRunningError) else f"hangs: {error}"
             self._server, self._metrics, self._left_out_checks = None, [], 0
             if not isinstance(error, TimedOutError):
                 self.guard.record_status(None)
@@ -123,8 +123,8 @@ class MemberMonitor:
             return
         if server.serves:
             self._served_s, self._left_out_checks = time.monotonic(), 0
-            self._record_membership(server, view.view if view else "")
-        elif not server.primary and time.monotonic() - self._served_s > ALONE_S:
+            self._record_membership(server, view.view_id if view else "")
+        elif not server.is_primary and time.monotonic() - self._served_s > ALONE_S:
             self._served_s = time.monotonic()
             self._rejoin()
 
@@ -162,26 +162,26 @@ class MemberMonitor:
         """Become the writer, unless another member claimed first: all members apply only the first claim."""
         if self._find_substitute(server):
             return
-        change_writer(self._session, server.writer, self.facts.own)
+        change_writer(self._session, server.writer, self.facts.host)
         print(f"{server.writer or 'nobody'} was the writer, and is not there; asked to be the next", flush=True)
 
     def _yield_if_corrupt(self, server: ServerStatus) -> None:
         self.substitute = self._find_substitute(server)
-        if self.substitute and server.writer == self.facts.own:
-            change_writer(self._session, self.facts.own, self.substitute)
+        if self.substitute and server.writer == self.facts.host:
+            change_writer(self._session, self.facts.host, self.substitute)
             print(f"this member is corrupt: {self.substitute} is the writer now", flush=True)
 
     def _find_substitute(self, server: ServerStatus) -> str:
         if not read_damage():
             return ""
-        others = states(self.facts, [name for name in self.facts.others if name in server.members])
+        others = fetch_states(self.facts, [name for name in self.facts.other_members if name in server.members])
         return min(healthy_replicas(others), default="")
 
     def _rejoin(self) -> None:
         """Kill a server without a quorum that would never get one by itself; systemd starts it again."""
-        others = states(self.facts, self.facts.others).values()
+        others = fetch_states(self.facts, self.facts.other_members).values()
         phases = [state.phase for state in others]
-        self._left_out_checks = self._left_out_checks + 1 if is_left_out(self.facts.own, others) else 0
+        self._left_out_checks = self._left_out_checks + 1 if is_left_out(self.facts.host, others) else 0
         if READY in phases and RUNS not in phases:
             kill_server(server_pid(), "has no quorum, and others wait to start")
         elif self._left_out_checks >= MAX_LEFT_OUT_CHECKS:
@@ -195,30 +195,30 @@ class MemberMonitor:
         starting, now_s = self._read_starting_state(), time.monotonic()
         pid = starting.joiner_pid
         # An SST that has arrived needs no donor, and may be the last copy of the data.
-        if pid in (None, server_pid()) or (RECEIVED.exists() and (DATA / INCOMPLETE_MARKER_FOLDER).exists()):
+        if pid in (None, server_pid()) or (SST_RECEIVED_FILE.exists() and (DATA / INCOMPLETE_MARKER_FOLDER).exists()):
             self._donor_seen_s = now_s
         elif now_s - self._donor_asked_s > ALONE_S:
-            phases = [state.phase for state in states(self.facts, self.facts.others).values()]
+            phases = [state.phase for state in fetch_states(self.facts, self.facts.other_members).values()]
             self._donor_asked_s = now_s
             if RUNS in phases:
                 self._donor_seen_s = now_s
-            elif is_stranded(phases, now_s - max(self._donor_seen_s, starting.begun_s or 0.0)):
+            elif is_stranded(phases, now_s - max(self._donor_seen_s, starting.started_s or 0.0)):
                 kill_server(pid, "waits for a state transfer, and no donor is left")
 
     def _read_starting_state(self) -> MemberState:
-        return records.read_or(MemberState, self.facts.starting, MemberState(BUSY, why=self._down_reason))
+        return records.read_or(MemberState, self.facts.starting_file, MemberState(BUSY, reason=self._down_reason))
 
     def _record_membership(self, server: ServerStatus, view_id: str) -> None:
         """Record the cluster's members for `force.py`, and that this member is synced in the view for `run.py`."""
         if self._record_thread.is_alive():
             return
-        membership = records.read_or(MembershipRecord, self.facts.seen, MembershipRecord())
-        is_unchanged = (server.members, view_id) == (membership.members, membership.synced_in)
+        membership = records.read_or(MembershipRecord, self.facts.membership_file, MembershipRecord())
+        is_unchanged = (server.members, view_id) == (membership.members, membership.synced_view_id)
         if is_unchanged and time.monotonic() - self._recorded_at_s < RECORD_MEMBERS_S:
             return
         self._recorded_at_s = time.monotonic()
         membership = MembershipRecord(
-            server.members, membership.last | dict.fromkeys(server.members, time.time()), view_id
+            server.members, membership.last_seen | dict.fromkeys(server.members, time.time()), view_id
         )
         # In another thread, because a busy disk may take longer than `FRESH_S` to flush the file.
         self._record_thread = threading.Thread(target=self._write_when_applied, args=(membership,), daemon=True)
@@ -233,12 +233,12 @@ class MemberMonitor:
         with suppress(HostError), closing(Session()) as session:
             session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
             session.query(_MEMBERS, RECORD_MEMBERS_S)
-            records.write(self.facts.seen, membership)
+            records.write(self.facts.membership_file, membership)
 
     def role(self) -> str:
         """Return this member's role, or "" if it has none or its status is stale."""
         server = self._server
-        return role_of(self.facts.own, server) if server and time.monotonic() - self._status_at_s < FRESH_S else ""
+        return role_of(self.facts.host, server) if server and time.monotonic() - self._status_at_s < FRESH_S else ""
 
     def is_read_only(self) -> bool:
         """Return whether this member refuses writes, as all members of a standby site do."""
@@ -247,7 +247,7 @@ class MemberMonitor:
 
     def is_draining(self) -> bool:
         """Return whether a switchover is draining this member."""
-        return time.monotonic() < records.read_or(DrainMarker, self.facts.leaving, DrainMarker()).until_s
+        return time.monotonic() < records.read_or(DrainMarker, self.facts.drain_file, DrainMarker()).until_s
 
     def metrics(self) -> str:
         """Return this member's metrics page."""
@@ -260,16 +260,16 @@ class MemberMonitor:
             restore, ended_histories = read_last_restore(), read_ended_histories(self.facts)
         except HostError as error:
             # Answer anyway. If this member did not answer, an operator might declare it lost.
-            restore, ended_histories = Restore(phase=DAMAGED, what=str(error)), frozenset()
-        archived_restore = records.read_or(Restore, ARCHIVED, Restore())
+            restore, ended_histories = Restore(phase=DAMAGED, description=str(error)), frozenset()
+        archived_restore = records.read_or(Restore, ARCHIVED_BINLOG_FILE, Restore())
         state = replace(self._build_server_state(ended_histories), restore=restore if restore.phase else None)
         if state.phase != READY:
             # A waiting member must report the same answer on which it bases its decision.
-            state = replace(state, corrupt=read_damage())
+            state = replace(state, damage=read_damage())
         return replace(
             state,
-            handed_over=archived_restore.since,
-            unarchived=archived_restore.since if archived_restore.what else None,
+            archived_restore_id=archived_restore.planned_at,
+            unarchived_restore_id=archived_restore.planned_at if archived_restore.description else None,
         )
 
     def _build_server_state(self, ended_histories: frozenset[str]) -> MemberState:
@@ -280,21 +280,21 @@ class MemberMonitor:
             # If the server has already joined the cluster, it is hanging, and the state that its start published is
             # stale.
             hang_reason = ", and ".join(filter(None, ("hangs: it does not answer", self.guard.describe_trouble())))
-            return MemberState(BUSY, why=hang_reason) if self.guard.is_member else starting_state
+            return MemberState(BUSY, reason=hang_reason) if self.guard.is_member else starting_state
         return MemberState(
-            phase=RUNS if server.primary else BUSY,
+            phase=RUNS if server.is_primary else BUSY,
             role=self.role(),
-            why="" if server.primary else NO_QUORUM,
+            reason="" if server.is_primary else NO_QUORUM,
             cluster=server.cluster,
             position=server.position,
-            ended=ended_histories,
-            state=server.state,
+            ended_histories=ended_histories,
+            wsrep_state=server.wsrep_state,
             members=tuple(name for name in server.members if name in self.facts.members),
             arbitrators=tuple(name for name in server.members if name not in self.facts.members),
             writer=server.writer,
             read_only=server.read_only,
             trouble=self.guard.describe_trouble(),
-            applying=self.survey.applying,
+            slow_change=self.survey.slow_change,
             tables=self.survey.tables,
         )
 
@@ -346,8 +346,8 @@ class StatusHandler(BaseHTTPRequestHandler):
 def main(facts: GaleraFacts) -> None:
     """Poll the server and answer requests, until systemd stops this daemon."""
     member = MemberMonitor(facts, Session())
-    server = peers.TlsServer(facts.tls, partial(StatusHandler, member), REQUEST_TIMEOUT_S, mutual=False)
-    server.listen((facts.members[facts.own], facts.status_port))
+    server = peers.TlsServer(facts.tls_folder, partial(StatusHandler, member), REQUEST_TIMEOUT_S, mutual=False)
+    server.listen((facts.members[facts.host], facts.status_port))
     member.guard.start()
     member.survey.start()
     peers.run_in_background(CorruptionDetector().watch)

@@ -23,30 +23,30 @@ FACTS = "/etc/holdfast/galera.json"
 OWNER = "galera"
 
 
-def as_server(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
+def run_as_server_user(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
     """Run a command as the server's user, and return its stdout. Raises HostError."""
     return run(*AS_SERVER, *argv, timeout_s=timeout_s)
 
 
 def query_tool(*argv: str) -> Any:
     """Run a subcommand of galera-tool as the server's user, and parse its JSON output. Raises HostError."""
-    return json.loads(as_server(TOOL, argv[0], FACTS, *argv[1:]))
+    return json.loads(run_as_server_user(TOOL, argv[0], FACTS, *argv[1:]))
 
 
 def upload(facts: GaleraFacts, repository: str, kind: str, name: str, tags: Iterable[str], *command: str) -> None:
     """Run a command as the server's user, and store its stdout in a repository. Raises HostError."""
-    run(facts.store, "keep", repository, OWNER, kind, name, *tags, "--", *AS_SERVER, *command)
+    run(facts.store_program, "keep", repository, OWNER, kind, name, *tags, "--", *AS_SERVER, *command)
 
 
 def download(facts: GaleraFacts, entry: CatalogEntry, *command: str, folder: str | None = None) -> None:
     """Feed a backup or binlog file to a command that runs as the server's user. Raises HostError."""
-    source = (facts.store, "bring", entry.repository, entry.id, entry.name, *_folder_options(folder))
+    source = (facts.store_program, "bring", entry.repository, entry.id, entry.name, *_folder_options(folder))
     commands.pipe(source, (*AS_SERVER, *command), DATA_STALL, cwd="/").stdout_or_raise()
 
 
 def read_catalog(facts: GaleraFacts, folder: str | None = None) -> tuple[tuple[CatalogEntry, ...], dict[str, str]]:
     """Return the entries of all repositories, and the error of each repository that failed. Raises HostError."""
-    listings = json.loads(run(facts.store, "kept", OWNER, *_folder_options(folder)))
+    listings = json.loads(run(facts.store_program, "kept", OWNER, *_folder_options(folder)))
     catalog = tuple(entry_from_stream(listing["place"], stream) for listing in listings for stream in listing["kept"])
     return catalog, {listing["place"]: listing["error"] for listing in listings if listing["error"]}
 

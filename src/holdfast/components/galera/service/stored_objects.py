@@ -41,7 +41,7 @@ class StoredObject:
     database: str
     kind: str
     name: str
-    context: str
+    set_statement: str
     definition: bytes
 
 
@@ -102,7 +102,7 @@ def _create(stored_object: StoredObject) -> SqlError | None:
     )
     with closing(Session()) as session:
         try:
-            for statement in (*preamble, stored_object.context, stored_object.definition):
+            for statement in (*preamble, stored_object.set_statement, stored_object.definition):
                 session.run(statement, DATA_TIMEOUT_S)
         except SqlError as error:
             return error

@@ -28,7 +28,7 @@ CAUGHT_UP_S = 5.0
 # Five unanswered polls in a row. A busy host misses one or two.
 SILENT_S = 12.0
 
-Act = Enum("Act", "NOTHING STAND_ASIDE RETURN KILL")
+Remedy = Enum("Remedy", "NOTHING STAND_ASIDE RETURN KILL")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class StuckSigns:
     disk_fault: str = ""
     silent_s: float = 0.0
     pausing_s: float = 0.0
-    aside_s: float | None = None
+    aside_pausing_s: float | None = None
     caught_up_s: float = 0.0
 
 
@@ -55,21 +55,27 @@ def update_pausing(level_s: float, is_pausing: bool, elapsed_s: float) -> float:
     return min(max(0.0, level_s + (elapsed_s if is_pausing else -LEAK_FACTOR * elapsed_s)), 2 * PAUSING_S)
 
 
-def choose_remedy(signs: StuckSigns) -> tuple[Act, str]:
+def choose_remedy(signs: StuckSigns) -> tuple[Remedy, str]:
     """Return the action that a member takes if the cluster can spare it, and the reason."""
     if signs.disk_fault:
-        return Act.KILL, signs.disk_fault
+        return Remedy.KILL, signs.disk_fault
     if signs.silent_s >= SILENT_S:
-        return Act.KILL, f"has not answered for {signs.silent_s:.0f} s"
+        return Remedy.KILL, f"has not answered for {signs.silent_s:.0f} s"
     is_pausing = signs.pausing_s >= PAUSING_S
-    if signs.aside_s is None:
-        return (Act.STAND_ASIDE, "cannot keep up") if is_pausing else (Act.NOTHING, "")
+    if signs.aside_pausing_s is None:
+        return (Remedy.STAND_ASIDE, "cannot keep up") if is_pausing else (Remedy.NOTHING, "")
     if is_pausing:
-        return (Act.KILL, "keeps holding up all writes") if signs.aside_s >= STILL_PAUSING_S else (Act.NOTHING, "")
-    return (Act.RETURN, "has caught up") if signs.caught_up_s >= CAUGHT_UP_S else (Act.NOTHING, "")
+        return (
+            (Remedy.KILL, "keeps holding up all writes")
+            if signs.aside_pausing_s >= STILL_PAUSING_S
+            else (Remedy.NOTHING, "")
+        )
+    return (Remedy.RETURN, "has caught up") if signs.caught_up_s >= CAUGHT_UP_S else (Remedy.NOTHING, "")
 
 
-def is_spare(own_name: str, component: Collection[str], arbitrator_count: int, others: Iterable[MemberState]) -> bool:
+def is_dispensable(
+    own_name: str, component: Collection[str], arbitrator_count: int, others: Iterable[MemberState]
+) -> bool:
     """Return whether the healthy members keep a quorum of the primary ``component`` without this member."""
     healthy_count = sum(bool(member.role) and not member.trouble and own_name in member.members for member in others)
     return healthy_count > 0 and 2 * (healthy_count + arbitrator_count) > len(component)

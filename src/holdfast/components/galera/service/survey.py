@@ -101,7 +101,7 @@ class Survey:
     """
 
     def __init__(self, parameters: Path) -> None:
-        self.applying, self.tables = "", NO_TABLES
+        self.slow_change, self.tables = "", NO_TABLES
         self._session, self._parameters = Session(), parameters
         self._position = self._schema_change_count = ""
         self._appliers = set[str]()
@@ -118,13 +118,13 @@ class Survey:
                 limit_temporary_files(self._session, read_options(self._parameters))
             except (HostError, OSError):
                 # The server may come back with different data.
-                self.applying = self._schema_change_count = ""
+                self.slow_change = self._schema_change_count = ""
 
     def _poll(self) -> None:
         ((position, schema_change_count),) = self._session.rows(_COUNTERS, TIMEOUT_S)
         is_stalled, self._position = position == self._position, position
         previous_appliers, self._appliers = self._appliers, set(self._session.query(_APPLIERS, TIMEOUT_S))
-        self.applying = describe_long_change(previous_appliers & self._appliers) if is_stalled else ""
+        self.slow_change = describe_long_change(previous_appliers & self._appliers) if is_stalled else ""
         is_due = schema_change_count != self._schema_change_count or self.tables.unreplicated
         if is_due and time.monotonic() - self._scanned_at_s > TABLE_SCAN_INTERVAL_S:
             self._scanned_at_s = time.monotonic()

@@ -11,7 +11,7 @@ from .archive import local_binlogs
 from .catalog import CatalogEntry
 from .decision import NO_CLUSTER
 from .facts import (
-    ABANDONED,
+    ABANDONED_HISTORY_FILE,
     DATA,
     INCOMPLETE_MARKER_FOLDER,
     LAST_VIEW,
@@ -20,7 +20,7 @@ from .facts import (
     MembershipRecord,
     read_facts_as_root,
 )
-from .peers import state_of
+from .peers import fetch_state
 from .run import recover_position
 from .store import read_catalog
 
@@ -35,19 +35,23 @@ def format_time(unix_time: float) -> str:
 
 def assess(facts: GaleraFacts) -> None:
     """Print how recent this member's data is, compared with the backups. Raises HostError if the data is unusable."""
-    state = state_of(facts, facts.own)
-    synced_at = records.read_or(MembershipRecord, facts.seen, MembershipRecord()).last.get(facts.own)
+    state = fetch_state(facts, facts.host)
+    synced_at = records.read_or(MembershipRecord, facts.membership_file, MembershipRecord()).last_seen.get(facts.host)
     if (DATA / INCOMPLETE_MARKER_FOLDER).exists() or not (DATA / "grastate.dat").exists() or not synced_at:
         raise HostError(f"{DATA} is incomplete: its state transfer did not finish")
     if state.cluster in ("", NO_CLUSTER):
-        raise HostError(f"its position is unknown ({state.why or 'no answer'}): start MariaDB there, and try again")
-    if state.cluster in state.ended:
+        raise HostError(
+            f"its position is unknown ({state.reason or 'no answer'}): start MariaDB there, and try again"
+        )
+    if state.cluster in state.ended_histories:
         raise HostError("its data is from before a restore")
-    print(f"{facts.own} has the commits up to {format_time(synced_at - UNNOTICED_S)} UTC; any later ones may be lost")
-    if state.corrupt:
+    print(
+        f"{facts.host} has the commits up to {format_time(synced_at - UNNOTICED_S)} UTC; any later ones may be lost"
+    )
+    if state.damage:
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
-    catalog, errors = read_catalog(facts) if facts.store else ((), {})
-    last_transaction = max((binlog.upto for binlog in local_binlogs()), default=0)
+    catalog, errors = read_catalog(facts) if facts.store_program else ((), {})
+    last_transaction = max((binlog.last_number for binlog in local_binlogs()), default=0)
     print(compare_with_archive(catalog, state.cluster, last_transaction, synced_at))
     for repository, reason in errors.items():
         print(f"not compared with the repository on {repository}: {reason}")
@@ -60,9 +64,13 @@ def compare_with_archive(
     if not catalog:
         return "there is no archived binlog to compare with"
     newer_times = [
-        entry.ended
+        entry.ended_at
         for entry in catalog
-        if (max(entry.after, entry.upto) > last_transaction if entry.history == history else entry.begun > synced_at)
+        if (
+            max(entry.after_number, entry.last_number) > last_transaction
+            if entry.history == history
+            else entry.started_at > synced_at
+        )
     ]
     if not newer_times:
         return "the archive has nothing newer"
@@ -78,7 +86,7 @@ def detach(_facts: GaleraFacts) -> None:
     # The directory of the server's socket was removed when its unit stopped.
     commands.output(("systemd-tmpfiles", "--create", "mariadb.conf"), 60.0)
     commands.become_user(USER)
-    files.replace(ABANDONED, recover_position()[0])
+    files.replace(ABANDONED_HISTORY_FILE, recover_position()[0])
     files.remove(LAST_VIEW)
 
 

@@ -14,7 +14,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import polls, wait_until
 
 from .facts import DrainMarker, GaleraFacts, read_facts
-from .peers import state_of, states
+from .peers import fetch_state, fetch_states
 from .roles import REPLICA, SYNCED, WRITER
 from .session import Session, change_writer, kill_session, list_client_sessions
 from .state import MemberState
@@ -33,20 +33,20 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
 
     Raises HostError.
     """
-    if state_of(facts, facts.own).role != WRITER:
+    if fetch_state(facts, facts.host).role != WRITER:
         return "this member is not the writer: no switchover is needed"
-    new_writer = choose_successor(states(facts, facts.others), target)
+    new_writer = choose_successor(fetch_states(facts, facts.other_members), target)
     try:
         persistent_ids = find_persistent_sessions(session)
-        records.write(facts.leaving, DrainMarker(time.monotonic() + ROUTERS_S + 2 * DRAIN_S))
+        records.write(facts.drain_file, DrainMarker(time.monotonic() + ROUTERS_S + 2 * DRAIN_S))
         time.sleep(ROUTERS_S)
         busy_count = drain(session, persistent_ids)
-        change_writer(session, facts.own, new_writer)
+        change_writer(session, facts.host, new_writer)
     except HostError:
-        files.discard(facts.leaving)
+        files.discard(facts.drain_file)
         raise
     wait_until(
-        f"{new_writer} to become the writer", lambda: state_of(facts, new_writer).role == WRITER, TIMEOUT_S, 0.1
+        f"{new_writer} to become the writer", lambda: fetch_state(facts, new_writer).role == WRITER, TIMEOUT_S, 0.1
     )
     # Give the routers time to end the sessions that are still connected to this member.
     time.sleep(3 * ROUTERS_S if busy_count else ROUTERS_S)
@@ -55,14 +55,16 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
 
 def choose_successor(others: Mapping[str, MemberState], target: str) -> str:
     """Return the next writer: ``target``, or else the most advanced replica. Raises HostError unless it is synced."""
-    synced_replicas = [name for name, member in others.items() if member.role == REPLICA and member.state == SYNCED]
+    synced_replicas = [
+        name for name, member in others.items() if member.role == REPLICA and member.wsrep_state == SYNCED
+    ]
     if target and target not in synced_replicas:
         raise HostError(f"{target} cannot take over: it is not synced with the cluster")
-    if target and others[target].corrupt:
-        raise HostError(f"{target} cannot take over: {others[target].corrupt}")
+    if target and others[target].damage:
+        raise HostError(f"{target} cannot take over: {others[target].damage}")
     if not synced_replicas:
         raise HostError("no other member is synced with the cluster, so none can take over")
-    return target or max(synced_replicas, key=lambda name: (not others[name].corrupt, others[name].position))
+    return target or max(synced_replicas, key=lambda name: (not others[name].damage, others[name].position))
 
 
 def find_persistent_sessions(session: Session) -> set[str]:

@@ -27,11 +27,10 @@ from holdfast.host.errors import HostError
 from . import handles, scrubbing, survivor
 from .admission import require_comparison
 from .glusterd import prepare, reload, restart_crashed_brick, stop_cleanly
-from .healing import REINDEX_DUE, reindex
+from .healing import REINDEX_DUE_FILE, reindex
 from .relay import relay
-from .status import has_free_space, status
+from .status import has_free_space, read_status
 from .volume import (
-    expel,
     has_brick,
     has_folder,
     is_brick_ready,
@@ -40,6 +39,7 @@ from .volume import (
     make_folder,
     make_volume,
     mount,
+    remove_brick,
 )
 
 
@@ -47,7 +47,7 @@ def run_maintenance(unit: str) -> None:
     """Run the maintenance that is due for this server's brick. Raises HostError, OSError."""
     restart_crashed_brick(unit)
     require_comparison()
-    if REINDEX_DUE.exists():
+    if REINDEX_DUE_FILE.exists():
         reindex()
     if has_brick() and (cause := scrubbing.next_cause()):
         scrubbing.request(cause)
@@ -77,7 +77,7 @@ def main(*arguments: str) -> None:
             case ("copy", "--is-made"):
                 sys.exit(not is_brick_ready())
             case ("expel", host):
-                expel(host)
+                remove_brick(host)
             case ("survivor", "assess"):
                 survivor.assess()
             case ("survivor", "detach"):
@@ -85,7 +85,7 @@ def main(*arguments: str) -> None:
             case ("reindex",):
                 reindex()
             case ("reindex", "--due"):
-                files.replace(REINDEX_DUE, "")
+                files.replace(REINDEX_DUE_FILE, "")
             case ("upkeep", unit):
                 run_maintenance(unit)
             case ("scrub",):
@@ -102,7 +102,7 @@ def main(*arguments: str) -> None:
             case ("has", path):
                 sys.exit(not has_folder(path))
             case ("status",):
-                print(json.dumps(status()))
+                print(json.dumps(read_status()))
             case _:
                 sys.exit(__doc__)
     except (HostError, OSError) as error:

@@ -17,18 +17,18 @@ from holdfast.host import files, peers
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import retry_call
 
-from .entries import Entry, last_served_at, locate, read_entry, skip_if_gone, walk
-from .facts import HELD_BACK_FILE, STATE, facts
+from .entries import Entry, last_served_at, locate_entry, read_entry, skip_if_gone, walk
+from .facts import HELD_BACK_FILE, STATE_FOLDER, read_settings
 from .handles import gfid_of
-from .healing import INDEX, MARK_PREFIX, PendingCounters, mark_of
-from .preserving import preserve
+from .healing import HEAL_INDEX, MARK_PREFIX, PendingCounters, mark_of
+from .preserving import copy_to_quarantine
 from .staleness import choose_sources
 from .volume import brick_hosts, has_volume_id, is_serving
-from .witness import Witness, WitnessRequest, ask_witness
+from .witness import WitnessReply, WitnessRequest, ask_witness
 
 # While this file exists, the brick may not start without a comparison. After an update from 1.0.0 it is missing until
 # another server can answer. An operator can remove it to force a start.
-REQUIRED_MARKER = STATE / "comparison-required"
+REQUIRED_MARKER = STATE_FOLDER / "comparison-required"
 CLOCK_TOLERANCE_S = 24 * 3600
 # After TIMEOUT_S the start fails, and systemd restarts the unit. For GRACE_S, servers that boot at the same time wait
 # for the slowest one, so that all bricks are compared.
@@ -44,24 +44,24 @@ class StaleEntry:
     - ``sources``: the bricks whose version replaces the local one, each with the mark that it must set.
     """
 
-    local: Entry
-    others: Mapping[Witness, Entry]
-    sources: Mapping[Witness, PendingCounters]
+    local_entry: Entry
+    peer_entries: Mapping[WitnessReply, Entry]
+    sources: Mapping[WitnessReply, PendingCounters]
 
     def is_superseded(self) -> bool:
         """Return whether an application has changed the entry since this brick's version."""
-        return all(self.others[peer].changed_ns > self.local.changed_ns for peer in self.sources)
+        return all(self.peer_entries[peer].changed_ns > self.local_entry.changed_ns for peer in self.sources)
 
 
-def admit() -> None:
+def admit_brick() -> None:
     """Compare this server's brick with the others before it is served.
 
     Raises HostError if the comparison is required and fails, for example because no other server answers.
     """
-    settings = facts()
-    hosts = (settings.servers.keys() & (brick_hosts() or settings.servers.keys())) - {settings.own}
+    settings = read_settings()
+    hosts = (settings.servers.keys() & (brick_hosts() or settings.servers.keys())) - {settings.local_host}
     if hosts and has_volume_id() and not is_serving():
-        attempt = partial(_compare, Path(settings.copy).resolve(), hosts, time.monotonic() + GRACE_S)
+        attempt = partial(_compare, Path(settings.brick_path).resolve(), hosts, time.monotonic() + GRACE_S)
         try:
             retry_call(
                 attempt, (HostError, *peers.PEER_ERRORS), TIMEOUT_S if REQUIRED_MARKER.exists() else 0, RETRY_S
@@ -82,7 +82,8 @@ def require_comparison() -> None:
     """Make the comparison mandatory for later starts, as soon as another server can answer."""
     if not REQUIRED_MARKER.exists():
         answers, _ = peers.query_peers(
-            facts().servers.keys() - {facts().own}, lambda host: ask_witness(host, WitnessRequest(host))
+            read_settings().servers.keys() - {read_settings().local_host},
+            lambda host: ask_witness(host, WitnessRequest(host)),
         )
         if answers:
             files.replace(REQUIRED_MARKER, "")
@@ -96,12 +97,12 @@ def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None
         raise HostError("; ".join(f"{host} does not answer ({reason})" for host, reason in sorted(errors.items())))
     stale_entries = []
     for gfid in {gfid for entries in listings.values() for gfid in entries}:
-        local_entry = read_entry(brick, locate(brick, gfid))
+        local_entry = read_entry(brick, locate_entry(brick, gfid))
         peer_entries = {peer: entries[gfid] for peer, entries in listings.items() if gfid in entries}
         if sources := choose_sources(local_entry, peer_entries):
             stale_entries.append(StaleEntry(local_entry, peer_entries, sources))
     replaced_paths = _replaced_paths(brick, stale_entries)
-    if not preserve(brick, {facts().own: (brick, replaced_paths)}):
+    if not copy_to_quarantine(brick, {read_settings().local_host: (brick, replaced_paths)}):
         stale_entries = [entry for entry in stale_entries if entry.is_superseded()]
         replaced_paths = _replaced_paths(brick, stale_entries)
     # Prepare the local brick before the peers set their marks. After an interruption, the next comparison would skip
@@ -112,15 +113,15 @@ def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None
         _request_heal(brick, entry)
     files.flush(brick)
     for host, (peer, _) in answers.items():
-        marks = {entry.local.gfid: entry.sources[peer] for entry in stale_entries if peer in entry.sources}
-        if marks and not ask_witness(host, WitnessRequest(facts().own, lacks=marks)).brick:
+        marks = {entry.local_entry.gfid: entry.sources[peer] for entry in stale_entries if peer in entry.sources}
+        if marks and not ask_witness(host, WitnessRequest(read_settings().local_host, missed_changes=marks)).brick:
             raise HostError(f"{host} has lost its brick")
     print(
         f"the brick was compared with {' and '.join(sorted(answers))}: {len(stale_entries)} entries were out of date"
     )
 
 
-def _fetch_changes(brick: Path, host: str) -> tuple[Witness, dict[str, Entry]]:
+def _fetch_changes(brick: Path, host: str) -> tuple[WitnessReply, dict[str, Entry]]:
     """Return a host's reply, and its recently changed entries by gfid.
 
     Files that are identical on this brick, and entries that this brick does not have, are left out.
@@ -129,20 +130,22 @@ def _fetch_changes(brick: Path, host: str) -> tuple[Witness, dict[str, Entry]]:
 
     def collect(entry: Entry) -> None:
         with skip_if_gone():
-            local_entry = read_entry(brick, locate(brick, entry.gfid))
+            local_entry = read_entry(brick, locate_entry(brick, entry.gfid))
             if entry != local_entry or entry.children is not None:
                 entries[entry.gfid] = entry
 
-    return ask_witness(host, WitnessRequest(facts().own, last_served_at(brick) - CLOCK_TOLERANCE_S), collect), entries
+    return ask_witness(
+        host, WitnessRequest(read_settings().local_host, last_served_at(brick) - CLOCK_TOLERANCE_S), collect
+    ), entries
 
 
 def _replaced_paths(brick: Path, stale_entries: Collection[StaleEntry]) -> list[Path]:
     """Return the files that self-heal will overwrite, and the files and directories that it will delete."""
     surviving_gfids = {
-        gfid for entry in stale_entries for peer in entry.sources for gfid in _child_gfids(entry.others[peer])
+        gfid for entry in stale_entries for peer in entry.sources for gfid in _child_gfids(entry.peer_entries[peer])
     }
-    replaced_gfids = {gfid for entry in stale_entries for gfid in _child_gfids(entry.local)} - surviving_gfids
-    replaced_gfids |= {entry.local.gfid for entry in stale_entries if entry.local.size_bytes}
+    replaced_gfids = {gfid for entry in stale_entries for gfid in _child_gfids(entry.local_entry)} - surviving_gfids
+    replaced_gfids |= {entry.local_entry.gfid for entry in stale_entries if entry.local_entry.size_bytes}
     if not replaced_gfids:
         return []
     paths = []
@@ -161,7 +164,7 @@ def _unlist_deleted(brick: Path, folder: Path) -> None:
     """Remove a deleted directory's contents from the index: self-heal deletes them only once the index is empty."""
     for path, _ in walk(folder):
         with skip_if_gone():
-            (brick / INDEX / gfid_of(path)).unlink()
+            (brick / HEAL_INDEX / gfid_of(path)).unlink()
 
 
 def _request_heal(brick: Path, entry: StaleEntry) -> None:
@@ -170,18 +173,18 @@ def _request_heal(brick: Path, entry: StaleEntry) -> None:
     The entry is not added to the indexes of the source bricks, because a running brick process never removes an index
     entry that it did not create itself.
     """
-    gfid = entry.local.gfid
-    path = locate(brick, gfid)
+    gfid = entry.local_entry.gfid
+    path = locate_entry(brick, gfid)
     for name in os.listxattr(path, follow_symlinks=False):
         if name.startswith(MARK_PREFIX):
             os.setxattr(path, name, PendingCounters().pack(), follow_symlinks=False)
     # Self-heal may copy a directory from a brick that has not marked it. It compares all names in the directory only
     # if the source or this brick has a nonzero data counter (`afr_need_full_heal`), so set one here.
-    for local_brick in {peer.asker for peer, counters in entry.sources.items() if counters.entries}:
+    for local_brick in {peer.requester_brick for peer, counters in entry.sources.items() if counters.entries}:
         os.setxattr(path, mark_of(local_brick), PendingCounters(data=1).pack(), follow_symlinks=False)
     # Index entries must be hard links to a base file: only then do clients stop trusting the sizes and modes in a
     # directory listing. There is one base file for each gfid prefix, to stay below the file system's limit of links.
-    base = brick / INDEX / f"xattrop-{gfid[:2]}"
+    base = brick / HEAL_INDEX / f"xattrop-{gfid[:2]}"
     base.touch(mode=0)
     with suppress(FileExistsError):
-        os.link(base, brick / INDEX / gfid)
+        os.link(base, brick / HEAL_INDEX / gfid)

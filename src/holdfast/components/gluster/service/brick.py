@@ -14,11 +14,11 @@ from pathlib import Path
 
 from holdfast.host.errors import HostError
 
-from .admission import admit
+from .admission import admit_brick
 from .currency import require_current
-from .loading import load
+from .loading import load_tree
 from .rebuilding import rebuild
-from .receiving import discard_unfinished
+from .receiving import discard_unfinished_load
 from .witness import serve
 
 
@@ -27,12 +27,12 @@ def main(*arguments: str) -> None:
     try:
         match arguments:
             case ("admit",):
-                discard_unfinished()
-                admit()
+                discard_unfinished_load()
+                admit_brick()
             case ("witness",):
                 serve()
             case ("load", source, target):
-                load(Path(source), Path(target))
+                load_tree(Path(source), Path(target))
             case ("current",):
                 require_current()
             case ("rebuild", unit):

@@ -23,11 +23,11 @@ from holdfast.host.waiting import FOREVER, polls
 from . import handles
 from .facts import INTERNAL_PREFIX
 from .healing import PendingCounters, is_marked, mark_of
-from .preserving import preserve
+from .preserving import copy_to_quarantine
 
 # Reading this attribute makes the engine heal a file at once, even in split-brain.
 HEAL_SPLIT_BRAIN = "glusterfs.heal-sbrain"
-LACKS_CONTENTS = PendingCounters(data=1).pack()
+MISSING_CONTENTS_MARK = PendingCounters(data=1).pack()
 # The pause between two comparisons of a file. It is longer than the kernel caches the file's attributes.
 PAUSE_S = 1.5
 # Small files cost round trips, not work, so several threads read them, in batches.
@@ -77,7 +77,7 @@ class Mounts:
     bricks: Mapping[str, Path]
     volume: Path
     local_brick: str
-    folder: Path
+    local_brick_path: Path
 
 
 def scrub(mounts: Mounts, paths: Iterable[Path] | None = None) -> tuple[list[str], list[str]]:
@@ -142,14 +142,14 @@ def repair(mounts: Mounts, to_repair: Mapping[Path, Versions], preserved: dict[P
             handles.remove(own_brick, own_brick / path)
         elif is_marked_by_engine(mounts, path, versions):
             heal(mounts, path)
-        elif losing_bricks := find_outvoted(versions):
+        elif losing_bricks := find_outvoted_bricks(versions):
             losers[path] = losing_bricks
     copies = dict[str, tuple[Path, list[Path]]]()
     for path, losing_bricks in losers.items():
         for brick in losing_bricks:
             if _has_contents(to_repair[path][brick]) and preserved.get(path) != to_repair[path]:
                 copies.setdefault(brick, (mounts.bricks[brick], []))[1].append(path)
-    if preserve(mounts.folder, copies):
+    if copy_to_quarantine(mounts.local_brick_path, copies):
         preserved.update({path: to_repair[path] for path in losers})
     # Compare again, because an application may have written while the files were copied to the quarantine. Removals
     # are done first: a directory whose rename was interrupted cannot have its old and its new name at once.
@@ -158,7 +158,7 @@ def repair(mounts: Mounts, to_repair: Mapping[Path, Versions], preserved: dict[P
         versions = to_repair[path]
         is_safe = preserved.get(path) == versions or not any(_has_contents(versions[brick]) for brick in losers[path])
         if is_safe and current_differences.get(path) == versions and not is_marked_by_engine(mounts, path, versions):
-            overrule(mounts, path, versions, losers[path])
+            overwrite_losers(mounts, path, versions, losers[path])
 
 
 def _has_contents(version: Version) -> bool:
@@ -178,7 +178,7 @@ def is_marked_by_engine(mounts: Mounts, path: Path, versions: Versions) -> bool:
         raise
 
 
-def find_outvoted(versions: Versions) -> list[str]:
+def find_outvoted_bricks(versions: Versions) -> list[str]:
     """Return the bricks whose version differs from that of a majority; none if there is no majority.
 
     Empty files never outvote contents: disks that lose their caches in the same power cut agree on an empty file.
@@ -192,7 +192,7 @@ def find_outvoted(versions: Versions) -> list[str]:
     return [brick for brick, version in versions.items() if version != majority_version]
 
 
-def overrule(mounts: Mounts, path: Path, versions: Versions, losing_bricks: Collection[str]) -> None:
+def overwrite_losers(mounts: Mounts, path: Path, versions: Versions, losing_bricks: Collection[str]) -> None:
     """Give the losing bricks the version of the others. The next comparison shows whether that has worked."""
     winning_bricks = [brick for brick in versions if brick not in losing_bricks]
     winner = versions[winning_bricks[0]]
@@ -209,7 +209,9 @@ def overrule(mounts: Mounts, path: Path, versions: Versions, losing_bricks: Coll
                 (root / path).chmod(stat.S_IMODE(mode))
             elif winner.kind == "file" and versions[brick] != MISSING:
                 for source in winning_bricks:
-                    os.setxattr(mounts.bricks[source] / path, mark_of(brick), LACKS_CONTENTS, follow_symlinks=False)
+                    os.setxattr(
+                        mounts.bricks[source] / path, mark_of(brick), MISSING_CONTENTS_MARK, follow_symlinks=False
+                    )
         heal(mounts, path)
 
 
@@ -253,7 +255,7 @@ def _compare(mounts: Mounts, paths: Iterable[Path], descend: bool, throttle: boo
                     yield path, versions
 
 
-def list_children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> Iterator[Path]:
+def list_children(mounts: Mounts, folder: Path, only_missing: bool = False) -> Iterator[Path]:
     """Yield the paths that any brick has in a directory, except the engine's internal ones.
 
     With ``only_missing``, yield only the paths that at least one brick lacks.
@@ -262,7 +264,7 @@ def list_children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> It
     for name in sorted(brick_counts):
         is_internal = not folder.parts and name.startswith(INTERNAL_PREFIX)
         is_everywhere = brick_counts[name] == len(mounts.bricks)
-        if not is_internal and not (only_uneven and is_everywhere):
+        if not is_internal and not (only_missing and is_everywhere):
             yield folder / name
 
 

@@ -7,25 +7,25 @@ from holdfast.host import peers
 from holdfast.host.errors import HostError
 
 from . import scrubbing
-from .facts import facts
+from .facts import read_settings
 from .healing import pending_heals
 from .volume import brick_hosts, is_serving
-from .witness import Witness, WitnessRequest, ask_witness
+from .witness import WitnessReply, WitnessRequest, ask_witness
 
 
 def require_current() -> None:
     """Raise HostError unless this server's brick has every change that was acknowledged so far. May raise OSError."""
-    own_host, hosts = facts().own, brick_hosts()
+    own_host, hosts = read_settings().local_host, brick_hosts()
     if own_host not in hosts or not is_serving():
         raise HostError("this server's brick is not in service")
-    if pending_heals(Path(facts().copy)) or scrubbing.due_cause() == scrubbing.UNCLEAN:
+    if pending_heals(Path(read_settings().brick_path)) or scrubbing.due_cause() == scrubbing.UNCLEAN_STOP:
         raise HostError("this server's brick waits for a heal or a scrub")
     replies, _ = peers.query_peers(hosts - {own_host}, lambda host: ask_witness(host, WitnessRequest(own_host)))
     if hosts != {own_host} and not is_confirmed(replies.values()):
         raise HostError("the other servers do not confirm that this server's brick is current")
 
 
-def is_confirmed(replies: Collection[Witness]) -> bool:
+def is_confirmed(replies: Collection[WitnessReply]) -> bool:
     """Return whether the replies of the other servers confirm that this server's brick is complete.
 
     A change that this brick missed is marked as a pending heal on both other bricks. So it is enough that one of them

@@ -14,15 +14,15 @@ from pathlib import Path
 
 from .facts import INTERNAL_PREFIX
 from .handles import gfid_of, handle_of
-from .healing import DIRTY, MARK_PREFIX, PendingCounters
+from .healing import DIRTY_XATTR, MARK_PREFIX, PendingCounters
 
 ROOT_GFID = str(uuid.UUID(int=1))
 # The attribute in which the engine stores an entry's times (`posix_mdata_disk_t`). The first is the time of the last
 # change; the client sends the same value to all bricks.
 TIMES_XATTR, CHANGE_TIME = "trusted.glusterfs.mdata", struct.Struct(">9xQQ")
-PENDING_NAMES = f"{INTERNAL_PREFIX}/indices/entry-changes"
+PENDING_NAMES_INDEX = f"{INTERNAL_PREFIX}/indices/entry-changes"
 # The brick process rewrites this file twice a minute.
-HEALTH_CHECK = f"{INTERNAL_PREFIX}/health_check"
+HEALTH_CHECK_FILE = f"{INTERNAL_PREFIX}/health_check"
 # No path that fits into PATH_MAX has more levels than this.
 MAX_DEPTH = 2048
 
@@ -69,7 +69,7 @@ def read_entry(brick: Path, path: Path) -> Entry:
     marks = {
         name.removeprefix(MARK_PREFIX): PendingCounters.unpack(counters)
         for name, counters in attributes.items()
-        if name.startswith(MARK_PREFIX) and name != DIRTY and any(counters)
+        if name.startswith(MARK_PREFIX) and name != DIRTY_XATTR and any(counters)
     }
     return Entry(
         gfid=gfid,
@@ -79,7 +79,7 @@ def read_entry(brick: Path, path: Path) -> Entry:
         children=_read_children(brick, path) if stat.S_ISDIR(status.st_mode) else None,
         marks=marks,
         pending_names=frozenset(
-            link.name for link in (_list_folder(brick, brick / PENDING_NAMES / gfid) if marks else ())
+            link.name for link in (_list_folder(brick, brick / PENDING_NAMES_INDEX / gfid) if marks else ())
         ),
     )
 
@@ -99,12 +99,12 @@ def walk(brick: Path) -> Iterator[tuple[str, float]]:
 def last_served_at(brick: Path) -> float:
     """Return when a brick was last in service (Unix time); 0 if that is unknown."""
     with suppress(FileNotFoundError):
-        if (served_at := (brick / HEALTH_CHECK).stat().st_mtime) <= time.time():
+        if (served_at := (brick / HEALTH_CHECK_FILE).stat().st_mtime) <= time.time():
             return served_at
     return 0.0
 
 
-def locate(brick: Path, gfid: str) -> Path:
+def locate_entry(brick: Path, gfid: str) -> Path:
     """Return the path of the entry with a gfid. Raises OSError, such as FileNotFoundError.
 
     For a directory this is its real path. For any other entry it is its handle (see `handles.py`).

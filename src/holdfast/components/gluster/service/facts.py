@@ -6,9 +6,10 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import polls
+from holdfast.model.stored_keys import stored_keys
 
-FACTS = Path("/etc/glusterfs/holdfast.json")
-STATE = Path("/var/lib/glusterd")
+SETTINGS_FILE = Path("/etc/glusterfs/holdfast.json")
+STATE_FOLDER = Path("/var/lib/glusterd")
 # Contains the reason why the brick may not start yet.
 HELD_BACK_FILE = Path("/run/gluster/held-back")
 # At the top of a brick, names with this prefix belong to the engine.
@@ -20,6 +21,7 @@ TRANSIENT_ERRORS = ("Another transaction", "Locking failed", "not connected")
 PEERS_TIMEOUT_S, POLL_S = 90.0, 0.5
 
 
+@stored_keys(local_host="own", brick_path="copy", mount_point="mounted")
 @dataclass(frozen=True)
 class VolumeSettings:
     """The settings of the volume on this server.
@@ -33,19 +35,19 @@ class VolumeSettings:
     """
 
     volume: str
-    own: str
+    local_host: str
     servers: dict[str, str]
-    copy: str
-    mounted: str
+    brick_path: str
+    mount_point: str
     options: dict[str, str]
 
 
-def facts() -> VolumeSettings:
+def read_settings() -> VolumeSettings:
     """Read the configuration that the Design has installed."""
-    return records.parse(VolumeSettings, FACTS.read_text())
+    return records.parse(VolumeSettings, SETTINGS_FILE.read_text())
 
 
-def gluster(*arguments: str, timeout_s: float = 60.0) -> str:
+def run_gluster(*arguments: str, timeout_s: float = 60.0) -> str:
     """Run gluster and return its stdout, retrying on `TRANSIENT_ERRORS` errors. Raises HostError with its message."""
     for _ in polls(timeout_s, interval_s=2):
         result = commands.run(("gluster", "--mode=script", *arguments), timeout_s)
@@ -56,15 +58,15 @@ def gluster(*arguments: str, timeout_s: float = 60.0) -> str:
     raise HostError(f"gluster {' '.join(arguments[:3])}: {(result.stderr or result.stdout).strip()}")
 
 
-def volume_info() -> dict[str, str]:
+def read_volume_info() -> dict[str, str]:
     """Return the engine's info file for the volume; empty if this server does not have the volume."""
-    return read_engine_file(STATE / "vols" / facts().volume / "info")
+    return read_engine_file(STATE_FOLDER / "vols" / read_settings().volume / "info")
 
 
 def brick_files() -> list[Path]:
     """Return the engine's state file for each current brick. Its name begins with the host and a colon."""
-    folder = STATE / "vols" / facts().volume / "bricks"
-    return [folder / text for name, text in volume_info().items() if name.startswith("brick-")]
+    folder = STATE_FOLDER / "vols" / read_settings().volume / "bricks"
+    return [folder / text for name, text in read_volume_info().items() if name.startswith("brick-")]
 
 
 def brick_names() -> dict[str, str]:

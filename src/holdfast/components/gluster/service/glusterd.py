@@ -13,7 +13,7 @@ from holdfast.host.waiting import holds_within, wait_until
 
 from . import scrubbing
 from .durability import make_synchronous
-from .facts import POLL_S, STATE, brick_files, facts
+from .facts import POLL_S, STATE_FOLDER, brick_files, read_settings
 from .identity import write_identity
 from .volume import has_brick, is_serving, is_started
 
@@ -21,7 +21,7 @@ EXIT_TIMEOUT_S, COMMAND_TIMEOUT_S = 30.0, 300.0
 # glusterd starts the brick process within this time after its own start.
 BRICK_START_S = 10.0
 # Exists from a clean stop until the next start.
-CLEAN_STOP_MARKER = STATE / "stopped"
+CLEAN_STOP_MARKER = STATE_FOLDER / "stopped"
 # The daemon exits if it cannot create the hook folders of these operations, and its unit may not write there.
 HOOK_OPERATIONS = ("add-brick", "create", "delete", "gsync-create", "remove-brick", "reset", "set", "start", "stop")
 
@@ -37,19 +37,19 @@ def prepare() -> None:
         # port, so a new one could not start.
         stop()
     # The daemon flushes only some of its state files.
-    make_synchronous(STATE)
+    make_synchronous(STATE_FOLDER)
     for operation, phase in product(HOOK_OPERATIONS, ("pre", "post")):
-        (STATE / "hooks/1" / operation / phase).mkdir(parents=True, exist_ok=True)
+        (STATE_FOLDER / "hooks/1" / operation / phase).mkdir(parents=True, exist_ok=True)
     write_identity()
-    settings = facts()
+    settings = read_settings()
     if is_started() and not CLEAN_STOP_MARKER.exists():
-        scrubbing.request(scrubbing.UNCLEAN)
+        scrubbing.request(scrubbing.UNCLEAN_STOP)
     files.remove(CLEAN_STOP_MARKER)
     if len(settings.servers) > 1 and not all(state_file.exists() for state_file in brick_files()):
         # Stop the brick process too: after receiving the volume again, the daemon would not find its port.
         stop()
-        torn_folder = STATE / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
-        files.move(STATE / "vols" / settings.volume, torn_folder)
+        torn_folder = STATE_FOLDER / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
+        files.move(STATE_FOLDER / "vols" / settings.volume, torn_folder)
         print(f"a crash damaged the volume's configuration: it is in {torn_folder}, and is fetched from the peers")
 
 

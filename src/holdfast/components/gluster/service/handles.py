@@ -16,7 +16,7 @@ from holdfast.host import files
 
 from .facts import INTERNAL_PREFIX
 
-GFID = "trusted.gfid"
+GFID_XATTR = "trusted.gfid"
 # `gluster-is-due` creates this file when a handle may be missing. It is in /run because the disk may be full.
 DUE_MARKER = Path("/run/holdfast-files-upkeep.handles-due")
 # An entry also lacks its handle while the engine creates, moves or deletes it, but never for this long.
@@ -78,7 +78,7 @@ def is_unfinished(entry: Path) -> bool:
 
 def gfid_of(entry: Path | str) -> str:
     """Return the gfid of an entry. Raises OSError."""
-    return str(uuid.UUID(bytes=os.getxattr(entry, GFID, follow_symlinks=False)))
+    return str(uuid.UUID(bytes=os.getxattr(entry, GFID_XATTR, follow_symlinks=False)))
 
 
 def handle_of(brick: Path, gfid: str) -> Path:
@@ -87,7 +87,7 @@ def handle_of(brick: Path, gfid: str) -> Path:
 
 
 def _has_gfid(entry: Path) -> bool:
-    return GFID in os.listxattr(entry, follow_symlinks=False)
+    return GFID_XATTR in os.listxattr(entry, follow_symlinks=False)
 
 
 def _walk_entries(brick: Path) -> Iterator[Path]:

@@ -11,15 +11,23 @@ from typing import NamedTuple
 
 from holdfast.host import files
 
-from .facts import STATE, brick_files, facts, gluster, is_replicated, read_engine_file, volume_info
+from .facts import (
+    STATE_FOLDER,
+    brick_files,
+    is_replicated,
+    read_engine_file,
+    read_settings,
+    read_volume_info,
+    run_gluster,
+)
 
 SELF_HEAL_OPTION = "cluster.self-heal-daemon"
-INDEX = ".glusterfs/indices/xattrop"
+HEAL_INDEX = ".glusterfs/indices/xattrop"
 # Matches the handles of a brick: every file has a second name, which is its gfid.
 HANDLE_GLOB = ".glusterfs/[0-9a-f][0-9a-f]/[0-9a-f][0-9a-f]/*"
 # Exists from just before a brick is added until `reindex` has ended. Meanwhile the index may be incomplete.
-REINDEX_DUE = STATE / "reindex-due"
-MARK_PREFIX, DIRTY = "trusted.afr.", "trusted.afr.dirty"
+REINDEX_DUE_FILE = STATE_FOLDER / "reindex-due"
+MARK_PREFIX, DIRTY_XATTR = "trusted.afr.", "trusted.afr.dirty"
 
 
 class PendingCounters(NamedTuple):
@@ -54,32 +62,32 @@ def pause() -> None:
     yet. The new brick would then stay empty (glusterfs#1240).
     """
     if is_replicated():
-        gluster("volume", "heal", facts().volume, "disable")
+        run_gluster("volume", "heal", read_settings().volume, "disable")
 
 
 def resume() -> None:
     """Start the self-heal daemons. Raises HostError."""
-    gluster("volume", "heal", facts().volume, "enable")
+    run_gluster("volume", "heal", read_settings().volume, "enable")
 
 
 def is_paused() -> bool:
     """Return whether the self-heal daemons are stopped."""
-    return is_replicated() and volume_info().get(SELF_HEAL_OPTION) == "disable"
+    return is_replicated() and read_volume_info().get(SELF_HEAL_OPTION) == "disable"
 
 
 def pending_heals(brick: Path) -> int:
     """Return how many entries of a brick wait to be healed; at least one while its index may be incomplete."""
     # Check the marker before counting, because `reindex` may end in between. Names that begin with "xattrop" are the
     # engine's base files, not pending heals.
-    minimum = int(REINDEX_DUE.exists())
-    return max(minimum, sum(not entry.name.startswith("xattrop") for entry in brick.glob(f"{INDEX}/*")))
+    minimum = int(REINDEX_DUE_FILE.exists())
+    return max(minimum, sum(not entry.name.startswith("xattrop") for entry in brick.glob(f"{HEAL_INDEX}/*")))
 
 
 def reindex() -> None:
     """Bring the index of this server's brick up to date, after the volume has got a new brick."""
-    index_marked_files(Path(facts().copy), current_marks())
-    files.flush(Path(facts().copy))
-    files.remove(REINDEX_DUE)
+    index_marked_files(Path(read_settings().brick_path), current_marks())
+    files.flush(Path(read_settings().brick_path))
+    files.remove(REINDEX_DUE_FILE)
 
 
 def index_marked_files(brick: Path, marks: Collection[str]) -> None:
@@ -93,7 +101,7 @@ def index_marked_files(brick: Path, marks: Collection[str]) -> None:
     would stay in the index.
     """
     for file in brick.glob(HANDLE_GLOB):
-        entry = brick / INDEX / file.name
+        entry = brick / HEAL_INDEX / file.name
         if not entry.exists() and is_marked(file, marks):
             entry.touch(mode=0)
             # The self-heal daemon of another server may have healed the file just now.

@@ -6,7 +6,7 @@ A machine that replaces a dead one gets the same UUID, and receives the volume f
 from holdfast.host import files
 from holdfast.host.errors import HostError
 
-from .facts import STATE, facts
+from .facts import STATE_FOLDER, read_settings
 
 # The operating version of release 11, the first that we use.
 OPERATING_VERSION = 110000
@@ -14,18 +14,20 @@ OPERATING_VERSION = 110000
 
 def write_identity() -> None:
     """Write the engine's files for this server's UUID and its peers, unless they are current. Raises HostError."""
-    settings = facts()
-    info_file, own_uuid = STATE / "glusterd.info", settings.servers[settings.own]
+    settings = read_settings()
+    info_file, own_uuid = STATE_FOLDER / "glusterd.info", settings.servers[settings.local_host]
     if not info_file.exists() or f"UUID={own_uuid}\n" not in info_file.read_text():
         # Installing the package starts the daemon once, and it picks a random UUID.
-        if any((STATE / "vols").glob("*/info")):
-            raise HostError(f"{STATE} belongs to another cluster: it has volumes, and its UUID is not {own_uuid}")
+        if any((STATE_FOLDER / "vols").glob("*/info")):
+            raise HostError(
+                f"{STATE_FOLDER} belongs to another cluster: it has volumes, and its UUID is not {own_uuid}"
+            )
         files.replace(info_file, f"UUID={own_uuid}\noperating-version={OPERATING_VERSION}\n")
     for host, peer_uuid in settings.servers.items():
-        peer_file = STATE / "peers" / peer_uuid
-        if host != settings.own and (not peer_file.exists() or not peer_file.stat().st_size):
+        peer_file = STATE_FOLDER / "peers" / peer_uuid
+        if host != settings.local_host and (not peer_file.exists() or not peer_file.stat().st_size):
             # State 3: the peer is in the cluster.
             files.replace(peer_file, f"uuid={peer_uuid}\nstate=3\nhostname1={host}\n")
-    for peer_file in (STATE / "peers").glob("*"):
+    for peer_file in (STATE_FOLDER / "peers").glob("*"):
         if peer_file.name not in settings.servers.values():
             files.remove(peer_file)

@@ -17,43 +17,52 @@ from pathlib import Path
 from holdfast.host import files, peers, records
 from holdfast.host.errors import HostError
 
-from .facts import facts
-from .receiving import CHUNK_BYTES, END, LANDING, STALL_TIMEOUT_S, TREE, LoadAnnouncement, LoadReply, TreeItem
-from .witness import CONNECT_TIMEOUT_S, PORT, TLS, WitnessRequest
+from .facts import read_settings
+from .receiving import (
+    CHUNK_BYTES,
+    END_LINE,
+    LANDING_FOLDER,
+    STALL_TIMEOUT_S,
+    TREE_NAME,
+    LoadAnnouncement,
+    LoadReply,
+    TreeItem,
+)
+from .witness import CONNECT_TIMEOUT_S, PORT, TLS_FOLDER, WitnessRequest
 
 # The space that an entry needs besides its contents: an inode, the rest of its last block, and its handle's folder.
 OVERHEAD_BYTES = 8192
 NOGROUP = 65534
 REPORT_INTERVAL_S = 1.0
-Links = Mapping[str, ssl.SSLSocket]
+Connections = Mapping[str, ssl.SSLSocket]
 
 
-def load(source: Path, target: Path) -> None:
+def load_tree(source: Path, target: Path) -> None:
     """Copy a directory to a new name at the top of an application's shared folder, owned by that folder's owner.
 
     Only root may be able to change ``source``. Prints the bytes sent so far about once a second. Raises HostError or
     OSError, for example if a brick is out of service; the target does not exist then.
     """
-    settings = facts()
-    if target.parent.parent != Path(settings.mounted):
+    settings = read_settings()
+    if target.parent.parent != Path(settings.mount_point):
         raise HostError(f"{target} is not at the top of a shared folder")
     uid, hosts = target.parent.stat().st_uid, tuple(settings.servers)
     announcement = LoadAnnouncement(hosts, measure_tree(source), uid, _primary_group(uid), time.time_ns())
-    landing_folder = Path(settings.mounted, LANDING)
+    landing_folder = Path(settings.mount_point, LANDING_FOLDER)
     with _connect(hosts) as connections:
         for connection in connections.values():
-            peers.send(connection, WitnessRequest(settings.own, load=announcement))
+            peers.send(connection, WitnessRequest(settings.local_host, bulk_load=announcement))
         _await_replies(connections)
         # The bricks' locks exclude other loads from here on.
         files.discard(landing_folder)
         landing_folder.mkdir(0o700)
         try:
-            for chunk in pack(source):
+            for chunk in pack_tree(source):
                 _send(connections, chunk)
             _await_replies(connections)
-            _send(connections, END)
+            _send(connections, END_LINE)
             _await_replies(connections)
-            files.move(landing_folder / TREE, target)
+            files.move(landing_folder / TREE_NAME, target)
         finally:
             with suppress(OSError):
                 files.discard(landing_folder)
@@ -72,12 +81,12 @@ def measure_tree(source: Path) -> int:
     return disk_bytes
 
 
-def pack(source: Path) -> Iterator[bytes]:
+def pack_tree(source: Path) -> Iterator[bytes]:
     """Yield the items of a tree and their contents in large chunks, and print the progress. Raises OSError."""
     buffer, done_bytes, reported_at = bytearray(), 0, time.monotonic()
     for depth, path, status in _walk(source):
         size_bytes = 0 if stat.S_ISDIR(status.st_mode) else status.st_size
-        name = path.name if depth else TREE
+        name = path.name if depth else TREE_NAME
         item = TreeItem(depth, name, str(uuid.uuid4()), status.st_mode, status.st_mtime_ns, size_bytes)
         buffer += records.to_json(item).encode() + b"\n"
         for chunk in _read_contents(path, status):
@@ -89,7 +98,7 @@ def pack(source: Path) -> Iterator[bytes]:
             if time.monotonic() - reported_at > REPORT_INTERVAL_S:
                 print(done_bytes, flush=True)
                 reported_at = time.monotonic()
-    yield bytes(buffer + END)
+    yield bytes(buffer + END_LINE)
 
 
 def _walk(source: Path) -> Iterator[tuple[int, Path, os.stat_result]]:
@@ -127,23 +136,25 @@ def _primary_group(uid: int) -> int:
 
 
 @contextmanager
-def _connect(hosts: tuple[str, ...]) -> Iterator[Links]:
+def _connect(hosts: tuple[str, ...]) -> Iterator[Connections]:
     with ExitStack() as stack:
         connections = {}
         for host in hosts:
             with _errors_for_host(host):
-                connection = peers.dial((host, PORT), host, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S)
+                connection = peers.open_tls_socket(
+                    (host, PORT), host, peers.client_tls_context(TLS_FOLDER), CONNECT_TIMEOUT_S
+                )
                 connections[host] = stack.enter_context(connection)
         yield connections
 
 
-def _send(connections: Links, chunk: bytes) -> None:
+def _send(connections: Connections, chunk: bytes) -> None:
     for host, connection in connections.items():
         with _errors_for_host(host):
             connection.sendall(chunk)
 
 
-def _await_replies(connections: Links) -> None:
+def _await_replies(connections: Connections) -> None:
     for host, connection in connections.items():
         with _errors_for_host(host):
             reply = next(peers.receive(LoadReply, connection, STALL_TIMEOUT_S))

@@ -11,7 +11,7 @@ from holdfast.host.errors import HostError
 COPY_ARGV = ("cp", "--recursive", "--no-dereference", "--preserve", "--parents", "--force")
 
 
-def preserve(brick: Path, paths_by_brick: Mapping[str, tuple[Path, Collection[Path]]]) -> bool:
+def copy_to_quarantine(brick: Path, paths_by_brick: Mapping[str, tuple[Path, Collection[Path]]]) -> bool:
     """Copy files into one new entry of a brick's quarantine. If they do not all fit, copy none and return False.
 
     ``paths_by_brick`` maps the name of each brick to its mount point and the relative paths to copy from it.
@@ -24,7 +24,7 @@ def preserve(brick: Path, paths_by_brick: Mapping[str, tuple[Path, Collection[Pa
         size_bytes = sum(map(quarantine.disk_usage_bytes, originals))
         if size_bytes > quarantine.limit_bytes(brick) or disks.find_copy_obstacle(brick, size_bytes):
             raise quarantine.NoSpaceError(f"it has no space for {size_bytes:,} bytes")
-        with files.scratch(folder) as draft:
+        with files.temporary_folder(folder) as draft:
             for name, (root, paths) in paths_by_brick.items():
                 (draft / name).mkdir()
                 argv = (
@@ -35,7 +35,7 @@ def preserve(brick: Path, paths_by_brick: Mapping[str, tuple[Path, Collection[Pa
                     f"--target-directory={draft / name}",
                     "--",
                 )
-                commands.output(argv, DATA_STALL, feed=b"\0".join(map(os.fsencode, paths)), cwd=root)
+                commands.output(argv, DATA_STALL, stdin_data=b"\0".join(map(os.fsencode, paths)), cwd=root)
             files.move(draft, entry := quarantine.add_entry(folder))
         quarantine.trim(folder)
     except (HostError, OSError) as error:

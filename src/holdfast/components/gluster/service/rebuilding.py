@@ -8,12 +8,12 @@ from holdfast.host import commands, files, peers, quarantine
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 
-from .entries import locate, read_entry, skip_if_gone
-from .facts import facts
+from .entries import locate_entry, read_entry, skip_if_gone
+from .facts import read_settings
 from .glusterd import COMMAND_TIMEOUT_S
-from .healing import INDEX
+from .healing import HEAL_INDEX
 from .volume import VOLUME_ID, has_volume_id, make_brick
-from .witness import Witness, WitnessRequest, ask_witness
+from .witness import WitnessReply, WitnessRequest, ask_witness
 
 HEAL_POLL_S = 5.0
 
@@ -23,7 +23,7 @@ def rebuild(unit: str) -> None:
 
     ``unit``: the systemd unit of glusterd.
     """
-    brick = Path(facts().copy)
+    brick = Path(read_settings().brick_path)
     donors = {donor.brick for donor in _ask_donors()}
     if not donors or _is_only_source(brick, donors):
         raise HostError(f"{brick} has files that no other server has: it is not rebuilt")
@@ -44,9 +44,9 @@ def rebuild(unit: str) -> None:
             print(f"{count} entries wait to be copied", flush=True)
 
 
-def _ask_donors() -> list[Witness]:
+def _ask_donors() -> list[WitnessReply]:
     """Return the replies of the other servers, which supply the files. Raises HostError unless all are serving."""
-    hosts = facts().servers.keys() - {facts().own}
+    hosts = read_settings().servers.keys() - {read_settings().local_host}
     replies, _ = peers.query_peers(hosts, lambda host: ask_witness(host, WitnessRequest(host)))
     if absent_hosts := [host for host in sorted(hosts) if host not in replies or not replies[host].is_serving]:
         raise HostError(f"a rebuild needs all other bricks, but the one on {absent_hosts[0]} is not in service")
@@ -55,9 +55,9 @@ def _ask_donors() -> list[Witness]:
 
 def _is_only_source(brick: Path, donors: set[str]) -> bool:
     """Return whether the brick has a change that all donor bricks have missed."""
-    for link in (brick / INDEX).glob("[0-9a-f]*"):
+    for link in (brick / HEAL_INDEX).glob("[0-9a-f]*"):
         with skip_if_gone():
-            if donors <= read_entry(brick, locate(brick, link.name)).marks.keys():
+            if donors <= read_entry(brick, locate_entry(brick, link.name)).marks.keys():
                 return True
     return False
 

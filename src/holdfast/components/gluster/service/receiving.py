@@ -21,12 +21,12 @@ from holdfast.host.errors import HostError
 
 from . import durability, handles
 from .entries import TIMES_XATTR
-from .facts import INTERNAL_PREFIX, facts
+from .facts import INTERNAL_PREFIX, read_settings
 from .volume import brick_hosts, has_brick, is_serving
 
 # The sender creates LANDING_FOLDER at the top of the volume, accessible to root only. The finished tree appears in it
 # under the name TREE_NAME.
-LANDING, TREE = ".load", "tree"
+LANDING_FOLDER, TREE_NAME = ".load", "tree"
 WORKSPACE, LOCK = f"{INTERNAL_PREFIX}/holdfast-load", f"{INTERNAL_PREFIX}/holdfast-load.lock"
 LAYOUT_XATTR = "trusted.glusterfs.dht"
 # `posix_mdata_disk_t`: version, flags, then seconds and nanoseconds of ctime, mtime and atime.
@@ -35,7 +35,7 @@ CHUNK_BYTES = 2**20
 # The connection is silent longest during a flush, whose duration is bounded by the size of the page cache.
 STALL_TIMEOUT_S = 300.0
 # The sender sends this empty line twice: after the last item, and again to commit the load.
-END = b"\n"
+END_LINE = b"\n"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,15 +76,15 @@ class LoadReply:
     error: str
 
 
-def receive(connection: socket.socket, announcement: LoadAnnouncement) -> None:
+def receive_tree(connection: socket.socket, announcement: LoadAnnouncement) -> None:
     """Store the tree that a peer sends. A failure is sent to the peer. Raises OSError if the peer is gone."""
-    brick = Path(facts().copy).resolve()
+    brick = Path(read_settings().brick_path).resolve()
     connection.settimeout(STALL_TIMEOUT_S)
     try:
         if not (has_brick() and is_serving() and brick_hosts() == set(announcement.hosts)):
             raise HostError("its brick is not in service, or the hosts are changing")
         with locks.hold_lock(brick / LOCK, 0), connection.makefile("rb") as stream:
-            for _ in store(brick, announcement, stream, int(facts().options["storage.reserve"])):
+            for _ in store_tree(brick, announcement, stream, int(read_settings().options["storage.reserve"])):
                 peers.send(connection, LoadReply(""))
             # The lock lasts until the sender has moved the tree to its place.
             stream.read(1)
@@ -93,7 +93,9 @@ def receive(connection: socket.socket, announcement: LoadAnnouncement) -> None:
         peers.send(connection, LoadReply(str(error)))
 
 
-def store(brick: Path, announcement: LoadAnnouncement, stream: IO[bytes], reserve_percent: int) -> Iterator[None]:
+def store_tree(
+    brick: Path, announcement: LoadAnnouncement, stream: IO[bytes], reserve_percent: int
+) -> Iterator[None]:
     """Run the phases of a load, and yield after each. If any phase fails, the whole tree is discarded.
 
     Raises HostError, OSError, and ValueError for a malformed item.
@@ -110,17 +112,17 @@ def store(brick: Path, announcement: LoadAnnouncement, stream: IO[bytes], reserv
         _unpack(brick, announcement, stream)
         files.flush(brick)
         yield
-        if stream.readline(1) != END:
+        if stream.readline(1) != END_LINE:
             raise HostError("the sender aborted the load")
-        files.move(workspace / TREE, brick / LANDING / TREE)
+        files.move(workspace / TREE_NAME, brick / LANDING_FOLDER / TREE_NAME)
     finally:
         _discard(brick, workspace)
     yield
 
 
-def discard_unfinished() -> None:
+def discard_unfinished_load() -> None:
     """Free the space of a load that a power cut has interrupted. Raises OSError."""
-    brick = Path(facts().copy).resolve()
+    brick = Path(read_settings().brick_path).resolve()
     if (brick / WORKSPACE).exists():
         with suppress(locks.LockBusyError), locks.hold_lock(brick / LOCK, 0):
             _discard(brick, brick / WORKSPACE)
@@ -134,7 +136,7 @@ def _discard(brick: Path, workspace: Path) -> None:
 def _unpack(brick: Path, announcement: LoadAnnouncement, stream: IO[bytes]) -> None:
     """Create the items in the workspace. Only directories made here are entered, so no link is followed."""
     open_folders: list[tuple[Path, TreeItem]] = []
-    while (line := stream.readline(peers.MAX_LINE_BYTES)) != END:
+    while (line := stream.readline(peers.MAX_LINE_BYTES)) != END_LINE:
         item = records.parse(TreeItem, line)
         _require_valid(brick, item, len(open_folders))
         while len(open_folders) > item.depth:
@@ -142,10 +144,10 @@ def _unpack(brick: Path, announcement: LoadAnnouncement, stream: IO[bytes]) -> N
         if open_folders:
             parent, parent_gfid = open_folders[-1][0], open_folders[-1][1].gfid
         else:
-            parent, parent_gfid = brick / WORKSPACE, handles.gfid_of(brick / LANDING)
+            parent, parent_gfid = brick / WORKSPACE, handles.gfid_of(brick / LANDING_FOLDER)
         path = parent / item.name
         _create(path, item, stream)
-        os.setxattr(path, handles.GFID, uuid.UUID(item.gfid).bytes, follow_symlinks=False)
+        os.setxattr(path, handles.GFID_XATTR, uuid.UUID(item.gfid).bytes, follow_symlinks=False)
         handles.create(path, handles.handle_of(brick, item.gfid), parent_gfid)
         if stat.S_ISDIR(item.mode):
             _copy_layout(brick, path)

@@ -10,20 +10,20 @@ import socket
 
 from holdfast.host.errors import HostError
 
-from .facts import facts
+from .facts import read_settings
 
 CONNECT_TIMEOUT_S = 1.0
-TLS = "cert=/etc/ssl/glusterfs.pem,key=/etc/ssl/glusterfs.key,cafile=/etc/ssl/glusterfs.ca"
+TLS_OPTIONS = "cert=/etc/ssl/glusterfs.pem,key=/etc/ssl/glusterfs.key,cafile=/etc/ssl/glusterfs.ca"
 # A server without power does not close the connection, so drop it after 6 s.
-KEEPALIVE = "keepalive,keepidle=3,keepintvl=1,keepcnt=3"
+KEEPALIVE_OPTIONS = "keepalive,keepidle=3,keepintvl=1,keepcnt=3"
 
 
 def relay(port: int) -> None:
     """Connect stdin and stdout to the first server that answers, trying the local one first. Raises HostError."""
-    settings = facts()
-    for host in sorted(settings.servers, key=lambda name: name != settings.own):
+    settings = read_settings()
+    for host in sorted(settings.servers, key=lambda name: name != settings.local_host):
         if accepts_connections(host, port):
-            server = f"OPENSSL:{host}:{port},connect-timeout={CONNECT_TIMEOUT_S},{TLS},{KEEPALIVE}"
+            server = f"OPENSSL:{host}:{port},connect-timeout={CONNECT_TIMEOUT_S},{TLS_OPTIONS},{KEEPALIVE_OPTIONS}"
             os.execv("/usr/bin/socat", ["socat", "-d0", "STDIO", server])  # noqa: S606
     raise HostError(f"no server of the shared files answers: {', '.join(settings.servers)}")
 

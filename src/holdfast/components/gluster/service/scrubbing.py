@@ -20,18 +20,18 @@ from holdfast.host.waiting import FOREVER, holds_within, polls
 
 from . import comparison, handles
 from .entries import last_served_at, skip_if_gone, walk
-from .facts import PEERS_TIMEOUT_S, POLL_S, STATE, facts
+from .facts import PEERS_TIMEOUT_S, POLL_S, STATE_FOLDER, read_settings
 from .healing import is_paused
-from .volume import brick_hosts, brick_reachability
+from .volume import brick_hosts, read_brick_reachability
 
 UNIT = "holdfast-files-scrub.service"
 # DUE_FILE exists from the request of a scrub until a scrub has ended, and contains the cause.
-DUE, REPORT = STATE / "scrub-due", STATE / "scrub.json"
+DUE_FILE, REPORT_FILE = STATE_FOLDER / "scrub-due", STATE_FOLDER / "scrub.json"
 # After an unclean stop, TORN_SINCE_FILE has the time from which changes may not have reached the disk completely.
 # DIFFERING_FILE lists the paths that still differed after the last scrub.
-TORN_SINCE, DIFFERING = STATE / "scrub-since.json", STATE / "scrub-differing.json"
+TORN_SINCE_FILE, DIFFERING_FILE = STATE_FOLDER / "scrub-since.json", STATE_FOLDER / "scrub-differing.json"
 # The causes of a scrub.
-UNCLEAN, ROUTINE, FIRST, RETRY = "unclean stop", "routine", "first", "retry"
+UNCLEAN_STOP, ROUTINE, FIRST, RETRY = "unclean stop", "routine", "first", "retry"
 # Files changed this long before an unclean stop may be torn. The kernel writes everything within 35 s.
 TORN_WITHIN_S = 600.0
 FULL_SCRUB_INTERVAL_S, RETRY_S = 7 * 24 * 3600, 3600
@@ -69,24 +69,24 @@ class ScrubReport:
 
 def last_report() -> ScrubReport | None:
     """Return the report of this server's last scrub; None before its first."""
-    return records.read(ScrubReport, REPORT) if REPORT.exists() else None
+    return records.read(ScrubReport, REPORT_FILE) if REPORT_FILE.exists() else None
 
 
 def request(cause: str) -> None:
     """Record that a scrub is due, and start it. Does nothing with a single brick."""
-    if len(facts().servers) > 1:
-        if cause == UNCLEAN and due_cause() != UNCLEAN:
-            records.write(TORN_SINCE, last_served_at(Path(facts().copy)) - TORN_WITHIN_S)
-            files.replace(DUE, cause)
-        elif not DUE.exists():
-            files.replace(DUE, cause)
+    if len(read_settings().servers) > 1:
+        if cause == UNCLEAN_STOP and due_cause() != UNCLEAN_STOP:
+            records.write(TORN_SINCE_FILE, last_served_at(Path(read_settings().brick_path)) - TORN_WITHIN_S)
+            files.replace(DUE_FILE, cause)
+        elif not DUE_FILE.exists():
+            files.replace(DUE_FILE, cause)
         commands.systemctl("start", "--no-block", UNIT, timeout_s=COMMAND_TIMEOUT_S)
 
 
 def due_cause() -> str:
     """Return the cause of the requested scrub that has not ended yet; "" if there is none."""
     with suppress(FileNotFoundError):
-        return DUE.read_text()
+        return DUE_FILE.read_text()
     return ""
 
 
@@ -95,11 +95,11 @@ def next_cause() -> str:
 
     A scrub reads all bricks, so only the first server runs the weekly scrub.
     """
-    settings, report = facts(), last_report()
-    if DUE.exists():
+    settings, report = read_settings(), last_report()
+    if DUE_FILE.exists():
         return due_cause()
     if (
-        settings.own == min(settings.servers)
+        settings.local_host == min(settings.servers)
         and time.time() - (report.last_full_at() if report else 0) > FULL_SCRUB_INTERVAL_S
     ):
         return ROUTINE
@@ -114,12 +114,12 @@ def suspect_paths(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | Non
     own changes.
     """
     report = last_report()
-    if cause not in (UNCLEAN, RETRY) or (report and report.differing and not DIFFERING.exists()):
+    if cause not in (UNCLEAN_STOP, RETRY) or (report and report.differing and not DIFFERING_FILE.exists()):
         return None
-    differing_paths = map(Path, records.read_or(list[str], DIFFERING, []))
+    differing_paths = map(Path, records.read_or(list[str], DIFFERING_FILE, []))
     if cause == RETRY:
         return differing_paths
-    return chain(differing_paths, _changed_since(mounts, records.read_or(float, TORN_SINCE, 0.0)))
+    return chain(differing_paths, _changed_since(mounts, records.read_or(float, TORN_SINCE_FILE, 0.0)))
 
 
 def _changed_since(mounts: comparison.Mounts, since_s: float) -> Iterator[Path]:
@@ -132,14 +132,14 @@ def _changed_since(mounts: comparison.Mounts, since_s: float) -> Iterator[Path]:
                 yield path
             with skip_if_gone():
                 if stat.S_ISDIR((local_brick / path).lstat().st_mode):
-                    yield from comparison.list_children(mounts, path, only_uneven=True)
+                    yield from comparison.list_children(mounts, path, only_missing=True)
 
 
 def summarize_scrubs() -> dict[str, object]:
     """Return the cause and age of a due scrub, and the last report with its age, for `status`."""
     summary: dict[str, object] = {}
     with suppress(FileNotFoundError):
-        summary["due"] = {"cause": DUE.read_text(), "for_s": round(time.time() - DUE.stat().st_mtime)}
+        summary["due"] = {"cause": DUE_FILE.read_text(), "for_s": round(time.time() - DUE_FILE.stat().st_mtime)}
     if report := last_report():
         summary["last"] = asdict(report) | {"age_s": round(time.time() - report.ended_at)}
     return summary
@@ -170,7 +170,7 @@ def scrub() -> None:
     """Compare and heal the bricks, and write the report. The scrub stays due while a brick is unreachable."""
     # This comes first, because the scrubs of the other servers cannot read an entry that has no handle.
     restore_handles()
-    if len(facts().servers) == 1:
+    if len(read_settings().servers) == 1:
         return
     if not holds_within(_are_all_bricks_ready, PEERS_TIMEOUT_S, POLL_S):
         print("the scrub is postponed: not all bricks are reachable")
@@ -202,28 +202,29 @@ def record_result(cause: str, healed_count: int, differing_paths: list[str], is_
     previous_full_at = previous.last_full_at() if previous else 0.0
     full_at = now if is_full else previous_full_at
     example = ascii(differing_paths[0]) if differing_paths else ""
-    records.write(DIFFERING, differing_paths)
+    records.write(DIFFERING_FILE, differing_paths)
     # The first scrub runs while new bricks are still being filled, so its heals do not indicate bad disks.
     records.write(
-        REPORT, ScrubReport(now, cause if previous else FIRST, healed_count, len(differing_paths), example, full_at)
+        REPORT_FILE,
+        ScrubReport(now, cause if previous else FIRST, healed_count, len(differing_paths), example, full_at),
     )
-    if cause == UNCLEAN or due_cause() != UNCLEAN:
-        files.remove(DUE)
-        files.remove(TORN_SINCE)
+    if cause == UNCLEAN_STOP or due_cause() != UNCLEAN_STOP:
+        files.remove(DUE_FILE)
+        files.remove(TORN_SINCE_FILE)
 
 
 def _are_all_bricks_ready() -> bool:
-    settings = facts()
-    reachable = {host for host, connected in brick_reachability().items() if connected}
+    settings = read_settings()
+    reachable = {host for host, connected in read_brick_reachability().items() if connected}
     return reachable == brick_hosts() == settings.servers.keys() and not is_paused()
 
 
 @contextmanager
 def _mount_all() -> Iterator[comparison.Mounts]:
     """Mount each brick and the volume, using translators from the engine's client configuration."""
-    settings = facts()
+    settings = read_settings()
     translators = list(
-        TRANSLATOR.finditer((STATE / "vols" / settings.volume / f"{settings.volume}.tcp-fuse.vol").read_text())
+        TRANSLATOR.finditer((STATE_FOLDER / "vols" / settings.volume / f"{settings.volume}.tcp-fuse.vol").read_text())
     )
     clients = {translator[1]: translator[0] for translator in translators if translator[2] == "protocol/client"}
     replication = next(translator for translator in translators if translator[2] == "cluster/replicate")
@@ -235,15 +236,15 @@ def _mount_all() -> Iterator[comparison.Mounts]:
                 file.write(configuration)
                 return stack.enter_context(_mount(*CLIENT_ARGV, f"--volfile={file.name}", *options))
 
-        local_name = next(name for name, text in clients.items() if f"remote-host {settings.own}\n" in text)
+        local_name = next(name for name, text in clients.items() if f"remote-host {settings.local_host}\n" in text)
         bricks = {name: mount_client(text) for name, text in clients.items() if name != local_name}
         bricks[local_name] = stack.enter_context(_mount_local_brick())
         volume = mount_client("".join((*clients.values(), replication[0])), *healer_options)
-        yield comparison.Mounts(bricks, volume, local_name, Path(settings.copy))
+        yield comparison.Mounts(bricks, volume, local_name, Path(settings.brick_path))
 
 
 def _mount_local_brick() -> AbstractContextManager[Path]:
-    return _mount("mount", "--bind", facts().copy)
+    return _mount("mount", "--bind", read_settings().brick_path)
 
 
 @contextmanager

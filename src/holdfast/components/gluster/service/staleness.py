@@ -6,10 +6,10 @@ from holdfast.host.errors import HostError
 
 from .entries import Entry
 from .healing import PendingCounters
-from .witness import Witness
+from .witness import WitnessReply
 
 
-def unmarked_changes(local_entry: Entry, peer_entry: Entry, local_brick: str) -> PendingCounters:
+def find_unmarked_changes(local_entry: Entry, peer_entry: Entry, local_brick: str) -> PendingCounters:
     """Return the differences between two versions of an entry that the peer has not yet marked for self-heal.
 
     ``local_brick`` is the engine's name for the brick that has ``local_entry``.
@@ -25,13 +25,17 @@ def unmarked_changes(local_entry: Entry, peer_entry: Entry, local_brick: str) ->
     return PendingCounters(int(local_entry.size_bytes is not None and is_changed and not marks.data), metadata)
 
 
-def choose_sources(local_entry: Entry, peer_entries: Mapping[Witness, Entry]) -> dict[Witness, PendingCounters]:
+def choose_sources(
+    local_entry: Entry, peer_entries: Mapping[WitnessReply, Entry]
+) -> dict[WitnessReply, PendingCounters]:
     """Return the peers whose version must replace the local one, each with the mark that it must set.
 
     The result is empty if the local version stays. Raises HostError if self-heal would copy the local version over a
     newer one.
     """
-    changes = {peer: unmarked_changes(local_entry, entry, peer.asker) for peer, entry in peer_entries.items()}
+    changes = {
+        peer: find_unmarked_changes(local_entry, entry, peer.requester_brick) for peer, entry in peer_entries.items()
+    }
     incomplete_bricks = {brick for entry in (local_entry, *peer_entries.values()) for brick in entry.marks}
     complete_peers = [peer for peer in peer_entries if peer.brick not in incomplete_bricks]
     newer_peers = [
@@ -40,7 +44,7 @@ def choose_sources(local_entry: Entry, peer_entries: Mapping[Witness, Entry]) ->
         if entry.changed_ns > local_entry.changed_ns and any(changes[peer])
     ]
     if not complete_peers and any(
-        peer.brick in local_entry.marks and peer.asker not in incomplete_bricks for peer in newer_peers
+        peer.brick in local_entry.marks and peer.requester_brick not in incomplete_bricks for peer in newer_peers
     ):
         raise HostError(f"it would overwrite a newer version of the entry with the gfid {local_entry.gfid}")
     # A brick that is in service has the same version as the local one. So only the third brick differs, and the scrub
@@ -53,11 +57,11 @@ def choose_sources(local_entry: Entry, peer_entries: Mapping[Witness, Entry]) ->
     }
 
 
-def _is_outvoted(local_entry: Entry, peer_entries: Mapping[Witness, Entry]) -> bool:
+def _is_outvoted(local_entry: Entry, peer_entries: Mapping[WitnessReply, Entry]) -> bool:
     if len(peer_entries) <= 1:
         return False
     first_entry, *other_entries = peer_entries.values()
-    if any(any(unmarked_changes(first_entry, entry, "")) for entry in other_entries):
+    if any(any(find_unmarked_changes(first_entry, entry, "")) for entry in other_entries):
         return False
     # Empty files never outvote contents: two disks that lose their caches in one power cut agree on an empty file.
     if local_entry.size_bytes and not first_entry.size_bytes:

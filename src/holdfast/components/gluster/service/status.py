@@ -5,25 +5,25 @@ from contextlib import suppress
 from pathlib import Path
 
 from . import durability, scrubbing
-from .facts import HELD_BACK_FILE, facts
+from .facts import HELD_BACK_FILE, read_settings
 from .healing import is_paused, pending_heals
-from .volume import brick_reachability, has_brick
+from .volume import has_brick, read_brick_reachability
 
 
-def status() -> dict[str, object]:
+def read_status() -> dict[str, object]:
     """Return whether the folder is mounted, which bricks its client reaches, and the state of this server's brick.
 
     The engine is not queried, because all its servers together answer only one query at a time. Also, its query for
     split-brain files opens every file with a pending heal, which slows healing almost to a stop.
     """
-    settings = facts()
+    settings = read_settings()
     with suppress(FileNotFoundError):
         return {"mounted": False, "held_back": HELD_BACK_FILE.read_text()}
     # Do not stat the folder: even that fails while too few bricks are reachable.
-    if settings.mounted not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
+    if settings.mount_point not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
         return {"mounted": False}
-    reachability, brick = brick_reachability(), Path(settings.copy)
-    heal_count = pending_heals(brick) if settings.own in reachability else 0
+    reachability, brick = read_brick_reachability(), Path(settings.brick_path)
+    heal_count = pending_heals(brick) if settings.local_host in reachability else 0
     report: dict[str, object] = {
         "mounted": True,
         "copies": reachability,
@@ -41,8 +41,8 @@ def status() -> dict[str, object]:
 
 def has_free_space() -> bool:
     """Return whether this server's brick has enough free space to accept uploads."""
-    settings = facts()
-    return used_percent(Path(settings.copy)) < 100 - int(settings.options["storage.reserve"])
+    settings = read_settings()
+    return used_percent(Path(settings.brick_path)) < 100 - int(settings.options["storage.reserve"])
 
 
 def used_percent(brick: Path) -> float:

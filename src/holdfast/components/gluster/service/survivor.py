@@ -9,8 +9,8 @@ from holdfast.host import files
 from holdfast.host.errors import HostError
 
 from .entries import walk
-from .facts import STATE, facts
-from .healing import INDEX, MARK_PREFIX, REINDEX_DUE
+from .facts import STATE_FOLDER, read_settings
+from .healing import HEAL_INDEX, MARK_PREFIX, REINDEX_DUE_FILE
 from .volume import has_brick
 
 
@@ -27,14 +27,14 @@ def find_last_write(brick: Path) -> float:
 
 def assess() -> None:
     """Print the time of this brick's last write. Raises HostError if there is no brick."""
-    brick = Path(facts().copy).resolve()
+    brick = Path(read_settings().brick_path).resolve()
     if not has_brick():
         raise HostError(f"{brick} is not a copy of the shared files: is its disk mounted?")
     if written_at := find_last_write(brick):
         last_write = f"{datetime.fromtimestamp(written_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
-        print(f"{facts().own} has the files up to {last_write}; any later changes may be lost")
+        print(f"{read_settings().local_host} has the files up to {last_write}; any later changes may be lost")
     else:
-        print(f"{facts().own} HAS NO FILES; any uploads may be lost")
+        print(f"{read_settings().local_host} HAS NO FILES; any uploads may be lost")
     print("earlier changes may be lost too, if it was still healing after an outage: only the lost hosts knew that")
     print("to recover files that exist only in backups, run holdfast restore --layer APP --missing --to TIME")
 
@@ -44,7 +44,7 @@ def detach() -> None:
 
     glusterd must be stopped.
     """
-    brick = Path(facts().copy).resolve()
+    brick = Path(read_settings().brick_path).resolve()
     # The new volume numbers its bricks afresh. An old mark could then refer to this brick, and self-heal would
     # overwrite its files with those of an empty brick.
     for path, _ in walk(brick):
@@ -52,5 +52,5 @@ def detach() -> None:
             if name.startswith(MARK_PREFIX):
                 os.removexattr(path, name, follow_symlinks=False)
     files.flush(brick)
-    for state_path in ((brick / INDEX).parent, REINDEX_DUE, STATE / "vols" / facts().volume):
+    for state_path in ((brick / HEAL_INDEX).parent, REINDEX_DUE_FILE, STATE_FOLDER / "vols" / read_settings().volume):
         files.remove(state_path)

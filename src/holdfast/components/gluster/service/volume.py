@@ -11,14 +11,14 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import holds_within, polls, wait_until
 
 from . import durability, healing
-from .facts import PEERS_TIMEOUT_S, POLL_S, brick_files, facts, gluster, is_replicated, volume_info
+from .facts import PEERS_TIMEOUT_S, POLL_S, brick_files, is_replicated, read_settings, read_volume_info, run_gluster
 
 # The engine refuses to serve a folder without this attribute. Otherwise the empty mount point of an unmounted disk
 # would look like a brick whose files were all deleted.
 VOLUME_ID = "trusted.glusterfs.volume-id"
 STATUS_STARTED = "1"
 BRICK_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
-CONNECTED = re.compile(r"^connected = 1$", re.MULTILINE)
+CONNECTED_LINE = re.compile(r"^connected = 1$", re.MULTILINE)
 # How long a client may take to reach the servers, and the total time until the volume must be mounted.
 CLIENT_TIMEOUT_S, MOUNT_TIMEOUT_S = 15.0, 150.0
 # This is longer than the time for which a dead server blocks access to the folder.
@@ -34,47 +34,47 @@ def wait_for_peers(description: str, condition: Callable[[], bool]) -> None:
 
 def is_started() -> bool:
     """Return whether the volume exists and is started."""
-    return volume_info().get("status") == STATUS_STARTED
+    return read_volume_info().get("status") == STATUS_STARTED
 
 
 def is_volume_ready() -> bool:
     """Return whether the volume is started and has all its options."""
-    return is_started() and not missing_options()
+    return is_started() and not find_missing_options()
 
 
-def missing_options() -> list[tuple[str, str]]:
+def find_missing_options() -> list[tuple[str, str]]:
     """Return the options that still have to be set. Replication options need more than one brick."""
-    options = facts().options.items() - volume_info().items()
+    options = read_settings().options.items() - read_volume_info().items()
     return sorted((name, text) for name, text in options if is_replicated() or not name.startswith("cluster."))
 
 
 def set_options() -> None:
     """Set the missing options. Raises HostError."""
-    if options := missing_options():
-        gluster("volume", "set", facts().volume, *(argument for option in options for argument in option))
+    if options := find_missing_options():
+        run_gluster("volume", "set", read_settings().volume, *(argument for option in options for argument in option))
 
 
 def make_volume() -> None:
     """Create the volume if necessary, set its options, and start it. Raises HostError."""
-    settings = facts()
+    settings = read_settings()
     # A server that joins gets the volume from the others.
     wait_for_peers(
         f"{', '.join(settings.servers)} to answer", lambda: bool(brick_hosts()) or is_connected_to(settings.servers)
     )
-    if not volume_info():
+    if not read_volume_info():
         create_volume()
     set_options()
     if not is_started():
-        gluster("volume", "start", settings.volume)
+        run_gluster("volume", "start", settings.volume)
 
 
 def create_volume() -> None:
     """Create the volume, or wait for an existing one, which peers send a while after connecting. Raises HostError."""
-    settings = facts()
-    bricks = [f"{host}:{settings.copy}" for host in settings.servers]
+    settings = read_settings()
+    bricks = [f"{host}:{settings.brick_path}" for host in settings.servers]
     replicas = ("replica", str(len(bricks))) if len(bricks) > 1 else ()
     try:
-        gluster("volume", "create", settings.volume, *replicas, *bricks, "force")
+        run_gluster("volume", "create", settings.volume, *replicas, *bricks, "force")
     except HostError as error:
         if "already exists" not in str(error):
             raise
@@ -89,10 +89,10 @@ def brick_hosts() -> set[str]:
 def connected_hosts() -> set[str]:
     """Return this server and its connected peers; none while its daemon does not answer."""
     try:
-        lines = gluster("pool", "list").splitlines()[1:]
+        lines = run_gluster("pool", "list").splitlines()[1:]
     except HostError:
         return set()
-    return {facts().own} | {line.split()[1] for line in lines if line.split()[-1:] == ["Connected"]}
+    return {read_settings().local_host} | {line.split()[1] for line in lines if line.split()[-1:] == ["Connected"]}
 
 
 def is_connected_to(hosts: Iterable[str]) -> bool:
@@ -102,13 +102,13 @@ def is_connected_to(hosts: Iterable[str]) -> bool:
 
 def has_brick() -> bool:
     """Return whether this server has its brick."""
-    return facts().own in brick_hosts() and has_volume_id()
+    return read_settings().local_host in brick_hosts() and has_volume_id()
 
 
 def has_volume_id() -> bool:
     """Return whether this server has a folder that the engine would serve as a brick."""
     try:
-        return bool(os.getxattr(facts().copy, VOLUME_ID))
+        return bool(os.getxattr(read_settings().brick_path, VOLUME_ID))
     except OSError:
         return False
 
@@ -120,7 +120,9 @@ def is_serving() -> bool:
 
 def is_brick_ready() -> bool:
     """Return whether this server has its brick, with synchronous writes and with self-heal running."""
-    return has_brick() and not durability.needs_attribute(Path(facts().copy)) and not healing.is_paused()
+    return (
+        has_brick() and not durability.needs_attribute(Path(read_settings().brick_path)) and not healing.is_paused()
+    )
 
 
 def make_brick() -> None:
@@ -131,7 +133,7 @@ def make_brick() -> None:
         # The replication options can be set once there is a second brick.
         set_options()
         print("this server gets all shared files from the others")
-    durability.make_synchronous(Path(facts().copy))
+    durability.make_synchronous(Path(read_settings().brick_path))
     if not is_brick_ready():
         wait_for_consistent_bricks()
         healing.resume()
@@ -143,26 +145,26 @@ def add_brick() -> None:
     A lost brick is first removed from the volume, because only for a new brick do the others mark all files as
     missing. `heal full` is no alternative: it would walk the empty brick, and find nothing to copy.
     """
-    settings = facts()
-    brick = Path(settings.copy)
-    if brick_hosts() == {settings.own}:
+    settings = read_settings()
+    brick = Path(settings.brick_path)
+    if brick_hosts() == {settings.local_host}:
         raise HostError(f"{brick} was the only copy of the shared files, and it is gone: mount its disk again")
     wait_for_peers("all servers with a brick to answer", lambda: is_connected_to(brick_hosts()))
     wait_for_consistent_bricks()
-    expel(settings.own)
+    remove_brick(settings.local_host)
     if brick.exists() and any(brick.iterdir()):
         # This folder is left from an earlier brick. Reusing it would bring back files that were deleted since.
         former_brick = Path(f"{brick}.before-{time.strftime('%Y%m%d-%H%M%S')}")
         files.move(brick, former_brick)
         print(f"the former brick of the shared files is in {former_brick}; delete it when you need the space")
     healing.pause()
-    gluster(
+    run_gluster(
         "volume",
         "add-brick",
         settings.volume,
         "replica",
         str(len(brick_hosts()) + 1),
-        f"{settings.own}:{brick}",
+        f"{settings.local_host}:{brick}",
         "force",
     )
 
@@ -174,7 +176,7 @@ def wait_for_consistent_bricks() -> None:
     then on the two groups of servers would reject each other.
     """
     for _ in polls(SETTLE_TIMEOUT_S, POLL_S):
-        hosts = sorted(connected_hosts() & {*brick_hosts(), facts().own})
+        hosts = sorted(connected_hosts() & {*brick_hosts(), read_settings().local_host})
         if not (stale_hosts := [host for host in hosts if query_brick_hosts(host) != brick_hosts()]):
             return
     remedy = f"run `systemctl restart glusterd` on {', '.join(stale_hosts)}, ten seconds apart, then apply again"
@@ -187,27 +189,29 @@ def query_brick_hosts(host: str) -> set[str]:
     On a busy host about one query in 150 hangs after the TLS handshake, so the timeout is short.
     """
     try:
-        stdout = gluster(f"--remote-host={host}", "volume", "info", facts().volume, timeout_s=INFO_TIMEOUT_S)
+        stdout = run_gluster(
+            f"--remote-host={host}", "volume", "info", read_settings().volume, timeout_s=INFO_TIMEOUT_S
+        )
     except HostError:
         return set()
     return set(BRICK_LINE.findall(stdout))
 
 
-def expel(host: str) -> None:
+def remove_brick(host: str) -> None:
     """Remove a host's brick from the volume, if it is still there. Raises HostError."""
-    settings, remaining_hosts = facts(), brick_hosts() - {host}
+    settings, remaining_hosts = read_settings(), brick_hosts() - {host}
     if host not in brick_hosts():
         return
     wait_for_consistent_bricks()
     healing.pause()
     try:
-        gluster(
+        run_gluster(
             "volume",
             "remove-brick",
             settings.volume,
             "replica",
             str(len(remaining_hosts)),
-            f"{host}:{settings.copy}",
+            f"{host}:{settings.brick_path}",
             "force",
         )
     except HostError as error:
@@ -218,16 +222,16 @@ def expel(host: str) -> None:
         wait_for_peers(f"a server to come back ({error})", lambda: is_connected_to(remaining_hosts))
 
 
-def brick_reachability() -> dict[str, bool]:
+def read_brick_reachability() -> dict[str, bool]:
     """Return for each host with a brick whether the client reaches it; empty if the client cannot be queried."""
-    settings = facts()
+    settings = read_settings()
     try:
         return {
             (translator / "options/remote-host").read_text().strip(): bool(
-                CONNECTED.search((translator / "private").read_text())
+                CONNECTED_LINE.search((translator / "private").read_text())
             )
             for translator in sorted(
-                Path(settings.mounted, ".meta/graphs/active").glob(f"{settings.volume}-client-*")
+                Path(settings.mount_point, ".meta/graphs/active").glob(f"{settings.volume}-client-*")
             )
         }
     except OSError:
@@ -240,7 +244,7 @@ def is_mounted() -> bool:
     A subprocess checks this, because a client that has never reached a server blocks its callers for ever. Even
     SIGKILL may not end that process; `commands.run` then leaves it behind.
     """
-    argv = ("mountpoint", "--quiet", facts().mounted)
+    argv = ("mountpoint", "--quiet", read_settings().mount_point)
     return commands.run(argv, MOUNTPOINT_TIMEOUT_S, stdout=commands.DEVNULL, stderr=commands.DEVNULL).ok
 
 
@@ -255,7 +259,9 @@ def mount(unit: str) -> None:
         commands.run(("systemctl", "restart", unit), MOUNT_TIMEOUT_S, stderr=None)
         holds_within(is_mounted, CLIENT_TIMEOUT_S, POLL_S)
     if not is_mounted():
-        raise HostError(f"{facts().mounted} is not mounted after {MOUNT_TIMEOUT_S:g} s: see journalctl -u {unit}")
+        raise HostError(
+            f"{read_settings().mount_point} is not mounted after {MOUNT_TIMEOUT_S:g} s: see journalctl -u {unit}"
+        )
 
 
 def has_folder(path: str) -> bool:
@@ -273,7 +279,7 @@ def make_folder(path: str, uid: int) -> None:
     bit: programs copy the parent's mode to new folders, and may not set that bit (RestrictSUIDSGID).
     """
     if not is_mounted():
-        raise HostError(f"{facts().mounted} is not mounted")
+        raise HostError(f"{read_settings().mount_point} is not mounted")
     folder = Path(path)
     folder.mkdir(mode=0o700, exist_ok=True)
     os.chown(folder, uid, 0, follow_symlinks=False)

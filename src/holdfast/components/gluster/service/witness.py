@@ -11,20 +11,22 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.host import files, peers
+from holdfast.model.stored_keys import stored_keys
 
-from .entries import Entry, locate, read_entry, skip_if_gone, walk
-from .facts import brick_names, facts
+from .entries import Entry, locate_entry, read_entry, skip_if_gone, walk
+from .facts import brick_names, read_settings
 from .healing import PendingCounters, mark_of, pending_heals
-from .receiving import LoadAnnouncement, receive
+from .receiving import LoadAnnouncement, receive_tree
 from .volume import has_brick, is_serving
 
-PORT, TLS = 24011, "/etc/glusterfs/tls"
+PORT, TLS_FOLDER = 24011, "/etc/glusterfs/tls"
 CONNECT_TIMEOUT_S, SILENCE_TIMEOUT_S = 10.0, 120.0
 # The limit is high because a directory is sent as one line, with the names of all its children.
 MAX_LINE_BYTES = 2**29
 ENTRIES_PER_HEARTBEAT = 1000
 
 
+@stored_keys(changed_since="since", missed_changes="lacks", bulk_load="load")
 @dataclass(frozen=True, slots=True)
 class WitnessRequest:
     """A request to the witness service of another server.
@@ -36,13 +38,14 @@ class WitnessRequest:
     """
 
     host: str
-    since: float | None = None
-    lacks: Mapping[str, PendingCounters] = field(default_factory=dict)
-    load: LoadAnnouncement | None = None
+    changed_since: float | None = None
+    missed_changes: Mapping[str, PendingCounters] = field(default_factory=dict)
+    bulk_load: LoadAnnouncement | None = None
 
 
+@stored_keys(requester_brick="asker")
 @dataclass(frozen=True, slots=True)
-class Witness:
+class WitnessReply:
     """The state of the answering server's brick, sent as the last line of an answer.
 
     ``brick`` and ``requester_brick`` are the engine's names for the bricks of the answering and the requesting
@@ -50,68 +53,73 @@ class Witness:
     """
 
     brick: str
-    asker: str
+    requester_brick: str
     is_serving: bool = False
     pending_heals: int = 0
 
 
+@stored_keys(reply="witness")
 @dataclass(frozen=True, slots=True)
 class AnswerLine:
     """One line of an answer: a changed entry, or the final reply. A line with neither is a heartbeat."""
 
     entry: Entry | None = None
-    witness: Witness | None = None
+    reply: WitnessReply | None = None
 
 
-def ask_witness(host: str, request: WitnessRequest, on_entry: Callable[[Entry], None] = lambda _: None) -> Witness:
+def ask_witness(
+    host: str, request: WitnessRequest, on_entry: Callable[[Entry], None] = lambda _: None
+) -> WitnessReply:
     """Send a request to another server, call ``on_entry`` for each entry that it lists, and return its reply.
 
     Raises one of `peers.PEER_ERRORS`.
     """
-    with peers.dial((host, PORT), host, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S) as connection:
+    with peers.open_tls_socket(
+        (host, PORT), host, peers.client_tls_context(TLS_FOLDER), CONNECT_TIMEOUT_S
+    ) as connection:
         peers.send(connection, request)
         lines = peers.receive(AnswerLine, connection, SILENCE_TIMEOUT_S, MAX_LINE_BYTES)
-        while not (line := next(lines)).witness:
+        while not (line := next(lines)).reply:
             if line.entry:
                 on_entry(line.entry)
-        return line.witness
+        return line.reply
 
 
 def serve() -> None:
     """Answer the connection at standard input. Raises OSError without certificates."""
-    peers.TlsServer(TLS, _answer, SILENCE_TIMEOUT_S).serve_connection(socket.socket(fileno=0))
+    peers.TlsServer(TLS_FOLDER, _answer, SILENCE_TIMEOUT_S).serve_connection(socket.socket(fileno=0))
 
 
 def _answer(connection: socket.socket) -> None:
     request = next(peers.receive(WitnessRequest, connection, SILENCE_TIMEOUT_S, MAX_LINE_BYTES))
-    if request.load:
-        receive(connection, request.load)
+    if request.bulk_load:
+        receive_tree(connection, request.bulk_load)
         return
-    brick, names = Path(facts().copy).resolve(), brick_names()
-    if not has_brick() or not {request.host, facts().own} <= names.keys():
-        peers.send(connection, AnswerLine(witness=Witness("", "")))
+    brick, names = Path(read_settings().brick_path).resolve(), brick_names()
+    if not has_brick() or not {request.host, read_settings().local_host} <= names.keys():
+        peers.send(connection, AnswerLine(reply=WitnessReply("", "")))
         return
-    reply = Witness(names[facts().own], names[request.host], is_serving(), pending_heals(brick))
-    if request.since is not None:
+    reply = WitnessReply(names[read_settings().local_host], names[request.host], is_serving(), pending_heals(brick))
+    if request.changed_since is not None:
         for count, (path, changed_at) in enumerate(walk(brick)):
-            if changed_at >= request.since:
+            if changed_at >= request.changed_since:
                 with skip_if_gone():
                     peers.send(connection, AnswerLine(read_entry(brick, Path(path))))
             elif count % ENTRIES_PER_HEARTBEAT == 0:
                 peers.send(connection, AnswerLine())
     # Set the marks twice: the brick process may have read a mark just before, and then write its old counters back.
-    for _ in range(2 if request.lacks else 0):
-        for gfid, missed_changes in request.lacks.items():
+    for _ in range(2 if request.missed_changes else 0):
+        for gfid, missed_changes in request.missed_changes.items():
             with skip_if_gone():
-                _add_mark(locate(brick, gfid), reply.asker, missed_changes)
+                _add_mark(locate_entry(brick, gfid), reply.requester_brick, missed_changes)
             peers.send(connection, AnswerLine())
         files.flush(brick)
-    peers.send(connection, AnswerLine(witness=reply))
+    peers.send(connection, AnswerLine(reply=reply))
 
 
 def _add_mark(path: Path, brick_name: str, missed_changes: PendingCounters) -> None:
     # An application may replace a directory with a link at any time.
-    with files.opened(path.parent) as folder:
+    with files.open_path(path.parent) as folder:
         target, counters = f"/proc/self/fd/{folder}/{path.name}", PendingCounters()
         with skip_if_gone():
             counters = PendingCounters.unpack(os.getxattr(target, mark_of(brick_name), follow_symlinks=False))

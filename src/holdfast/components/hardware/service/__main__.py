@@ -57,10 +57,10 @@ def main(report_file: Path) -> None:
     devices, now_s = (*read_disks(), *sysfs.read_devices(Path("/sys")), read_clock()), time.time()
     history_file = report_file.with_name("history.json")
     old_history: list[Any] = records.read_or(list[Any], history_file, [])
-    new_history = history.add_snapshot(old_history, history.snapshot(devices, now_s))
+    new_history = history.add_snapshot(old_history, history.take_snapshot(devices, now_s))
     if new_history != old_history:
         records.write(history_file, new_history)
-    records.write(report_file, history.report(devices, new_history, now_s))
+    records.write(report_file, history.build_report(devices, new_history, now_s))
 
 
 if __name__ == "__main__":

@@ -21,7 +21,7 @@ class Snapshot(TypedDict):
     values: dict[str, dict[str, float]]
 
 
-def snapshot(devices: Sequence[Device], now_s: float) -> Snapshot:
+def take_snapshot(devices: Sequence[Device], now_s: float) -> Snapshot:
     """Return a snapshot of the devices' counters and gauges."""
     values = {device.key: {**device.counters, **device.gauges} for device in devices}
     disks = sum(device.kind == "disk" and not device.unreadable for device in devices)
@@ -38,9 +38,9 @@ def add_snapshot(history: Sequence[Snapshot], current: Snapshot) -> list[Snapsho
     )
 
 
-def report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: float) -> dict[str, Any]:
+def build_report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: float) -> dict[str, Any]:
     """Return the devices with the growth of their counters in the last week, and the days until they wear out."""
-    snapshots = [*history, snapshot(devices, now_s)]
+    snapshots = [*history, take_snapshot(devices, now_s)]
     recent_snapshots = [entry for entry in snapshots if now_s - entry["at_s"] <= RECENT_S]
     old_keys = {key for entry in snapshots if now_s - entry["at_s"] > RECENT_S for key in entry["values"]}
     device_reports = [

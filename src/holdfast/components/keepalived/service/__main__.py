@@ -22,7 +22,7 @@ from .gateway import Gateway, Pings, RoutedGateway, Uplink
 from .peers import Peers, PeerSockets, open_advert_socket, poll_peers_forever
 
 # A killed server restarts within half a second, so two failed checks in a row indicate a longer failure.
-EDGE_EVERY_S, EDGE_FALL, EDGE_RISE = 0.5, 2, 4
+EDGE_CHECK_INTERVAL_S, EDGE_FALL, EDGE_RISE = 0.5, 2, 4
 EDGE_TIMEOUT_S = 1.0
 # keepalived's state names. Its pipe also carries other events.
 HOLDER, OTHER_STATES = "MASTER", ("BACKUP", "FAULT", "STOP", "DELETED")
@@ -133,9 +133,9 @@ class HolderState:
         self._address = address
         self._since_s = time.monotonic() if is_local_address(address) and not was_standby else None
 
-    def record(self, held: bool) -> None:
+    def record(self, is_holder: bool) -> None:
         """Record a state change that keepalived reported."""
-        self._since_s = time.monotonic() if held else None
+        self._since_s = time.monotonic() if is_holder else None
 
     def held_s(self) -> float | None:
         """Return how long this host has held the address, or None if it does not hold it.
@@ -147,14 +147,14 @@ class HolderState:
         return time.monotonic() - self._since_s
 
 
-def track_holder(pipe: Path, holder_file: Path, holding: HolderState) -> None:
+def track_holder(pipe: Path, holder_file: Path, holder_state: HolderState) -> None:
     """Write to ``holder_file`` whether this host holds the address: at the start, then for each event in order."""
     # O_RDWR avoids an end of file when keepalived restarts.
     with os.fdopen(os.open(pipe, os.O_RDWR)) as lines:
-        write_flag(holder_file, holding.held_s() is not None)
+        write_flag(holder_file, holder_state.held_s() is not None)
         for line in lines:
             if (held := parse_holder_event(line)) is not None:
-                holding.record(held)
+                holder_state.record(held)
                 write_flag(holder_file, held)
 
 
@@ -192,7 +192,7 @@ def start_vital_thread(work: Callable[[], None]) -> None:
     threading.Thread(target=run, daemon=True).start()
 
 
-def make_witness(settings: VipWatchSettings) -> Gateway:
+def make_gateway(settings: VipWatchSettings) -> Gateway:
     """Return the gateway witness that suits the network."""
     own_address = settings.hosts[settings.host]
     uplink = Uplink(time.monotonic()) if settings.apart else None
@@ -212,7 +212,9 @@ def main(settings: VipWatchSettings) -> None:
         f"the edge of this host does not answer: {EDGE_FALL} requests in a row",
     )
     check = partial(is_edge_answering, port, settings.name, settings.path)
-    start_vital_thread(lambda: check_forever(check, HealthStreak(EDGE_FALL, EDGE_RISE), EDGE_EVERY_S, report))
+    start_vital_thread(
+        lambda: check_forever(check, HealthStreak(EDGE_FALL, EDGE_RISE), EDGE_CHECK_INTERVAL_S, report)
+    )
     holder_file = folder / "holder"
     holder_state = HolderState(
         settings.vip, bool(settings.moved_within_s) and holder_file.exists() and holder_file.read_text() == "0\n"
@@ -220,7 +222,7 @@ def main(settings: VipWatchSettings) -> None:
     own_name, hosts = settings.host, settings.hosts
     if len(hosts) > 1:
         memory_s, peer_names = settings.memory_s, [host for host in hosts if host != own_name]
-        gateway = make_witness(settings)
+        gateway = make_gateway(settings)
         peers = Peers(own_name, peer_names, holder_state.held_s, memory_s, gateway)
         sockets = PeerSockets(peers, hosts, settings.peer_port, settings.router, open_advert_socket(), Pings(gateway))
         start_vital_thread(

@@ -23,13 +23,13 @@ IDLE_PING_INTERVAL_S = 5.0
 # Another host takes over within this time after this host became isolated. Replies lost later have another cause.
 TAKEOVER_S = 10.0
 # The ping interval if visitors arrive on a separate interface, the uplink.
-UPLINK_EVERY_S = 0.5
+UPLINK_PING_INTERVAL_S = 0.5
 # An uplink counts as healthy after `UPLINK_SETTLE_S` of replies, and as lost after as much silence. It stops being
 # healthy sooner, after `MAX_GAP_S`, so that if the gateway fails for all hosts, none of them looks better.
-GAP_S, UPLINK_S = 2.5, 4.5
+MAX_GAP_S, UPLINK_SETTLE_S = 2.5, 4.5
 
 
-class Witness(Enum):
+class GatewayVerdict(Enum):
     """The result of the pings.
 
     - ``UNKNOWN``: there is no conclusion, for example because the gateway never answers pings.
@@ -49,17 +49,17 @@ class Uplink:
 
     def record_reply(self, now_s: float) -> None:
         """Record a reply from the gateway."""
-        if now_s - self.last_s >= GAP_S:
+        if now_s - self.last_s >= MAX_GAP_S:
             self.first_s = now_s
         self.last_s = now_s
 
     def is_healthy(self, now_s: float) -> bool:
         """Return whether the gateway has answered steadily for at least `UPLINK_SETTLE_S`."""
-        return now_s - self.last_s < GAP_S and self.last_s - self.first_s >= UPLINK_S
+        return now_s - self.last_s < MAX_GAP_S and self.last_s - self.first_s >= UPLINK_SETTLE_S
 
     def is_lost(self, now_s: float) -> bool:
         """Return whether the gateway has been silent for at least `UPLINK_SETTLE_S`."""
-        return now_s - self.last_s >= UPLINK_S
+        return now_s - self.last_s >= UPLINK_SETTLE_S
 
 
 class Gateway:
@@ -68,17 +68,17 @@ class Gateway:
     After another host seems to have taken over, the verdict stays ``ELSEWHERE`` for ``takeover_memory_s``.
     """
 
-    def __init__(self, own_address: str, vip: str, rest_s: float, uplink: Uplink | None = None) -> None:
-        self.own_address, self.vip, self.rest_s, self.uplink = own_address, vip, rest_s, uplink
+    def __init__(self, own_address: str, vip: str, takeover_memory_s: float, uplink: Uplink | None = None) -> None:
+        self.own_address, self.vip, self.takeover_memory_s, self.uplink = own_address, vip, takeover_memory_s, uplink
         self.pings_sent = {own_address: 0, vip: 0}
         self.replies = dict(self.pings_sent)
         self.last_reply_s = {own_address: 0.0, vip: 0.0}
-        self.last_peer_contact_s = self.elsewhere_s = 0.0
+        self.last_peer_contact_s = self.takeover_seen_s = 0.0
 
     def reset(self, now_s: float) -> None:
         """Reset the counters, because another edge host has responded."""
         self.pings_sent, self.replies = dict.fromkeys(self.pings_sent, 0), dict.fromkeys(self.pings_sent, 0)
-        self.last_peer_contact_s, self.elsewhere_s = now_s, 0.0
+        self.last_peer_contact_s, self.takeover_seen_s = now_s, 0.0
 
     def record_reply(self, address: str, now_s: float) -> None:
         """Record a reply for the host's own address or the floating address."""
@@ -87,28 +87,32 @@ class Gateway:
         if self.uplink and address == self.own_address:
             self.uplink.record_reply(now_s)
 
-    def pings_to_send(self, gateway: str, holds: bool, silent: bool) -> dict[str, tuple[str, str]]:
+    def pings_to_send(self, gateway: str, is_holder: bool, misses_adverts: bool) -> dict[str, tuple[str, str]]:
         """Return the pings to send as (source, target), keyed by the address for which their replies count.
 
         On a separate uplink the source is left to the kernel, because that gateway has no route to the address that
         the hosts use among themselves.
         """
         gateway_ping = {self.own_address: ("" if self.uplink else self.own_address, gateway)}
-        return gateway_ping | ({self.vip: (self.vip, gateway)} if holds else {})
+        return gateway_ping | ({self.vip: (self.vip, gateway)} if is_holder else {})
 
-    def reachability(self, now_s: float, since_s: float) -> Witness:
+    def reachability(self, now_s: float, since_s: float) -> GatewayVerdict:
         """Return whether the gateway answers this host. Only replies after ``since_s`` count."""
         own_reply_s = self.last_reply_s[self.own_address]
         if not own_reply_s or own_reply_s < self.last_peer_contact_s - 2 * IDLE_PING_INTERVAL_S:
-            return Witness.UNKNOWN
+            return GatewayVerdict.UNKNOWN
         if own_reply_s < max(since_s, now_s - REPLY_TIMEOUT_S):
             # If the gateway fell silent long after the peers did, that is a second, unrelated failure.
-            return Witness.SILENT if own_reply_s < self.last_peer_contact_s + REPLY_TIMEOUT_S + 1 else Witness.UNKNOWN
-        return Witness.WELL
+            return (
+                GatewayVerdict.SILENT
+                if own_reply_s < self.last_peer_contact_s + REPLY_TIMEOUT_S + 1
+                else GatewayVerdict.UNKNOWN
+            )
+        return GatewayVerdict.WELL
 
-    def verdict(self, now_s: float, since_s: float, held_s: float | None) -> Witness:
+    def verdict(self, now_s: float, since_s: float, held_s: float | None) -> GatewayVerdict:
         """Return the current verdict of the witness. Only replies after ``since_s`` count."""
-        if (verdict := self.reachability(now_s, since_s)) is not Witness.WELL:
+        if (verdict := self.reachability(now_s, since_s)) is not GatewayVerdict.WELL:
             return verdict
         vip_reply_s = self.last_reply_s[self.vip]
         # One reply while this host was the holder proves that the gateway answers the floating address at all.
@@ -121,8 +125,12 @@ class Gateway:
                 address: sent_count - self.replies[address] for address, sent_count in self.pings_sent.items()
             }
             if lost_replies[self.vip] > 2 * lost_replies[self.own_address] + TOLERATED_LOSSES:
-                self.elsewhere_s = now_s
-        return Witness.ELSEWHERE if self.elsewhere_s and now_s - self.elsewhere_s < self.rest_s else Witness.WELL
+                self.takeover_seen_s = now_s
+        return (
+            GatewayVerdict.ELSEWHERE
+            if self.takeover_seen_s and now_s - self.takeover_seen_s < self.takeover_memory_s
+            else GatewayVerdict.WELL
+        )
 
 
 class RoutedGateway(Gateway):
@@ -133,29 +141,40 @@ class RoutedGateway(Gateway):
     """
 
     def __init__(
-        self, own_address: str, vip: str, rest_s: float, uplink: Uplink | None, is_here: Callable[[], bool]
+        self,
+        own_address: str,
+        vip: str,
+        takeover_memory_s: float,
+        uplink: Uplink | None,
+        is_vip_local: Callable[[], bool],
     ) -> None:
-        super().__init__(own_address, vip, rest_s, uplink)
-        self.is_here = is_here
+        super().__init__(own_address, vip, takeover_memory_s, uplink)
+        self.is_vip_local = is_vip_local
 
-    def pings_to_send(self, gateway: str, holds: bool, silent: bool) -> dict[str, tuple[str, str]]:
+    def pings_to_send(self, gateway: str, is_holder: bool, misses_adverts: bool) -> dict[str, tuple[str, str]]:
         """Return the ping to the gateway, plus one to the floating address while no adverts arrive."""
         # If the address is configured on this host, as some providers advise, the host would answer its own ping.
-        should_ping_vip = silent and not self.is_here()
-        return super().pings_to_send(gateway, False, silent) | ({self.vip: ("", self.vip)} if should_ping_vip else {})
+        should_ping_vip = misses_adverts and not self.is_vip_local()
+        return super().pings_to_send(gateway, False, misses_adverts) | (
+            {self.vip: ("", self.vip)} if should_ping_vip else {}
+        )
 
-    def verdict(self, now_s: float, since_s: float, held_s: float | None) -> Witness:
+    def verdict(self, now_s: float, since_s: float, held_s: float | None) -> GatewayVerdict:
         """Return the current verdict, from the replies of the gateway and of the floating address."""
         last_served_s = self.last_reply_s[self.vip]
-        if held_s is None and last_served_s > self.last_peer_contact_s and now_s - last_served_s < self.rest_s:
-            return Witness.ELSEWHERE
+        if (
+            held_s is None
+            and last_served_s > self.last_peer_contact_s
+            and now_s - last_served_s < self.takeover_memory_s
+        ):
+            return GatewayVerdict.ELSEWHERE
         if held_s is not None and now_s - held_s < self.last_peer_contact_s:
-            self.elsewhere_s = self.last_peer_contact_s
+            self.takeover_seen_s = self.last_peer_contact_s
         # An isolated holder cannot see whether a peer takes over. So there is no verdict until a move could be
         # complete, and until then the majority of hosts decides.
-        in_doubt = self.elsewhere_s and now_s - self.elsewhere_s < self.rest_s
+        in_doubt = self.takeover_seen_s and now_s - self.takeover_seen_s < self.takeover_memory_s
         verdict = self.reachability(now_s, since_s)
-        return Witness.UNKNOWN if in_doubt and verdict is Witness.WELL else verdict
+        return GatewayVerdict.UNKNOWN if in_doubt and verdict is GatewayVerdict.WELL else verdict
 
 
 class Pings:
@@ -163,17 +182,17 @@ class Pings:
 
     def __init__(self, gateway: Gateway) -> None:
         self.gateway = gateway
-        self.interval_s = UPLINK_EVERY_S if gateway.uplink else IDLE_PING_INTERVAL_S
-        self.identifier, self.address = os.getpid() & 0xFFFF, ""
+        self.interval_s = UPLINK_PING_INTERVAL_S if gateway.uplink else IDLE_PING_INTERVAL_S
+        self.identifier, self.gateway_address = os.getpid() & 0xFFFF, ""
         self.looped_back_s = 0.0
         self.sockets: dict[str, socket.socket] = {}
         self.targets: dict[str, str] = {}
 
-    def send(self, holds: bool, silent: bool) -> None:
+    def send(self, is_holder: bool, misses_adverts: bool) -> None:
         """Send the pings that `Gateway.pings_to_send` returns."""
-        if (address := parse_default_gateway(ROUTES.read_text())) != self.address:
-            self.address, self.sockets = address, {}
-        pings = self.gateway.pings_to_send(address, holds, silent) if address else {}
+        if (address := parse_default_gateway(ROUTES.read_text())) != self.gateway_address:
+            self.gateway_address, self.sockets = address, {}
+        pings = self.gateway.pings_to_send(address, is_holder, misses_adverts) if address else {}
         # Late replies to pings that are no longer sent must not count.
         self.sockets = {name: sock for name, sock in self.sockets.items() if name in pings}
         for name, (source, target) in pings.items():
@@ -187,7 +206,7 @@ class Pings:
         sock = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
         sock.setblocking(False)
         sock.bind((source, 0))
-        if target == self.address:
+        if target == self.gateway_address:
             # Filters out the replies to other programs' pings of other targets.
             sock.connect((target, 0))
         return sock
@@ -212,7 +231,7 @@ class Pings:
 
     def _is_valid_reply(self, name: str, sender: str, now_s: float) -> bool:
         return sender == self.targets[name] and (
-            sender == self.address or now_s - self.looped_back_s > REPLY_TIMEOUT_S
+            sender == self.gateway_address or now_s - self.looped_back_s > REPLY_TIMEOUT_S
         )
 
 

@@ -12,19 +12,19 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from enum import Enum
 
-from .gateway import GAP_S, Gateway, Pings, Witness
+from .gateway import MAX_GAP_S, Gateway, GatewayVerdict, Pings
 from .quorum import EdgeView, reason_to_yield
 
-VRRP, RESIGN_PRIORITY = 112, 0
+VRRP_PROTOCOL, RESIGN_PRIORITY = 112, 0
 QUERY, ANSWER_PREFIX = b"who holds?", "holds"
 # Appended to the answer by a host whose uplink is healthy.
-UPLINK_SOUND_SUFFIX = " +uplink"
+UPLINK_HEALTHY_SUFFIX = " +uplink"
 # Adverts come every 0.02 s, and keepalived on the first standby takes over after 0.25 s without one. This program
 # must have its peers' answers by then. It reads adverts in batches, to avoid waking up for each. If none came between
 # two reads (0.08 to 0.12 s after the last advert), it queries the peers, and decides 0.05 s later.
-ADVERT_POLL_S, SILENT_S = 0.04, 0.07
+ADVERT_POLL_S, ADVERT_SILENCE_S = 0.04, 0.07
 # A host reports a holder only this long after its last advert, so it forgets a dead one before a standby decides.
-FRESH_S = 0.08
+ADVERT_VALID_S = 0.08
 # How long a host waits for answers after its `Situation` has changed. A holder waits longer, and so gives up a little
 # later than a standby takes over: both of its peers may be busy, and a slow link has a round trip of 0.4 s.
 HOLDER_GRACE_S, STANDBY_GRACE_S = 0.9, 0.05
@@ -61,19 +61,19 @@ class Peers:
     def __init__(
         self,
         own_name: str,
-        others: Sequence[str],
+        peer_names: Sequence[str],
         held_s: Callable[[], float | None],
         memory_s: float,
         gateway: Gateway,
     ) -> None:
-        self.own_name, self.others, self.held_s, self.memory_s, self.gateway = (
+        self.own_name, self.peer_names, self.held_s, self.memory_s, self.gateway = (
             own_name,
-            others,
+            peer_names,
             held_s,
             memory_s,
             gateway,
         )
-        self.situation, self.since_s = Situation.HEARS, time.monotonic()
+        self.situation, self.situation_since_s = Situation.HEARS, time.monotonic()
         # The times of the first and the latest advert, by holder.
         self.adverts: dict[str, tuple[float, float]] = {}
         self.answers: dict[str, tuple[float, dict[str, float]]] = {}
@@ -87,55 +87,59 @@ class Peers:
             self.adverts.pop(holder, None)
         else:
             first_s, last_s = self.adverts.get(holder, (now_s, now_s))
-            self.adverts[holder] = (first_s if now_s - last_s < SILENT_S else now_s, now_s)
+            self.adverts[holder] = (first_s if now_s - last_s < ADVERT_SILENCE_S else now_s, now_s)
 
     def record_answer(self, peer: str, text: str, now_s: float) -> None:
         """Record a peer's answer."""
         self.last_answer_s[peer] = now_s
-        self.answers[peer] = (now_s, parse_answer(text.removesuffix(UPLINK_SOUND_SUFFIX)))
-        if text.endswith(UPLINK_SOUND_SUFFIX):
+        self.answers[peer] = (now_s, parse_answer(text.removesuffix(UPLINK_HEALTHY_SUFFIX)))
+        if text.endswith(UPLINK_HEALTHY_SUFFIX):
             self.healthy_uplink_s[peer] = now_s
         else:
             self.healthy_uplink_s.pop(peer, None)
         self.gateway.reset(now_s)
 
-    def answer(self, now_s: float) -> str:
+    def make_answer(self, now_s: float) -> str:
         """Return this host's answer to a query."""
         uplink = self.gateway.uplink
-        return format_answer(self.holders(now_s)) + (
-            UPLINK_SOUND_SUFFIX if uplink and uplink.is_healthy(now_s) else ""
+        return format_answer(self.observed_holders(now_s)) + (
+            UPLINK_HEALTHY_SUFFIX if uplink and uplink.is_healthy(now_s) else ""
         )
 
-    def holders(self, now_s: float) -> dict[str, float]:
+    def observed_holders(self, now_s: float) -> dict[str, float]:
         """Return the holders that this host observes directly, including itself, and for how long each has held."""
         held_s = self.held_s()
         remote_holders = {
-            holder: now_s - first_s for holder, (first_s, last_s) in self.adverts.items() if now_s - last_s < FRESH_S
+            holder: now_s - first_s
+            for holder, (first_s, last_s) in self.adverts.items()
+            if now_s - last_s < ADVERT_VALID_S
         }
         return remote_holders if held_s is None else {self.own_name: held_s} | remote_holders
 
     def reset_after_stall(self, now_s: float) -> None:
         """Start over after this host was stalled: earlier observations are stale."""
-        self.since_s, self.answers = now_s, {}
+        self.situation_since_s, self.answers = now_s, {}
         self.adverts = {holder: (first_s, now_s) for holder, (first_s, _) in self.adverts.items()}
 
-    def judge(self, now_s: float) -> str | None:
+    def find_reason_to_yield(self, now_s: float) -> str | None:
         """Return the reason why this host must not hold the address, "" if it may, or None if undecided."""
         held_s, last_s = self.held_s(), max((last_s for _, last_s in self.adverts.values()), default=0.0)
-        is_silent = now_s - last_s >= SILENT_S
+        is_silent = now_s - last_s >= ADVERT_SILENCE_S
         if held_s is not None:
             situation = Situation.HOLDS
         else:
             situation = Situation.SILENT if is_silent else Situation.HEARS
         if situation is not self.situation:
-            self.situation, self.since_s, self.answers = situation, now_s, {}
+            self.situation, self.situation_since_s, self.answers = situation, now_s, {}
         grace_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_GRACE_S, Situation.HOLDS: HOLDER_GRACE_S}[
             situation
         ]
-        if now_s - self.since_s < grace_s:
+        if now_s - self.situation_since_s < grace_s:
             return None
         answers = self._recent_answers(now_s)
-        gateway_verdict = Witness.UNKNOWN if answers else self.gateway.verdict(now_s, self.since_s, held_s)
+        gateway_verdict = (
+            GatewayVerdict.UNKNOWN if answers else self.gateway.verdict(now_s, self.situation_since_s, held_s)
+        )
         view = EdgeView(
             held_s,
             not is_silent,
@@ -149,7 +153,9 @@ class Peers:
     def _peers_with_better_uplink(self, now_s: float) -> tuple[str, ...]:
         is_uplink_lost = self.gateway.uplink and self.gateway.uplink.is_lost(now_s)
         return tuple(
-            peer for peer, at_s in sorted(self.healthy_uplink_s.items()) if is_uplink_lost and now_s - at_s < GAP_S
+            peer
+            for peer, at_s in sorted(self.healthy_uplink_s.items())
+            if is_uplink_lost and now_s - at_s < MAX_GAP_S
         )
 
     def _recent_answers(self, now_s: float) -> Mapping[str, Mapping[str, float]]:
@@ -167,7 +173,7 @@ class Peers:
             return HOLDER_QUERY_S
         return (
             FAST_QUERY_S
-            if now_s - max(self.since_s, self.gateway.last_peer_contact_s) < FAST_QUERY_PERIOD_S
+            if now_s - max(self.situation_since_s, self.gateway.last_peer_contact_s) < FAST_QUERY_PERIOD_S
             else SLOW_QUERY_S
         )
 
@@ -198,17 +204,17 @@ class PeerSockets:
         peers: Peers,
         hosts: Mapping[str, str],
         port: int,
-        router: int,
+        router_id: int,
         adverts: socket.socket | None,
         pings: Pings | None,
     ) -> None:
-        self.peers, self.router, self.adverts, self.pings = peers, router, adverts, pings
-        self.pinged_s = 0.0
-        self.names = {hosts[peer]: peer for peer in peers.others}
+        self.peers, self.router_id, self.adverts, self.pings = peers, router_id, adverts, pings
+        self.last_ping_s = 0.0
+        self.peer_by_address = {hosts[peer]: peer for peer in peers.peer_names}
         self.listener = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.listener.bind((hosts[peers.own_name], port))
         self.peer_by_socket: dict[socket.socket, str] = {}
-        for peer in peers.others:
+        for peer in peers.peer_names:
             peer_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
             peer_socket.bind((hosts[peers.own_name], 0))
             peer_socket.connect((hosts[peer], port))
@@ -226,9 +232,11 @@ class PeerSockets:
             except OSError:
                 continue
         now_s = time.monotonic()
-        if self.pings and (not self.peers.has_recent_answer(now_s) or now_s - self.pinged_s > self.pings.interval_s):
+        if self.pings and (
+            not self.peers.has_recent_answer(now_s) or now_s - self.last_ping_s > self.pings.interval_s
+        ):
             self.pings.send(self.peers.situation is Situation.HOLDS, self.peers.situation is Situation.SILENT)
-            self.pinged_s = now_s
+            self.last_ping_s = now_s
 
     def read_pending(self) -> None:
         """Read the adverts and ping replies that have arrived since the last call."""
@@ -239,8 +247,8 @@ class PeerSockets:
                 data, (sender, _) = self.adverts.recvfrom(2048)
                 # After the IP header: version and type, router ID, priority. Padded in case it is truncated.
                 _, router, priority = (data[4 * (data[0] & 15) :] + bytes(3))[:3]
-                if router == self.router and sender in self.names:
-                    self.peers.record_advert(self.names[sender], priority, time.monotonic())
+                if router == self.router_id and sender in self.peer_by_address:
+                    self.peers.record_advert(self.peer_by_address[sender], priority, time.monotonic())
 
     def serve(self, duration_s: float) -> None:
         """Answer queries and receive answers for ``duration_s``."""
@@ -264,14 +272,14 @@ class PeerSockets:
         now_s = time.monotonic()
         if ready_socket is not self.listener:
             self.peers.record_answer(self.peer_by_socket[ready_socket], data.decode("ascii", "replace"), now_s)
-        elif data == QUERY and sender[0] in self.names:
+        elif data == QUERY and sender[0] in self.peer_by_address:
             with suppress(OSError):
-                self.listener.sendto(self.peers.answer(now_s).encode(), sender)
+                self.listener.sendto(self.peers.make_answer(now_s).encode(), sender)
 
 
 def open_advert_socket() -> socket.socket:
     """Return a raw socket that receives a copy of every advert that reaches this host."""
-    sock = socket.socket(socket.AF_INET, socket.SOCK_RAW, VRRP)
+    sock = socket.socket(socket.AF_INET, socket.SOCK_RAW, VRRP_PROTOCOL)
     sock.setblocking(False)
     return sock
 
@@ -290,11 +298,11 @@ def poll_peers_forever(
         sockets.read_pending()
         if now_s - last_loop_s > HOLDER_QUERY_S + STALL_S:
             peers.reset_after_stall(now_s)
-        reason = peers.judge(now_s)
+        reason = peers.find_reason_to_yield(now_s)
         if reason is not None and bool(reason) != bool(reported_reason):
             report(reason)
             reported_reason = reason
-        if is_alone != (now_s - peers.gateway.last_peer_contact_s > GAP_S):
+        if is_alone != (now_s - peers.gateway.last_peer_contact_s > MAX_GAP_S):
             report_alone(is_alone := not is_alone)
         if now_s - last_query_s >= peers.query_interval_s(now_s):
             sockets.query_peers()

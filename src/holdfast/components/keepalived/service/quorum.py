@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from .gateway import Witness
+from .gateway import GatewayVerdict
 
 # A holder yields to another only if that one has held the address for this long. Two holders that receive each
 # other's adverts settle the conflict within milliseconds, but on a slow link peers may still report both afterwards.
-SETTLED_S = 1.0
+RIVAL_MIN_HELD_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class EdgeView:
     receives_adverts: bool
     peer_reports: Mapping[str, Mapping[str, float]]
     host_count: int
-    witness: Witness = Witness.UNKNOWN
+    gateway_verdict: GatewayVerdict = GatewayVerdict.UNKNOWN
     peers_with_uplink: tuple[str, ...] = ()
 
 
@@ -49,7 +49,7 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
         for holder, held_s in sorted(holders.items()):
             # Neighbours follow the latest announcement, so the more recent of two holders stays.
             is_more_recent = view.held_s is None or (
-                held_s >= SETTLED_S and (held_s, holder) < (view.held_s, own_name)
+                held_s >= RIVAL_MIN_HELD_S and (held_s, holder) < (view.held_s, own_name)
             )
             if holder != own_name and is_more_recent:
                 source = "by its own report" if reporter == holder else f"reported by {reporter}"
@@ -58,11 +58,11 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
 
 
 def _isolation_reason(view: EdgeView) -> str:
-    if not view.peer_reports and view.witness is not Witness.UNKNOWN:
+    if not view.peer_reports and view.gateway_verdict is not GatewayVerdict.UNKNOWN:
         return {
-            Witness.SILENT: "this host reaches neither another edge host nor the gateway: it is cut off",
-            Witness.ELSEWHERE: "this host reaches no other edge host, and the gateway routes the address elsewhere",
-        }.get(view.witness, "")
+            GatewayVerdict.SILENT: "this host reaches neither another edge host nor the gateway: it is cut off",
+            GatewayVerdict.ELSEWHERE: "this host reaches no other edge host, and the gateway routes the address elsewhere",
+        }.get(view.gateway_verdict, "")
     # Without a verdict from the gateway, a host may serve if it is among at least half of the hosts. Exactly half is
     # enough, because two holders are better than none.
     reached_count, peer_count = len(view.peer_reports), view.host_count - 1

@@ -15,19 +15,20 @@ from typing import NamedTuple
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
-from holdfast.model.updates import Order, Pending
+from holdfast.model.stored_keys import stored_keys
+from holdfast.model.updates import PatchOrder, PendingUpdates
 
 from . import apt, queries
-from .patch_steps import run_order
+from .patch_steps import run_request
 from .pending import find_pending
 from .release_check import check_releases
 from .state import (
     COMMAND_TIMEOUT_S,
-    LOG,
-    SETTINGS,
+    LOG_FILE,
+    SETTINGS_FOLDER,
     Outcome,
     PatcherSettings,
-    SavedOrder,
+    SavedRequest,
     last_turn,
     load_state,
     remove_state,
@@ -37,6 +38,7 @@ from .state import (
 UNIT = "holdfast-patch.service"
 
 
+@stored_keys(all_updates="all", is_rollback="back")
 class Selection(NamedTuple):
     """The updates to list. By default, these are the security updates.
 
@@ -46,23 +48,23 @@ class Selection(NamedTuple):
     """
 
     names: Sequence[str] = ()
-    all: bool = False
-    back: bool = False
+    all_updates: bool = False
+    is_rollback: bool = False
 
 
-def begin(request: Order) -> None:
+def begin(request: PatchOrder) -> None:
     """Save a patch request and start the unit that carries it out. Raises HostError."""
     _refuse_if_patching()
     # The previous request's unit may still be exiting, and then "start" would do nothing.
     commands.output(("systemctl", "stop", UNIT), COMMAND_TIMEOUT_S)
-    LOG.write_text("")
+    LOG_FILE.write_text("")
     remove_state("result")
-    save_state("order", SavedOrder(request, time.time()))
+    save_state("order", SavedRequest(request, time.time()))
     commands.output(("systemctl", "start", UNIT), COMMAND_TIMEOUT_S)
 
 
 def _refuse_if_patching() -> None:
-    if load_state(SavedOrder, "order"):
+    if load_state(SavedRequest, "order"):
         raise HostError("it is being patched already; run holdfast host patch to follow the progress")
 
 
@@ -72,8 +74,8 @@ def follow(offset: int) -> None:
     commands.systemctl("start", "--no-block", UNIT)
     # No timeout here, because every step of the patching has its own.
     for _ in polls(FOREVER, interval_s=1.0):
-        is_finished = not load_state(SavedOrder, "order")
-        for line in LOG.read_text(errors="replace").split("\n")[offset:-1]:
+        is_finished = not load_state(SavedRequest, "order")
+        for line in LOG_FILE.read_text(errors="replace").split("\n")[offset:-1]:
             offset += 1
             _print_json({"text": line})
         if is_finished:
@@ -86,27 +88,27 @@ def follow(offset: int) -> None:
         _print_json({})
 
 
-def _find_pending(selection: Selection) -> Pending:
+def _find_pending(selection: Selection) -> PendingUpdates:
     _refuse_if_patching()
-    if selection.back:
-        return Pending(last=last_turn())
+    if selection.is_rollback:
+        return PendingUpdates(last_turn=last_turn())
     os.nice(10)
-    return find_pending(selection.names, selection.all)
+    return find_pending(selection.names, selection.all_updates)
 
 
 def _begin_scheduled() -> None:
     if last_turn().unfinished:
         raise HostError("the last patch of this host is unfinished and needs an operator")
-    begin(Order(time.strftime("%Y-%m-%d", time.gmtime()), scheduled=True))
+    begin(PatchOrder(time.strftime("%Y-%m-%d", time.gmtime()), scheduled=True))
 
 
 def _run_saved_request() -> None:
-    if saved_request := load_state(SavedOrder, "order"):
-        run_order(_read_settings(), saved_request)
+    if saved_request := load_state(SavedRequest, "order"):
+        run_request(_read_settings(), saved_request)
 
 
 def _read_settings() -> PatcherSettings:
-    return records.read(PatcherSettings, SETTINGS / "facts.json")
+    return records.read(PatcherSettings, SETTINGS_FOLDER / "facts.json")
 
 
 def _print_json(record: object) -> None:
@@ -117,11 +119,11 @@ def main(verb: str = "", offset: str = "0") -> None:
     """Run a verb. ``offset`` is the argument of ``follow``. Raises HostError."""
     os.environ.update(apt.ENVIRONMENT)
     verbs: dict[str, Callable[[], object]] = {
-        "order": lambda: _print_json(load_state(SavedOrder, "order") or {}),
+        "order": lambda: _print_json(load_state(SavedRequest, "order") or {}),
         "installed": lambda: _print_json({"packages": apt.list_installed(), "kernel": os.uname().release}),
         "holes": lambda: save_state("holes", json.load(sys.stdin)),
         "pending": lambda: _print_json(_find_pending(records.parse(Selection, sys.stdin.read()))),
-        "begin": lambda: begin(records.parse(Order, sys.stdin.read())),
+        "begin": lambda: begin(records.parse(PatchOrder, sys.stdin.read())),
         "follow": lambda: follow(int(offset)),
         "look": lambda: _find_pending(Selection()),
         "schedule": _begin_scheduled,

@@ -15,13 +15,21 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.updates import Update, read_updates
 
-from .state import COMMAND_TIMEOUT_S, STATE, flush_afterwards, load_state, log_progress, remove_state, save_state
+from .state import (
+    COMMAND_TIMEOUT_S,
+    STATE_FOLDER,
+    flush_afterwards,
+    load_state,
+    log_progress,
+    remove_state,
+    save_state,
+)
 
-KEPT, LISTS = STATE / "former", Path("/var/lib/apt/lists")
+ROLLBACK_FOLDER, APT_LISTS = STATE_FOLDER / "former", Path("/var/lib/apt/lists")
 # needrestart's hook would restart sshd after every step, until systemd's start limit is hit.
 ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1", "LC_ALL": "C.UTF-8"}
 LOCK_TIMEOUT_S, DOWNLOAD_TIMEOUT_S = 300.0, 3600.0
-INSTALL = (
+INSTALL_ARGV = (
     *("apt-get", "install", "--quiet", "--yes", "--no-install-recommends"),
     *("-o", f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S:.0f}", "-o", "APT::Cmd::Pattern-Only=true"),
     *("-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"),
@@ -58,7 +66,7 @@ def fetch_lists() -> tuple[str, ...]:
     with flush_afterwards("fetching") as was_interrupted:
         # A power cut may leave empty lists, and apt does not refetch them while their index matches the mirror's.
         if was_interrupted:
-            for path in LISTS.glob("*_*"):
+            for path in APT_LISTS.glob("*_*"):
                 files.discard(path)
         # apt can wait for dpkg's lock, but not for the lock on its lists, so retry here.
         for _ in polls(LOCK_TIMEOUT_S, interval_s=2.0):
@@ -97,9 +105,9 @@ def find_upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
     return upgrades, tuple(held_match[1].split()) if held_match else ()
 
 
-def resolve(versions: Sequence[str]) -> tuple[Update, ...]:
+def resolve_changes(versions: Sequence[str]) -> tuple[Update, ...]:
     """Return all package changes that installing ``versions`` (``name=version``) would cause. Raises HostError."""
-    text = commands.output((*INSTALL, "--simulate", "--", *versions), COMMAND_TIMEOUT_S) if versions else ""
+    text = commands.output((*INSTALL_ARGV, "--simulate", "--", *versions), COMMAND_TIMEOUT_S) if versions else ""
     return read_updates(text.splitlines())
 
 
@@ -111,11 +119,11 @@ def filter_feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
     versions = []
     for update in (update for update in updates if update.old and update.new):
         try:
-            _require_feasible(resolve([update.pinned]))
-            versions.append(update.pinned)
+            _require_feasible(resolve_changes([update.apt_argument]))
+            versions.append(update.apt_argument)
         except HostError as error:
             log_progress(f"leaving out {update.name}: {error}")
-    return resolve(versions)
+    return resolve_changes(versions)
 
 
 def _require_feasible(updates: Sequence[Update]) -> None:
@@ -135,7 +143,7 @@ def prepare(updates: Sequence[Update]) -> None:
     if updates:
         log_progress("downloading the updates, and keeping the former versions")
         commands.output(
-            (*INSTALL, "--download-only", "--", *(update.pinned for update in updates)), DOWNLOAD_TIMEOUT_S
+            (*INSTALL_ARGV, "--download-only", "--", *(update.apt_argument for update in updates)), DOWNLOAD_TIMEOUT_S
         )
     for update in updates:
         if update.old and not _rollback_package_path(update).exists():
@@ -180,11 +188,11 @@ def old_kernels(packages: Sequence[str], running_release: str) -> list[str]:
 
 
 def _rollback_package_path(update: Update) -> Path:
-    return KEPT / f"{update.name}_{update.old}.deb".replace(":", "_")
+    return ROLLBACK_FOLDER / f"{update.name}_{update.old}.deb".replace(":", "_")
 
 
 def _save_rollback_package(update: Update) -> None:
-    download_dir = STATE / "download"
+    download_dir = STATE_FOLDER / "download"
     shutil.rmtree(download_dir, ignore_errors=True)
     download_dir.mkdir()
     if not commands.run(
@@ -192,17 +200,17 @@ def _save_rollback_package(update: Update) -> None:
     ).ok:
         # Debian's archives drop superseded versions. dpkg-repack needs Perl, so it is installed only on demand.
         if not shutil.which("dpkg-repack"):
-            commands.output((*INSTALL, "--no-remove", "dpkg-repack"), DOWNLOAD_TIMEOUT_S)
+            commands.output((*INSTALL_ARGV, "--no-remove", "dpkg-repack"), DOWNLOAD_TIMEOUT_S)
         commands.output(("nice", "dpkg-repack", "--tag=none", update.name), DOWNLOAD_TIMEOUT_S, cwd=download_dir)
     (package,) = download_dir.glob("*.deb")
-    files.make_folder(KEPT)
+    files.make_folder(ROLLBACK_FOLDER)
     files.move(package, _rollback_package_path(update))
 
 
 def prune_rollback_packages(updates: Sequence[Update]) -> None:
     """Remove the saved packages that ``updates`` do not need for a rollback, and obsolete downloads."""
     commands.run(("apt-get", "autoclean"), COMMAND_TIMEOUT_S)
-    for path in set(KEPT.glob("*.deb")) - set(map(_rollback_package_path, updates)):
+    for path in set(ROLLBACK_FOLDER.glob("*.deb")) - set(map(_rollback_package_path, updates)):
         path.unlink()
 
 
@@ -224,7 +232,7 @@ def install(updates: Sequence[Update], is_rollback: bool, silence_timeout_s: flo
         removals = [f"{update.name}-" for update in updates if not update.old and update.name in installed_names]
         arguments = ("--allow-downgrades", "--allow-change-held-packages", "--", *former_packages, *removals)
     else:
-        arguments = ("--no-remove", "--", *(update.pinned for update in updates))
+        arguments = ("--no-remove", "--", *(update.apt_argument for update in updates))
     _run_install(arguments, silence_timeout_s)
     if names := [
         update.name for update in updates if (update.name in automatic_names if update.old else not is_rollback)
@@ -241,8 +249,10 @@ def _run_install(arguments: Sequence[str], silence_timeout_s: float) -> None:
             # --reinstall skips packages that are only unpacked, so a plain installation finishes those first. It
             # fails if a package is half installed, which the reinstallation below repairs.
             with suppress(HostError):
-                _run_until_silent((*INSTALL, *arguments), silence_timeout_s)
-        _run_until_silent((*INSTALL, *(("--reinstall",) if was_interrupted else ()), *arguments), silence_timeout_s)
+                _run_until_silent((*INSTALL_ARGV, *arguments), silence_timeout_s)
+        _run_until_silent(
+            (*INSTALL_ARGV, *(("--reinstall",) if was_interrupted else ()), *arguments), silence_timeout_s
+        )
 
 
 def _run_until_silent(argv: Sequence[str], silence_timeout_s: float) -> None:

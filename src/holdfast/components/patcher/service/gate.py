@@ -9,9 +9,13 @@ from dataclasses import dataclass, field, replace
 
 from holdfast.model.probes import State
 from holdfast.model.progress import Progress
+from holdfast.model.stored_keys import stored_keys
 from holdfast.model.updates import Turn
 
 
+@stored_keys(
+    is_leader="leads", is_standby="standby", running_jobs="busy", suspect_versions="suspects", minor_units="minor"
+)
 @dataclass(frozen=True, slots=True)
 class MemberHealth:
     """The health of a member. Fields that are not listed here come from its `Reading`.
@@ -30,13 +34,13 @@ class MemberHealth:
     vital: bool
     state: str
     reason: str = ""
-    leads: bool = False
-    standby: bool = False
+    is_leader: bool = False
+    is_standby: bool = False
     lasting: bool = False
-    busy: Mapping[str, float] = field(default_factory=dict)
+    running_jobs: Mapping[str, float] = field(default_factory=dict)
     application: str = ""
-    suspects: Sequence[str] = ()
-    minor: Sequence[str] = ()
+    suspect_versions: Sequence[str] = ()
+    minor_units: Sequence[str] = ()
     work: Progress | None = None
 
     @property
@@ -58,12 +62,12 @@ class MemberHealth:
     @property
     def faults(self) -> list[str]:
         """The names under which a turn excuses this member's problem: one for each minor unit, or else its own."""
-        return [f"{self.name} {unit}" for unit in self.minor] or [self.name]
+        return [f"{self.name} {unit}" for unit in self.minor_units] or [self.name]
 
     def is_excused(self, turn: Turn) -> bool:
         """Return whether the member is no less healthy than ``turn`` allows."""
-        is_listed = self.name in turn.excused or all(fault in turn.excused for fault in self.faults)
-        return is_listed or (self.is_serving and self.application in turn.ailing)
+        is_listed = self.name in turn.ignored_members or all(fault in turn.ignored_members for fault in self.faults)
+        return is_listed or (self.is_serving and self.application in turn.unhealthy_applications)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,11 +82,11 @@ class ClusterHealth:
 
     host: str
     members: Sequence[MemberHealth]
-    silent: Sequence[str] = ()
-    patching: Sequence[str] = ()
-    failed: Sequence[str] = ()
-    locked: Sequence[str] = ()
-    rejected: frozenset[str] = frozenset()
+    host_errors: Sequence[str] = ()
+    patching_hosts: Sequence[str] = ()
+    failed_hosts: Sequence[str] = ()
+    locked_hosts: Sequence[str] = ()
+    rejected_versions: frozenset[str] = frozenset()
 
     @property
     def unhealthy_members(self) -> list[MemberHealth]:
@@ -97,7 +101,7 @@ class ClusterHealth:
     @property
     def standbys(self) -> Counter[str]:
         """The number of standbys that the leader can rely on, by component."""
-        return Counter(member.component for member in self.members if member.standby)
+        return Counter(member.component for member in self.members if member.is_standby)
 
 
 def objections_to_begin(
@@ -110,14 +114,14 @@ def objections_to_begin(
     """
     return [
         *_absent_hosts(health),
-        *(f"patching has stopped at {host}" for host in health.failed),
-        *(["an operator is changing the cluster"] if scheduled and health.locked else []),
+        *(f"patching has stopped at {host}" for host in health.failed_hosts),
+        *(["an operator is changing the cluster"] if scheduled and health.locked_hosts else []),
         *(member.problem for member in health.unhealthy_members if member.vital and not member.application),
         *_last_server_objections(health, ignored_apps),
         *(
             f"since the same update, {member.problem}"
             for member in _remote_app_members(health, ignored_apps)
-            if any(version in versions for version in member.suspects)
+            if any(version in versions for version in member.suspect_versions)
         ),
     ]
 
@@ -172,9 +176,9 @@ def objections_to_finish(health: ClusterHealth, turn: Turn) -> list[str]:
         if (member.vital or member.host == health.host) and not member.is_excused(turn)
     )
     return [
-        *health.silent,
+        *health.host_errors,
         *(member.problem for member in unhealthy_members),
-        *missing_standbys(health, turn.standbys),
+        *missing_standbys(health, turn.standby_counts),
     ]
 
 
@@ -198,7 +202,7 @@ def running_jobs(health: ClusterHealth, waited_s: float) -> list[str]:
     return [
         f"{job} is running"
         for member in local_members
-        for job, timeout_s in member.busy.items()
+        for job, timeout_s in member.running_jobs.items()
         if timeout_s > waited_s
     ]
 
@@ -214,11 +218,13 @@ def find_excused(
             return not is_local and member.state == State.DOWN
         # A rollback must bring back the local members that are down or hung.
         if member.application:
-            return not member.is_serving and (not (is_rollback and is_local) or member.name in last_turn.excused)
+            return not member.is_serving and (
+                not (is_rollback and is_local) or member.name in last_turn.ignored_members
+            )
         return not (is_local and member.vital and member.state in (State.DOWN, State.UNKNOWN))
 
     return (
-        *(last_turn.excused if last_turn.unfinished else ()),
+        *(last_turn.ignored_members if last_turn.unfinished else ()),
         *(fault for member in health.unhealthy_members if is_blameless(member) for fault in member.faults),
         *(member.name for member in health.members if member.application in ignored_apps),
     )
@@ -226,14 +232,14 @@ def find_excused(
 
 def with_suspects(members: Sequence[MemberHealth], last_turn: Turn) -> list[MemberHealth]:
     """Fill in the ``suspect_versions`` of a host's members: an update may do harm after its turn has ended."""
-    versions = () if last_turn.back else tuple(update.pinned for update in last_turn.updates)
+    versions = () if last_turn.is_rollback else tuple(update.apt_argument for update in last_turn.updates)
     newly_unhealthy = [
         member
         for member in members
         if member.application and member.state != State.OK and not member.is_excused(last_turn)
     ]
-    return [replace(member, suspects=versions) if member in newly_unhealthy else member for member in members]
+    return [replace(member, suspect_versions=versions) if member in newly_unhealthy else member for member in members]
 
 
 def _absent_hosts(health: ClusterHealth) -> list[str]:
-    return [*health.silent, *(f"{host} is being patched" for host in health.patching)]
+    return [*health.host_errors, *(f"{host} is being patched" for host in health.patching_hosts)]

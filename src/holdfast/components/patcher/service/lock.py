@@ -8,12 +8,12 @@ takeover of the databases.
 from holdfast.host.dcs import DcsGateway, JsonObject, decode_base64, encode_base64
 from holdfast.host.peers import client_tls_context
 
-from .state import SETTINGS, PatcherSettings
+from .state import SETTINGS_FOLDER, PatcherSettings
 
 
 def take(settings: PatcherSettings, host: str) -> str:
     """Take the lock for ``host`` if it is free; return the current holder. Raises DcsError."""
-    key = {"key": encode_base64(settings.key)}
+    key = {"key": encode_base64(settings.lock_key)}
     answer = _run_transaction(
         settings,
         compare=[key | {"target": "CREATE", "create_revision": "0"}],
@@ -32,7 +32,7 @@ def take(settings: PatcherSettings, host: str) -> str:
 
 def release(settings: PatcherSettings, host: str) -> None:
     """Release the lock if ``host`` holds it. Raises DcsError."""
-    key = {"key": encode_base64(settings.key)}
+    key = {"key": encode_base64(settings.lock_key)}
     _run_transaction(
         settings,
         compare=[key | {"target": "VALUE", "value": encode_base64(host)}],
@@ -42,6 +42,9 @@ def release(settings: PatcherSettings, host: str) -> None:
 
 def _run_transaction(settings: PatcherSettings, **body: list[JsonObject]) -> JsonObject:
     gateway = DcsGateway(
-        [settings.dcs[settings.host]], settings.gateway, lambda: client_tls_context(f"{SETTINGS}/dcs"), timeout_s=5.0
+        [settings.dcs_endpoints[settings.host]],
+        settings.gateway,
+        lambda: client_tls_context(f"{SETTINGS_FOLDER}/dcs"),
+        timeout_s=5.0,
     )
     return gateway.post("/kv/txn", body)

@@ -17,18 +17,18 @@ from holdfast.host import commands, files
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model.progress import GateClock
-from holdfast.model.updates import Order, Phase, Turn, Update
+from holdfast.model.updates import PatchOrder, Phase, Turn, Update
 
 from . import apt, gate, queries, restarts
 from .gate import ClusterHealth
 from .pending import find_pending, record_open_updates
 from .state import (
-    CLAIM,
+    CLAIM_FILE,
     COMMAND_TIMEOUT_S,
     Drain,
     Outcome,
     PatcherSettings,
-    SavedOrder,
+    SavedRequest,
     last_turn,
     log_progress,
     remove_state,
@@ -53,9 +53,9 @@ REMEDY_AFTER_CHANGES = (
 REMEDY_WITHOUT_CHANGES = "No update was installed on this host"
 
 
-def run_order(settings: PatcherSettings, saved_request: SavedOrder) -> None:
+def run_request(settings: PatcherSettings, saved_request: SavedRequest) -> None:
     """Carry out a patch request, and record its outcome."""
-    request, failure = saved_request.order, ""
+    request, failure = saved_request.request, ""
     try:
         _carry_out(settings, saved_request)
     except Exception as error:
@@ -67,8 +67,8 @@ def run_order(settings: PatcherSettings, saved_request: SavedOrder) -> None:
         # The dcs lock stays held, so no other host installs the update. Members that still work rejoin their quorums.
         _enter_phase(turn, Phase.FAILED)
         _start_members(settings)
-    CLAIM.unlink(missing_ok=True)
-    if settings.dcs and not turn.unfinished:
+    CLAIM_FILE.unlink(missing_ok=True)
+    if settings.dcs_endpoints and not turn.unfinished:
         _release_lock(settings, request)
     with suppress(HostError):
         record_open_updates()
@@ -77,21 +77,21 @@ def run_order(settings: PatcherSettings, saved_request: SavedOrder) -> None:
     remove_state("order")
 
 
-def _carry_out(settings: PatcherSettings, saved_request: SavedOrder) -> None:
-    request, turn = saved_request.order, last_turn()
+def _carry_out(settings: PatcherSettings, saved_request: SavedRequest) -> None:
+    request, turn = saved_request.request, last_turn()
     if turn.phase in (Phase.DONE, Phase.FAILED):
         turn = _begin_turn(settings, saved_request, turn)
     if not turn.unfinished:
         log_progress("nothing to do")
         return
-    CLAIM.touch()
+    CLAIM_FILE.touch()
     if has_left := turn.phase is Phase.INSTALLING:
         _leave_service(settings, request)
         if turn.updates:
             log_progress(
-                f"{'rolling back' if turn.back else 'installing'} {', '.join(update.name for update in turn.updates)}"
+                f"{'rolling back' if turn.is_rollback else 'installing'} {', '.join(update.name for update in turn.updates)}"
             )
-            apt.install(turn.updates, turn.back, request.timeout_s)
+            apt.install(turn.updates, turn.is_rollback, request.timeout_s)
         turn = _enter_phase(turn, Phase.RESTARTING)
     if turn.phase is Phase.RESTARTING:
         # Installing takes minutes: another host may have died meanwhile, and its roles may have come here.
@@ -106,15 +106,15 @@ def _carry_out(settings: PatcherSettings, saved_request: SavedOrder) -> None:
 def _enter_phase(turn: Turn, phase: Phase) -> Turn:
     new_turn = replace(turn, phase=phase)
     # The next phase relies on downloads and on files written by package scripts, which nothing else flushes.
-    files.flush(*files.SYSTEM)
+    files.flush(*files.SYSTEM_FOLDERS)
     save_state("turn", new_turn)
     return new_turn
 
 
-def _begin_turn(settings: PatcherSettings, saved_request: SavedOrder, previous_turn: Turn) -> Turn:
+def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous_turn: Turn) -> Turn:
     """Do the steps that interrupt no service, and return the new turn; the previous one if there is nothing to do."""
-    request = saved_request.order
-    earlier_updates = previous_turn.updates if request.back or previous_turn.unfinished else ()
+    request = saved_request.request
+    earlier_updates = previous_turn.updates if request.roll_back or previous_turn.unfinished else ()
     new_updates = _select_updates(request)
     if not (
         earlier_updates
@@ -125,45 +125,54 @@ def _begin_turn(settings: PatcherSettings, saved_request: SavedOrder, previous_t
     ):
         return previous_turn
     updates = merge_updates(earlier_updates, new_updates)
-    if not request.back:
+    if not request.roll_back:
         apt.prepare(updates)
     if request.scheduled:
-        _acquire_lock(settings, saved_request.given_s)
+        _acquire_lock(settings, saved_request.requested_at)
     # Create the claim before checking the other hosts: of two hosts that begin at once, at least one sees the other.
-    CLAIM.touch()
-    versions = {update.pinned for update in updates}
+    CLAIM_FILE.touch()
+    versions = {update.apt_argument for update in updates}
 
     def objections(health: ClusterHealth) -> list[str]:
-        if request.back or previous_turn.unfinished:
-            return gate.objections_to_leave(health, request.despite)
-        return gate.objections_to_begin(health, request.scheduled, request.despite, versions)
+        if request.roll_back or previous_turn.unfinished:
+            return gate.objections_to_leave(health, request.ignored_applications)
+        return gate.objections_to_begin(health, request.scheduled, request.ignored_applications, versions)
 
     cluster_health = _wait_for_gate(settings, request.timeout_s, objections)
-    if cluster_health.unhealthy_applications and not (request.back or previous_turn.unfinished):
+    if cluster_health.unhealthy_applications and not (request.roll_back or previous_turn.unfinished):
         time.sleep(RECOVERY_S)
         cluster_health = _wait_for_gate(settings, request.timeout_s, objections)
-    if request.scheduled and (rolled_back := cluster_health.rejected & versions):
+    if request.scheduled and (rolled_back := cluster_health.rejected_versions & versions):
         raise HostError(
             f"{', '.join(sorted(rolled_back))} was rolled back, so only holdfast host patch installs it again"
         )
-    base_turn = previous_turn if request.back or previous_turn.unfinished else Turn(request.run, time.time())
-    standbys = previous_turn.standbys if previous_turn.unfinished else dict(cluster_health.standbys)
-    ailing = previous_turn.ailing if previous_turn.unfinished else cluster_health.unhealthy_applications
-    excused = gate.find_excused(cluster_health, previous_turn, request.back, request.despite)
-    turn = replace(base_turn, updates=updates, back=request.back, excused=excused, standbys=standbys, ailing=ailing)
+    base_turn = previous_turn if request.roll_back or previous_turn.unfinished else Turn(request.run_id, time.time())
+    standbys = previous_turn.standby_counts if previous_turn.unfinished else dict(cluster_health.standbys)
+    ailing = (
+        previous_turn.unhealthy_applications if previous_turn.unfinished else cluster_health.unhealthy_applications
+    )
+    excused = gate.find_excused(cluster_health, previous_turn, request.roll_back, request.ignored_applications)
+    turn = replace(
+        base_turn,
+        updates=updates,
+        is_rollback=request.roll_back,
+        ignored_members=excused,
+        standby_counts=standbys,
+        unhealthy_applications=ailing,
+    )
     for member in cluster_health.unhealthy_members:
         if member.application and member.is_excused(turn):
             log_progress(f"continuing although {member.name} is unhealthy: {member.reason or member.state}")
     return _enter_phase(turn, Phase.INSTALLING)
 
 
-def _select_updates(request: Order) -> tuple[Update, ...]:
+def _select_updates(request: PatchOrder) -> tuple[Update, ...]:
     """Return the new updates that a request installs; none for a rollback. Raises HostError."""
-    if request.back:
+    if request.roll_back:
         return ()
     if request.scheduled:
         return apt.filter_feasible(find_pending().updates)
-    return apt.resolve(request.pinned)
+    return apt.resolve_changes(request.package_versions)
 
 
 def merge_updates(earlier_updates: Iterable[Update], new_updates: Iterable[Update]) -> tuple[Update, ...]:
@@ -187,7 +196,7 @@ def _acquire_lock(settings: PatcherSettings, requested_at: float) -> None:
             if holder == settings.host:
                 return
             reason = f"{holder} has the lock"
-            holder_failed = queries.query_host(queries.PatchStatus, settings, holder, "progress").failed
+            holder_failed = queries.query_host(queries.PatchStatus, settings, holder, "progress").has_failed
         except HostError as error:
             reason, holder_failed = str(error), False
         if holder_failed:
@@ -198,7 +207,7 @@ def _acquire_lock(settings: PatcherSettings, requested_at: float) -> None:
     raise HostError(f"its turn did not come within {WINDOW_S / 3600:g} hours: {logged_reason or 'the host was off'}")
 
 
-def _release_lock(settings: PatcherSettings, request: Order) -> None:
+def _release_lock(settings: PatcherSettings, request: PatchOrder) -> None:
     """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next request releases it."""
     for _ in polls(request.timeout_s, LOCK_PAUSE_S):
         with suppress(HostError):
@@ -206,21 +215,21 @@ def _release_lock(settings: PatcherSettings, request: Order) -> None:
             return
 
 
-def _leave_service(settings: PatcherSettings, request: Order, is_drained: bool = False) -> None:
+def _leave_service(settings: PatcherSettings, request: PatchOrder, is_drained: bool = False) -> None:
     """Switch over this host's leaders and drain its traffic. With ``is_drained``, skip the wait after draining."""
     started_s = time.monotonic()
     cluster_health = _wait_for_gate(
         settings, FOREVER, lambda health: gate.running_jobs(health, time.monotonic() - started_s)
     )
-    objections_to_leave = partial(gate.objections_to_leave, ignored_apps=request.despite)
+    objections_to_leave = partial(gate.objections_to_leave, ignored_apps=request.ignored_applications)
     if objections_to_leave(cluster_health):
         cluster_health = _wait_for_gate(settings, request.timeout_s, objections_to_leave)
     led_components = {
-        member.component for member in cluster_health.members if member.host == settings.host and member.leads
+        member.component for member in cluster_health.members if member.host == settings.host and member.is_leader
     }
     for member in settings.members:
         if member.switchover and member.name in led_components:
-            log_progress(member.switchover.what)
+            log_progress(member.switchover.description)
             commands.output(member.switchover.argv, member.switchover.timeout_s)
             # This wait also keeps the interruptions of two switchovers from adding up to one long outage.
             _wait_for_gate(
@@ -234,7 +243,7 @@ def _leave_service(settings: PatcherSettings, request: Order, is_drained: bool =
 
 
 def _drain(drain: Drain, is_drained: bool) -> None:
-    commands.output(drain.out, COMMAND_TIMEOUT_S)
+    commands.output(drain.drain_argv, COMMAND_TIMEOUT_S)
     if not is_drained:
         time.sleep(drain.settle_s)
 
@@ -249,7 +258,7 @@ def _restart(settings: PatcherSettings, turn: Turn) -> Turn:
     commands.output(("systemctl", "daemon-reload"), COMMAND_TIMEOUT_S)
     for name in reversed(settings.services):
         commands.systemctl("stop", "--", name, timeout_s=STOP_TIMEOUT_S)
-    reason = "the update needed a reboot too" if turn.back and turn.rebooted else ""
+    reason = "the update needed a reboot too" if turn.is_rollback and turn.rebooted else ""
     reason = reason or restarts.reboot_reason() or restarts.restart_outdated()
     turn = _enter_phase(replace(turn, rebooted=turn.rebooted or bool(reason)), Phase.RETURNING)
     if reason:
@@ -266,19 +275,20 @@ def _start_members(settings: PatcherSettings) -> None:
         commands.systemctl("start", "--no-block", "--", *settings.services)
     for member in settings.members:
         if member.drain:
-            commands.run(member.drain.back, COMMAND_TIMEOUT_S)
+            commands.run(member.drain.undrain_argv, COMMAND_TIMEOUT_S)
 
 
-def _return_to_service(settings: PatcherSettings, request: Order, turn: Turn) -> None:
+def _return_to_service(settings: PatcherSettings, request: PatchOrder, turn: Turn) -> None:
     """Return the host to service, and wait until it is healthy. Raises HostError with the last journal lines."""
 
     def objections(cluster_health: ClusterHealth) -> list[str]:
         required_services = [
             name
             for member in settings.members
-            if f"{member.name}@{settings.host}" not in turn.excused and member.application not in turn.ailing
+            if f"{member.name}@{settings.host}" not in turn.ignored_members
+            and member.application not in turn.unhealthy_applications
             for name in member.services
-            if f"{member.name}@{settings.host} {name}" not in turn.excused
+            if f"{member.name}@{settings.host} {name}" not in turn.ignored_members
         ]
         return [
             *(f"{name} is not running" for name in _inactive_services(required_services)),
@@ -318,7 +328,7 @@ def _wait_for_gate(
 
     def poll() -> ClusterHealth | None:
         nonlocal logged_reason, logged_at
-        if not (reasons := objections(cluster_health := queries.health(settings))):
+        if not (reasons := objections(cluster_health := queries.query_health(settings))):
             return cluster_health
         progress, now_s = (
             {member.name: member.work for member in cluster_health.unhealthy_members if member.work},

@@ -8,7 +8,8 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from holdfast.host.errors import HostError
-from holdfast.model.updates import Pending, Update
+from holdfast.model.stored_keys import stored_keys
+from holdfast.model.updates import PendingUpdates, Update
 
 from . import apt, restarts
 from .state import last_turn, load_state, save_state
@@ -17,6 +18,7 @@ from .state import last_turn, load_state, save_state
 Vulnerabilities = Mapping[str, Mapping[str, Any]]
 
 
+@stored_keys(pending_since_s="since_s", vulnerabilities="holes", fetch_problem="unknown")
 class OpenUpdates(NamedTuple):
     """The record of pending updates that `holdfast status` reads. Times are Unix times.
 
@@ -27,16 +29,16 @@ class OpenUpdates(NamedTuple):
     """
 
     fetched_s: float
-    since_s: Mapping[str, float]
-    holes: Vulnerabilities
-    unknown: str = ""
+    pending_since_s: Mapping[str, float]
+    vulnerabilities: Vulnerabilities
+    fetch_problem: str = ""
 
 
 def _load_open_updates() -> OpenUpdates:
     return load_state(OpenUpdates, "open") or OpenUpdates(time.time(), {}, {})
 
 
-def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
+def find_pending(names: Sequence[str] = (), everything: bool = False) -> PendingUpdates:
     """Return what patching would do on this host. Raises HostError.
 
     It selects the updates of the packages in ``names``, all updates with ``everything``, and otherwise the security
@@ -47,25 +49,25 @@ def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending
     try:
         skipped_sources = apt.fetch_lists()
     except HostError:
-        save_state("open", _load_open_updates()._replace(unknown="the package lists could not be fetched"))
+        save_state("open", _load_open_updates()._replace(fetch_problem="the package lists could not be fetched"))
         raise
     fetch_problem = (
         f"updates from {', '.join(skipped_sources)} are left out, as its lists could not be fetched"
         if skipped_sources
         else ""
     )
-    save_state("open", _load_open_updates()._replace(fetched_s=time.time(), unknown=fetch_problem))
+    save_state("open", _load_open_updates()._replace(fetched_s=time.time(), fetch_problem=fetch_problem))
     upgrades, held_names, security_names = record_open_updates()
     selected_versions = [
-        update.pinned for update in upgrades if everything or update.name in (names or security_names)
+        update.apt_argument for update in upgrades if everything or update.name in (names or security_names)
     ]
-    return Pending(
-        updates=apt.resolve(selected_versions),
-        held=held_names,
-        outdated=() if names else restarts.find_outdated_services(),
-        reboot="" if names and not selected_versions else restarts.reboot_reason(),
-        last=last_turn(),
-        absent=tuple(sorted(set(names) - {package.name for package in apt.list_installed()})),
+    return PendingUpdates(
+        updates=apt.resolve_changes(selected_versions),
+        held_packages=held_names,
+        outdated_services=() if names else restarts.find_outdated_services(),
+        reboot_reason="" if names and not selected_versions else restarts.reboot_reason(),
+        last_turn=last_turn(),
+        absent_packages=tuple(sorted(set(names) - {package.name for package in apt.list_installed()})),
     )
 
 
@@ -80,12 +82,14 @@ def record_open_updates() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]
     vulnerable_names = {
         package.name for package in packages if package.source.partition("-signed")[0] in vulnerabilities
     }
-    security_names = {update.name for update in all_upgrades if update.security or update.name in vulnerable_names}
+    security_names = {
+        update.name for update in all_upgrades if update.is_security_update or update.name in vulnerable_names
+    }
     if len(security_names) < len(all_upgrades):
         security_names |= _find_superseded_security_updates()
     open_updates = _load_open_updates()
-    since_s = {name: open_updates.since_s.get(name, time.time()) for name in sorted(security_names)}
-    save_state("open", open_updates._replace(since_s=since_s, holes=vulnerabilities))
+    since_s = {name: open_updates.pending_since_s.get(name, time.time()) for name in sorted(security_names)}
+    save_state("open", open_updates._replace(pending_since_s=since_s, vulnerabilities=vulnerabilities))
     return upgrades, held_names, security_names
 
 
@@ -94,7 +98,9 @@ def _find_superseded_security_updates() -> set[str]:
     archive = f"{platform.freedesktop_os_release()['VERSION_CODENAME']}-security"
     # apt refuses the name of an archive that is not among its sources.
     with suppress(HostError):
-        return {update.name for update in apt.find_upgrades("--target-release", archive)[0] if update.security}
+        return {
+            update.name for update in apt.find_upgrades("--target-release", archive)[0] if update.is_security_update
+        }
     return set()
 
 

@@ -13,40 +13,42 @@ from holdfast.host import peers, records
 from holdfast.host.activity import measure_disk_bytes
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError
-from holdfast.host.probing import readings
+from holdfast.host.probing import collect_readings
 from holdfast.model.probes import Reading, State
 from holdfast.model.progress import Progress as DataProgress
+from holdfast.model.stored_keys import stored_keys
 from holdfast.model.updates import Phase
 
 from . import lock
 from .gate import ClusterHealth, MemberHealth, with_suspects
 from .releases import LiveRelease, read_live_releases
-from .state import CLAIM, SETTINGS, PatcherSettings, last_turn
+from .state import CLAIM_FILE, SETTINGS_FOLDER, PatcherSettings, last_turn
 
 T = TypeVar("T")
-TLS = SETTINGS / "patch"
+TLS = SETTINGS_FOLDER / "patch"
 ANSWERS_SOCKET = "/run/holdfast-patch-answers.sock"
 OPERATORS_LOCK = Path("/run/holdfast-apply.lock")
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 
 
+@stored_keys(is_patching="patching", has_failed="failed", is_locked="locked", rejected_versions="rejected")
 class PatchStatus(NamedTuple):
-    """A host's answer to the queries ``progress`` and ``health``.
+    """A host's answer to the queries ``progress`` and ``query_health``.
 
     - ``is_patching``, ``has_failed``: whether its turn at patching is in progress, or has failed.
     - ``is_locked``: whether an operator holds its lock.
     - ``rejected_versions``: the package versions that it has rolled back.
-    - ``members``: the health of its members; filled only for the query ``health``.
+    - ``members``: the health of its members; filled only for the query ``query_health``.
     """
 
-    patching: bool
-    failed: bool
-    locked: bool
-    rejected: Sequence[str]
+    is_patching: bool
+    has_failed: bool
+    is_locked: bool
+    rejected_versions: Sequence[str]
     members: Sequence[MemberHealth] = ()
 
 
-def health(settings: PatcherSettings) -> ClusterHealth:
+def query_health(settings: PatcherSettings) -> ClusterHealth:
     """Query the health of all hosts."""
     answers, errors = peers.query_peers(
         settings.addresses, lambda host: query_host(PatchStatus, settings, host, "health")
@@ -55,18 +57,18 @@ def health(settings: PatcherSettings) -> ClusterHealth:
     return ClusterHealth(
         host=settings.host,
         members=[replace(member, host=host) for host, answer in answers.items() for member in answer.members],
-        silent=list(errors.values()),
-        patching=[host for host, answer in other_statuses.items() if answer.patching],
-        failed=[host for host, answer in other_statuses.items() if answer.failed],
-        locked=[host for host, answer in answers.items() if answer.locked],
-        rejected=frozenset(version for answer in answers.values() for version in answer.rejected),
+        host_errors=list(errors.values()),
+        patching_hosts=[host for host, answer in other_statuses.items() if answer.is_patching],
+        failed_hosts=[host for host, answer in other_statuses.items() if answer.has_failed],
+        locked_hosts=[host for host, answer in answers.items() if answer.is_locked],
+        rejected_versions=frozenset(version for answer in answers.values() for version in answer.rejected_versions),
     )
 
 
 def query_dcs(settings: PatcherSettings, question: str) -> dict[str, str]:
     """Query the hosts of the dcs, this one first, and return the first answer. Raises HostError."""
     reasons = []
-    for host in sorted(settings.dcs, key=lambda name: name != settings.host):
+    for host in sorted(settings.dcs_endpoints, key=lambda name: name != settings.host):
         try:
             return query_host(dict[str, str], settings, host, question)
         except HostError as error:
@@ -91,7 +93,7 @@ def query_host(record_type: type[T], settings: PatcherSettings, host: str, quest
 
 def _ask_remote(settings: PatcherSettings, host: str, question: str) -> dict[str, Any]:
     address = settings.addresses[host]
-    with peers.dial(
+    with peers.open_tls_socket(
         (address, settings.port), address, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S
     ) as connection:
         connection.sendall(question.encode())
@@ -135,9 +137,9 @@ def _compute_answer(
                 return _read_status(_probe_members(settings))
             case "releases":
                 return read_live_releases()
-            case "lock" if settings.host in settings.dcs:
+            case "lock" if settings.host in settings.dcs_endpoints:
                 return {"holder": lock.take(settings, requester)}
-            case "unlock" if settings.host in settings.dcs:
+            case "unlock" if settings.host in settings.dcs_endpoints:
                 lock.release(settings, requester)
                 return {}
     except DcsError as error:
@@ -148,31 +150,33 @@ def _compute_answer(
 def _read_status(members: Sequence[MemberHealth] = ()) -> PatchStatus:
     turn = last_turn()
     return PatchStatus(
-        patching=CLAIM.exists() or turn.phase not in (Phase.DONE, Phase.FAILED),
-        failed=turn.phase is Phase.FAILED,
-        locked=OPERATORS_LOCK.exists() and bool(OPERATORS_LOCK.read_text()),
-        rejected=[update.pinned for update in turn.updates if turn.back],
+        is_patching=CLAIM_FILE.exists() or turn.phase not in (Phase.DONE, Phase.FAILED),
+        has_failed=turn.phase is Phase.FAILED,
+        is_locked=OPERATORS_LOCK.exists() and bool(OPERATORS_LOCK.read_text()),
+        rejected_versions=[update.apt_argument for update in turn.updates if turn.is_rollback],
         members=members,
     )
 
 
 def _probe_members(settings: PatcherSettings) -> list[MemberHealth]:
-    probes = json.loads(Path(settings.probes).read_text())
-    by_member = readings(probes, stretch=True)
+    probes = json.loads(Path(settings.probes_file).read_text())
+    by_member = collect_readings(probes, scale_timeout=True)
     members = [
         MemberHealth(
             component=member.name,
             host=settings.host,
-            vital=member.vital and not reading.minor,
+            vital=member.vital and not reading.minor_failed_units,
             state=reading.state,
             reason=reading.reason,
-            leads=reading.role in member.roles,
-            standby=reading.role in member.standby_roles,
-            lasting=reading.lasting,
-            busy=reading.busy,
+            is_leader=reading.role in member.roles,
+            is_standby=reading.role in member.standby_roles,
+            lasting=reading.is_full_copy,
+            running_jobs=reading.restart_waits_s,
             application=member.application,
-            minor=reading.minor,
-            work=_with_disk_traffic(reading.work, [probe for probe in probes if probe["member"] == member.name]),
+            minor_units=reading.minor_failed_units,
+            work=_with_disk_traffic(
+                reading.gate_progress, [probe for probe in probes if probe["member"] == member.name]
+            ),
         )
         for member in settings.members
         for reading in [by_member.get(member.name, Reading(State.OK))]

@@ -8,32 +8,35 @@ from typing import NamedTuple, TypeVar
 
 from holdfast.host import files, records
 from holdfast.host.errors import HostError
-from holdfast.model.updates import Order, Turn
+from holdfast.model.stored_keys import stored_keys
+from holdfast.model.updates import PatchOrder, Turn
 
 T = TypeVar("T")
-SETTINGS, STATE = Path("/etc/holdfast/patch"), Path("/var/lib/holdfast/patch")
-LOG = STATE / "log"
+SETTINGS_FOLDER, STATE_FOLDER = Path("/etc/holdfast/patch"), Path("/var/lib/holdfast/patch")
+LOG_FILE = STATE_FOLDER / "log"
 # This file exists from just before a host's turn at patching until the turn ends. While it exists, operators and
 # other hosts do not begin a change.
-CLAIM = Path("/run/holdfast-patch/turn")
+CLAIM_FILE = Path("/run/holdfast-patch/turn")
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 # The timeout for a command that neither downloads nor installs anything.
 COMMAND_TIMEOUT_S = 120.0
 
 
+@stored_keys(description="what")
 class Switchover(NamedTuple):
     """The command that moves a member's leadership to another host, with a description for the log."""
 
     argv: Sequence[str]
-    what: str
+    description: str
     timeout_s: float
 
 
+@stored_keys(drain_argv="out", undrain_argv="back")
 class Drain(NamedTuple):
     """The commands that take a member out of service and return it. ``settle_s`` is the wait after draining."""
 
-    out: Sequence[str]
-    back: Sequence[str]
+    drain_argv: Sequence[str]
+    undrain_argv: Sequence[str]
     settle_s: float
 
 
@@ -50,6 +53,7 @@ class LocalMember(NamedTuple):
     application: str = ""
 
 
+@stored_keys(probes_file="probes", dcs_endpoints="dcs", lock_key="key")
 @dataclass(frozen=True, slots=True)
 class PatcherSettings:
     """The patcher's settings, which come from the design.
@@ -68,10 +72,10 @@ class PatcherSettings:
     addresses: Mapping[str, str]
     port: int
     ssh_port: int
-    probes: str
-    dcs: Mapping[str, str]
+    probes_file: str
+    dcs_endpoints: Mapping[str, str]
     gateway: str
-    key: str
+    lock_key: str
     members: tuple[LocalMember, ...]
 
     @property
@@ -80,11 +84,12 @@ class PatcherSettings:
         return [name for member in self.members for name in member.services]
 
 
-class SavedOrder(NamedTuple):
+@stored_keys(request="order", requested_at="given_s")
+class SavedRequest(NamedTuple):
     """The patch request that is being carried out, and when it was made (Unix time)."""
 
-    order: Order
-    given_s: float
+    request: PatchOrder
+    requested_at: float
 
 
 class Outcome(NamedTuple):
@@ -98,18 +103,18 @@ class Outcome(NamedTuple):
 def load_state(record_type: type[T], name: str) -> T | None:
     """Read a state file; None if it does not exist. Raises MalformedError."""
     with suppress(FileNotFoundError):
-        return records.read(record_type, STATE / f"{name}.json")
+        return records.read(record_type, STATE_FOLDER / f"{name}.json")
     return None
 
 
 def save_state(name: str, record: object) -> None:
     """Write a state file."""
-    records.write(STATE / f"{name}.json", record)
+    records.write(STATE_FOLDER / f"{name}.json", record)
 
 
 def remove_state(name: str) -> None:
     """Remove a state file."""
-    files.remove(STATE / f"{name}.json")
+    files.remove(STATE_FOLDER / f"{name}.json")
 
 
 def last_turn() -> Turn:
@@ -138,12 +143,12 @@ def flush_afterwards(name: str) -> Iterator[bool]:
 
 
 def _flush_and_unmark(name: str) -> None:
-    files.flush(*files.SYSTEM)
+    files.flush(*files.SYSTEM_FOLDERS)
     remove_state(name)
 
 
 def log_progress(text: str) -> None:
     """Write a line to the journal, and to the log that `holdfast host patch` follows."""
     print(text, flush=True)
-    with LOG.open("a") as file:
+    with LOG_FILE.open("a") as file:
         file.write(f"{text}\n")

@@ -33,12 +33,12 @@ from .backups import back_up_now, run_due_backups
 from .engine import CONFIG_FOLDER
 from .listing import list_repositories
 from .restore_test import UNIT, last_test_results, run_restore_tests
-from .restored_copy import databases, open_copy, partial_restore, print_dump
+from .restored_copy import open_copy, partial_restore, print_dump, read_copy_settings
 from .restoring import archive_end, is_backed_up, restore, stanza_of, timelines_in
 from .wal import refill_repositories
 
 # These verbs start and stop units. All others run as the owner of the databases and repositories.
-AS_ROOT = ("prove-now", "open", "give", "dump")
+ROOT_VERBS = ("prove-now", "open", "give", "dump")
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -86,7 +86,7 @@ def parse_arguments() -> argparse.Namespace:
 def main() -> None:
     """Run the verb on the command line; on failure, print the error and exit with a non-zero code."""
     arguments = parse_arguments()
-    if arguments.verb not in AS_ROOT:
+    if arguments.verb not in ROOT_VERBS:
         commands.become_user((CONFIG_FOLDER / "tls").owner())
         os.chdir("/")
     try:
@@ -101,7 +101,7 @@ def main() -> None:
             )
             restore(arguments.data, *restore_arguments, require_all=arguments.require_all, lineage=arguments.lineage)
         elif arguments.verb == "has-backup":
-            other_folder = databases()[stanza_of(arguments.data)].other_folder
+            other_folder = read_copy_settings()[stanza_of(arguments.data)].other_site_folder
             print("yes" if is_backed_up(arguments.data, other_folder, require_all=arguments.require_all) else "no")
         elif arguments.verb == "archive-end":
             print(records.to_json(archive_end(arguments.data)))
@@ -110,7 +110,7 @@ def main() -> None:
         elif arguments.verb == "prove":
             run_restore_tests()
         elif arguments.verb == "prove-now":
-            sys.exit(not restore_tests.run_now(UNIT, last_test_results))
+            sys.exit(not restore_tests.run_test_unit(UNIT, last_test_results))
         elif arguments.verb in ("open", "give", "dump"):
             recovery_arguments = (
                 *arguments.target,

@@ -21,28 +21,29 @@ from holdfast.model.backup_schedule import (
     retention_start,
     retry_at,
 )
+from holdfast.model.stored_keys import stored_keys
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT
 
 from .cluster_state import upload_state
 from .engine import (
-    OWN,
     PGBACKREST,
+    REPOSITORY_CONFIG,
     SPOOL,
     STANZA_TIMEOUT_S,
     Info,
     checked_stdout,
     current_backups,
-    info,
     newest_backup_end,
     pgbackrest,
+    query_info,
     read_config,
-    repositories,
-    stanzas,
+    read_repo_numbers,
+    read_stanzas,
 )
 from .flags import faults_of, flag_backup, newest_fault, read_test_results
 from .restoring import history_of
 from .sources import is_known_uncorrupted, mark_corrupt_sources, reachable_sources, write_settings
-from .wal import find_gaps, segments, set_archive_writable
+from .wal import find_gaps, list_segments, set_archive_writable
 
 # The lock allows one backup at a time. The state file holds the `LastRun` record that the probe reads.
 LOCK, LAST_RUN_FILE = SPOOL / "upkeep.lock", SPOOL / "note.json"
@@ -67,6 +68,16 @@ IGNORED_ERRORS = (
 )
 
 
+@stored_keys(
+    error="why",
+    newest_end="newest",
+    retry_at="again",
+    gaps_checked_at="looked",
+    verified_at="verified",
+    damaged_label="damaged",
+    damaged_segments="damaged_wal",
+    fault="flagged",
+)
 @dataclass(frozen=True, slots=True)
 class BackupState:
     """The backup state of one database in one repository. Times are Unix times.
@@ -80,31 +91,32 @@ class BackupState:
     - ``fault``: why the latest backup cannot be relied on, or "".
     """
 
-    why: str = ""
-    newest: float = 0
-    again: float = 0
-    looked: float = 0
-    verified: float = 0
-    damaged: str = ""
-    damaged_wal: int = 0
-    flagged: str = ""
+    error: str = ""
+    newest_end: float = 0
+    retry_at: float = 0
+    gaps_checked_at: float = 0
+    verified_at: float = 0
+    damaged_label: str = ""
+    damaged_segments: int = 0
+    fault: str = ""
 
 
+@stored_keys(ended_at="at", states="kept")
 @dataclass(frozen=True, slots=True)
 class LastRun:
     """The time and the results of the last run. The keys of ``states`` have the form "STANZA NUMBER"."""
 
-    at: float = 0
-    kept: dict[str, BackupState] = field(default_factory=dict)
+    ended_at: float = 0
+    states: dict[str, BackupState] = field(default_factory=dict)
 
 
 def back_up_now() -> None:
     """Wait for a running backup, then make a full backup of every database in every repository. Raises HostError."""
     with locks.hold_lock(LOCK, DATA_TIMEOUT_S):
-        previous_states = records.read_or(LastRun, LAST_RUN_FILE, LastRun()).kept
+        previous_states = records.read_or(LastRun, LAST_RUN_FILE, LastRun()).states
         # A new backup does not repair older ones, so their damage stays on record.
         initial_states = {
-            name: BackupState(damaged=state.damaged, damaged_wal=state.damaged_wal)
+            name: BackupState(damaged_label=state.damaged_label, damaged_segments=state.damaged_segments)
             for name, state in previous_states.items()
         }
         results = {
@@ -112,7 +124,7 @@ def back_up_now() -> None:
             for name, target in backup_targets().items()
         }
         records.write(LAST_RUN_FILE, LastRun(time.time(), results))
-    if failures := [f"{name}: {reason}" for name, state in results.items() if (reason := state.why or state.flagged)]:
+    if failures := [f"{name}: {reason}" for name, state in results.items() if (reason := state.error or state.fault)]:
         raise HostError("; ".join(failures))
 
 
@@ -122,7 +134,7 @@ def run_due_backups(schedule: str, term_file: str = "") -> None:
     limit_archives()
     with suppress(locks.LockBusyError), locks.hold_lock(LOCK, 0):
         upload_state()
-        previous_states = progress_in_term(records.read_or(LastRun, LAST_RUN_FILE, LastRun()), switched_at)
+        previous_states = states_since_switch(records.read_or(LastRun, LAST_RUN_FILE, LastRun()), switched_at)
         results = {
             name: back_up_if_due(*target, schedule, previous_states.get(name, BackupState()), switched_at)
             for name, target in backup_targets().items()
@@ -130,25 +142,29 @@ def run_due_backups(schedule: str, term_file: str = "") -> None:
         records.write(LAST_RUN_FILE, LastRun(time.time(), results))
 
 
-def progress_in_term(last_run: LastRun, switched_at: float) -> dict[str, BackupState]:
+def states_since_switch(last_run: LastRun, switched_at: float) -> dict[str, BackupState]:
     """Return the last run's states without errors from before a site switch, which may have interrupted a backup."""
     return {
-        name: replace(state, why="", again=0) if last_run.at < switched_at else state
-        for name, state in last_run.kept.items()
+        name: replace(state, error="", retry_at=0) if last_run.ended_at < switched_at else state
+        for name, state in last_run.states.items()
     }
 
 
 def backup_targets() -> dict[str, tuple[str, int]]:
     """Return the (stanza, repository number) pairs that this host backs up, by their key in `LastRun`."""
-    return {f"{stanza} {number}": (stanza, number) for stanza in stanzas(OWN) for number in repositories(OWN)}
+    return {
+        f"{stanza} {number}": (stanza, number)
+        for stanza in read_stanzas(REPOSITORY_CONFIG)
+        for number in read_repo_numbers(REPOSITORY_CONFIG)
+    }
 
 
 def local_folders() -> dict[int, Path]:
     """Return the repositories on this host's own disk, by their number."""
-    options = read_config(OWN)["global"]
+    options = read_config(REPOSITORY_CONFIG)["global"]
     return {
         number: Path(options[f"repo{number}-path"])
-        for number in repositories(OWN)
+        for number in read_repo_numbers(REPOSITORY_CONFIG)
         if f"repo{number}-type" not in options
     }
 
@@ -167,39 +183,41 @@ def back_up_if_due(
 ) -> BackupState:
     """Make a backup of a database if one is due, and return the updated state."""
     now = time.time()
-    if now < state.again:
+    if now < state.retry_at:
         return state
     try:
-        stanza_infos = info(OWN, stanza, number)
+        stanza_infos = query_info(REPOSITORY_CONFIG, stanza, number)
         backups = current_backups(stanza_infos)
         # After a site switch a full backup is needed, because the other site's WAL is not in this archive.
         kind = "full" if newest_backup_end(backups) < switched_at else due_kind(backups, now, schedule)
-        if kind == "incr" and needs_new_base(backups, read_test_results(OWN, stanza, number)):
+        if kind == "incr" and needs_new_base(backups, read_test_results(REPOSITORY_CONFIG, stanza, number)):
             kind = "full"
-        if state.damaged not in [backup["label"] for backup in backups]:
-            state = replace(state, damaged="")
-        if not kind and now - state.looked > WAL_LOST_AFTER_S:
-            state = replace(state, looked=now)
+        if state.damaged_label not in [backup["label"] for backup in backups]:
+            state = replace(state, damaged_label="")
+        if not kind and now - state.gaps_checked_at > WAL_LOST_AFTER_S:
+            state = replace(state, gaps_checked_at=now)
             # After a restore to a point before the newest backup, no WAL leads from that backup to the present.
-            is_abandoned = history_of(stanza, number, stanza_infos[0], None, OWN).has_abandoned(backups[-1])
+            is_abandoned = history_of(stanza, number, stanza_infos[0], None, REPOSITORY_CONFIG).has_abandoned(
+                backups[-1]
+            )
             if is_abandoned or has_lost_wal(stanza, number, backups[-1]["archive"]["start"], now):
                 kind = "full"
     except HostError as error:
-        return replace(state, why=str(error))
+        return replace(state, error=str(error))
     if not kind:
         return with_newest_backup(state, backups)
     result = try_backup(stanza, number, kind, state)
-    if any(message in result.why for message in IGNORED_ERRORS):
+    if any(message in result.error for message in IGNORED_ERRORS):
         # No retry delay: the timer may have fired just before the promotion that `site switch` waits for.
-        return replace(result, why="", again=0)
-    return result if result.why else verify_if_due(stanza, number, result)
+        return replace(result, error="", retry_at=0)
+    return result if result.error else verify_if_due(stanza, number, result)
 
 
 def with_newest_backup(state: BackupState, backups: list[Info]) -> BackupState:
     """Return ``state`` updated from a repository's ``backups``, after a run without errors."""
     faults = faults_of(backups, {})
     clean_backups = [backup for backup in backups if backup["label"] not in faults]
-    return replace(state, why="", newest=newest_backup_end(clean_backups), flagged=newest_fault(backups, {}))
+    return replace(state, error="", newest_end=newest_backup_end(clean_backups), fault=newest_fault(backups, {}))
 
 
 def needs_new_base(backups: list[Info], tests: dict[str, bool]) -> bool:
@@ -223,7 +241,7 @@ def due_kind(backups: list[Info], now: float, schedule: str) -> str:
 
 def has_lost_wal(stanza: str, number: int, first_segment: str, now: float) -> bool:
     """Return whether a segment after ``first_segment`` has been missing for so long that it will not arrive."""
-    archived = segments(OWN, stanza, number, first_segment)
+    archived = list_segments(REPOSITORY_CONFIG, stanza, number, first_segment)
     return any(now - archived[after] > WAL_LOST_AFTER_S for _, after in find_gaps(archived))
 
 
@@ -231,12 +249,14 @@ def verify_if_due(stanza: str, number: int, state: BackupState) -> BackupState:
     """Verify every file of a local repository once a week. Reading a remote repository may cost money."""
     now = time.time()
     # Only a verification shows that the damaged WAL has expired, so it is repeated after each backup.
-    has_damaged_wal = state.damaged_wal and not state.damaged
-    if number not in local_folders() or not (has_damaged_wal or is_due(now, state.verified, WEEK_S)):
+    has_damaged_wal = state.damaged_segments and not state.damaged_label
+    if number not in local_folders() or not (has_damaged_wal or is_due(now, state.verified_at, WEEK_S)):
         return state
     try:
         # verify exits with 0 even if it finds damage.
-        stdout = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_STALL)
+        stdout = pgbackrest(
+            REPOSITORY_CONFIG, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_STALL
+        )
         for label in INVALID_BACKUP.findall(stdout):
             # A backup without a readable manifest cannot be annotated, but cannot be restored either.
             with suppress(HostError):
@@ -246,12 +266,12 @@ def verify_if_due(stanza: str, number: int, state: BackupState) -> BackupState:
         return state
     state = replace(
         state,
-        verified=now,
-        damaged=next(iter(INVALID_BACKUP.findall(stdout)), ""),
-        damaged_wal=count_invalid_wal(stdout),
+        verified_at=now,
+        damaged_label=next(iter(INVALID_BACKUP.findall(stdout)), ""),
+        damaged_segments=count_invalid_wal(stdout),
     )
     # An incremental backup on top of a damaged one is useless.
-    return try_backup(stanza, number, "full", state) if state.damaged else state
+    return try_backup(stanza, number, "full", state) if state.damaged_label else state
 
 
 def count_invalid_wal(stdout: str) -> int:
@@ -265,22 +285,26 @@ def try_backup(stanza: str, number: int, kind: str, state: BackupState) -> Backu
     try:
         back_up(stanza, number, kind)
         expire(stanza, number)
-        return with_newest_backup(state, current_backups(info(OWN, stanza, number)))
+        return with_newest_backup(state, current_backups(query_info(REPOSITORY_CONFIG, stanza, number)))
     except HostError as error:
         print(f"{stanza}: {error}", flush=True)
-        return replace(state, why=str(error), again=retry_at(started_at, time.time(), was_retry=bool(state.why)))
+        return replace(
+            state, error=str(error), retry_at=retry_at(started_at, time.time(), was_retry=bool(state.error))
+        )
 
 
 def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     """Remove the backups and WAL that precede the oldest full backup needed for the retention. Raises HostError."""
-    backups = [backup for stanza_info in info(OWN, stanza, number) for backup in stanza_info["backup"]]
-    tests = read_test_results(OWN, stanza, number)
+    backups = [
+        backup for stanza_info in query_info(REPOSITORY_CONFIG, stanza, number) for backup in stanza_info["backup"]
+    ]
+    tests = read_test_results(REPOSITORY_CONFIG, stanza, number)
     if newest_fault(backups, tests):
         return
     faults = faults_of(backups, tests)
     clean_ends = {backup["label"]: backup["timestamp"]["stop"] for backup in backups if backup["label"] not in faults}
     option = f"repo{number}-retention-full"
-    keep_s = read_config(OWN).getint("global", option) * DAY_S
+    keep_s = read_config(REPOSITORY_CONFIG).getint("global", option) * DAY_S
     # Normally the retention does not count time without backups. On a full disk it must, because backups can resume
     # only after old ones have expired.
     start = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
@@ -289,7 +313,7 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     # With a count above the number of full backups, pgBackRest removes only what aborted backups have left.
     count = len(fulls) + 1 if base is None else len(fulls) - base
     retention = (f"--{option}-type=count", f"--{option}={count}")
-    pgbackrest(OWN, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_STALL)
+    pgbackrest(REPOSITORY_CONFIG, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_STALL)
 
 
 def run_within_disk_limit(config_path: Path, stanza: str, number: int, *arguments: str) -> str:
@@ -306,7 +330,10 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
         finally:
             limit_archives()
         # WAL keeps arriving and can expire only after a newer backup, so an overdue backup may use more of the disk.
-        if time.time() - newest_backup_end(current_backups(info(OWN, stanza, number))) > URGENT_AFTER_S:
+        if (
+            time.time() - newest_backup_end(current_backups(query_info(REPOSITORY_CONFIG, stanza, number)))
+            > URGENT_AFTER_S
+        ):
             limit_percent = DISK_NEARLY_FULL_PERCENT
 
     def check_disk() -> str:
@@ -327,8 +354,8 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
 
 def back_up(stanza: str, number: int, kind: str) -> None:
     """Make one backup, and first the stanza if the repository has none. Raises HostError."""
-    if not any(stanza_info["archive"] for stanza_info in info(OWN, stanza, number)):
-        pgbackrest(OWN, stanza, "stanza-create", timeout_s=STANZA_TIMEOUT_S)
+    if not any(stanza_info["archive"] for stanza_info in query_info(REPOSITORY_CONFIG, stanza, number)):
+        pgbackrest(REPOSITORY_CONFIG, stanza, "stanza-create", timeout_s=STANZA_TIMEOUT_S)
     started_at = time.monotonic()
     sources = reachable_sources(stanza)
     if not sources:
@@ -349,7 +376,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
             write_settings(config_path, stanza, [*healthy_sources, *suspect_sources])
             output = run_backup(config_path, stanza, number, argv)
     if damage := mark_corrupt_sources(stanza, sources, output):
-        label = current_backups(info(OWN, stanza, number))[-1]["label"]
+        label = current_backups(query_info(REPOSITORY_CONFIG, stanza, number))[-1]["label"]
         flag_backup(stanza, number, label, f"has {damage}")
         print(f"{stanza}: backup {label} has {damage}", flush=True)
     else:
@@ -363,7 +390,7 @@ def run_backup(config_path: Path, stanza: str, number: int, argv: tuple[str, ...
     except HostError as error:
         if "do not match stanza" in str(error):
             # The database was initialised again. The backups of the old one expire like any others.
-            pgbackrest(OWN, stanza, "stanza-upgrade", timeout_s=STANZA_TIMEOUT_S)
+            pgbackrest(REPOSITORY_CONFIG, stanza, "stanza-upgrade", timeout_s=STANZA_TIMEOUT_S)
         elif "timeout before standby" in str(error):
             # `backup-standby=prefer` falls back to the leader when no replica answers, but not when one lags.
             argv = ("--backup-standby=n", *argv)

@@ -13,12 +13,22 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DAY_S
+from holdfast.model.stored_keys import stored_keys
 
-from .engine import OWN, PGBACKREST, QUERY_TIMEOUT_S, SPOOL, checked_stdout, extract_error, read_config, repositories
+from .engine import (
+    PGBACKREST,
+    QUERY_TIMEOUT_S,
+    REPOSITORY_CONFIG,
+    SPOOL,
+    checked_stdout,
+    extract_error,
+    read_config,
+    read_repo_numbers,
+)
 
 STATE = Path("/var/lib/holdfast/state")
 # An `UploadResult` for each repository, by number.
-SENT = SPOOL / "state.json"
+UPLOAD_RESULTS_FILE = SPOOL / "state.json"
 # Paths inside a repository: the folder of the state, and a file that only the owner's backup key can decrypt.
 REMOTE_FOLDER, OWNER_FILE = "state", "state.owner"
 # The owner file starts with the same header as pgBackRest's info files. The header must be checked, because one wrong
@@ -28,6 +38,7 @@ HEADER = "[backrest]\n"
 CRYPTO_ERROR = 95
 
 
+@stored_keys(error="why", is_foreign="foreign")
 @dataclass(frozen=True, slots=True)
 class UploadResult:
     """The outcome of uploading the state to one repository.
@@ -38,8 +49,8 @@ class UploadResult:
     """
 
     version: int = 0
-    why: str = ""
-    foreign: bool = False
+    error: str = ""
+    is_foreign: bool = False
 
 
 class WrongKeyError(HostError):
@@ -52,26 +63,26 @@ def upload_state() -> None:
         return
     success, previous_results = (
         UploadResult((STATE / "current").stat().st_mtime_ns),
-        records.read_or(dict[int, UploadResult], SENT, {}),
+        records.read_or(dict[int, UploadResult], UPLOAD_RESULTS_FILE, {}),
     )
     # A file vanishes if an operator is changing the state right now. The next upkeep copies the new state.
     with suppress(FileNotFoundError):
         results = {
             repo_number: success if previous_results.get(repo_number) == success else upload(repo_number, success)
-            for repo_number in repositories(OWN)
+            for repo_number in read_repo_numbers(REPOSITORY_CONFIG)
         }
         if results != previous_results:
-            records.write(SENT, results)
+            records.write(UPLOAD_RESULTS_FILE, results)
 
 
 def upload(repo_number: int, success: UploadResult) -> UploadResult:
     """Copy the state unless the repository belongs to another cluster. Returns ``success`` if it was copied."""
     try:
         if not claim_repository(repo_number):
-            return UploadResult(foreign=True)
+            return UploadResult(is_foreign=True)
         sync_state_files(repo_number)
     except HostError as error:
-        return UploadResult(why=str(error))
+        return UploadResult(error=str(error))
     return success
 
 
@@ -127,10 +138,18 @@ def run_repo_command(
     repo_number: int, *arguments: str, content: bytes = b"", timeout_s: float = QUERY_TIMEOUT_S
 ) -> str:
     """Run one of pgBackRest's `repo-*` commands and return its stdout. Raises HostError."""
-    argv = (PGBACKREST, f"--config={OWN}", f"--repo={repo_number}", "--log-level-stderr=error", *arguments)
+    argv = (
+        PGBACKREST,
+        f"--config={REPOSITORY_CONFIG}",
+        f"--repo={repo_number}",
+        "--log-level-stderr=error",
+        *arguments,
+    )
     # pgBackRest looks up the key automatically only for its own files.
-    env = os.environ | {"PGBACKREST_CIPHER_PASS": read_config(OWN)["global"][f"repo{repo_number}-cipher-pass"]}
-    result = commands.run(argv, timeout_s, feed=content, env=env)
+    env = os.environ | {
+        "PGBACKREST_CIPHER_PASS": read_config(REPOSITORY_CONFIG)["global"][f"repo{repo_number}-cipher-pass"]
+    }
+    result = commands.run(argv, timeout_s, stdin_data=content, env=env)
     if result.exit_code == CRYPTO_ERROR:
         raise WrongKeyError(extract_error(result.stderr) or result.failure)
     return checked_stdout(result)

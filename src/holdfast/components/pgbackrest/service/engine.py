@@ -14,9 +14,9 @@ from holdfast.host.restore_tests import RestoreTest
 PGBACKREST = "/usr/bin/pgbackrest"
 CONFIG_FOLDER = Path("/etc/pgbackrest")
 # The configuration for this host's databases, and the one for the repositories that this host serves.
-DATABASES, OWN = CONFIG_FOLDER / "pgbackrest.conf", CONFIG_FOLDER / "repository.conf"
+DATABASE_CONFIG, REPOSITORY_CONFIG = CONFIG_FOLDER / "pgbackrest.conf", CONFIG_FOLDER / "repository.conf"
 SPOOL = Path("/var/spool/pgbackrest")
-RESTORE_TESTS = SPOOL / "proofs.json"
+RESTORE_TESTS_FILE = SPOOL / "proofs.json"
 # Generated settings contain keys, so they are kept in /run: they must not stay on the disk of a removed host.
 RUNTIME = Path("/run/pgbackrest")
 # The timeouts for commands that contact only a repository, and for opening a TCP connection.
@@ -35,18 +35,18 @@ def read_config(config_path: Path) -> configparser.ConfigParser:
     return config
 
 
-def stanzas(config_path: Path) -> tuple[str, ...]:
+def read_stanzas(config_path: Path) -> tuple[str, ...]:
     """Return the names of the databases."""
     return tuple(name for name in read_config(config_path).sections() if not name.startswith("global"))
 
 
-def repositories(config_path: Path) -> tuple[int, ...]:
+def read_repo_numbers(config_path: Path) -> tuple[int, ...]:
     """Return the numbers of the repositories."""
     options = read_config(config_path)["global"] if config_path.exists() else {}
     return tuple(sorted({int(name[4 : name.index("-")]) for name in options if name.startswith("repo")}))
 
 
-def config_for_site_folder(folder: str, config_path: Path = DATABASES) -> Path:
+def config_for_site_folder(folder: str, config_path: Path = DATABASE_CONFIG) -> Path:
     """Return a configuration file that points each off-site repository at another site's ``folder``.
 
     Returns ``config_path`` if ``folder`` is empty. The file stays until the next boot, because a recovery reads it
@@ -77,12 +77,12 @@ def repository_identity(config_path: Path, repo_number: int) -> str:
 
 def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
     """Return the last restore tests on this host, by stanza and `repository_identity` of the repository."""
-    return records.read_or(dict[str, dict[str, RestoreTest]], RESTORE_TESTS, {})
+    return records.read_or(dict[str, dict[str, RestoreTest]], RESTORE_TESTS_FILE, {})
 
 
-def leads(stanza: str) -> bool:
+def is_leader(stanza: str) -> bool:
     """Return whether a database's server runs on this host and is not a standby."""
-    config = read_config(DATABASES)
+    config = read_config(DATABASE_CONFIG)
     data_dir = Path(config[stanza]["pg1-path"]) if stanza in config else Path("/nonexistent")
     return (data_dir / "postmaster.pid").exists() and not (data_dir / "standby.signal").exists()
 
@@ -110,7 +110,7 @@ def extract_error(text: str) -> str:
     return " ".join([lines[0].partition("]: ")[2] or lines[0], *hints[:2]]) if lines else ""
 
 
-def info(config_path: Path, stanza: str, repo_number: int) -> list[Info]:
+def query_info(config_path: Path, stanza: str, repo_number: int) -> list[Info]:
     """Return a repository's `pgbackrest info` for a database. Raises HostError if the repository does not answer."""
     stanza_infos: list[Info] = json.loads(
         pgbackrest(config_path, stanza, f"--repo={repo_number}", "--output=json", "info")
@@ -119,7 +119,7 @@ def info(config_path: Path, stanza: str, repo_number: int) -> list[Info]:
 
 
 def current_backups(stanza_infos: list[Info]) -> list[Info]:
-    """Return the backups in an `info`, oldest first, without those of a database that was since reinitialised."""
+    """Return the backups in an `query_info`, oldest first, without those of a database that was since reinitialised."""
     current_ids = ((entry, entry["db"][-1]["id"]) for entry in stanza_infos if entry["db"])
     return [
         backup

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from holdfast.host.restore_tests import FAILED_TEST, repository_fault
 
-from .engine import DATABASES, OWN, STANZA_TIMEOUT_S, Info, pgbackrest
+from .engine import DATABASE_CONFIG, REPOSITORY_CONFIG, STANZA_TIMEOUT_S, Info, pgbackrest
 from .wal import list_folders
 
 TEST_RESULTS_FOLDER = "restore-tests"
@@ -19,7 +19,7 @@ TEST_RESULTS_FOLDER = "restore-tests"
 def flag_backup(stanza: str, repo_number: int, label: str, fault: str) -> None:
     """Annotate a backup with its fault. ``fault`` completes the sentence "backup LABEL …". Raises HostError."""
     options = (f"--repo={repo_number}", f"--set={label}", f"--annotation=fault={fault}")
-    pgbackrest(OWN, stanza, *options, "annotate", timeout_s=STANZA_TIMEOUT_S)
+    pgbackrest(REPOSITORY_CONFIG, stanza, *options, "annotate", timeout_s=STANZA_TIMEOUT_S)
 
 
 def faults_of(backups: Sequence[Info], test_results: Mapping[str, bool]) -> dict[str, str]:
@@ -59,7 +59,7 @@ def record_test_result(stanza: str, repo_number: int, label: str, passed: bool) 
     Raises HostError.
     """
     name = f"{TEST_RESULTS_FOLDER}/{stanza}/{_full_label(label)}.{'passed' if passed else 'failed'}"
-    pgbackrest(DATABASES, stanza, f"--repo={repo_number}", "--raw", "repo-put", name)
+    pgbackrest(DATABASE_CONFIG, stanza, f"--repo={repo_number}", "--raw", "repo-put", name)
 
 
 def _full_label(label: str) -> str:

@@ -8,28 +8,29 @@ from threading import Lock
 
 from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest
+from holdfast.model.stored_keys import stored_keys
 
 from .engine import (
     CONFIG_FOLDER,
-    DATABASES,
-    OWN,
+    DATABASE_CONFIG,
     QUERY_TIMEOUT_S,
+    REPOSITORY_CONFIG,
     STANZA_TIMEOUT_S,
     Info,
     config_for_site_folder,
     current_backups,
-    info,
-    leads,
+    is_leader,
     newest_backup_end,
     pgbackrest,
+    query_info,
     read_config,
+    read_repo_numbers,
     read_restore_tests,
-    repositories,
+    read_stanzas,
     repository_identity,
-    stanzas,
 )
 from .flags import newest_fault, read_test_results
-from .wal import find_gaps, segments
+from .wal import find_gaps, list_segments
 
 # The errors of a repository that is reachable but has no backup.
 NO_BACKUP_ERRORS = ("no backup yet", "missing stanza path", "missing stanza data", "no valid backups")
@@ -38,13 +39,14 @@ NO_BACKUP_ERRORS = ("no backup yet", "missing stanza path", "missing stanza data
 CHECK_LOCKS = defaultdict[str, Lock](Lock)
 
 
+@stored_keys(tested_at="proven", archived_until="newest")
 @dataclass(frozen=True, slots=True)
 class Listing:
     """One database's backups in one repository. Times are Unix times.
 
     - ``repository``: the repository's number.
     - ``tested_at``: when a restore test of these backups last passed on this host.
-    - ``archived_until``: the time up to which the repository has every commit.
+    - ``find_archived_until``: the time up to which the repository has every commit.
     - ``gaps``: the periods for which WAL is missing; see `unrestorable_periods`.
     - ``error``: why the repository could not be listed, or has no backup.
     - ``fault``: why its newest backup cannot be relied on, or "".
@@ -52,9 +54,9 @@ class Listing:
 
     stanza: str
     repository: int
-    proven: float
+    tested_at: float
     backups: list[Info] = field(default_factory=list)
-    newest: float = 0
+    archived_until: float = 0
     gaps: list[tuple[float, float]] = field(default_factory=list)
     error: str = ""
     fault: str = ""
@@ -62,34 +64,38 @@ class Listing:
 
 def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]:
     """List every repository, in parallel because an unreachable one is slow to fail."""
-    config_path = config_for_site_folder(folder, DATABASES if DATABASES.exists() else OWN)
-    pairs = [(stanza, repo_number) for stanza in stanzas(config_path) for repo_number in repositories(config_path)]
+    config_path = config_for_site_folder(folder, DATABASE_CONFIG if DATABASE_CONFIG.exists() else REPOSITORY_CONFIG)
+    pairs = [
+        (stanza, repo_number)
+        for stanza in read_stanzas(config_path)
+        for repo_number in read_repo_numbers(config_path)
+    ]
     with ThreadPoolExecutor(max(len(pairs), 1)) as pool:
         return list(pool.map(lambda pair: list_repository(config_path, pair[0], pair[1], thorough), pairs))
 
 
 def list_repository(config_path: Path, stanza: str, repo_number: int, thorough: bool = False) -> Listing:
     """List one database's backups in one repository. With ``thorough``, a leader also checks that new WAL arrives."""
-    tests = read_restore_tests().get(stanza, {}) if config_path in (DATABASES, OWN) else {}
+    tests = read_restore_tests().get(stanza, {}) if config_path in (DATABASE_CONFIG, REPOSITORY_CONFIG) else {}
     listing = Listing(
-        stanza, repo_number, tests.get(repository_identity(config_path, repo_number), RestoreTest()).proven
+        stanza, repo_number, tests.get(repository_identity(config_path, repo_number), RestoreTest()).last_passed_at
     )
     try:
-        stanza_infos = info(config_path, stanza, repo_number)
+        stanza_infos = query_info(config_path, stanza, repo_number)
         backups = current_backups(stanza_infos)
         if not backups:
             return replace(listing, error=no_backup_reason(stanza_infos))
-        arrival_times = segments(config_path, stanza, repo_number)
-        archive_end = archived_until(config_path, stanza, backups, arrival_times)
+        arrival_times = list_segments(config_path, stanza, repo_number)
+        archive_end = find_archived_until(config_path, stanza, backups, arrival_times)
         fault = newest_fault(backups, read_test_results(config_path, stanza, repo_number))
         listing = replace(
             listing,
             backups=backups,
-            newest=archive_end,
+            archived_until=archive_end,
             gaps=unrestorable_periods(backups, arrival_times),
             fault=fault,
         )
-        if thorough and leads(stanza):
+        if thorough and is_leader(stanza):
             check_arguments = (f"--archive-timeout={QUERY_TIMEOUT_S}", "check")
             with CHECK_LOCKS[stanza]:
                 pgbackrest(
@@ -112,7 +118,9 @@ def no_backup_reason(stanza_infos: list[Info]) -> str:
     return str(next(iter(repository_errors), stanza_infos[0]["status"]["message"])).partition("\n")[0]
 
 
-def archived_until(config_path: Path, stanza: str, backups: list[Info], arrival_times: dict[str, float]) -> float:
+def find_archived_until(
+    config_path: Path, stanza: str, backups: list[Info], arrival_times: dict[str, float]
+) -> float:
     """Return the time up to which a repository has every commit. Raises HostError if it has no WAL at all.
 
     That is the time at which its last segment was closed, which is the mtime of that segment in the database's
@@ -126,7 +134,7 @@ def archived_until(config_path: Path, stanza: str, backups: list[Info], arrival_
     return max(
         newest_backup_end(backups),
         local_segment.stat().st_mtime
-        if config_path in (DATABASES, OWN) and local_segment.exists()
+        if config_path in (DATABASE_CONFIG, REPOSITORY_CONFIG) and local_segment.exists()
         else arrival_times[last_segment],
     )
 

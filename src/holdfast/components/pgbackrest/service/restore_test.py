@@ -12,10 +12,10 @@ from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import format_utc_second
 
 from .engine import (
-    DATABASES,
-    RESTORE_TESTS,
+    DATABASE_CONFIG,
+    RESTORE_TESTS_FILE,
     Info,
-    leads,
+    is_leader,
     newest_backup_end,
     read_config,
     read_restore_tests,
@@ -23,7 +23,7 @@ from .engine import (
 )
 from .flags import record_test_result
 from .listing import NO_BACKUP_ERRORS, Listing, list_repositories, list_repository
-from .restored_copy import copy_of, databases, restore_into
+from .restored_copy import copy_of, read_copy_settings, restore_into
 
 UNIT = "pgbackrest-proof.service"
 # How long to wait for the WAL of commits from before the test to reach the repository.
@@ -39,13 +39,13 @@ def last_test_results() -> list[tuple[str, RestoreTest]]:
 def run_restore_tests() -> None:
     """Test one repository of each database that this host does not lead, and record the result."""
     started_at, tests = time.time(), read_restore_tests()
-    for stanza, database in databases().items():
-        if database.hosts > 1 and leads(stanza):
+    for stanza, database in read_copy_settings().items():
+        if database.host_count > 1 and is_leader(stanza):
             print(f"{stanza}: {restore_tests.ON_LEADER_MESSAGE}")
             continue
         listings = [listing for listing in list_repositories() if listing.stanza == stanza]
         tests[stanza] = test_next_repository(stanza, listings, tests.get(stanza, {}))
-        records.write(RESTORE_TESTS, tests)
+        records.write(RESTORE_TESTS_FILE, tests)
     restore_tests.print_results(last_test_results(), started_at)
 
 
@@ -53,11 +53,11 @@ def test_next_repository(
     stanza: str, listings: list[Listing], previous_tests: dict[str, RestoreTest]
 ) -> dict[str, RestoreTest]:
     """Test the least recently tested repository; return each repository's last test, by `repository_identity`."""
-    numbers = {repository_identity(DATABASES, listing.repository): listing.repository for listing in listings}
+    numbers = {repository_identity(DATABASE_CONFIG, listing.repository): listing.repository for listing in listings}
     # Otherwise the failure of a repository that was removed from the cluster file would be reported forever.
     current_tests = {name: test for name, test in previous_tests.items() if name in numbers}
     names = [name for name, number in numbers.items() if number in testable_repositories(listings)]
-    return restore_tests.run_next(names, current_tests, lambda name: restore_and_read(stanza, numbers[name]))
+    return restore_tests.run_next_test(names, current_tests, lambda name: restore_and_read(stanza, numbers[name]))
 
 
 def testable_repositories(listings: list[Listing]) -> list[int]:
@@ -69,11 +69,14 @@ def restore_and_read(stanza: str, number: int) -> str:
     """Restore a repository's newest state, read all tables, and return a summary. Raises HostError."""
     committed_at = last_commit_time(stanza)
     backups = wait_for_wal(stanza, number, committed_at).backups
-    database = databases()[stanza]
-    check_arguments = [argument for pair in database.questions.items() for argument in pair]
+    database = read_copy_settings()[stanza]
+    check_arguments = [argument for pair in database.check_queries.items() for argument in pair]
     publish_result = partial(record_test_result, stanza, number, backups[-1]["label"])
     copy = copy_of(stanza, "proof")
-    with copy.temporary(backups[-1]["info"]["size"]) as folder, restore_tests.publishing_result(publish_result):
+    with (
+        copy.restoring_temporarily(backups[-1]["info"]["size"]) as folder,
+        restore_tests.publishing_result(publish_result),
+    ):
         restore_into(folder, stanza, "latest", "--repo", str(number))
         report = json.loads(run(database.program, "check", str(folder), *check_arguments))
     data_end = restored_until(report["until"], backups)
@@ -92,7 +95,7 @@ def restored_until(last_replayed_at: float, backups: list[Info]) -> float:
 
 def last_commit_time(stanza: str) -> float:
     """Return the time of the last commit that this replica has replayed; 0 if unknown. Raises HostError."""
-    options = read_config(DATABASES)[stanza]
+    options = read_config(DATABASE_CONFIG)[stanza]
     connection_options = ("-h", options["pg1-socket-path"], "-p", options["pg1-port"], "-d", "template1")
     query = "SELECT coalesce(extract(epoch FROM pg_last_xact_replay_timestamp()), 0)"
     return float(run("psql", "-XqAt", *connection_options, "-c", query, timeout_s=SQL_TIMEOUT_S))
@@ -104,12 +107,12 @@ def wait_for_wal(stanza: str, number: int, committed_at: float) -> Listing:
     Raises HostError.
     """
     for _ in polls(ARCHIVE_TIMEOUT_S, 5.0):
-        listing = list_repository(DATABASES, stanza, number)
-        if listing.backups and listing.newest >= committed_at:
+        listing = list_repository(DATABASE_CONFIG, stanza, number)
+        if listing.backups and listing.archived_until >= committed_at:
             return listing
     reason = (
         listing.error
-        or f"it ends at {format_utc_second(listing.newest)}, "
+        or f"it ends at {format_utc_second(listing.archived_until)}, "
         f"but there was a commit at {format_utc_second(committed_at)}"
     )
     raise HostError(f"WAL does not reach the repository: {reason}")

@@ -7,15 +7,17 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.host.restored_copies import RestoredCopy, begin_dump, run
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.stored_keys import stored_keys
 
-from .engine import CONFIG_FOLDER, DATABASES, SPOOL, read_config
+from .engine import CONFIG_FOLDER, DATABASE_CONFIG, SPOOL, read_config
 from .listing import list_repositories
 
 TOOL = "/usr/local/lib/holdfast/pgbackrest-tool"
 
 
+@stored_keys(host_count="hosts", check_queries="questions", other_site_folder="other_folder")
 @dataclass(frozen=True, slots=True)
-class Database:
+class CopySettings:
     """The settings for restoring copies of a database on this host.
 
     - ``program``: the database's own program, which starts, checks and dumps a copy.
@@ -25,14 +27,14 @@ class Database:
     """
 
     program: str
-    hosts: int
-    questions: dict[str, str]
-    other_folder: str = ""
+    host_count: int
+    check_queries: dict[str, str]
+    other_site_folder: str = ""
 
 
-def databases() -> dict[str, Database]:
+def read_copy_settings() -> dict[str, CopySettings]:
     """Return the databases of this host, by stanza."""
-    return records.read(dict[str, Database], CONFIG_FOLDER / "copies.json")
+    return records.read(dict[str, CopySettings], CONFIG_FOLDER / "copies.json")
 
 
 def copy_of(stanza: str, purpose: str) -> RestoredCopy:
@@ -40,9 +42,9 @@ def copy_of(stanza: str, purpose: str) -> RestoredCopy:
 
     def stop(folder: Path) -> None:
         if (folder / "PG_VERSION").exists():
-            run(databases()[stanza].program, "stop", str(folder))
+            run(read_copy_settings()[stanza].program, "stop", str(folder))
 
-    return RestoredCopy(Path(f"{read_config(DATABASES)[stanza]['pg1-path']}-{purpose}"), run_as_owner, stop)
+    return RestoredCopy(Path(f"{read_config(DATABASE_CONFIG)[stanza]['pg1-path']}-{purpose}"), run_as_owner, stop)
 
 
 def run_as_owner(*argv: str) -> str:
@@ -55,7 +57,7 @@ def restore_into(folder: Path, stanza: str, *target: str) -> None:
     run(TOOL, "restore", str(folder), *target, "--database", stanza)
 
 
-def backup_bytes(stanza: str) -> int:
+def newest_backup_bytes(stanza: str) -> int:
     """Return the size of a database's newest backup, as the maximum over all reachable repositories."""
     newest_backups = (
         listing.backups[-1] for listing in list_repositories() if listing.stanza == stanza and listing.backups
@@ -66,26 +68,28 @@ def backup_bytes(stanza: str) -> int:
 def open_copy(stanza: str, target: tuple[str, ...]) -> None:
     """Restore a copy, and leave it running. Raises HostError."""
     copy = copy_of(stanza, "copy")
-    server_argv = (databases()[stanza].program, "start", str(copy.folder))
+    server_argv = (read_copy_settings()[stanza].program, "start", str(copy.folder))
     properties = ("Type=forking", "TimeoutStartSec=infinity", "KillSignal=SIGINT")
     with copy.restoring_and_serving(
-        backup_bytes(stanza), f"pgbackrest-copy-{stanza}.service", server_argv, *properties
+        newest_backup_bytes(stanza), f"pgbackrest-copy-{stanza}.service", server_argv, *properties
     ) as folder:
         restore_into(folder, stanza, *target)
 
 
 def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...]) -> None:
     """Load part of a copy into the running database. ``part`` is passed to `Database.program`. Raises HostError."""
-    with copy_of(stanza, "part").temporary(backup_bytes(stanza)) as folder:
+    with copy_of(stanza, "part").restoring_temporarily(newest_backup_bytes(stanza)) as folder:
         restore_into(folder, stanza, *target)
-        print(run(databases()[stanza].program, "give", str(folder), *part))
+        print(run(read_copy_settings()[stanza].program, "give", str(folder), *part))
     run_as_owner("touch", str(SPOOL / f"{stanza}.given"))
 
 
 def print_dump(stanza: str, target: tuple[str, ...], name: str) -> None:
     """Restore a copy and write a dump of its database ``name`` to stdout. Raises HostError."""
-    copy, size_bytes = copy_of(stanza, "dump"), backup_bytes(stanza)
+    copy, size_bytes = copy_of(stanza, "dump"), newest_backup_bytes(stanza)
     begin_dump(copy.folder, size_bytes)
-    with copy.temporary(size_bytes) as folder:
+    with copy.restoring_temporarily(size_bytes) as folder:
         restore_into(folder, stanza, *target)
-        commands.output((databases()[stanza].program, "dump", folder, name), DATA_TIMEOUT_S, stdout=None, cwd="/")
+        commands.output(
+            (read_copy_settings()[stanza].program, "dump", folder, name), DATA_TIMEOUT_S, stdout=None, cwd="/"
+        )

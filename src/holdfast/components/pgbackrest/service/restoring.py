@@ -16,26 +16,26 @@ from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import refuse_outdated
 
 from .engine import (
-    DATABASES,
+    DATABASE_CONFIG,
     PGBACKREST,
     Info,
     config_for_site_folder,
     current_backups,
-    info,
     newest_backup_end,
     pgbackrest,
+    query_info,
     read_config,
-    repositories,
-    stanzas,
+    read_repo_numbers,
+    read_stanzas,
 )
 from .flags import faults_of, read_test_results
 from .listing import no_backup_reason
-from .wal import LAST_SEGMENT, STORED_SEGMENT, WAL_FOLDER, find_gaps, list_folders, segments
+from .wal import LAST_SEGMENT, STORED_SEGMENT, WAL_FOLDER, find_gaps, list_folders, list_segments
 
 # The status codes of a healthy repository without a backup of a database: no such stanza, or only WAL.
 NO_BACKUP_CODES = (1, 2)
 # Written into the data directory, so that the database's own program can distinguish a gap from the end of the WAL.
-ARCHIVE_END = "archive_end.json"
+ARCHIVE_END_FILE = "archive_end.json"
 # The name of a timeline's history file, and one of its lines: an ancestor timeline and the LSN of the fork.
 HISTORY, FORK = re.compile(r"[0-9A-F]{8}\.history"), re.compile(r"^(\d+)\t([0-9A-F]+/[0-9A-F]+)", re.MULTILINE)
 
@@ -50,12 +50,12 @@ class TimelineHistory:
 
     timeline: int = 0
     text: str = ""
-    until: float = inf
+    valid_until: float = inf
 
     def has_abandoned(self, backup: Info) -> bool:
         """Return whether a backup has changes that the timeline lacks, so that recovery from it cannot get there."""
         backup_timeline = int(backup["archive"]["stop"][:8], 16)
-        if backup_timeline >= self.timeline or backup["timestamp"]["start"] > self.until:
+        if backup_timeline >= self.timeline or backup["timestamp"]["start"] > self.valid_until:
             return False
         fork_lsn = dict(FORK.findall(self.text)).get(str(backup_timeline), "0/0")
         return parse_lsn(backup["lsn"]["stop"]) > parse_lsn(fork_lsn)
@@ -84,7 +84,7 @@ def restore(
     if bool(target) != (target_type in ("time", "xid", "lsn")):
         raise HostError(f"restore to {target_type} takes {'no' if target else 'a'} target")
     stanza, path = database or stanza_of(data_dir), config_for_site_folder(folder)
-    infos, errors = query_repositories(stanza, [repository] if repository else repositories(path), path)
+    infos, errors = query_repositories(stanza, [repository] if repository else read_repo_numbers(path), path)
     if require_all and (all_errors := errors + unreadable_errors(infos)):
         raise HostError("; ".join(all_errors))
     errors += [
@@ -116,7 +116,7 @@ def restore(
     choices = list(backups.items()) if repository else order_clean_first(stanza, usable_infos, choose, path)
     backup = restore_first(data_dir, stanza, choices, recovery_options, timeline, path)
     archive_end_record = {"segment": segment, "backup_s": restorable_from(backup), "lineage": lineage}
-    records.write(Path(data_dir, ARCHIVE_END), archive_end_record)
+    records.write(Path(data_dir, ARCHIVE_END_FILE), archive_end_record)
 
 
 def order_clean_first(
@@ -136,7 +136,7 @@ def order_clean_first(
     number, newest_backup = newest[0]
     if fault := faults[number].get(label := newest_backup["label"]):
         print(f"backup {label} on {location_of(number)} {fault}: it is used only if no clean one will do")
-        archived = {name for number in infos for name in segments(path, stanza, number)}
+        archived = {name for number in infos for name in list_segments(path, stanza, number)}
         gaps = find_gaps(name for name in archived if name <= newest_backup["archive"]["start"])
         unbroken_from = max((after for _, after in gaps), default="")
         clean = [(number, backup) for number, backup in clean if backup["archive"]["start"] >= unbroken_from]
@@ -195,7 +195,9 @@ def candidate_backups(
             for number, other in infos.items()
             if system_id_of(other) == system_id_of(stanza_info)
         )
-        history = max(known_histories, key=lambda entry: (entry.timeline, -entry.until), default=TimelineHistory())
+        history = max(
+            known_histories, key=lambda entry: (entry.timeline, -entry.valid_until), default=TimelineHistory()
+        )
         return precedes_target(backup, target_type, target, timeline) and not history.has_abandoned(backup)
 
     last_backups = []
@@ -233,7 +235,7 @@ def system_id_of(stanza_info: Info) -> int | None:
 
 
 def archive_of(stanza_info: Info) -> Info | None:
-    """Return the entry for the current database's WAL archive in a repository's `info`."""
+    """Return the entry for the current database's WAL archive in a repository's `query_info`."""
     return next(
         (archive for archive in stanza_info["archive"] if archive["database"]["id"] == stanza_info["db"][-1]["id"]),
         None,
@@ -254,7 +256,9 @@ def history_of(stanza: str, number: int, stanza_info: Info, timeline: int | None
     return TimelineHistory()
 
 
-def newest_segment(stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path = DATABASES) -> str:
+def newest_segment(
+    stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path = DATABASE_CONFIG
+) -> str:
     """Return a repository's newest segment on a timeline (None: the latest); "" if it has none. Raises HostError."""
     archive = archive_of(stanza_info)
     if not archive or not archive["max"]:
@@ -273,7 +277,7 @@ def newest_segment(stanza: str, number: int, stanza_info: Info, timeline: int | 
     return ""
 
 
-def restore_command(data_dir: str, stanza: str, numbers: Iterable[int], path: Path = DATABASES) -> str:
+def restore_command(data_dir: str, stanza: str, numbers: Iterable[int], path: Path = DATABASE_CONFIG) -> str:
     """Return a `restore_command` that fetches a WAL file from the first repository that has it.
 
     pgBackRest's own command queries all repositories, and waits half a minute per file for an unreachable one. This
@@ -288,13 +292,13 @@ def restore_command(data_dir: str, stanza: str, numbers: Iterable[int], path: Pa
 
 
 def query_repositories(
-    stanza: str, numbers: Sequence[int], path: Path = DATABASES
+    stanza: str, numbers: Sequence[int], path: Path = DATABASE_CONFIG
 ) -> tuple[dict[int, Info], list[str]]:
-    """Return a database's `info` from each reachable repository, by number, and the errors of the others."""
+    """Return a database's `query_info` from each reachable repository, by number, and the errors of the others."""
 
     def query(number: int) -> Info | str:
         try:
-            return info(path, stanza, number)[0]
+            return query_info(path, stanza, number)[0]
         except HostError as error:
             return f"{location_of(number)}: {error}"
 
@@ -311,7 +315,7 @@ def is_backed_up(data_dir: str, other_folder: str = "", *, require_all: bool = F
     Raises OutdatedError if the other site may have a newer backup in ``other_folder``.
     """
     stanza = stanza_of(data_dir)
-    infos, errors = repositories_with_backups(stanza, DATABASES)
+    infos, errors = repositories_with_backups(stanza, DATABASE_CONFIG)
     is_unknown = errors and (require_all or not infos)
     if other_folder:
         other_infos, other_errors = repositories_with_backups(stanza, config_for_site_folder(other_folder))
@@ -324,14 +328,14 @@ def is_backed_up(data_dir: str, other_folder: str = "", *, require_all: bool = F
 
 
 def repositories_with_backups(stanza: str, path: Path) -> tuple[dict[int, Info], list[str]]:
-    """Return the `info` of the repositories that have a backup, and the errors of those whose state is unknown."""
-    infos, errors = query_repositories(stanza, repositories(path), path)
+    """Return the `query_info` of the repositories that have a backup, and the errors of those whose state is unknown."""
+    infos, errors = query_repositories(stanza, read_repo_numbers(path), path)
     healthy_infos = {number: entry for number, entry in infos.items() if entry["status"]["code"] == 0}
     return healthy_infos, errors + unreadable_errors(infos)
 
 
 def unreadable_errors(infos: Mapping[int, Info]) -> list[str]:
-    """Return the errors of the repositories whose `info` does not show whether they have backups."""
+    """Return the errors of the repositories whose `query_info` does not show whether they have backups."""
     return [
         f"{location_of(number)}: {no_backup_reason([stanza_info])}"
         for number, stanza_info in infos.items()
@@ -342,7 +346,7 @@ def unreadable_errors(infos: Mapping[int, Info]) -> list[str]:
 def archive_end(data_dir: str) -> dict[str, object]:
     """Return the newest segment in the reachable repositories, their restore_command, and the others' errors."""
     stanza = stanza_of(data_dir)
-    infos, errors = repositories_with_backups(stanza, DATABASES)
+    infos, errors = repositories_with_backups(stanza, DATABASE_CONFIG)
     segment = max(
         (newest_segment(stanza, number, stanza_info, None) for number, stanza_info in infos.items()), default=""
     )
@@ -375,15 +379,15 @@ def last_backup_s(infos: Mapping[int, Info]) -> float:
 
 def location_of(number: int) -> str:
     """Return a repository's host or bucket, for messages."""
-    options = read_config(DATABASES)["global"]
+    options = read_config(DATABASE_CONFIG)["global"]
     locations = (options.get(f"repo{number}-{name}") for name in ("host", "s3-bucket", "sftp-host"))
     return next((location for location in locations if location), "this host")
 
 
 def stanza_of(data_dir: str) -> str:
     """Return the stanza whose data directory is ``data_dir``, or else the only stanza. Raises HostError."""
-    config = read_config(DATABASES)
-    names = stanzas(DATABASES)
+    config = read_config(DATABASE_CONFIG)
+    names = read_stanzas(DATABASE_CONFIG)
     matching = [name for name in names if config[name]["pg1-path"] == data_dir.rstrip("/")]
     if not matching and len(names) != 1:
         raise HostError(f"{data_dir} belongs to no database that is backed up")

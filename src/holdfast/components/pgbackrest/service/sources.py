@@ -13,7 +13,7 @@ from pathlib import Path
 from holdfast.host import commands
 from holdfast.host.errors import HostError
 
-from .engine import CONNECT_TIMEOUT_S, OWN, PGBACKREST, QUERY_TIMEOUT_S, checked_stdout, read_config
+from .engine import CONNECT_TIMEOUT_S, PGBACKREST, QUERY_TIMEOUT_S, REPOSITORY_CONFIG, checked_stdout, read_config
 
 # A member's pgBackRest options, without their prefix ``pgN-``. The member on this host has no option "host".
 Source = Mapping[str, str]
@@ -25,7 +25,7 @@ PAGE_ERROR = re.compile(
 def reachable_sources(stanza: str) -> list[Source]:
     """Return the members of a database, except those whose host is off: pgBackRest would wait minutes for each."""
     sources = dict[str, dict[str, str]]()
-    for name, value in read_config(OWN)[stanza].items():
+    for name, value in read_config(REPOSITORY_CONFIG)[stanza].items():
         prefix, _, option = name.partition("-")
         sources.setdefault(prefix, {})[option] = value
     return [source for source in sources.values() if _is_reachable(source)]
@@ -42,7 +42,7 @@ def _is_reachable(source: Source) -> bool:
 
 def write_settings(path: Path, stanza: str, sources: Sequence[Source]) -> None:
     """Write this host's settings with only these members. pgBackRest reads from the first replica among them."""
-    config, text = read_config(OWN), StringIO()
+    config, text = read_config(REPOSITORY_CONFIG), StringIO()
     numbered = enumerate(sources, start=1)
     config[stanza] = {
         f"pg{number}-{option}": value for number, source in numbered for option, value in source.items()
@@ -89,4 +89,4 @@ def _run_beside_data(stanza: str, source: Source, *command: str, stdin_text: str
         options.append("--repo1-host-config=/dev/null")
     options.append(f"--repo1-path={Path(source['path']).parent}")
     argv = (PGBACKREST, "--no-config", f"--stanza={stanza}", *options, *command)
-    return checked_stdout(commands.run(argv, QUERY_TIMEOUT_S, feed=stdin_text.encode()))
+    return checked_stdout(commands.run(argv, QUERY_TIMEOUT_S, stdin_data=stdin_text.encode()))

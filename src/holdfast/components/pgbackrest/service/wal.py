@@ -15,7 +15,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 
 from . import sftp
-from .engine import CONFIG_FOLDER, DATABASES, QUERY_TIMEOUT_S, SPOOL, leads, pgbackrest, read_config
+from .engine import CONFIG_FOLDER, DATABASE_CONFIG, QUERY_TIMEOUT_S, SPOOL, is_leader, pgbackrest, read_config
 
 SEGMENT, LAST_SEGMENT = re.compile("[0-9A-F]{24}"), "F" * 24
 # The path of a segment in an archive is ARCHIVE_ID/WAL_FOLDER/STORED_SEGMENT. The same folders also contain backup
@@ -58,11 +58,11 @@ def archive_again(marker: Path, stanza: str, repo_number: int) -> None:
 
     Raises HostError while the repository rejects WAL.
     """
-    if not leads(stanza):
+    if not is_leader(stanza):
         # Only the leader archives.
         marker.unlink()
         return
-    wal_folder = Path(read_config(DATABASES)[stanza]["pg1-path"], "pg_wal").resolve()
+    wal_folder = Path(read_config(DATABASE_CONFIG)[stanza]["pg1-path"], "pg_wal").resolve()
     # Try one segment first: a repository that answers may still have a full disk.
     if pending_files := find_missing_wal(wal_folder, stanza, repo_number) or sorted(
         wal_folder.glob("archive_status/*.ready")
@@ -83,8 +83,12 @@ def find_missing_wal(wal_folder: Path, stanza: str, repo_number: int) -> list[Pa
         status_file for status_file in wal_folder.glob("archive_status/*.done") if SEGMENT.fullmatch(status_file.stem)
     )
     # Query the repository even if there are no ".done" files, to verify that it answers.
-    stored_names = segments(DATABASES, stanza, repo_number, since=done_files[0].stem if done_files else LAST_SEGMENT)
-    stored_names |= list_folders(DATABASES, stanza, repo_number, current_archive(DATABASES, stanza, repo_number))
+    stored_names = list_segments(
+        DATABASE_CONFIG, stanza, repo_number, first_segment=done_files[0].stem if done_files else LAST_SEGMENT
+    )
+    stored_names |= list_folders(
+        DATABASE_CONFIG, stanza, repo_number, current_archive(DATABASE_CONFIG, stanza, repo_number)
+    )
     return [
         status_file
         for status_file in (*history_status_files(wal_folder), *done_files)
@@ -111,7 +115,7 @@ def current_archive(config_path: Path, stanza: str, repo_number: int) -> list[st
     return [f"archive/{stanza}/{name}" for name in sorted(names, key=archive_sort_key)[-1:]]
 
 
-def segments(config_path: Path, stanza: str, repo_number: int, since: str = "") -> dict[str, float]:
+def list_segments(config_path: Path, stanza: str, repo_number: int, first_segment: str = "") -> dict[str, float]:
     """Return the arrival time of each of a database's segments in a repository, by name and in WAL order.
 
     Segments before ``first_segment`` are left out, and their folders are not read. Raises HostError.
@@ -121,14 +125,14 @@ def segments(config_path: Path, stanza: str, repo_number: int, since: str = "") 
         f"{archive}/{name}"
         for archive in current_archive(config_path, stanza, repo_number)
         for name in list_in_repository([archive])
-        if WAL_FOLDER.fullmatch(name) and name >= since[:16]
+        if WAL_FOLDER.fullmatch(name) and name >= first_segment[:16]
     ]
     arrival_times = {
         match[1]: written_at
         for name, written_at in list_in_repository(folders).items()
         if (match := STORED_SEGMENT.fullmatch(name))
     }
-    return {name: arrival_times[name] for name in sorted(arrival_times) if name >= since}
+    return {name: arrival_times[name] for name in sorted(arrival_times) if name >= first_segment}
 
 
 def list_folders(config_path: Path, stanza: str, repo_number: int, folders: Sequence[str]) -> dict[str, float]:

@@ -21,7 +21,7 @@ from holdfast.host.ledger import APPLY_LOCK, Ledger, read_ledger, text_digest, w
 from holdfast.host.locks import LockBusyError, hold_lock
 
 # This file has the error of the last renewal, for `holdfast status`.
-FAILURE = certificates.FOLDER / "failure"
+FAILURE_FILE = certificates.FOLDER / "failure"
 AUTHORITIES = Path("/etc/holdfast/authorities.crt")
 # The timeout for each call of openssl and systemctl.
 TIMEOUT_S = 90.0
@@ -44,7 +44,7 @@ subjectKeyIdentifier = hash
 authorityKeyIdentifier = keyid:always
 """
 # A file of the design, as an apply wrote it into the ledger.
-Part = dict[str, Any]
+FilePart = dict[str, Any]
 
 
 def openssl(*arguments: str | Path) -> None:
@@ -66,7 +66,7 @@ def expires_soon(certificate: Path) -> bool:
 def renew(certificate: Path) -> None:
     """Renew a certificate with the same names and a new key. Raises HostError, leaving the old one in place."""
     issuer, now = certificate.with_suffix(".issuer.pem"), datetime.now(UTC)
-    with files.scratch(certificates.FOLDER) as folder:
+    with files.temporary_folder(certificates.FOLDER) as folder:
         settings, key, request, new_certificate = (
             folder / name for name in ("settings", "key", "request", "certificate")
         )
@@ -81,11 +81,11 @@ def renew(certificate: Path) -> None:
         openssl("verify", "-CAfile", AUTHORITIES, "-untrusted", issuer, new_certificate)
         write_file(
             certificate,
-            key.read_text() + new_certificate.read_text() + certificates.read_pem_blocks(issuer, keys=False),
+            key.read_text() + new_certificate.read_text() + certificates.read_pem_blocks(issuer, private_keys=False),
         )
 
 
-def render_content(part: Part) -> str:
+def render_content(part: FilePart) -> str:
     """Return a file's content with the current certificates filled in. Raises HostError."""
     text = str(part["content"])
     for name in part["certificates"]:
@@ -93,17 +93,17 @@ def render_content(part: Part) -> str:
     return text
 
 
-def certificate_files(ledger: Ledger) -> list[Part]:
+def certificate_files(ledger: Ledger) -> list[FilePart]:
     """Return all files that hold certificates, as recorded in the ledger by an apply."""
     return [entry["part"] for entry in ledger["files"].values() if "part" in entry]
 
 
-def outdated_files(ledger: Ledger) -> list[Part]:
+def outdated_files(ledger: Ledger) -> list[FilePart]:
     """Return the files that hold an older certificate. Files changed by someone else are left to an apply."""
     return [part for part in certificate_files(ledger) if is_outdated(part, ledger["files"][part["path"]]["sha256"])]
 
 
-def is_outdated(part: Part, recorded_digest: str) -> bool:
+def is_outdated(part: FilePart, recorded_digest: str) -> bool:
     """Return whether a file needs rewriting, or was rewritten without an update of the ledger's digest."""
     path = Path(part["path"])
     if not (actual_digest := files.digest_of(path)):
@@ -120,7 +120,7 @@ def pending_reloads(ledger: Ledger) -> list[str]:
     return [unit for unit in units if ledger["owed"].get(unit) == "reload"]
 
 
-def update_file(ledger: Ledger, part: Part) -> None:
+def update_file(ledger: Ledger, part: FilePart) -> None:
     """Rewrite one file. The pending reload is recorded first, so the next run completes it after an interruption."""
     if part["unit"] and part["effect"] == "reload":
         ledger["owed"].setdefault(part["unit"], "reload")
@@ -178,10 +178,10 @@ def main() -> int:
             print("an apply is running here; it renews the certificates that are due")
             return 0
     if problems:
-        write_file(FAILURE, "; ".join(problems) + "\n")
+        write_file(FAILURE_FILE, "; ".join(problems) + "\n")
         print(*problems, sep="\n")
         return 1
-    files.remove(FAILURE)
+    files.remove(FAILURE_FILE)
     return 0
 
 

@@ -35,7 +35,7 @@ def main(path: str, *options: str) -> None:
             write_progress(facts, waits_for_backups=str(error))
 
 
-def empty_marker(facts: MemberFacts) -> Path:
+def no_backups_marker(facts: MemberFacts) -> Path:
     """Return the file by which an operator declares that there never was a backup.
 
     It lets the bootstrap create an empty database although a repository does not answer.
@@ -43,50 +43,50 @@ def empty_marker(facts: MemberFacts) -> Path:
     return Path(f"{facts.data}.empty")
 
 
-def partial_marker(facts: MemberFacts) -> Path:
+def skip_unreachable_marker(facts: MemberFacts) -> Path:
     """Return the file by which an operator allows a restore although some repositories do not answer."""
     return Path(f"{facts.data}.skip-unreachable")
 
 
 def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
     """Restore the data directory, or create it. Raises HostError."""
-    archive_options = () if partial_marker(facts).exists() else ("--require-all",)
-    has_backup = not empty_marker(facts).exists() and is_backed_up(facts, *archive_options)
+    archive_options = () if skip_unreachable_marker(facts).exists() else ("--require-all",)
+    has_backup = not no_backups_marker(facts).exists() and is_backed_up(facts, *archive_options)
     # If a power cut interrupts the bootstrap, `start.py` finds this marker and removes the incomplete data.
-    marker, data = Path(facts.unfinished), Path(facts.data)
+    marker, data = Path(facts.bootstrap_marker), Path(facts.data)
     files.replace(marker, "")
     data.mkdir(mode=0o700, exist_ok=True)
     if has_backup:
         print("this database has backups: restoring its latest state", flush=True)
         write_progress(facts, restored_to="")
         # Accept a gap in the WAL: nothing after it can be recovered anyway, and no operator may be present to decide.
-        recovery_end = Recovery(facts.programs, data, Path(facts.run), facts.archive).run(
+        recovery_end = Recovery(facts.bin_dir, data, Path(facts.runtime_dir), facts.archive_program).run(
             "latest", *archive_options, up_to_gap=True
         )
         print(recovery_end)
         write_progress(facts, restored_to=recovery_end.rpartition("at log time ")[2])
     else:
         run(
-            f"{facts.programs}/initdb", "-D", data, "--username=postgres", *options, timeout_s=TIMEOUT_S
+            f"{facts.bin_dir}/initdb", "-D", data, "--username=postgres", *options, timeout_s=TIMEOUT_S
         ).stdout_or_raise()
-        Path(facts.bootstrap_note).unlink(missing_ok=True)
-        files.remove(empty_marker(facts))
+        Path(facts.bootstrap_file).unlink(missing_ok=True)
+        files.remove(no_backups_marker(facts))
     # If the marker reappeared after a power cut, the data would be removed with everything committed since.
     files.flush(data)
     files.remove(marker)
-    files.remove(partial_marker(facts))
+    files.remove(skip_unreachable_marker(facts))
 
 
 def is_backed_up(facts: MemberFacts, *options: str) -> bool:
     """Return whether there is a backup. Raises HostError while that is unknown."""
-    result = commands.run((facts.archive, "has-backup", facts.data, *options), TIMEOUT_S)
+    result = commands.run((facts.archive_program, "has-backup", facts.data, *options), TIMEOUT_S)
     if not result.ok:
         reason = (result.stderr or result.stdout).strip()
         if result.exit_code == OutdatedError.EXIT_CODE:
             raise OutdatedError(reason)
         remedy = (
             f"to use the other repositories, which may be older, run this on {facts.name}: "
-            f"touch {partial_marker(facts)}; if it never had any backups: touch {empty_marker(facts)}"
+            f"touch {skip_unreachable_marker(facts)}; if it never had any backups: touch {no_backups_marker(facts)}"
         )
         raise HostError(f"cannot determine whether there are backups: {reason}; {remedy}")
     return result.stdout.strip() == "yes"
@@ -94,7 +94,7 @@ def is_backed_up(facts: MemberFacts, *options: str) -> bool:
 
 def write_progress(facts: MemberFacts, **progress: str) -> None:
     """Record the bootstrap's progress for the probe. The file lasts until Patroni stops."""
-    files.replace(Path(facts.bootstrap_note), records.to_json(progress) + "\n")
+    files.replace(Path(facts.bootstrap_file), records.to_json(progress) + "\n")
 
 
 if __name__ == "__main__":

@@ -15,9 +15,9 @@ from .facts import MemberFacts, read_facts
 from .postmaster import extract_fatal_errors
 from .sessions import run
 
-INITDB = ("--no-sync", "--no-instructions", "--locale=C.UTF-8")
+INITDB_OPTIONS = ("--no-sync", "--no-instructions", "--locale=C.UTF-8")
 # These options keep the test server inside its own folder.
-ISOLATED = "-c listen_addresses='' -c archive_mode=off -c logging_collector=off -c log_destination=stderr"
+ISOLATION_OPTIONS = "-c listen_addresses='' -c archive_mode=off -c logging_collector=off -c log_destination=stderr"
 # The real server may hold all huge pages. If the kernel does not overcommit, it may also hold most of the memory.
 NO_HUGE_PAGES, LITTLE_MEMORY = "-c huge_pages=try", "-c shared_buffers=16MB"
 
@@ -35,14 +35,14 @@ def quote_value(value: str) -> str:
 def isolation_options(folder: Path) -> str:
     """Return the options that isolate the throw-away server from the real one."""
     no_overcommit = Path("/proc/sys/vm/overcommit_memory").read_text().strip() == "2"
-    return f"{ISOLATED} {NO_HUGE_PAGES} -k {folder} {LITTLE_MEMORY if no_overcommit else ''}"
+    return f"{ISOLATION_OPTIONS} {NO_HUGE_PAGES} -k {folder} {LITTLE_MEMORY if no_overcommit else ''}"
 
 
 def try_parameters(facts: MemberFacts, folder: Path, settings: Mapping[str, str]) -> str:
     """Return why a server does not start or accept a session with these parameters; "" if it does both."""
-    data, log, bin_dir = folder / "data", folder / "log", facts.programs
+    data, log, bin_dir = folder / "data", folder / "log", facts.bin_dir
     # Use the WAL segment size of the real members, because the valid range of some parameters depends on it.
-    initdb = run(f"{bin_dir}/initdb", *INITDB, f"--wal-segsize={facts.segment_mb}", "-D", data, timeout_s=600)
+    initdb = run(f"{bin_dir}/initdb", *INITDB_OPTIONS, f"--wal-segsize={facts.segment_mb}", "-D", data, timeout_s=600)
     if not initdb.ok:
         return f"cannot test the parameters: {initdb.failure}"
     # Write and read files as the folder's owner, not as root: the owner could have put a symbolic link there.

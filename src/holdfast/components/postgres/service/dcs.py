@@ -24,7 +24,9 @@ class Dcs:
     def __init__(self, facts: MemberFacts) -> None:
         self.facts, self.context = facts, client_tls_context(f"{facts.tls}/dcs")
         # Shared by all requests, so that a member that did not answer is tried last from then on.
-        self._members = DcsGateway(facts.dcs, facts.gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S)
+        self._members = DcsGateway(
+            facts.dcs_endpoints, facts.dcs_gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S
+        )
 
     def read_keys(self, *names: str) -> dict[str, str]:
         """Return the values of the named keys that exist, all from one revision. Raises DcsError."""
@@ -41,18 +43,18 @@ class Dcs:
         ]
         self._txn([*deletes, *puts])
 
-    def swap(self, name: str, before: str, after: str) -> bool:
-        """Set a key to ``after`` if it holds ``before`` ("" means that it is absent).
+    def swap(self, name: str, old_value: str, new_value: str) -> bool:
+        """Set a key to ``new_value`` if it holds ``old_value`` ("" means that it is absent).
 
         Returns whether the key was set. Raises DcsError.
         """
         key = self._key(name)
         comparison = (
-            {"target": "VALUE", "value": encode_base64(before)}
-            if before
+            {"target": "VALUE", "value": encode_base64(old_value)}
+            if old_value
             else {"target": "CREATE", "create_revision": "0"}
         )
-        put = {"request_put": {"key": key, "value": encode_base64(after)}}
+        put = {"request_put": {"key": key, "value": encode_base64(new_value)}}
         return bool(self._txn([put], compare=[{"key": key, "result": "EQUAL", **comparison}]).get("succeeded"))
 
     def remove_if(self, name: str, value: str) -> None:
@@ -84,7 +86,7 @@ class Dcs:
         return name if (member_status.get("role"), member_status.get("state")) == ("primary", "running") else ""
 
     def _key(self, name: str) -> str:
-        return encode_base64(self.facts.prefix + name)
+        return encode_base64(self.facts.dcs_prefix + name)
 
     def _txn(self, requests: list[dict[str, Any]], **extra_fields: object) -> dict[str, Any]:
         return self._members.post("/kv/txn", {"success": requests, **extra_fields})

@@ -18,9 +18,9 @@ from holdfast.host.waiting import FOREVER
 
 SEGMENT = re.compile(r"[0-9A-F]{24}")
 COMMIT = re.compile(r"tx: +(\d+), lsn: (\S+), prev (\S+), desc: COMMIT (\S+ \S+) UTC(;.*)")
-ROW = re.compile(r"desc: (DELETE|INSERT)\b.*? off: (\d+),.* rel (\d+)/(\d+)/(\d+) blk (\d+)")
-DROPPED = re.compile(r"; dropped stats: ([\d/ ]+)")
-LOCKED = re.compile(r"xid \d+ db (\d+) rel (\d+)")
+ROW_CHANGE = re.compile(r"desc: (DELETE|INSERT)\b.*? off: (\d+),.* rel (\d+)/(\d+)/(\d+) blk (\d+)")
+DROPPED_OBJECTS = re.compile(r"; dropped stats: ([\d/ ]+)")
+LOCKED_RELATION = re.compile(r"xid \d+ db (\d+) rel (\d+)")
 # The OIDs of three catalogues. Their file numbers may differ; pg_filenode.map has the mapping.
 PG_DATABASE_OID, PG_CLASS_OID, PG_TYPE_OID = 1262, 1259, 1247
 # Page layout: the page size, the offsets of pd_lower and of the line pointers, and LP_NORMAL. Row layout: the offsets
@@ -44,7 +44,7 @@ class Drop:
     """
 
     description: str
-    at: str
+    committed_at: str
     previous_lsn: str
 
 
@@ -110,12 +110,12 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
     subxacts = re.search(r"; subxacts: ([\d ]+)", commit[5])
     xids = (commit[1], *(subxacts[1].split() if subxacts else ()))
     records = [line for xid in xids for line in dump(f"--xid={xid}")]
-    rows = [match.groups() for line in records if (match := ROW.search(line))]
+    rows = [match.groups() for line in records if (match := ROW_CHANGE.search(line))]
     deleted_rows, inserted_rows = (
         [RowLocation(*map(int, location)) for row_action, *location in rows if row_action == action]
         for action in ("DELETE", "INSERT")
     )
-    oids = {int(oid) for stats in DROPPED.findall(commit[5]) for oid in re.findall(r"\d+", stats)}
+    oids = {int(oid) for stats in DROPPED_OBJECTS.findall(commit[5]) for oid in re.findall(r"\d+", stats)}
 
     def read_rows_deleted_from(catalogue: int) -> list[bytes]:
         return read_deleted_rows([row for row in deleted_rows if row.catalogue(data) == catalogue], oids, data, dump)
@@ -140,7 +140,7 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
         )
     # Files were removed, but no object was dropped: the transaction truncated the tables that it had locked.
     if not oids:
-        locked_relations = {match.groups() for line in records if (match := LOCKED.search(line))}
+        locked_relations = {match.groups() for line in records if (match := LOCKED_RELATION.search(line))}
         truncated_tables: list[str] = []
         for database in sorted({database for database, _ in locked_relations}):
             truncated_tables += table_names(

@@ -26,7 +26,7 @@ from .postmaster import extract_fatal_errors
 PAUSE_KEY, FORMER_KEY = "pause", "former"
 # A third such key names the server that a standby site follows. `site.py` sets it. If it were removed, Patroni would
 # promote the standby site.
-STANDBY = "standby_cluster"
+STANDBY_KEY = "standby_cluster"
 # The total time for `configure`.
 CONFIGURE_TIMEOUT_S = 170.0
 # If a member is still being cloned or restored after this time, this program exits with EX_TEMPFAIL. `apply` then
@@ -89,7 +89,7 @@ def configure(facts: MemberFacts, api: PatroniApi, *paths: str) -> None:
         sys.exit(f"{error}: {read_start_errors(facts, started_at)}")
     if restored_to := read_bootstrap_state(facts, RESTORED_KEY):
         print(f"the database comes from its backups: it has all writes until {restored_to}, and none after that")
-        Path(facts.bootstrap_note).unlink()
+        Path(facts.bootstrap_file).unlink()
     # Patroni reports which parameters need a restart only after it has read the change.
     time.sleep(PROPAGATION_S)
 
@@ -109,25 +109,25 @@ def defer_if_bootstrapping(facts: MemberFacts, api: PatroniApi, started_at: floa
 
 def read_bootstrap_state(facts: MemberFacts, key: str) -> str:
     """Return a value from this member's bootstrap state file; "" if there is none."""
-    return records.read_or(dict[str, str], Path(facts.bootstrap_note), {}).get(key, "")
+    return records.read_or(dict[str, str], Path(facts.bootstrap_file), {}).get(key, "")
 
 
-def try_store_config(api: PatroniApi, desired: Config) -> bool:
+def try_store_config(api: PatroniApi, new_config: Config) -> bool:
     """Store the configuration; return False while Patroni's API is unreachable or the dcs fails (HTTP 5xx)."""
     try:
         current_config = api.request("/config")
-        if desired != omit_keys(current_config, PAUSE_KEY, STANDBY, FORMER_KEY):
+        if new_config != omit_keys(current_config, PAUSE_KEY, STANDBY_KEY, FORMER_KEY):
             # Only a configuration that a server runs with is a safe rollback target.
             is_in_use = is_running(api) and has_no_pending_restart(api)
             former_config = (
-                omit_keys(current_config, PAUSE_KEY, STANDBY, FORMER_KEY)
+                omit_keys(current_config, PAUSE_KEY, STANDBY_KEY, FORMER_KEY)
                 if is_in_use
                 else current_config.get(FORMER_KEY)
             )
             api.request(
                 "/config",
                 "PUT",
-                add_runtime_keys(desired, current_config) | ({FORMER_KEY: former_config} if former_config else {}),
+                add_runtime_keys(new_config, current_config) | ({FORMER_KEY: former_config} if former_config else {}),
             )
     except OSError as error:
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
@@ -136,9 +136,9 @@ def try_store_config(api: PatroniApi, desired: Config) -> bool:
     return True
 
 
-def add_runtime_keys(config: Config, current: Config) -> Config:
-    """Return ``config`` plus the operator's pause and the standby site's upstream from ``current``, if set."""
-    return config | {key: current[key] for key in (PAUSE_KEY, STANDBY) if key in current}
+def add_runtime_keys(config: Config, current_config: Config) -> Config:
+    """Return ``config`` plus the operator's pause and the standby site's upstream from ``current_config``, if set."""
+    return config | {key: current_config[key] for key in (PAUSE_KEY, STANDBY_KEY) if key in current_config}
 
 
 def has_no_pending_restart(api: PatroniApi) -> bool:
@@ -165,12 +165,12 @@ def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
         sys.exit(f"PostgreSQL does not start with {changes}; all members have the previous values again: {errors}")
 
 
-def list_changed_parameters(desired: Config, former: Config) -> list[str]:
+def list_changed_parameters(new_config: Config, former_config: Config) -> list[str]:
     """Return the parameters that differ from the previous configuration."""
-    old_parameters = former["postgresql"]["parameters"]
+    old_parameters = former_config["postgresql"]["parameters"]
     return [
         f"{name} = {value}"
-        for name, value in desired["postgresql"]["parameters"].items()
+        for name, value in new_config["postgresql"]["parameters"].items()
         if old_parameters.get(name) != value
     ]
 
@@ -181,7 +181,7 @@ def restart_in_order(api: PatroniApi) -> None:
     if not has_no_pending_restart(api):
         # A replica cannot have less of a resource (max_connections, …) than its leader: when a value went down,
         # the leader has to restart first.
-        if STANDBY in api.request("/config"):
+        if STANDBY_KEY in api.request("/config"):
             print("this step continues when the leader at the other site has restarted")
             sys.exit(os.EX_TEMPFAIL)
         leader = find_leader_api(api)
@@ -222,9 +222,16 @@ def roll_back(api: PatroniApi) -> Config | None:
     return former_config
 
 
-def read_start_errors(facts: MemberFacts, since: float) -> str:
+def read_start_errors(facts: MemberFacts, started_at: float) -> str:
     """Return the fatal errors that PostgreSQL has logged since a Unix time."""
-    argv = ["journalctl", "--quiet", "--no-pager", "--output=cat", f"--unit={facts.unit}", f"--since=@{since:.0f}"]
+    argv = [
+        "journalctl",
+        "--quiet",
+        "--no-pager",
+        "--output=cat",
+        f"--unit={facts.unit}",
+        f"--since=@{started_at:.0f}",
+    ]
     return extract_fatal_errors(commands.run(argv, 20).stdout)
 
 

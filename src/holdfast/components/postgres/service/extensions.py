@@ -14,6 +14,7 @@ from typing import NamedTuple
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import retry_call
+from holdfast.model.stored_keys import stored_keys
 
 from .clean_schema import in_clean_schema
 from .facts import MemberFacts, read_facts
@@ -49,6 +50,7 @@ FROM pg_available_extensions LEFT JOIN pg_extension ON extname = name;"""
 UNAVAILABLE_SQL = "SELECT extname FROM pg_extension EXCEPT SELECT name FROM pg_available_extensions ORDER BY 1;"
 
 
+@stored_keys(owner_can_create="by_owner")
 @dataclass(frozen=True, slots=True)
 class RequiredExtension:
     """An extension and the databases that must have it.
@@ -59,10 +61,11 @@ class RequiredExtension:
 
     name: str
     databases: Sequence[str]
-    by_owner: bool = False
+    owner_can_create: bool = False
     is_preloaded: bool = False
 
 
+@stored_keys(is_replica="replica", is_restart_pending="restarts", database_owners="owners")
 @dataclass(frozen=True, slots=True)
 class ServerState:
     """The state of this member's server.
@@ -71,11 +74,12 @@ class ServerState:
     - ``database_owners``: the owner of each database.
     """
 
-    replica: bool
-    restarts: bool
-    owners: Mapping[str, str]
+    is_replica: bool
+    is_restart_pending: bool
+    database_owners: Mapping[str, str]
 
 
+@stored_keys(packaged_version="offered", installed_version="installed", missing_privileges="lacking")
 @dataclass(frozen=True, slots=True)
 class ExtensionStatus:
     """The state of an extension in one database.
@@ -86,10 +90,10 @@ class ExtensionStatus:
     - ``missing_privileges``: the privileges on the extension's objects that the database's owner still needs.
     """
 
-    offered: str
-    installed: str = ""
+    packaged_version: str
+    installed_version: str = ""
     creator: str = ""
-    lacking: Sequence[str] = ()
+    missing_privileges: Sequence[str] = ()
 
 
 class Change(NamedTuple):
@@ -104,7 +108,7 @@ def query_as_superuser(facts: MemberFacts, database: str, text: str, **values: s
     """Run SQL as the superuser and return the output. Raises HostError."""
     # The database is not passed with -d, because psql would read a name that contains = as a connection string.
     env = {"PGDATABASE": database, "PGOPTIONS": SAFE_SESSION}
-    return psql(facts.programs, ("-p", str(facts.port), "-U", SUPERUSER), text, SQL_TIMEOUT_S, env, **values)
+    return psql(facts.bin_dir, ("-p", str(facts.port), "-U", SUPERUSER), text, SQL_TIMEOUT_S, env, **values)
 
 
 def apply_change(facts: MemberFacts, database: str, change: Change) -> None:
@@ -113,7 +117,7 @@ def apply_change(facts: MemberFacts, database: str, change: Change) -> None:
     # a lock blocks other sessions.
     env = {"PGDATABASE": database, "PGOPTIONS": f"{SAFE_SESSION} -c search_path=public -c lock_timeout=10s"}
     try:
-        psql(facts.programs, ("-p", str(facts.port), "-U", change.role), change.sql, CHANGE_TIMEOUT_S, env)
+        psql(facts.bin_dir, ("-p", str(facts.port), "-U", change.role), change.sql, CHANGE_TIMEOUT_S, env)
     except HostError as error:
         raise HostError(f"cannot {change.description} in database {database}: {error}. {REMEDY}") from None
 
@@ -130,17 +134,19 @@ def build_script_change(extension: RequiredExtension, description: str, role: st
 
 def plan_next_change(extension: RequiredExtension, status: ExtensionStatus, owner: str) -> Change | None:
     """Return the next change that an extension needs in a database; None if it is up to date."""
-    if not status.installed:
+    if not status.installed_version:
         create_sql = f"CREATE EXTENSION IF NOT EXISTS {quote_identifier(extension.name)};"
-        role = owner if extension.by_owner else SUPERUSER
-        return build_script_change(extension, f"create {extension.name} {status.offered}", role, create_sql)
-    if parse_version_numbers(status.offered) > parse_version_numbers(status.installed):
-        description = f"update {extension.name} from {status.installed} to {status.offered}"
+        role = owner if extension.owner_can_create else SUPERUSER
+        return build_script_change(extension, f"create {extension.name} {status.packaged_version}", role, create_sql)
+    if parse_version_numbers(status.packaged_version) > parse_version_numbers(status.installed_version):
+        description = f"update {extension.name} from {status.installed_version} to {status.packaged_version}"
         return build_script_change(
             extension, description, status.creator, f"ALTER EXTENSION {quote_identifier(extension.name)} UPDATE;"
         )
-    if status.lacking:
-        grants = " ".join(f"GRANT {privilege} TO {quote_identifier(owner)};" for privilege in status.lacking)
+    if status.missing_privileges:
+        grants = " ".join(
+            f"GRANT {privilege} TO {quote_identifier(owner)};" for privilege in status.missing_privileges
+        )
         return Change(f"let {owner} use {extension.name}", SUPERUSER, grants)
     return None
 
@@ -150,12 +156,12 @@ def plan_changes(
 ) -> Iterator[tuple[str, Change]]:
     """Yield (database, next change) for each extension that needs a change. Raises HostError."""
     # With a restart pending, this step runs again after `apply` has restarted the members.
-    if server.replica or (server.restarts and any(extension.is_preloaded for extension in extensions)):
+    if server.is_replica or (server.is_restart_pending and any(extension.is_preloaded for extension in extensions)):
         return
     for database in dict.fromkeys(database for extension in extensions for database in extension.databases):
-        if database not in server.owners:
+        if database not in server.database_owners:
             raise HostError(f"there is no database {database}")
-        owner = server.owners[database]
+        owner = server.database_owners[database]
         try:
             statuses = records.parse(
                 dict[str, ExtensionStatus], query_as_superuser(facts, database, EXTENSION_STATUS_SQL, owner=owner)
@@ -182,7 +188,7 @@ def list_unavailable_extensions(facts: MemberFacts) -> list[str]:
     return sorted(
         {
             extension
-            for database in read_server(facts).owners
+            for database in read_server(facts).database_owners
             for extension in query_as_superuser(facts, database, UNAVAILABLE_SQL).splitlines()
         }
     )

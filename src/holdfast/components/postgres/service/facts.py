@@ -4,10 +4,28 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.host import records
+from holdfast.model.stored_keys import stored_keys
 
 AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups")
 
 
+@stored_keys(
+    bin_dir="programs",
+    runtime_dir="run",
+    maintenance_dir="upkeep",
+    hold_file="held",
+    bootstrap_file="bootstrap_note",
+    bootstrap_marker="unfinished",
+    strict_marker="strict",
+    sized_parameters="measured",
+    archive_program="archive",
+    roles_file="roles",
+    dcs_endpoints="dcs",
+    dcs_gateway="gateway",
+    dcs_prefix="prefix",
+    member_urls="members",
+    patroni_file="config",
+)
 @dataclass(frozen=True, slots=True)
 class MemberFacts:
     """The settings of one database member on this host.
@@ -36,26 +54,26 @@ class MemberFacts:
     url: str
     unit: str
     port: int
-    programs: str
+    bin_dir: str
     data: str
     conninfo: str
     segment_mb: int
     tls: str
-    run: str
-    upkeep: str
-    held: str
-    bootstrap_note: str
-    unfinished: str
-    strict: str
-    dcs: list[str]
-    gateway: str
-    prefix: str
-    archive: str
-    roles: str
-    members: dict[str, str] = field(default_factory=dict)
-    measured: list[str] = field(default_factory=list)
+    runtime_dir: str
+    maintenance_dir: str
+    hold_file: str
+    bootstrap_file: str
+    bootstrap_marker: str
+    strict_marker: str
+    dcs_endpoints: list[str]
+    dcs_gateway: str
+    dcs_prefix: str
+    archive_program: str
+    roles_file: str
+    member_urls: dict[str, str] = field(default_factory=dict)
+    sized_parameters: list[str] = field(default_factory=list)
     socket: str = ""
-    config: str = ""
+    patroni_file: str = ""
     layer: str = ""
     max_connections: int = 200
 
@@ -67,7 +85,7 @@ class MemberFacts:
     @property
     def rebuild_reason_file(self) -> Path:
         """A file with the reason why this member is being rebuilt, shown by `status`."""
-        return Path(self.upkeep, "reason")
+        return Path(self.maintenance_dir, "reason")
 
     @property
     def archived_marker(self) -> Path:
@@ -75,7 +93,7 @@ class MemberFacts:
 
         It is empty if the archiving succeeded, and holds the error message otherwise.
         """
-        return Path(self.held).with_suffix(".archived")
+        return Path(self.hold_file).with_suffix(".archived")
 
 
 def read_facts(path: str) -> MemberFacts:

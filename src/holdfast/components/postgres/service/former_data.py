@@ -7,7 +7,7 @@ can determine which data to start with.
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.restored_copies import require_room
+from holdfast.host.restored_copies import require_free_space
 from holdfast.host.waiting import FOREVER
 
 from .dcs import Dcs
@@ -17,7 +17,7 @@ from .sessions import run
 
 def former_data_path(data: Path, restore: RestoreRecord) -> Path:
     """Return the folder that holds the old data during a restore."""
-    return data.with_name(f"{data.name}.before-{restore.since}")
+    return data.with_name(f"{data.name}.before-{restore.planned_at}")
 
 
 def list_former_data(data: Path) -> list[Path]:
@@ -28,7 +28,7 @@ def list_former_data(data: Path) -> list[Path]:
 def set_aside(data: Path, restore: RestoreRecord) -> None:
     """Move a stopped server's data aside, if there is free space for a second copy. Raises HostError, OSError."""
     du_output = run("du", "--summarize", "--bytes", "--exclude=pg_wal", data, timeout_s=FOREVER).stdout_or_raise()
-    require_room(data, int(du_output.split()[0]))
+    require_free_space(data, int(du_output.split()[0]))
     files.move(data, former_data_path(data, restore))
 
 

@@ -85,7 +85,7 @@ def list_faulty_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
     ]
 
 
-def claim_stall(dcs: Dcs) -> str:
+def try_record_step_down(dcs: Dcs) -> str:
     """Record in the dcs that the leader steps down because of a stall; return why it must not do so, or "".
 
     A successful write also proves that the disks of most dcs members are not stalled too. Raises DcsError.
@@ -129,7 +129,7 @@ def handle_fault(facts: MemberFacts, fault: str) -> str:
     faulty_members = list_faulty_members(dcs, (member["name"] for member in cluster["members"]))
     reason = find_failover_obstacle(cluster, api.try_get("/config"), faulty_members)
     if not reason and not describe_full_disk(Path(facts.data)):
-        reason = claim_stall(dcs)
+        reason = try_record_step_down(dcs)
     if reason:
         return f"the leader's disk is full or stalled, or its postmaster hangs, but it stays: {reason}"
     step_down(facts, dcs)
@@ -174,14 +174,14 @@ def is_unresponsive(socket_path: str) -> bool:
     return False
 
 
-def watch_postmaster(facts_path: str, hung: threading.Event) -> None:
-    """Keep ``hung`` set while the postmaster does not answer."""
+def watch_postmaster(facts_path: str, hang_event: threading.Event) -> None:
+    """Keep ``hang_event`` set while the postmaster does not answer."""
     for _ in polls(FOREVER, PROBE_INTERVAL_S):
         socket_path = read_facts(facts_path).socket
         if socket_path and all(is_unresponsive(socket_path) for _ in range(TRIES)):
-            hung.set()
+            hang_event.set()
         else:
-            hung.clear()
+            hang_event.clear()
 
 
 def main(facts_path: str) -> None:

@@ -70,7 +70,7 @@ def beat_and_report(facts: MemberFacts, term: int) -> Report:
     """
     session = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
     variables = {"host": facts.name, "slot": SLOT, "timelines": str(MAX_TIMELINES)}
-    row = json.loads(psql(facts.programs, session, QUERIES, TIMEOUT_S, {}, **variables))
+    row = json.loads(psql(facts.bin_dir, session, QUERIES, TIMEOUT_S, {}, **variables))
     save_heartbeats(Path(facts.data, SAVED_HEARTBEATS), sorted(row["heartbeats"] or []))
     wal_dir = Path(facts.data, "pg_wal")
     names = sorted(path.name for path in wal_dir.iterdir())

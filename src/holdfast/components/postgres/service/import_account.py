@@ -39,7 +39,7 @@ def create(facts: MemberFacts, name: str, password: str) -> None:
     member_sql(
         facts, CREATE.format(quote_literal(make_verifier(password, secrets.token_bytes(16)))), TIMEOUT_S, name=name
     )
-    if (file := Path(facts.roles).with_name("extensions.json")).exists():
+    if (file := Path(facts.roles_file).with_name("extensions.json")).exists():
         # pg_cron can be in one database only.
         required_extensions = (
             extension
@@ -53,7 +53,7 @@ def drop(facts: MemberFacts, name: str) -> None:
     """Remove the role and its database, if this member leads. Raises HostError."""
     if not name.endswith(TRIAL_SUFFIX):
         raise HostError(f"{name} is not a trial database")
-    if not extensions.read_server(facts).replica:
+    if not extensions.read_server(facts).is_replica:
         member_sql(facts, DROP, TIMEOUT_S, name=name)
 
 

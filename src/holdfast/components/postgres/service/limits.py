@@ -1,7 +1,7 @@
 """The parameters that a hot standby must not set lower than its primary. pg_control records their values."""
 
 # The values are PostgreSQL's defaults.
-LIMITS = {
+STANDBY_LIMITS = {
     "max_connections": 100,
     "max_locks_per_transaction": 64,
     "max_prepared_transactions": 0,

@@ -11,10 +11,11 @@ from itertools import pairwise
 
 from holdfast.host import records
 from holdfast.host.errors import HostError
+from holdfast.model.stored_keys import stored_keys
 
 # A timeline, the host that wrote it, and the Unix time of its last heartbeat.
 Heartbeat = tuple[int, str, float]
-HEARTBEATS = (
+HEARTBEATS_SQL = (
     "SELECT json_agg(json_build_array(timeline, host, extract(epoch FROM at))) FROM public.holdfast_heartbeat"
 )
 # The name of a file in the data directory. It holds the heartbeats as they were when the current timeline began, for
@@ -22,6 +23,7 @@ HEARTBEATS = (
 SAVED_HEARTBEATS = "holdfast_heartbeats.json"
 
 
+@stored_keys(last_heartbeat="ended")
 @dataclass(frozen=True, slots=True)
 class Lineage:
     """The history that correctly restored data must have.
@@ -30,12 +32,12 @@ class Lineage:
     - ``successor``: the number of the next timeline, and the host that wrote it.
     """
 
-    ended: Heartbeat
+    last_heartbeat: Heartbeat
     successor: tuple[int, str]
 
 
 def parse_heartbeats(text: str) -> list[Heartbeat]:
-    """Parse the output of `HEARTBEATS`, oldest timeline first. Raises MalformedError."""
+    """Parse the output of `HEARTBEATS_SQL`, oldest timeline first. Raises MalformedError."""
     return sorted(records.parse(list[Heartbeat], text.strip() or "[]"))
 
 
@@ -50,16 +52,16 @@ def lineage_options(heartbeats: Iterable[Heartbeat], target_s: float) -> tuple[s
     return ()
 
 
-def check_lineage(expected: str, query: Callable[[str], str]) -> None:
+def check_lineage(lineage_json: str, query: Callable[[str], str]) -> None:
     """Raise HostError if a recovery has followed abandoned WAL.
 
-    ``expected``: a `Lineage` as JSON, or "" for no check. ``query`` runs SQL in the restored database ``postgres``.
+    ``lineage_json``: a `Lineage` as JSON, or "" for no check. ``query`` runs SQL in the restored database ``postgres``.
     """
-    if not expected:
+    if not lineage_json:
         return
-    lineage, restored_beats = records.parse(Lineage, expected), parse_heartbeats(query(HEARTBEATS))
-    successor = next((beat[:2] for beat in restored_beats if beat[0] > lineage.ended[0]), lineage.successor)
-    if lineage.ended not in restored_beats or successor != lineage.successor:
+    lineage, restored_beats = records.parse(Lineage, lineage_json), parse_heartbeats(query(HEARTBEATS_SQL))
+    successor = next((beat[:2] for beat in restored_beats if beat[0] > lineage.last_heartbeat[0]), lineage.successor)
+    if lineage.last_heartbeat not in restored_beats or successor != lineage.successor:
         raise HostError(
             f"these backups lead to an abandoned timeline, not to what host {lineage.successor[1]} wrote at that "
             "time: use the other site's backups (see --from), or a time after this site's next full backup"

@@ -39,7 +39,7 @@ def main(facts_path: str, turn: str) -> None:
     facts = read_facts(facts_path)
     with log_and_continue():
         api = PatroniApi(facts.url, facts.tls)
-        status, strict_marker = api.try_get("/patroni"), Path(facts.strict)
+        status, strict_marker = api.try_get("/patroni"), Path(facts.strict_marker)
         if status.get("state") == "running":
             with log_and_continue():
                 set_limits(facts)
@@ -53,7 +53,7 @@ def main(facts_path: str, turn: str) -> None:
             facts.rebuild_reason_file.unlink(missing_ok=True)
             # This check runs only on a healthy member, because it opens every database and could delay a rebuild.
             files.replace(
-                Path(facts.upkeep, "extensions"),
+                Path(facts.maintenance_dir, "extensions"),
                 json.dumps({"unavailable": list_unavailable_extensions(facts)}) + "\n",
             )
         elif is_rebuild_candidate(facts, status):
@@ -80,7 +80,7 @@ def set_limits(facts: MemberFacts) -> None:
         **memory_parameters_mb(memory.share_mb(facts.layer), memory.total_mb(), facts.max_connections),
     }
     lines = Path(facts.data, "postgresql.auto.conf").read_text().splitlines()
-    for name in facts.measured:
+    for name in facts.sized_parameters:
         if (line := f"{name} = '{limits_mb[name]}MB'") not in lines:
             member_sql(facts, f"ALTER SYSTEM SET {line}; SELECT pg_reload_conf();", TIMEOUT_S)
             print(f"ALTER SYSTEM SET {line}")
@@ -90,9 +90,9 @@ def leave_strict_mode(facts: MemberFacts, api: PatroniApi) -> None:
     """Put ``synchronous_mode_strict`` back to its value from before a restore. Raises HostError, OSError."""
     # Read the file as the owner of its folder, not as root: the owner could have replaced it with a link to any file.
     # A power cut may have left it empty.
-    if previous_json := run("cat", facts.strict, timeout_s=TIMEOUT_S).stdout_or_raise():
+    if previous_json := run("cat", facts.strict_marker, timeout_s=TIMEOUT_S).stdout_or_raise():
         api.request("/config", "PATCH", json.loads(previous_json))
-    files.remove(Path(facts.strict))
+    files.remove(Path(facts.strict_marker))
 
 
 def switch_to_healthy_replica(facts: MemberFacts, api: PatroniApi) -> None:

@@ -28,7 +28,7 @@ QUERY_TIMEOUT_S = 120.0
 LOCK_WAIT_S = 2.0
 POLL_S = 0.5
 # The exit codes of `watch`.
-QUIET, GAVE_WAY, HELD_UP = 0, 3, 4
+NO_CONFLICT, CANCELLED_FOR_LOCK, BLOCKED_TOO_LONG = 0, 3, 4
 # With this search_path, the application's objects cannot shadow the functions that are called here.
 SESSION = "-c search_path=pg_catalog -c statement_timeout=10s -c lock_timeout=2s"
 LIST_RELEASES_SQL = """SELECT to_regclass('holdfast.releases') IS NOT NULL AS known \\gset
@@ -121,7 +121,7 @@ def build_login_env(environment: str) -> dict[str, str]:
 def query(login: dict[str, str], text: str, **values: str) -> str:
     """Run SQL and return the output; exit with the server's error if it fails."""
     variables = [f"-v{name}={value}" for name, value in values.items()]
-    result = commands.run((*PSQL, *variables), QUERY_TIMEOUT_S, feed=text, env=login)
+    result = commands.run((*PSQL, *variables), QUERY_TIMEOUT_S, stdin_data=text, env=login)
     if not result.ok:
         sys.exit(f"cannot query the database: {result.failure}")
     return result.stdout.strip()
@@ -154,7 +154,7 @@ class Session:
         return line.decode(errors="replace").strip()
 
 
-def watch(session: Session, since: str, longest_lock_s: float) -> int:
+def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
     """Watch the locks of a migration from this host until stdin closes.
 
     Returns `NO_CONFLICT`, `CANCELLED_FOR_LOCK` or `BLOCKED_TOO_LONG`.
@@ -167,18 +167,18 @@ def watch(session: Session, since: str, longest_lock_s: float) -> int:
     `lock_timeout` would cover the first case only for clients that accept external settings. It also cancels harmless
     waits, such as that of CREATE INDEX CONCURRENTLY, which then leaves an invalid index.
     """
-    outcome, locks_sql = QUIET, LOCKS_SQL.replace(":'since'", f"'{since}'")
+    outcome, locks_sql = NO_CONFLICT, LOCKS_SQL.replace(":'since'", f"'{started_at}'")
     while not select.select([sys.stdin], [], [], POLL_S)[0]:
         # No answer means that the leader is moving, which the migration detects itself.
         locks = json.loads(session.ask(locks_sql) or "{}")
         for lock in locks.get("waits") or ():
             if lock["seconds"] >= LOCK_WAIT_S and cancel_statement(session, lock):
                 print_flushed(f"it waited for table {lock['table']} behind {describe_blockers(lock['behind'] or [])}")
-                outcome = max(outcome, GAVE_WAY)
+                outcome = max(outcome, CANCELLED_FOR_LOCK)
         for lock in locks.get("holds") or ():
             if lock["seconds"] >= longest_lock_s and cancel_statement(session, lock):
                 print_flushed(f"{lock['customers']} sessions waited for table {lock['table']}, which it had locked")
-                outcome = HELD_UP
+                outcome = BLOCKED_TOO_LONG
     return outcome
 
 

@@ -17,7 +17,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import polls
 
 from . import wal
-from .dynamic_config import STANDBY
+from .dynamic_config import STANDBY_KEY
 from .facts import MemberFacts, read_facts
 from .patroni_api import Json, PatroniApi, describe_error, is_corrupt, is_leading_or_streaming, is_running_leader
 from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
@@ -33,7 +33,7 @@ POLL_S, TIMEOUT_S = 0.7, 20.0
 class Donor(NamedTuple):
     """A server that this member can replicate from: its system identifier, and its timeline and LSN."""
 
-    system: str
+    system_id: str
     position: tuple[int, int]
 
 
@@ -51,7 +51,7 @@ def find_rebuild_obstacle(cluster: Json, name: str) -> str:
 def identify_donor(facts: MemberFacts, address: str) -> Donor:
     """Identify a server over a replication connection, as a clone would open it. Raises HostError."""
     conninfo, env = build_login(facts, address, "replicator")
-    row = psql(facts.programs, ("-d", f"{conninfo} replication=true"), "IDENTIFY_SYSTEM;", TIMEOUT_S, env)
+    row = psql(facts.bin_dir, ("-d", f"{conninfo} replication=true"), "IDENTIFY_SYSTEM;", TIMEOUT_S, env)
     system_id, timeline, lsn, _ = row.split("|")
     return Donor(system_id, (int(timeline), wal.parse_lsn(lsn)))
 
@@ -63,7 +63,7 @@ def find_donor(facts: MemberFacts, api: PatroniApi) -> Donor:
         return identify_donor(facts, next(filter(is_running_leader, cluster["members"]))["host"])
     # A standby site has no leader if the data of all its members is unusable. Such a member is copied from the other
     # site instead.
-    other_site = api.request("/config").get(STANDBY, {}).get("host")
+    other_site = api.request("/config").get(STANDBY_KEY, {}).get("host")
     if other_site and not cluster.get("pause") and not wal.read_control(facts):
         return identify_donor(facts, other_site)
     raise HostError(f"this member cannot be rebuilt now: {obstacle}")
@@ -96,20 +96,20 @@ def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_
     if not control:
         return "its control file is damaged, or was disabled"
     position = max(control.timeline, status.get("timeline") or 0), max(lsns, default=control.checkpoint_lsn)
-    if control.system != donor.system or position >= donor.position:
+    if control.system_id != donor.system_id or position >= donor.position:
         raise HostError("this member does not follow, but keeps its data: the leader's data is not newer")
     if is_stalled(segments):
         return "neither the leader nor the archive has WAL that continues its own"
     return "" if lsns or any(segments) or wal.has_checkpoint(facts, control) else "its own WAL is gone or damaged"
 
 
-def is_stalled(segments: list[str]) -> bool:
+def is_stalled(awaited_segments: list[str]) -> bool:
     """Return whether replay waited for the same segment in the first and the last third of the samples.
 
     Each sample is a result of `wal.find_awaited_segment`.
     """
-    third = len(segments) // 3
-    return third > 0 and "" != max(segments[:third]) == max(segments[-third:])
+    third = len(awaited_segments) // 3
+    return third > 0 and "" != max(awaited_segments[:third]) == max(awaited_segments[-third:])
 
 
 def rebuild_if_stuck(facts: MemberFacts, api: PatroniApi, turn_s: float) -> None:
@@ -153,7 +153,7 @@ def quarantine_data(facts: MemberFacts, reason: str, *, may_delete: bool = False
 
 def rebuild_on_request(facts: MemberFacts) -> None:
     """Rebuild this member, even if its own Patroni does not answer. Raises HostError, OSError."""
-    apis = (PatroniApi(url, facts.tls) for name, url in facts.members.items() if name != facts.name)
+    apis = (PatroniApi(url, facts.tls) for name, url in facts.member_urls.items() if name != facts.name)
     if not (api := next((api for api in apis if api.try_get("/cluster")), None)):
         raise HostError("this member cannot be rebuilt now: no other member answers")
     find_donor(facts, api)
@@ -168,7 +168,7 @@ def rebuild_after_rewind(facts: MemberFacts, conninfo: str) -> None:
     """
     query = "SELECT system_identifier FROM pg_control_system() WHERE NOT pg_is_in_recovery();"
     control = wal.read_control(facts)
-    if control and control.system == psql(facts.programs, ("-d", conninfo), query, TIMEOUT_S, {}):
+    if control and control.system_id == psql(facts.bin_dir, ("-d", conninfo), query, TIMEOUT_S, {}):
         quarantine_data(facts, "it could not be rewound")
 
 

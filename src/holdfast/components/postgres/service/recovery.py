@@ -16,7 +16,7 @@ from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, holds_within
 
-from .limits import LIMITS
+from .limits import STANDBY_LIMITS
 from .lineage import check_lineage
 from .postmaster import describe_exit
 from .replay import (
@@ -45,7 +45,7 @@ ISOLATED_SETTINGS = {"listen_addresses": "", "synchronous_standby_names": "", "h
 # Nothing is archived until the recovery is verified. Otherwise a later recovery could find the new timeline in the
 # archive, and follow it.
 NO_ARCHIVE_SETTINGS = {"archive_command": ""}
-REACHED = re.compile(r"LOG:  (recovery stopping .*|last completed transaction .*)")
+RECOVERY_END = re.compile(r"LOG:  (recovery stopping .*|last completed transaction .*)")
 RECOVERY_MARKER_FILES = ("standby.signal", "recovery.signal", "backup_label")
 SHUT_DOWN = re.compile(r"^Database cluster state: +shut down$", re.MULTILINE)
 # The timeout for fetching one WAL file. The archive program has its own, shorter timeouts.
@@ -59,15 +59,15 @@ def read_newest_timeline(data: Path) -> int:
     return max(int(path.name[:8], 16) for path in (data / "pg_wal").iterdir() if len(path.name) == 24)
 
 
-def refuse_used_timeline(new: int, last_archived: str) -> None:
+def refuse_used_timeline(new_timeline: int, last_segment: str) -> None:
     """Raise HostError unless a recovery's new timeline comes after that of the archive's newest segment.
 
     Without an explicit target timeline, PostgreSQL takes the first number that has no history file in the archive.
     With two sites, that may be a number that the other site has already used.
     """
-    if f"{new:08X}" <= last_archived[:8]:
+    if f"{new_timeline:08X}" <= last_segment[:8]:
         remedy = "bring the database back with --latest first, and then restore to that time"
-        raise HostError(f"the restored data would reuse timeline {new}: {remedy}")
+        raise HostError(f"the restored data would reuse timeline {new_timeline}: {remedy}")
 
 
 def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
@@ -76,7 +76,9 @@ def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
     If the recovery ran with higher values, all members would need a restart afterwards. A value of 0 is left out,
     since older WAL may still contain prepared transactions.
     """
-    return {name: text for name, default in LIMITS.items() if (text := str(parameters.get(name, default))) != "0"}
+    return {
+        name: text for name, default in STANDBY_LIMITS.items() if (text := str(parameters.get(name, default))) != "0"
+    }
 
 
 def read_fork_line(history: Path) -> str:
@@ -94,10 +96,10 @@ class Recovery:
     - ``parameters``: server parameters that override those in the data directory.
     """
 
-    programs: str
+    bin_dir: str
     data: Path
     private_dir: Path
-    archive: str
+    archive_program: str
     parameters: Mapping[str, str] = field(default_factory=dict)
 
     def run(self, *target: str, up_to_gap: bool = False, record: RestoreRecord | None = None) -> str:
@@ -107,7 +109,7 @@ class Recovery:
         ``record``: the record of the restore, when a running cluster is restored.
         Returns what the server logged about the last transaction that it replayed. Raises HostError.
         """
-        result = commands.run((self.archive, "restore", self.data, *target), FOREVER)
+        result = commands.run((self.archive_program, "restore", self.data, *target), FOREVER)
         if not result.ok:
             raise HostError(f"the backup cannot be restored: {(result.stderr or result.stdout).strip()}")
         print(result.stdout.strip(), flush=True)
@@ -131,7 +133,7 @@ class Recovery:
         except HostError as error:
             # The data is good, and the server will retry the archiving.
             print(error)
-        end_description = "; ".join(REACHED.findall(log)) or "the end of the newest backup"
+        end_description = "; ".join(RECOVERY_END.findall(log)) or "the end of the newest backup"
         return end_description + (", where the archive has a gap" if gap_message else "")
 
     def promote(self, timelines: tuple[str, ...]) -> None:
@@ -147,7 +149,7 @@ class Recovery:
             or not (self.data / "global/pg_control").exists()
         ):
             return
-        control = run(f"{self.programs}/pg_controldata", self.data, env={"LC_ALL": "C"}).stdout_or_raise()
+        control = run(f"{self.bin_dir}/pg_controldata", self.data, env={"LC_ALL": "C"}).stdout_or_raise()
         if not SHUT_DOWN.search(control) or any(self.data.glob("pg_wal/archive_status/*.ready")):
             print("starting the server once more, to archive its last WAL")
             with self._server() as is_up:
@@ -163,16 +165,16 @@ class Recovery:
         The archive lacks the other site's history files, so empty files are created in their place. They are kept
         after the recovery, because replicas request them.
         """
-        numbers = range(record.timeline, max(record.timeline, record.before or 0) + 1)
+        numbers = range(record.timeline, max(record.timeline, record.former_timeline or 0) + 1)
         target_file, *later_files = (self.data / "pg_wal" / f"{number:08X}.history" for number in numbers)
-        if record.fork:
+        if record.fork_line:
             self._fetch(target_file.name, target_file)
-            if read_fork_line(target_file) not in ("", record.fork):
+            if read_fork_line(target_file) not in ("", record.fork_line):
                 raise HostError(
                     f"timeline {record.timeline} of those backups is not this site's: choose an earlier time"
                 )
         for path in later_files:
-            if record.fork is None:
+            if record.fork_line is None:
                 self._fetch(path.name, path)
             run("touch", path).stdout_or_raise()
 
@@ -196,7 +198,7 @@ class Recovery:
             ISOLATED_SETTINGS | {"unix_socket_directories": str(self.private_dir), "port": PORT} | settings
         )
         options = [f"-c{name}={value}" for name, value in {**self.parameters, **server_settings}.items()]
-        argv = as_postgres(f"{self.programs}/postgres", "-D", self.data, *options)
+        argv = as_postgres(f"{self.bin_dir}/postgres", "-D", self.data, *options)
         (self.private_dir / "log").unlink(missing_ok=True)
         with (
             # Exclusive creation: root must not write to an existing path in a folder of the server's user.
@@ -212,7 +214,7 @@ class Recovery:
                 process.wait()
 
     def _is_ready(self) -> bool:
-        return run(f"{self.programs}/pg_isready", "-q", "-h", self.private_dir, "-p", PORT).ok
+        return run(f"{self.bin_dir}/pg_isready", "-q", "-h", self.private_dir, "-p", PORT).ok
 
     def _fetch_histories(self) -> None:
         """Fetch the history files of all timelines: a replica asks its leader for each, even for abandoned ones."""
@@ -226,7 +228,7 @@ class Recovery:
 
     def _fetch(self, name: str, path: Path) -> None:
         """Fetch a file with the server's restore_command, if the archive has it."""
-        command = run(f"{self.programs}/postgres", "-D", self.data, "-C", "restore_command").stdout_or_raise().strip()
+        command = run(f"{self.bin_dir}/postgres", "-D", self.data, "-C", "restore_command").stdout_or_raise().strip()
         argv = as_postgres("sh", "-c", command.replace("%f", name).replace("%p", str(path)))
         commands.run(argv, FETCH_TIMEOUT_S, stdout=None, stderr=None, cwd=self.data)
 
@@ -239,7 +241,7 @@ class Recovery:
 
     def _sql(self, database: str, text: str) -> str:
         connection_args = ("-h", str(self.private_dir), "-p", PORT, "-d", database)
-        return psql(self.programs, connection_args, text, FOREVER, session_env(SUPERUSER))
+        return psql(self.bin_dir, connection_args, text, FOREVER, session_env(SUPERUSER))
 
     def _read_log(self) -> str:
         return run("cat", self.private_dir / "log").stdout_or_raise()

@@ -20,12 +20,12 @@ from holdfast.host import commands, records
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
-from holdfast.model.site_state import KEPT, Term
+from holdfast.model.site_state import TERM_FILE, Term
 
 from .dcs import Dcs
 from .dropped_tables import find_last_drop
 from .facts import MemberFacts, read_facts
-from .lineage import HEARTBEATS, SAVED_HEARTBEATS, Heartbeat, lineage_options, parse_heartbeats
+from .lineage import HEARTBEATS_SQL, SAVED_HEARTBEATS, Heartbeat, lineage_options, parse_heartbeats
 from .recovery import read_fork_line
 from .restore_note import RestoreRecord
 from .sessions import SUPERUSER, psql, run, session_env
@@ -35,49 +35,51 @@ from .sessions import SUPERUSER, psql, run, session_env
 LAST_SEGMENT_S = 60.0
 
 
-def main(facts_path: str, requested: str, *hosts: str) -> None:
+def main(facts_path: str, target: str, *hosts: str) -> None:
     """Print the candidate restores as JSON. Raises HostError, DcsError."""
     facts = read_facts(facts_path)
-    if not facts.archive:
+    if not facts.archive_program:
         raise HostError("this database has no backups: add backup: {} under layers, and apply")
     dcs = Dcs(facts)
-    restores = list_restore_choices(facts, requested, dcs.pending_restore(), dcs.past_restores(), hosts)
+    restores = list_restore_choices(facts, target, dcs.pending_restore(), dcs.past_restores(), hosts)
     print(json.dumps([restore.as_data() for restore in restores]))
 
 
 def list_restore_choices(
     facts: MemberFacts,
-    requested: str,
-    pending: RestoreRecord | None,
-    past: Sequence[RestoreRecord],
+    target: str,
+    pending_restore: RestoreRecord | None,
+    past_restores: Sequence[RestoreRecord],
     hosts: Sequence[str] = (),
 ) -> list[RestoreRecord]:
     """Return the restores that the operator may mean, given the unfinished one and the past ones.
 
     Raises HostError.
     """
-    if pending and not pending.leads:
-        if requested == "undo":
-            return [replace(pending, given_up=True)]
-        if requested == pending.wanted:
-            return [pending]
+    if pending_restore and not pending_restore.next_leader:
+        if target == "undo":
+            return [replace(pending_restore, is_cancelled=True)]
+        if target == pending_restore.requested_target:
+            return [pending_restore]
         # The cluster is half restored: only the first attempt recorded the former leader and its timeline.
-        new_restore = plan_restore(facts, requested, past, hosts)
+        new_restore = plan_restore(facts, target, past_restores, hosts)
         return [
             replace(
                 new_restore,
-                host=pending.host,
-                former=pending.former,
-                before=pending.before,
-                irreversible=pending.irreversible,
+                host=pending_restore.host,
+                former_leader=pending_restore.former_leader,
+                former_timeline=pending_restore.former_timeline,
+                is_irreversible=pending_restore.is_irreversible,
             )
         ]
-    resumable_restores = [restore for restore in past[-1:] if restore.wanted == requested]
+    resumable_restores = [restore for restore in past_restores[-1:] if restore.requested_target == target]
     try:
         # While a restore is pending, only the member that it names has the right data.
         return [
             *resumable_restores,
-            replace(plan_restore(facts, requested, past, hosts), irreversible=True if pending else None),
+            replace(
+                plan_restore(facts, target, past_restores, hosts), is_irreversible=True if pending_restore else None
+            ),
         ]
     except HostError:
         if not resumable_restores:
@@ -86,40 +88,45 @@ def list_restore_choices(
 
 
 def plan_restore(
-    facts: MemberFacts, requested: str, past: Sequence[RestoreRecord], hosts: Sequence[str] = ()
+    facts: MemberFacts, target: str, past_restores: Sequence[RestoreRecord], hosts: Sequence[str] = ()
 ) -> RestoreRecord:
     """Return the record of a new restore. Raises HostError if the recovery target does not exist."""
-    record = RestoreRecord(requested, since=datetime.now(UTC).isoformat())
-    if "@" in requested:
+    record = RestoreRecord(target, planned_at=datetime.now(UTC).isoformat())
+    if "@" in target:
         return with_other_site_target(facts, record, hosts)
     live_beats = query_heartbeats(facts) if hosts else []
     known_beats = live_beats or read_saved_heartbeats(facts)
     lineage_options_at = partial(lineage_options, known_beats)
-    if requested == "latest":
-        return replace(record, to=("latest", *lineage_options_at(math.inf)))
+    if target == "latest":
+        return replace(record, target_args=("latest", *lineage_options_at(math.inf)))
     if not known_beats and have_sites_switched():
         raise HostError(
             "the current data is gone, so backups of a timeline that a site switch has abandoned cannot be "
             "recognised: put the other site in charge. Without it, run holdfast restore --latest first"
         )
-    if requested == "before-drop":
+    if target == "before-drop":
         # The dead catalogue rows that hold the names must be on disk.
         try_sql(facts, "postgres", "CHECKPOINT")
-        drop = find_last_drop(Path(facts.data), f"{facts.programs}/pg_waldump", partial(query_table_names, facts))
+        drop = find_last_drop(Path(facts.data), f"{facts.bin_dir}/pg_waldump", partial(query_table_names, facts))
         if drop is None:
             raise HostError(
                 "no dropped table or database was found in the WAL on the server: give the time with --to"
             )
-        lineage = lineage_options_at(datetime.fromisoformat(f"{drop.at}+00:00").timestamp())
-        return replace(record, to=("lsn", drop.previous_lsn, *lineage), at=f"{drop.at}+00:00", what=drop.description)
+        lineage = lineage_options_at(datetime.fromisoformat(f"{drop.committed_at}+00:00").timestamp())
+        return replace(
+            record,
+            target_args=("lsn", drop.previous_lsn, *lineage),
+            target_time=f"{drop.committed_at}+00:00",
+            drop_description=drop.description,
+        )
     abandoned_timelines = [
-        (datetime.fromisoformat(restore.until), restore.before or 0) for restore in past if restore.until
+        (datetime.fromisoformat(restore.accepted_at), restore.former_timeline or 0)
+        for restore in past_restores
+        if restore.accepted_at
     ]
-    if requested == "undo" and not abandoned_timelines:
+    if target == "undo" and not abandoned_timelines:
         raise HostError("nothing was restored here yet, so there is nothing to undo")
-    target_time = (
-        abandoned_timelines[-1][0] if requested == "undo" else datetime.fromisoformat(requested)
-    ).astimezone(UTC)
+    target_time = (abandoned_timelines[-1][0] if target == "undo" else datetime.fromisoformat(target)).astimezone(UTC)
     # A time before a restore lies on the timeline that the restore has abandoned.
     timeline = next((timeline for abandoned_at, timeline in abandoned_timelines if abandoned_at >= target_time), 0)
     if hosts and not timeline:
@@ -129,15 +136,15 @@ def plan_restore(
     record = with_time_target(record, target_time)
     lineage = (
         ()
-        if any(has_discarded(restore, target_time) for restore in past)
+        if any(has_discarded(restore, target_time) for restore in past_restores)
         else lineage_options_at(target_time.timestamp())
     )
-    return replace(record, to=(*record.to, *lineage), timeline=timeline)
+    return replace(record, target_args=(*record.target_args, *lineage), timeline=timeline)
 
 
 def have_sites_switched() -> bool:
     """Return whether the cluster has two sites and has switched between them. Raises MalformedError."""
-    return Path(KEPT).exists() and records.read(Term, Path(KEPT)).number > 1
+    return Path(TERM_FILE).exists() and records.read(Term, Path(TERM_FILE)).number > 1
 
 
 def has_discarded(restore: RestoreRecord, target_time: datetime) -> bool:
@@ -145,13 +152,15 @@ def has_discarded(restore: RestoreRecord, target_time: datetime) -> bool:
 
     Such a time is a valid target, as --undo shows, although its data is not an ancestor of the current data.
     """
-    is_before_end = bool(restore.until and target_time <= datetime.fromisoformat(restore.until))
-    return is_before_end and (not restore.at or datetime.fromisoformat(restore.at) < target_time)
+    is_before_end = bool(restore.accepted_at and target_time <= datetime.fromisoformat(restore.accepted_at))
+    return is_before_end and (not restore.target_time or datetime.fromisoformat(restore.target_time) < target_time)
 
 
 def with_time_target(record: RestoreRecord, target_time: datetime) -> RestoreRecord:
     """Return a copy of ``record`` with a UTC time as its recovery target."""
-    return replace(record, to=("time", f"{target_time:%Y-%m-%d %H:%M:%S.%f}+00"), at=target_time.isoformat())
+    return replace(
+        record, target_args=("time", f"{target_time:%Y-%m-%d %H:%M:%S.%f}+00"), target_time=target_time.isoformat()
+    )
 
 
 def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Sequence[str]) -> RestoreRecord:
@@ -161,37 +170,45 @@ def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Seq
     further timelines, whose numbers stand for a different history at this site. pg_rewind would then leave the
     replicas with a mixture of both histories.
     """
-    target, _, folder = record.wanted.partition("@")
-    archived_timelines = commands.output((facts.archive, "timelines", facts.data, "--from", folder), FOREVER).split()
+    target, _, folder = record.requested_target.partition("@")
+    archived_timelines = commands.output(
+        (facts.archive_program, "timelines", facts.data, "--from", folder), FOREVER
+    ).split()
     timeline_beats = query_heartbeats(facts)
     remote_ends_s = find_other_site_timelines(timeline_beats, hosts, set(map(int, archived_timelines)))
     if not remote_ends_s:
         remedy = "if it is down, bring it back first: holdfast restore --latest"
         raise HostError(f"the database has no record of that site being in charge; {remedy}")
     target_time = None if target == "latest" else datetime.fromisoformat(target).astimezone(UTC)
-    record = with_time_target(record, target_time) if target_time else replace(record, to=("latest",))
+    record = with_time_target(record, target_time) if target_time else replace(record, target_args=("latest",))
     target_s = target_time.timestamp() if target_time else math.inf
     timeline = find_timeline_at(target_s, remote_ends_s) or max(remote_ends_s)
     fork_line = read_fork_line(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
     lineage = lineage_options(timeline_beats, min(target_s, remote_ends_s[timeline]))
-    return replace(record, to=(*record.to, "--from", folder, *lineage), timeline=timeline, fork=fork_line)
+    return replace(
+        record, target_args=(*record.target_args, "--from", folder, *lineage), timeline=timeline, fork_line=fork_line
+    )
 
 
 def find_other_site_timelines(
-    timeline_beats: Iterable[tuple[int, str, float]], hosts: Sequence[str], archived: set[int]
+    timeline_beats: Iterable[tuple[int, str, float]], hosts: Sequence[str], archived_timelines: set[int]
 ) -> dict[int, float]:
     """Return the Unix time of the last heartbeat on each timeline that the other site wrote.
 
-    Such a timeline was written by none of this site's ``hosts``, and is in ``archived``, the timelines in the other
+    Such a timeline was written by none of this site's ``hosts``, and is in ``archived_timelines``, the timelines in the other
     site's archive. The first test alone is not enough: the host may have been removed from this site, or may belong
     to a third site.
     """
-    return {number: until_s for number, host, until_s in timeline_beats if host not in hosts and number in archived}
+    return {
+        number: until_s
+        for number, host, until_s in timeline_beats
+        if host not in hosts and number in archived_timelines
+    }
 
 
 def query_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
     """Return the last heartbeat of each timeline that led to the current data; [] without two sites."""
-    return parse_heartbeats(try_sql(facts, "postgres", HEARTBEATS))
+    return parse_heartbeats(try_sql(facts, "postgres", HEARTBEATS_SQL))
 
 
 def read_saved_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
@@ -200,14 +217,15 @@ def read_saved_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
     return parse_heartbeats(run("cat", path).stdout) if path.exists() else []
 
 
-def find_timeline_at(at_s: float, ends_s: Mapping[int, float]) -> int:
+def find_timeline_at(target_s: float, ends_s: Mapping[int, float]) -> int:
     """Return the first timeline whose archived WAL reaches a Unix time; 0 if all timelines ended before it.
 
     ``ends_s`` maps each timeline to the Unix time of its last heartbeat.
     """
-    candidates = sorted(number for number, end_s in ends_s.items() if end_s >= at_s)
+    candidates = sorted(number for number, end_s in ends_s.items() if end_s >= target_s)
     return next(
-        (timeline for timeline in candidates if ends_s[timeline] >= at_s + LAST_SEGMENT_S), max(candidates, default=0)
+        (timeline for timeline in candidates if ends_s[timeline] >= target_s + LAST_SEGMENT_S),
+        max(candidates, default=0),
     )
 
 
@@ -226,7 +244,7 @@ def try_sql(facts: MemberFacts, database: str, text: str) -> str:
     """Run a statement as the superuser and return the output; "" if it fails."""
     with suppress(HostError):
         # A checkpoint may be long; the operator's side has a timeout.
-        return psql(facts.programs, ("-p", str(facts.port), "-d", database), text, FOREVER, session_env(SUPERUSER))
+        return psql(facts.bin_dir, ("-p", str(facts.port), "-d", database), text, FOREVER, session_env(SUPERUSER))
     return ""
 
 

@@ -20,7 +20,7 @@ from .sessions import COMMAND_TIMEOUT_S, member_sql, psql
 FETCH_TIMEOUT_S = 900.0
 # The file into which the leader fetches a segment, relative to its data directory. A lock ensures that only one
 # caller uses it at a time.
-FETCHED = "pg_wal/for_other_site"
+FETCHED_FILE = "pg_wal/for_other_site"
 CREATE_FUNCTION_SQL = """
 SET statement_timeout = '2s'; SET synchronous_commit = local;
 BEGIN;
@@ -44,7 +44,7 @@ END
 
 def install_segment_function(facts: MemberFacts, restore_command: str) -> None:
     """Create the SQL function through which this leader serves archived segments. Raises HostError."""
-    body = FUNCTION_BODY.format(fetch=restore_command.replace("%p", FETCHED), path=FETCHED)
+    body = FUNCTION_BODY.format(fetch=restore_command.replace("%p", FETCHED_FILE), path=FETCHED_FILE)
     member_sql(facts, CREATE_FUNCTION_SQL, COMMAND_TIMEOUT_S, body=body)
 
 
@@ -72,6 +72,6 @@ def fetch(facts: MemberFacts, address: str, name: str, path: Path) -> None:
     """
     conninfo, env = build_login(facts, address, "rewinder")
     query = "SELECT public.holdfast_segment(:'name');"
-    if not (text := psql(facts.programs, ("-d", conninfo), query, FETCH_TIMEOUT_S, env, name=name)):
+    if not (text := psql(facts.bin_dir, ("-d", conninfo), query, FETCH_TIMEOUT_S, env, name=name)):
         raise HostError(f"the other site could not fetch {name} from its archive")
     path.write_bytes(base64.b64decode(text))

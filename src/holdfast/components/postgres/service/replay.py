@@ -16,10 +16,10 @@ ARCHIVE_END = "archive_end.json"
 ENDED_TOO_EARLY = "recovery ended before configured recovery target was reached"
 LAST_COMMIT = re.compile(r"last completed transaction was at log time (.+)")
 LAST_RECORD = re.compile(r"redo done at ([0-9A-F]+/[0-9A-F]+)")
-FETCHED = re.compile(r'restored log file "([0-9A-F]{24})" from archive')
+FETCHED_SEGMENT = re.compile(r'restored log file "([0-9A-F]{24})" from archive')
 TARGET_TIME = re.compile(r"starting point-in-time recovery to (\d{4}-.+)")
 TOO_MANY_PREPARED = re.compile(r'HINT:  Increase "?max_prepared_transactions"? \(currently (\d+)\)')
-UNREADABLE = re.compile(r'FATAL:  could not restore file "(.+)" from archive')
+UNREADABLE_FILE = re.compile(r'FATAL:  could not restore file "(.+)" from archive')
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,20 +46,23 @@ def take_archive_end(data: Path) -> ArchiveEnd:
     return end
 
 
-def describe_missing_wal(log: str, end: ArchiveEnd) -> str:
+def describe_missing_wal(log: str, archive_end: ArchiveEnd) -> str:
     """Return an error message if a replay ran out of WAL and lacks commits; otherwise "".
 
     The message suggests a recovery target that can be reached.
     """
     if "LOG:  recovery stopping " in log:
         return ""
-    last_segment, until_s = max(FETCHED.findall(log), default=""), max(parse_last_commit_time(log), end.backup_s)
+    last_segment, until_s = (
+        max(FETCHED_SEGMENT.findall(log), default=""),
+        max(parse_last_commit_time(log), archive_end.backup_s),
+    )
     if target := TARGET_TIME.search(log):
         # A target time may lie after the last commit, so not reaching it is no error by itself. But a target
         # transaction or LSN must be in the WAL; if the replay does not reach it, WAL is missing.
-        is_complete = last_segment >= end.segment or datetime.fromisoformat(target[1]).timestamp() <= until_s
+        is_complete = last_segment >= archive_end.segment or datetime.fromisoformat(target[1]).timestamp() <= until_s
     else:
-        is_complete = last_segment >= end.segment and ENDED_TOO_EARLY not in log
+        is_complete = last_segment >= archive_end.segment and ENDED_TOO_EARLY not in log
     if is_complete:
         return ""
     remedy = f"--to '{datetime.fromtimestamp(until_s, UTC)}' restores everything before the gap"
@@ -89,7 +92,7 @@ def increase_prepared_limit(log: str) -> dict[str, str]:
 
 def describe_replay_failure(log: str) -> str:
     """Return why a replay has failed."""
-    if not (match := UNREADABLE.search(log)):
+    if not (match := UNREADABLE_FILE.search(log)):
         return describe_exit(log)
     last_error = "".join(re.findall(r"ERROR: (.+)", log[: match.start()])[-1:])
     remedy = "try again, or remove that file from the repository if it is damaged"

@@ -44,7 +44,7 @@ STOP_TIMEOUT_S = 600.0
 LEASE_TIMEOUT_S = 30.0
 # How long to wait for the restored member to lead, and for the former leader after a rollback.
 LEADER_TIMEOUT_S, ROLLBACK_TIMEOUT_S = 120.0, 90.0
-STRICT = "synchronous_mode_strict"
+STRICT_KEY = "synchronous_mode_strict"
 
 
 def main(facts_path: str, verb: str, record_json: str) -> None:
@@ -69,13 +69,17 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     if is_accepted(dcs, record):
         return
     pending_record = dcs.pending_restore()
-    if not pending_record or (pending_record.to, pending_record.former, pending_record.before) != (
-        record.to,
-        record.former,
-        record.before,
+    if not pending_record or (
+        pending_record.target_args,
+        pending_record.former_leader,
+        pending_record.former_timeline,
+    ) != (
+        record.target_args,
+        record.former_leader,
+        record.former_timeline,
     ):
         dcs.change({RESTORE: record.as_text()})
-    hold_file = Path(facts.held)
+    hold_file = Path(facts.hold_file)
     hold_file.unlink(missing_ok=True)
     commands.systemctl("restart", "--no-block", facts.unit).stdout_or_raise()
     wait_until("this member to stop", hold_file.exists, STOP_TIMEOUT_S)
@@ -86,7 +90,7 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
         if not former_data.list_former_data(Path(facts.data)):
             prepare_recovery(facts).archive_wal()
     except HostError as error:
-        if record.former in (facts.name, "") and not record.without_undo:
+        if record.former_leader in (facts.name, "") and not record.without_undo:
             reason = f"--undo could not bring the last commits back ({error}): fix that, or add --without-undo"
             raise HostError(f"{reason}; {try_roll_back(facts, dcs, record)}") from error
         # Damaged data may be the very reason for the restore.
@@ -100,12 +104,12 @@ def prepare_recovery(facts: MemberFacts) -> Recovery:
     """Create the private folder, and return a `Recovery` for this member's data."""
     PRIVATE_DIR.mkdir(exist_ok=True)
     shutil.chown(PRIVATE_DIR, "postgres", "postgres")
-    return Recovery(facts.programs, Path(facts.data), PRIVATE_DIR, facts.archive)
+    return Recovery(facts.bin_dir, Path(facts.data), PRIVATE_DIR, facts.archive_program)
 
 
 def stop_server(facts: MemberFacts) -> None:
     """Stop PostgreSQL if it runs, and wait until its WAL is archived. Raises HostError."""
-    pg_ctl = (f"{facts.programs}/pg_ctl", "-D", facts.data)
+    pg_ctl = (f"{facts.bin_dir}/pg_ctl", "-D", facts.data)
     # No timeouts here: `stop` has its own, and an interrupted `status` would be mistaken for "not running".
     if run(*pg_ctl, "status", timeout_s=FOREVER).ok:
         run(*pg_ctl, "stop", "-s", "-m", "fast", "-t", f"{STOP_TIMEOUT_S:.0f}", timeout_s=FOREVER).stdout_or_raise()
@@ -127,7 +131,9 @@ def restore(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
             recover(facts, record, limits)
             # If no server was running to report the former timeline, derive it: a recovery begins the timeline after
             # the newest one in the archive.
-            record = replace(record, before=record.before or read_newest_timeline(Path(facts.data)) - 1)
+            record = replace(
+                record, former_timeline=record.former_timeline or read_newest_timeline(Path(facts.data)) - 1
+            )
             keys = prepare_acceptance(facts, dcs, record)
         except Exception as error:
             raise HostError(f"{error}; {try_roll_back(facts, dcs, record)}") from error
@@ -138,7 +144,7 @@ def restore(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     print(f"{leader} leads with the restored data; the others follow", flush=True)
     if leader == facts.name:
         set_passwords(facts)
-    if not record.alone:
+    if not record.is_only_member:
         wait_for_replica(facts)
     dcs.change({}, delete=[RESTORE])
 
@@ -153,17 +159,21 @@ def refuse_running_leader(dcs: Dcs) -> None:
 
 def is_accepted(dcs: Dcs, record: RestoreRecord) -> bool:
     """Return whether the cluster has already accepted this restore; if so, later writes must not be lost."""
-    same_target = (past_record for past_record in dcs.past_restores() if past_record.to == record.to)
+    same_target = (
+        past_record for past_record in dcs.past_restores() if past_record.target_args == record.target_args
+    )
     # If the former timeline is not known yet, the time of planning identifies the restore instead.
     return any(
-        past_record.before == record.before if record.before else past_record.since == record.since
+        past_record.former_timeline == record.former_timeline
+        if record.former_timeline
+        else past_record.planned_at == record.planned_at
         for past_record in same_target
     )
 
 
 def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> RestoreRecord:
     """Set this member's data aside unless another member led; return the updated record. Raises HostError."""
-    if record.former not in (facts.name, ""):
+    if record.former_leader not in (facts.name, ""):
         return record
     stop_server(facts)
     # An interrupted restore begins again.
@@ -175,9 +185,9 @@ def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> Res
         if not record.without_undo:
             remedy = "--without-undo overwrites it, and it is lost if the restore fails"
             raise HostError(f"the current data cannot be kept during the restore ({error}): {remedy}") from error
-        record = replace(record, former="")
+        record = replace(record, former_leader="")
     if not former_data.list_former_data(Path(facts.data)):
-        record = replace(record, irreversible=True)
+        record = replace(record, is_irreversible=True)
         dcs.change({RESTORE: record.as_text()})
     return record
 
@@ -193,9 +203,9 @@ def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str]
     stop_server(facts)
     print("restoring the backup and replaying WAL", flush=True)
     timeline = ("--timeline", str(record.timeline)) if record.timeline else ()
-    former_timeline = record.before or read_timeline_on_disk(Path(facts.data))
+    former_timeline = record.former_timeline or read_timeline_on_disk(Path(facts.data))
     recovery = replace(prepare_recovery(facts), parameters=limits)
-    print(recovery.run(*record.to, *timeline, record=replace(record, before=former_timeline)))
+    print(recovery.run(*record.target_args, *timeline, record=replace(record, former_timeline=former_timeline)))
 
 
 def read_timeline_on_disk(data: Path) -> int:
@@ -214,32 +224,32 @@ def read_timeline_on_disk(data: Path) -> int:
 def prepare_acceptance(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> dict[str, str]:
     """Flush the restored data; return the dcs keys that make this member the leader."""
     config = json.loads(dcs.read_keys(CONFIG)[CONFIG])
-    if config.get("synchronous_mode") and not record.alone:
+    if config.get("synchronous_mode") and not record.is_only_member:
         # In strict mode, commits wait until a replica has the restored data too. The marker is written as the owner
         # of its folder, not as root, because the owner could have put a symbolic link there.
-        run("tee", facts.strict, feed=json.dumps({STRICT: config.get(STRICT)})).stdout_or_raise()
-        config[STRICT] = True
+        run("tee", facts.strict_marker, feed=json.dumps({STRICT_KEY: config.get(STRICT_KEY)})).stdout_or_raise()
+        config[STRICT_KEY] = True
     # The dcs must not refer to data or a marker that a power cut could still lose.
-    files.flush(Path(facts.data), Path(facts.strict).parent)
+    files.flush(Path(facts.data), Path(facts.strict_marker).parent)
     return build_acceptance_keys(facts.name, record, config, dcs.past_restores())
 
 
 def build_acceptance_keys(
-    name: str, record: RestoreRecord, config: Json, past: Sequence[RestoreRecord]
+    name: str, record: RestoreRecord, config: Json, past_restores: Sequence[RestoreRecord]
 ) -> dict[str, str]:
     """Return the dcs keys that record the restore as accepted, with member ``name`` as the leader."""
-    finished = replace(record, until=datetime.now(UTC).isoformat())
+    finished = replace(record, accepted_at=datetime.now(UTC).isoformat())
     return {
         CONFIG: json.dumps(config),
-        RESTORES: json.dumps([past_record.as_data() for past_record in (*past, finished)]),
-        RESTORE: replace(record, leads=name).as_text(),
+        RESTORES: json.dumps([past_record.as_data() for past_record in (*past_restores, finished)]),
+        RESTORE: replace(record, next_leader=name).as_text(),
     }
 
 
 def set_passwords(facts: MemberFacts) -> None:
     """Set the current passwords: data from before a rotation would reject replicas and clients. Raises HostError."""
     try:
-        roles.apply(facts, roles.read_roles(facts.roles), local_commit=True)
+        roles.apply(facts, roles.read_roles(facts.roles_file), local_commit=True)
     except HostError as error:
         raise HostError(f"the passwords could not be set: {error}") from error
 
@@ -251,7 +261,7 @@ def wait_for_replica(facts: MemberFacts) -> None:
         lambda: any(member["state"] == "streaming" for member in list_members(api)), REPLICA_TIMEOUT_S
     ):
         print(f"no replica streams after {REPLICA_TIMEOUT_S:g} s: the restore no longer waits for one")
-    if Path(facts.strict).exists():
+    if Path(facts.strict_marker).exists():
         leave_strict_mode(facts, api)
 
 
@@ -279,21 +289,21 @@ def roll_back(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> str:
         # `start.py` would move the old data back too, but it would first wait for space on a disk that the restore
         # has filled.
         former_data.settle_former_data(Path(facts.data), dcs)
-    if not record.former:
-        if record.irreversible:
+    if not record.former_leader:
+        if record.is_irreversible:
             return "no member can lead with the former data: restore to another time, or to the latest state"
         dcs.change({}, delete=[RESTORE])
         return "the members start again with the data that they had"
-    if facts.name == record.host != record.former:
+    if facts.name == record.host != record.former_leader:
         # This member is half restored, and will be rebuilt from the leader.
         stop_server(facts)
         shutil.rmtree(facts.data, ignore_errors=True)
         files.flush(Path(facts.data), Path(facts.data).parent)
-    dcs.change({RESTORE: replace(record, leads=record.former).as_text()})
-    if not holds_within(lambda: dcs.read_keys(LEADER).get(LEADER) == record.former, ROLLBACK_TIMEOUT_S):
-        return f"{record.former} has the former data and must start first, but does not lead yet"
+    dcs.change({RESTORE: replace(record, next_leader=record.former_leader).as_text()})
+    if not holds_within(lambda: dcs.read_keys(LEADER).get(LEADER) == record.former_leader, ROLLBACK_TIMEOUT_S):
+        return f"{record.former_leader} has the former data and must start first, but does not lead yet"
     dcs.change({}, delete=[RESTORE])
-    return f"the cluster is as it was before, led by {record.former}"
+    return f"the cluster is as it was before, led by {record.former_leader}"
 
 
 if __name__ == "__main__":

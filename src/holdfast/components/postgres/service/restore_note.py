@@ -4,8 +4,24 @@ import json
 from dataclasses import dataclass
 
 from holdfast.host import records
+from holdfast.model.stored_keys import stored_keys
 
 
+@stored_keys(
+    requested_target="wanted",
+    target_args="to",
+    target_time="at",
+    drop_description="what",
+    planned_at="since",
+    fork_line="fork",
+    former_leader="former",
+    former_timeline="before",
+    is_only_member="alone",
+    next_leader="leads",
+    accepted_at="until",
+    is_cancelled="given_up",
+    is_irreversible="irreversible",
+)
 @dataclass(frozen=True, slots=True)
 class RestoreRecord:
     """One point-in-time recovery of the whole cluster. A field that is None is not known yet. Times are in ISO 8601.
@@ -35,22 +51,22 @@ class RestoreRecord:
     - ``is_irreversible``: a member has lost its former data, so the members must not simply elect a leader again.
     """
 
-    wanted: str = ""
-    to: tuple[str, ...] = ()
+    requested_target: str = ""
+    target_args: tuple[str, ...] = ()
     timeline: int = 0
-    at: str = ""
-    what: str = ""
-    since: str = ""
-    fork: str | None = None
+    target_time: str = ""
+    drop_description: str = ""
+    planned_at: str = ""
+    fork_line: str | None = None
     host: str | None = None
-    former: str | None = None
-    before: int | None = None
+    former_leader: str | None = None
+    former_timeline: int | None = None
     without_undo: bool | None = None
-    alone: bool | None = None
-    leads: str = ""
-    until: str | None = None
-    given_up: bool | None = None
-    irreversible: bool | None = None
+    is_only_member: bool | None = None
+    next_leader: str = ""
+    accepted_at: str | None = None
+    is_cancelled: bool | None = None
+    is_irreversible: bool | None = None
 
     def as_data(self) -> dict[str, object]:
         """Return the record as a dict for JSON. Fields that are None are omitted, because readers test for keys."""
@@ -62,4 +78,4 @@ class RestoreRecord:
 
     def must_wait(self, name: str, leader: str) -> bool:
         """Return whether a member must not start yet, because it might lead with the data that is being replaced."""
-        return self.leads != name and (not self.leads or self.leads != leader)
+        return self.next_leader != name and (not self.next_leader or self.next_leader != leader)

@@ -21,6 +21,7 @@ from typing import NamedTuple
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
+from holdfast.model.stored_keys import stored_keys
 
 from .lineage import check_lineage
 from .partial_restore import build_dump_command, find_database_with_table, restore_database, restore_table
@@ -50,7 +51,7 @@ from .sessions import (
 
 RUNTIME = Path("/run/postgresql")
 # These override the copy's own files: it replicates from no server, and none of its WAL reaches production's archive.
-ISOLATED = {
+COPY_SETTINGS = {
     **ISOLATED_SETTINGS,
     "port": "5432",
     "archive_mode": "off",
@@ -78,20 +79,21 @@ STOP_TIMEOUT_S = 300
 # A user's query fails the restore test if its first line of output is one of these.
 FALSE_OUTPUTS = ("", "0", "f")
 # The role that runs the user's queries if the owner cannot log in or is a superuser.
-READER = "holdfast_reader"
+READER_ROLE = "holdfast_reader"
 # A staging copy runs no scheduled jobs, and pg_cron could not be created there.
-NO_JOBS = "--exclude-extension=pg_cron"
+EXCLUDE_CRON = "--exclude-extension=pg_cron"
 # An owner can disallow connections to its database, which would then go untested or fail the whole test.
-REOPEN = r"""SET synchronous_commit = local;
+REOPEN_DATABASES_SQL = r"""SET synchronous_commit = local;
 SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS true CONNECTION LIMIT -1', datname) FROM pg_database
 WHERE datname <> 'template0' AND datconnlimit <> -2 AND (NOT datallowconn OR datconnlimit >= 0) \gexec"""
 
 
+@stored_keys(last_commit_s="until", table_count="tables")
 class VerificationResult(NamedTuple):
     """The result of a restore test: the number of tables, and the Unix time of the last commit (0 for none)."""
 
-    tables: int
-    until: float
+    table_count: int
+    last_commit_s: float
 
 
 def main(verb: str, folder: str, *args: str) -> None:
@@ -137,7 +139,7 @@ def running_copy(data: Path) -> Iterator[None]:
     """Run the copy for the duration of the block, accessible only to this program. Raises HostError."""
     start(data, HBA_PRIVATE)
     try:
-        sql(data, "postgres", REOPEN)
+        sql(data, "postgres", REOPEN_DATABASES_SQL)
         yield
     finally:
         stop(data)
@@ -151,7 +153,7 @@ def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
     hba_file.write_text(hba)
     ident_file.write_text(IDENT)
     paths = {"unix_socket_directories": str(folder), "hba_file": str(hba_file), "ident_file": str(ident_file)}
-    settings = ISOLATED | LOW_RESOURCE_SETTINGS | paths
+    settings = COPY_SETTINGS | LOW_RESOURCE_SETTINGS | paths
     archive_end = take_archive_end(data)
     is_up, log_text = try_start(data, settings, log), log.read_text(errors="replace")
     if not is_up and ENDED_TOO_EARLY not in log_text:
@@ -220,9 +222,9 @@ def choose_query_role(data: Path, database: str) -> str:
     if sql(data, "postgres", is_usable_sql, name=owner) == "t":
         return owner
     # The copy is disposable, so the role needs no cleanup.
-    create_sql = f"DROP ROLE IF EXISTS {READER}; CREATE ROLE {READER} LOGIN IN ROLE pg_read_all_data;"
-    sql(data, database, f'{create_sql} GRANT CONNECT ON DATABASE :"name" TO {READER}', name=database)
-    return READER
+    create_sql = f"DROP ROLE IF EXISTS {READER_ROLE}; CREATE ROLE {READER_ROLE} LOGIN IN ROLE pg_read_all_data;"
+    sql(data, database, f'{create_sql} GRANT CONNECT ON DATABASE :"name" TO {READER_ROLE}', name=database)
+    return READER_ROLE
 
 
 def read_tables(data: Path, database: str) -> int:
@@ -235,7 +237,7 @@ def print_dump(data: Path, database: str) -> None:
     """Print a dump of a database, without references to production's other roles and servers. Raises HostError."""
     with running_copy(data):
         argv = build_dump_command(
-            data, database, "--no-privileges", "--no-subscriptions", "--no-publications", NO_JOBS
+            data, database, "--no-privileges", "--no-subscriptions", "--no-publications", EXCLUDE_CRON
         )
         commands.output(argv, FOREVER, stdout=None, env=os.environ | session_env(SUPERUSER))
 
@@ -243,16 +245,16 @@ def print_dump(data: Path, database: str) -> None:
 # The partial restore
 
 
-def restore_into_production(copy: Path, database: str, table: str = "") -> str:
+def restore_into_production(copy_data: Path, database: str, table: str = "") -> str:
     """Restore a table or a database into production; return a message with its location. Raises HostError."""
-    production = copy.with_name(copy.name.rpartition("-")[0])
+    production = copy_data.with_name(copy_data.name.rpartition("-")[0])
     is_running = (production / "postmaster.pid").exists()
     if not is_running or sql(production, "postgres", "SELECT pg_is_in_recovery()") == "t":
         raise HostError("this server is no longer the leader: run the same command again")
-    with running_copy(copy):
+    with running_copy(copy_data):
         if table:
-            return restore_table(copy, production, database or find_database_with_table(copy, table), table)
-        return restore_database(copy, production, database)
+            return restore_table(copy_data, production, database or find_database_with_table(copy_data, table), table)
+        return restore_database(copy_data, production, database)
 
 
 if __name__ == "__main__":

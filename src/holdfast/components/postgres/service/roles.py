@@ -18,6 +18,7 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import retry_call
+from holdfast.model.stored_keys import stored_keys
 
 from .facts import MemberFacts, read_facts
 from .sessions import member_sql
@@ -65,6 +66,14 @@ class Role:
     connection_limit: int = -1
 
 
+@stored_keys(
+    is_replica="replica",
+    verifiers="roles",
+    database_owners="owners",
+    public_databases="open",
+    connection_limits="limits",
+    closed_databases="closed",
+)
 @dataclass(frozen=True, slots=True)
 class Catalogue:
     """The roles and databases that a server has.
@@ -77,12 +86,12 @@ class Catalogue:
     - ``may_rewind``: the role `REWINDER` has the privileges that pg_rewind needs.
     """
 
-    replica: bool
-    roles: Mapping[str, str]
-    owners: Mapping[str, str]
-    open: Sequence[str]
-    limits: Mapping[str, int] = field(default_factory=dict)
-    closed: Sequence[str] = ()
+    is_replica: bool
+    verifiers: Mapping[str, str]
+    database_owners: Mapping[str, str]
+    public_databases: Sequence[str]
+    connection_limits: Mapping[str, int] = field(default_factory=dict)
+    closed_databases: Sequence[str] = ()
     may_rewind: bool = True
 
 
@@ -93,7 +102,7 @@ def read_roles(path: str) -> list[Role]:
 
 def build_login(facts: MemberFacts, address: str, role: str) -> tuple[str, dict[str, str]]:
     """Return the connection string and the environment with which a role connects to another member."""
-    passwords = {account.name: account.password for account in read_roles(facts.roles)}
+    passwords = {account.name: account.password for account in read_roles(facts.roles_file)}
     # If the stand-in has the same password in the file, a rotation is switching to it. The role itself may then still
     # have the old password on the server, so log in as the stand-in.
     user = role + STAND_IN_SUFFIX if passwords.get(role + STAND_IN_SUFFIX) == passwords[role] else role
@@ -142,21 +151,21 @@ def read_catalogue(facts: MemberFacts) -> Catalogue:
 
 def has_password(role: Role, catalogue: Catalogue) -> bool:
     """Return whether a role exists and has the desired password."""
-    return matches_verifier(role.password, catalogue.roles.get(role.name, ""))
+    return matches_verifier(role.password, catalogue.verifiers.get(role.name, ""))
 
 
 def has_database(role: Role, catalogue: Catalogue) -> bool:
     """Return whether a role owns its database, and that database allows connections, but not from every role."""
-    if role.database in catalogue.closed:
+    if role.database in catalogue.closed_databases:
         return False
     return not role.database or (
-        catalogue.owners.get(role.database) == role.name and role.database not in catalogue.open
+        catalogue.database_owners.get(role.database) == role.name and role.database not in catalogue.public_databases
     )
 
 
 def has_limit(role: Role, catalogue: Catalogue) -> bool:
     """Return whether a role has the desired connection limit."""
-    return catalogue.limits.get(role.name, -1) == role.connection_limit
+    return catalogue.connection_limits.get(role.name, -1) == role.connection_limit
 
 
 def list_obsolete_stand_in_owners(roles: Sequence[Role], catalogue: Catalogue) -> list[str]:
@@ -165,13 +174,13 @@ def list_obsolete_stand_in_owners(roles: Sequence[Role], catalogue: Catalogue) -
     return sorted(
         role_name
         for role_name in configured_names
-        if role_name + STAND_IN_SUFFIX in catalogue.roles.keys() - configured_names
+        if role_name + STAND_IN_SUFFIX in catalogue.verifiers.keys() - configured_names
     )
 
 
 def is_up_to_date(roles: Sequence[Role], catalogue: Catalogue) -> bool:
     """Return whether this member needs no changes; a replica never does."""
-    return catalogue.replica or not plan_changes(roles, catalogue)
+    return catalogue.is_replica or not plan_changes(roles, catalogue)
 
 
 def build_stand_in_sql(stand_in: str, owner: str) -> str:
@@ -192,7 +201,7 @@ def build_stand_in_sql(stand_in: str, owner: str) -> str:
 def build_stand_in_removal_sql(owner: str, catalogue: Catalogue) -> str:
     """Return SQL that ends the sessions of an owner's stand-in and drops it."""
     role = owner + STAND_IN_SUFFIX
-    return f"""\\connect {quote_identifier(owner if owner in catalogue.owners else "postgres")}
+    return f"""\\connect {quote_identifier(owner if owner in catalogue.database_owners else "postgres")}
         SET search_path = pg_catalog;
         SET ROLE NONE;
         SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {quote_literal(role)};
@@ -206,7 +215,7 @@ def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
     statements = []
     if not has_password(role, catalogue):
         password = quote_literal(make_verifier(role.password, secrets.token_bytes(16)))
-        verb = "ALTER" if role.name in catalogue.roles else "CREATE"
+        verb = "ALTER" if role.name in catalogue.verifiers else "CREATE"
         text = f"{verb} ROLE {quote_identifier(role.name)} {role.attributes} PASSWORD {password};"
         if verb == "CREATE" and role.acts_as:
             text = f"BEGIN; {text} {build_stand_in_sql(role.name, role.acts_as)} COMMIT;"
@@ -217,10 +226,12 @@ def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
         statements.append(f"ALTER ROLE {quote_identifier(role.name)} CONNECTION LIMIT {role.connection_limit};")
     if not has_database(role, catalogue):
         database = quote_identifier(role.database)
-        verb, owner_clause = ("ALTER", "OWNER TO") if role.database in catalogue.owners else ("CREATE", "OWNER")
+        verb, owner_clause = (
+            ("ALTER", "OWNER TO") if role.database in catalogue.database_owners else ("CREATE", "OWNER")
+        )
         owner_sql = f"{verb} DATABASE {database} {owner_clause} {quote_identifier(role.name)};"
         statements.append(f"{owner_sql} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
-    if role.database in catalogue.closed:
+    if role.database in catalogue.closed_databases:
         # The owner can disallow connections, which locks out the superuser too.
         statements.append(f"ALTER DATABASE {quote_identifier(role.database)} ALLOW_CONNECTIONS true;")
     return statements
@@ -250,7 +261,7 @@ def apply(facts: MemberFacts, roles: Sequence[Role], local_commit: bool = False)
     ``local_commit``: commits do not wait for a replica. Raises HostError.
     """
     catalogue = retry_call(lambda: read_catalogue(facts), (HostError,), SERVER_START_TIMEOUT_S, 0.5)
-    if not catalogue.replica:
+    if not catalogue.is_replica:
         for text, is_local in plan_changes(roles, catalogue):
             run_sql(facts, text, "-c synchronous_commit=local" if local_commit or is_local else "")
 

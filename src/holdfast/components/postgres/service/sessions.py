@@ -35,12 +35,12 @@ def run(
 ) -> commands.Result:
     """Run a command as the server's system user; ``env`` is added to the current environment."""
     # That user may not have access to the current directory.
-    result = commands.run(as_postgres(*argv), timeout_s, feed=feed, env={**os.environ, **(env or {})}, cwd="/")
+    result = commands.run(as_postgres(*argv), timeout_s, stdin_data=feed, env={**os.environ, **(env or {})}, cwd="/")
     return result._replace(program=Path(argv[0]).name)
 
 
 def psql(
-    programs: str,
+    bin_dir: str,
     connection_args: tuple[str, ...],
     text: str,
     timeout_s: float,
@@ -53,14 +53,14 @@ def psql(
     """
     variables = [f"-v{name}={value}" for name, value in values.items()]
     # Not /usr/bin/psql: Debian's wrapper, in Perl, takes ten times as long to start.
-    argv = (f"{programs}/psql", *PSQL_OPTIONS, *connection_args, *variables, "-f", "-")
+    argv = (f"{bin_dir}/psql", *PSQL_OPTIONS, *connection_args, *variables, "-f", "-")
     return run(*argv, timeout_s=timeout_s, feed=text, env=env).stdout_or_raise().strip()
 
 
 def member_sql(facts: MemberFacts, text: str, timeout_s: float, options: str = "", **values: str) -> str:
     """Run statements as the superuser on this member; ``options`` as in PGOPTIONS. Raises HostError."""
     env = {"PGOPTIONS": f"{SAFE_SESSION} {options}"}
-    return psql(facts.programs, ("-d", facts.conninfo), text, timeout_s, env, **values)
+    return psql(facts.bin_dir, ("-d", facts.conninfo), text, timeout_s, env, **values)
 
 
 # Any running server on this host, identified by its data directory

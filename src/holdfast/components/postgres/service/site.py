@@ -20,10 +20,11 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model import site_state
 from holdfast.model.site_state import Report, SiteView
+from holdfast.model.stored_keys import stored_keys
 
 from . import remote_archive, standby
 from .dcs import CONFIG, LEADER, Dcs
-from .dynamic_config import STANDBY, Config, omit_keys, read_config_files
+from .dynamic_config import STANDBY_KEY, Config, omit_keys, read_config_files
 from .facts import MemberFacts, read_facts
 from .heartbeat import SEGMENT, SLOT, beat_and_report, segment_start_lsn
 from .patroni_api import LOOP_RUN_S, WAKE_UP, PatroniApi
@@ -34,7 +35,7 @@ from .switchover import FAST_STOP_TIMEOUT_S
 
 # The ``standby_cluster`` that fences this site: it neither accepts writes nor follows any server. It never reads this
 # site's archive, which may have another history.
-FENCE = {"restore_command": "/bin/false", "create_replica_methods": ["other_site"]}
+FENCED_CONFIG = {"restore_command": "/bin/false", "create_replica_methods": ["other_site"]}
 # The loop normally runs every `IDLE_INTERVAL_S`. In a new term it runs every `FAST_INTERVAL_S`, until the site in
 # charge accepts writes or `FAST_PERIOD_S` is over.
 IDLE_INTERVAL_S, FAST_INTERVAL_S, FAST_PERIOD_S = 1.0, 0.2, 60.0
@@ -47,6 +48,13 @@ REWIND_AFTER_S = 25.0
 RECONCILE_ERRORS = (DcsError, HostError, OSError, ValueError, LookupError, TypeError, AttributeError)
 
 
+@stored_keys(
+    local_hosts="near",
+    remote_addresses="far",
+    config_files="shared",
+    fetch_command="fetch",
+    remote_fetch_command="fetch_far",
+)
 @dataclass(frozen=True, slots=True)
 class SiteMember:
     """This member's settings for a database with two sites.
@@ -62,18 +70,18 @@ class SiteMember:
     facts: MemberFacts
     layer: str
     site: str
-    near: list[str]
-    far: dict[str, str]
-    shared: list[str]
-    fetch: str
-    fetch_far: str
+    local_hosts: list[str]
+    remote_addresses: dict[str, str]
+    config_files: list[str]
+    fetch_command: str
+    remote_fetch_command: str
     catch_up: standby.CatchUp = field(default_factory=standby.CatchUp)
 
 
 def set_standby_cluster(member: SiteMember, old_text: str, standby_config: Config | None) -> None:
     """Set ``standby_cluster``, or remove it for None, provided that the dcs still holds ``old_text``."""
-    config = json.loads(old_text) if old_text else read_config_files(member.shared)
-    new_config = omit_keys(config, STANDBY) | ({STANDBY: standby_config} if standby_config else {})
+    config = json.loads(old_text) if old_text else read_config_files(member.config_files)
+    new_config = omit_keys(config, STANDBY_KEY) | ({STANDBY_KEY: standby_config} if standby_config else {})
     if new_config != config and Dcs(member.facts).swap(CONFIG, old_text, json.dumps(new_config)):
         print(
             f"this site follows {standby_config.get('host', 'nobody')}" if standby_config else "this site may write"
@@ -82,8 +90,8 @@ def set_standby_cluster(member: SiteMember, old_text: str, standby_config: Confi
 
 def build_standby_config(member: SiteMember, host: str) -> Config:
     """Return the ``standby_cluster`` that follows a member of the other site."""
-    archive_settings = {"restore_command": member.fetch_far} if member.fetch_far else {}
-    return FENCE | archive_settings | {"host": member.far[host], "port": member.facts.port}
+    archive_settings = {"restore_command": member.remote_fetch_command} if member.remote_fetch_command else {}
+    return FENCED_CONFIG | archive_settings | {"host": member.remote_addresses[host], "port": member.facts.port}
 
 
 def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None, waited_s: float) -> bool:
@@ -91,26 +99,26 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
 
     ``own_report`` is None while the server is down. ``waited_s`` is the time since this member learnt of the term.
     """
-    facts, remote_reports = member.facts, view.reports(member.layer, member.far)
+    facts, remote_reports = member.facts, view.reports(member.layer, member.remote_addresses)
     keys = Dcs(facts).read_keys(CONFIG, LEADER)
     config, leader = keys.get(CONFIG, ""), keys.get(LEADER, "")
-    is_standby = STANDBY in json.loads(config or "{}")
+    is_standby = STANDBY_KEY in json.loads(config or "{}")
     if view.term.site == member.site:
         if is_standby and view.in_charge and own_report:
             take_over(member, view, own_report, config)
         return False
     if not is_standby:
-        if own_report and own_report.writes and not view.term.lost:
+        if own_report and own_report.accepts_writes and not view.term.lost:
             stop_cleanly(facts)
         if view.term.lost or leader in ("", facts.name) or waited_s > CLEAN_STOP_TIMEOUT_S:
-            set_standby_cluster(member, config, FENCE)
+            set_standby_cluster(member, config, FENCED_CONFIG)
         return False
-    if not own_report or own_report.writes:
+    if not own_report or own_report.accepts_writes:
         return False
     if writer := standby.find_writer(view.term, remote_reports):
         if can_follow(member, own_report, remote_reports[writer]):
             set_standby_cluster(member, config, build_standby_config(member, writer) | {"primary_slot_name": SLOT})
-            if not own_report.follows and standby.has_diverged(own_report, remote_reports[writer]):
+            if not own_report.is_following and standby.has_diverged(own_report, remote_reports[writer]):
                 stop_for_rewind(facts)
         if not leader:
             # The key `status` holds the WAL position of this site's last leader. Rewound members would seem too far
@@ -123,10 +131,12 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
 
 def take_over(member: SiteMember, view: SiteView, own_report: Report, config: str) -> None:
     """Have Patroni promote this site, or first stream the missing WAL from the other one."""
-    reports = view.reports(member.layer, (*member.near, *member.far)) | {member.facts.name: own_report}
-    if standby.may_write(view.term, member.near, member.far, reports):
+    reports = view.reports(member.layer, (*member.local_hosts, *member.remote_addresses)) | {
+        member.facts.name: own_report
+    }
+    if standby.may_write(view.term, member.local_hosts, member.remote_addresses, reports):
         set_standby_cluster(member, config, None)
-    elif host := standby.find_member_ahead(own_report, view.reports(member.layer, member.far)):
+    elif host := standby.find_member_ahead(own_report, view.reports(member.layer, member.remote_addresses)):
         set_standby_cluster(member, config, build_standby_config(member, host))
 
 
@@ -147,7 +157,7 @@ def stop_cleanly(facts: MemberFacts) -> None:
 
 def stop_server(facts: MemberFacts, wait_option: str) -> None:
     """Begin a fast shutdown. ``wait_option``: pg_ctl's option for how long to wait. Raises HostError."""
-    run(f"{facts.programs}/pg_ctl", "stop", "--mode=fast", wait_option, "-D", facts.data).stdout_or_raise()
+    run(f"{facts.bin_dir}/pg_ctl", "stop", "--mode=fast", wait_option, "-D", facts.data).stdout_or_raise()
 
 
 def can_follow(member: SiteMember, own_report: Report, writer: Report) -> bool:
@@ -156,12 +166,12 @@ def can_follow(member: SiteMember, own_report: Report, writer: Report) -> bool:
     If it cannot, its data is moved into quarantine, which starts a rebuild.
     """
     facts = member.facts
-    if standby.parse_history(own_report).system != standby.parse_history(writer).system:
+    if standby.parse_history(own_report).system_id != standby.parse_history(writer).system_id:
         raise HostError("the other site has a different database, perhaps an empty one: this site keeps its data")
     if timeline := standby.find_timeline_collision(own_report, writer):
         quarantine_data(facts, f"both sites have written a timeline {timeline}")
         return False
-    can_catch_up = member.fetch_far and member.catch_up.can_continue(own_report, writer, time.monotonic())
+    can_catch_up = member.remote_fetch_command and member.catch_up.can_continue(own_report, writer, time.monotonic())
     if standby.lacks_wal(own_report, writer) and not can_catch_up:
         quarantine_data(facts, "the other site no longer has the WAL that it needs")
         return False
@@ -185,13 +195,13 @@ def reconcile(member: SiteMember, view: SiteView, waited_s: float) -> bool:
         own_report = beat_and_report(member.facts, view.term.number)
     try:
         is_fenced = reconcile_step(member, view, own_report, waited_s)
-        if is_fenced and not standby.find_writer(view.term, view.reports(member.layer, member.far)):
+        if is_fenced and not standby.find_writer(view.term, view.reports(member.layer, member.remote_addresses)):
             # The other site waits for this position, which is final only if it was read after the fencing.
             own_report = beat_and_report(member.facts, view.term.number)
-            own_report = replace(own_report, fenced=not own_report.writes)
+            own_report = replace(own_report, fenced=not own_report.accepts_writes)
     finally:
-        sites.report(member.layer, own_report)
-    return bool(own_report and own_report.writes)
+        sites.publish_report(member.layer, own_report)
+    return bool(own_report and own_report.accepts_writes)
 
 
 def reconcile_forever(member: SiteMember) -> None:
@@ -200,17 +210,21 @@ def reconcile_forever(member: SiteMember) -> None:
     for _ in polls(FOREVER, FAST_INTERVAL_S):
         now = time.monotonic()
         try:
-            view = sites.view()
+            view = sites.read_view()
             if view.term != term:
                 term, term_started_s = view.term, now
-            hosts_in_charge = member.near if view.term.site == member.site else member.far
+            hosts_in_charge = member.local_hosts if view.term.site == member.site else member.remote_addresses
             is_switching = now - term_started_s < FAST_PERIOD_S and not standby.find_writer(
                 view.term, view.reports(member.layer, hosts_in_charge)
             )
             if is_switching or now >= due_s:
                 due_s = now + IDLE_INTERVAL_S - FAST_INTERVAL_S / 2
-                if reconcile(member, view, now - term_started_s) and member.fetch and not is_function_installed:
-                    remote_archive.install_segment_function(member.facts, member.fetch)
+                if (
+                    reconcile(member, view, now - term_started_s)
+                    and member.fetch_command
+                    and not is_function_installed
+                ):
+                    remote_archive.install_segment_function(member.facts, member.fetch_command)
                     is_function_installed = True
                 last_error = ""
         except RECONCILE_ERRORS as error:
@@ -227,10 +241,10 @@ def is_prepared(member: SiteMember) -> bool:
     if Path(site_state.IN_CHARGE).exists():
         return True
     config = Dcs(member.facts).read_keys(CONFIG).get(CONFIG, "")
-    if STANDBY in json.loads(config or "{}"):
+    if STANDBY_KEY in json.loads(config or "{}"):
         return True
     if Path(site_state.STANDBY).exists():
-        set_standby_cluster(member, config, FENCE)
+        set_standby_cluster(member, config, FENCED_CONFIG)
     return False
 
 
@@ -239,14 +253,14 @@ def clone(member: SiteMember) -> None:
     facts = member.facts
     # No timeout: the other site may be down for any length of time, and there is no other source.
     for _ in polls(FOREVER, IDLE_INTERVAL_S):
-        if (view := sites.view()).term.site == member.site:
+        if (view := sites.read_view()).term.site == member.site:
             break
-        if writer := standby.find_writer(view.term, view.reports(member.layer, member.far)):
+        if writer := standby.find_writer(view.term, view.reports(member.layer, member.remote_addresses)):
             set_standby_cluster(
                 member, Dcs(facts).read_keys(CONFIG).get(CONFIG, ""), build_standby_config(member, writer)
             )
-            conninfo, environment = build_login(facts, member.far[writer], "replicator")
-            argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", conninfo]
+            conninfo, environment = build_login(facts, member.remote_addresses[writer], "replicator")
+            argv = [f"{facts.bin_dir}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", conninfo]
             files.remove(facts.corrupt_marker)
             os.execve(argv[0], argv, environment)  # noqa: S606
     raise HostError("this site is in charge: its members copy from their own leader")
@@ -258,17 +272,17 @@ def fetch(member: SiteMember, name: str, path: Path) -> bool:
     A site switch waits for this command, so other files are refused without a request.
     Raises one of `RECONCILE_ERRORS`.
     """
-    view = sites.view()
-    remote_reports = view.reports(member.layer, member.far)
+    view = sites.read_view()
+    remote_reports = view.reports(member.layer, member.remote_addresses)
     writer = standby.find_writer(view.term, remote_reports)
     if not writer or not SEGMENT.fullmatch(name):
         return False
-    if segment_start_lsn(name, member.facts) >= standby.parse_history(remote_reports[writer]).oldest:
+    if segment_start_lsn(name, member.facts) >= standby.parse_history(remote_reports[writer]).oldest_lsn:
         return False
     # After a start PostgreSQL asks the archive first, for every segment since its last restartpoint.
     if remote_archive.has_complete_segment(member.facts, name):
         return False
-    remote_archive.fetch(member.facts, member.far[writer], name, path)
+    remote_archive.fetch(member.facts, member.remote_addresses[writer], name, path)
     return True
 
 

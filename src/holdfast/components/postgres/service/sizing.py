@@ -64,10 +64,10 @@ def write_local_config(facts: MemberFacts) -> None:
     """
     # The facts that Holdfast 1.0.0 wrote name no configuration file, and that version's unit does not read the
     # folder.
-    if not facts.config:
+    if not facts.patroni_file:
         return
-    folder = Path(facts.run, "config")
+    folder = Path(facts.runtime_dir, "config")
     parameters = {"shared_buffers": f"{memory.share_mb(facts.layer)}MB"}
     files.make_folder(folder)
-    files.link(folder / "member.yml", facts.config)
+    files.link(folder / "member.yml", facts.patroni_file)
     files.replace(folder / "memory.yml", json.dumps({"postgresql": {"parameters": parameters}}) + "\n")

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from holdfast.host import records
 from holdfast.model.site_state import Report, Term
+from holdfast.model.stored_keys import stored_keys
 
 Reports = Mapping[str, Report]
 # A member that catches up from the archive is rebuilt after this long without progress. A new segment takes up to
@@ -12,6 +13,7 @@ Reports = Mapping[str, Report]
 STALLED_S = 120.0
 
 
+@stored_keys(system_id="system", oldest_lsn="oldest")
 @dataclass(frozen=True, slots=True)
 class History:
     """The history of a member's WAL, which is sent as the ``details`` of its report.
@@ -22,10 +24,10 @@ class History:
     - ``oldest_lsn``: the first LSN that the member can still stream.
     """
 
-    system: str = ""
+    system_id: str = ""
     authors: Mapping[str, str] = field(default_factory=dict)
     forks: Mapping[str, list[str]] = field(default_factory=dict)
-    oldest: int = 0
+    oldest_lsn: int = 0
 
 
 def parse_history(report: Report) -> History:
@@ -41,7 +43,7 @@ def may_write(term: Term, local_hosts: Collection[str], remote_hosts: Collection
     the other site was declared lost, it is enough that none of its members is known to accept writes.
     """
     if term.lost:
-        return not any(reports[host].writes for host in remote_hosts if host in reports)
+        return not any(reports[host].accepts_writes for host in remote_hosts if host in reports)
     term_reports = {host: report for host, report in reports.items() if report.term == term.number}
     if not all(host in term_reports for host in (*local_hosts, *remote_hosts)) or not all(
         term_reports[host].fenced for host in remote_hosts
@@ -54,7 +56,9 @@ def may_write(term: Term, local_hosts: Collection[str], remote_hosts: Collection
 
 def find_writer(term: Term, remote_reports: Reports) -> str:
     """Return the member of the other site that writes in a term, "" unless there is exactly one."""
-    writers = [host for host, report in remote_reports.items() if report.writes and report.term == term.number]
+    writers = [
+        host for host, report in remote_reports.items() if report.accepts_writes and report.term == term.number
+    ]
     return writers[0] if len(writers) == 1 else ""
 
 
@@ -85,7 +89,7 @@ def find_timeline_collision(own_report: Report, other_report: Report) -> str:
 
 def lacks_wal(own_report: Report, other_report: Report) -> bool:
     """Return whether the WAL that a member needs next is gone from the member that it should follow."""
-    return not own_report.follows and own_report.position[1] < parse_history(other_report).oldest
+    return not own_report.is_following and own_report.position[1] < parse_history(other_report).oldest_lsn
 
 
 def has_diverged(own_report: Report, other_report: Report) -> bool:
@@ -112,8 +116,8 @@ class CatchUp:
     ``progressed_at_s`` is the monotonic time at which the gap last shrank.
     """
 
-    gap_bytes: int = 0
-    since_s: float = 0.0
+    smallest_gap_bytes: int = 0
+    progressed_at_s: float = 0.0
 
     def can_continue(self, own_report: Report, writer: Report, now_s: float) -> bool:
         """Record the current gap; return whether the member needs the archive and can still catch up from it.
@@ -121,10 +125,10 @@ class CatchUp:
         Returns False if the member needs a rewind. A rewound server cannot start without the WAL before the fork,
         which is not in that archive.
         """
-        gap_bytes = parse_history(writer).oldest - own_report.position[1]
+        gap_bytes = parse_history(writer).oldest_lsn - own_report.position[1]
         if gap_bytes <= 0 or has_diverged(own_report, writer):
-            self.gap_bytes = 0
+            self.smallest_gap_bytes = 0
             return False
-        if not self.gap_bytes or gap_bytes < self.gap_bytes:
-            self.gap_bytes, self.since_s = gap_bytes, now_s
-        return now_s - self.since_s <= STALLED_S
+        if not self.smallest_gap_bytes or gap_bytes < self.smallest_gap_bytes:
+            self.smallest_gap_bytes, self.progressed_at_s = gap_bytes, now_s
+        return now_s - self.progressed_at_s <= STALLED_S

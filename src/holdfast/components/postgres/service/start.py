@@ -60,7 +60,7 @@ def find_responsive_endpoint(endpoints: Sequence[str], context: ssl.SSLContext) 
 
 def remove_interrupted_bootstrap(facts: MemberFacts, dcs: Dcs) -> None:
     """Remove the data of an interrupted bootstrap, and let the cluster start over. Raises DcsError."""
-    marker = Path(facts.unfinished)
+    marker = Path(facts.bootstrap_marker)
     if marker.exists():
         print("the bootstrap of the cluster was interrupted: starting over")
         shutil.rmtree(facts.data, ignore_errors=True)
@@ -110,7 +110,7 @@ def disable_reverted_leader(facts: MemberFacts, dcs: Dcs) -> None:
     instead.
     """
     data = Path(facts.data)
-    if len(facts.members) < 2 or (data / "postmaster.pid").exists() or not (control := wal.read_control(facts)):
+    if len(facts.member_urls) < 2 or (data / "postmaster.pid").exists() or not (control := wal.read_control(facts)):
         return
     holds_within(lambda: find_written_lsn(facts, dcs, control) is not None, HISTORY_TIMEOUT_S)
     if not wal.ends_before(facts, control, find_written_lsn(facts, dcs, control) or 0):
@@ -126,7 +126,7 @@ def hold(facts: MemberFacts, dcs: Dcs, deadline: float) -> None:
     """Wait until this member may start; exit at the monotonic time ``deadline``."""
     if not holds_within(lambda: may_start(facts, dcs), deadline - time.monotonic(), 0.5):
         sys.exit("not starting yet: a restore is in progress, or the dcs does not answer")
-    Path(facts.held).unlink(missing_ok=True)
+    Path(facts.hold_file).unlink(missing_ok=True)
     facts.archived_marker.unlink(missing_ok=True)
 
 
@@ -142,11 +142,11 @@ def may_start(facts: MemberFacts, dcs: Dcs) -> bool:
             has_tried_archiving = facts.archived_marker.exists()
             archive_error = facts.archived_marker.read_text() if has_tried_archiving else ""
             files.replace(
-                Path(facts.held),
+                Path(facts.hold_file),
                 json.dumps({"held": restore.as_data(), "archived": has_tried_archiving, "unarchived": archive_error}),
             )
             return False
-        if restore and restore.leads != facts.name:
+        if restore and restore.next_leader != facts.name:
             # The restored member leads: from now on no member waits, even after a failover.
             dcs.change({}, delete=[RESTORE])
     except DcsError as error:
@@ -177,13 +177,13 @@ def main(facts_path: str, variable: str, *endpoints: str) -> None:
         responsive_endpoint,
         *(endpoint for endpoint in endpoints if endpoint != responsive_endpoint),
     ]
-    dcs = Dcs(replace(facts, dcs=ordered_endpoints))
+    dcs = Dcs(replace(facts, dcs_endpoints=ordered_endpoints))
     hold(facts, dcs, deadline)
     former_data.settle_former_data(Path(facts.data), dcs)
     remove_interrupted_bootstrap(facts, dcs)
     disable_reverted_leader(facts, dcs)
     write_local_config(facts)
-    Path(facts.run, "environment").write_text(f"{variable}={','.join(ordered_endpoints)}\n")
+    Path(facts.runtime_dir, "environment").write_text(f"{variable}={','.join(ordered_endpoints)}\n")
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 
 from holdfast.host import commands, files, records
 from holdfast.host.errors import HostError
+from holdfast.model.stored_keys import stored_keys
 
 from .facts import MemberFacts, read_facts
 from .postmaster import remove_stale_pid_file
@@ -26,6 +27,7 @@ SEGMENT = re.compile("[0-9A-F]{24}")
 COMMIT = re.compile(r"^rmgr: Transaction .*? desc: COMMIT (\S+ \S+ UTC)", re.MULTILINE)
 
 
+@stored_keys(repository_errors="silent")
 @dataclass(frozen=True, slots=True)
 class ArchiveEnd:
     """The end of the WAL archive.
@@ -37,14 +39,16 @@ class ArchiveEnd:
 
     segment: str = ""
     restore_command: str = "false"
-    silent: tuple[str, ...] = ()
+    repository_errors: tuple[str, ...] = ()
 
 
 def read_archive_end(facts: MemberFacts) -> ArchiveEnd:
     """Query the repositories for the end of the archive. Raises HostError."""
-    if not facts.archive:
+    if not facts.archive_program:
         return ArchiveEnd()
-    return records.parse(ArchiveEnd, commands.output((facts.archive, "archive-end", facts.data), FETCH_TIMEOUT_S))
+    return records.parse(
+        ArchiveEnd, commands.output((facts.archive_program, "archive-end", facts.data), FETCH_TIMEOUT_S)
+    )
 
 
 def list_written_segments(facts: MemberFacts) -> list[Path]:
@@ -76,7 +80,7 @@ def find_last_commit_time(facts: MemberFacts, segments: list[Path]) -> str:
 
 def require_complete_copy(facts: MemberFacts) -> ControlData:
     """Return the control file. Raises HostError if no server may start with this data."""
-    markers = (Path(facts.data, "backup_label"), Path(f"{facts.data}.rewinding"), Path(facts.unfinished))
+    markers = (Path(facts.data, "backup_label"), Path(f"{facts.data}.rewinding"), Path(facts.bootstrap_marker))
     if not (control := read_control(facts)) or any(path.exists() for path in markers):
         raise HostError(f"{facts.data} is incomplete: it was being copied, rewound or restored")
     return control
@@ -91,20 +95,22 @@ def assess(facts: MemberFacts) -> None:
     if facts.corrupt_marker.exists():
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     print(compare_with_archive(segments[0].name, archive.segment))
-    for reason in archive.silent:
+    for reason in archive.repository_errors:
         print(f"not compared with the repository on {reason}")
 
 
-def compare_with_archive(local: str, archived: str) -> str:
+def compare_with_archive(local_segment: str, archived_segment: str) -> str:
     """Describe how the newest local segment compares with the newest archived one, and the consequence."""
-    if not archived:
+    if not archived_segment:
         return "there is no archived WAL to compare with"
-    if archived < local:
+    if archived_segment < local_segment:
         return "the archive has nothing newer"
-    if archived[:8] == local[:8]:
-        return f"the archive may have more (WAL up to {archived}, here {local}): that is replayed first"
+    if archived_segment[:8] == local_segment[:8]:
+        return (
+            f"the archive may have more (WAL up to {archived_segment}, here {local_segment}): that is replayed first"
+        )
     return (
-        f"THE ARCHIVE IS AHEAD: another member led later (WAL up to {archived}, here {local}). That is replayed if "
+        f"THE ARCHIVE IS AHEAD: another member led later (WAL up to {archived_segment}, here {local_segment}). That is replayed if "
         "this copy can follow it; otherwise it stays in the backups, for holdfast restore"
     )
 
@@ -121,7 +127,7 @@ def detach(facts: MemberFacts) -> None:
     files.remove(data / "standby.signal")
     with TemporaryDirectory() as private_dir:
         parameters = {"restore_command": archive.restore_command}
-        Recovery(facts.programs, data, Path(private_dir), facts.archive, parameters).promote(timelines)
+        Recovery(facts.bin_dir, data, Path(private_dir), facts.archive_program, parameters).promote(timelines)
     if last_commit_time := find_last_commit_time(facts, list_written_segments(facts)):
         print(f"the database continues after its commit of {last_commit_time}")
 

@@ -27,7 +27,7 @@ from .patroni_api import (
 from .postmaster import PID_LINE, PORT_LINE, is_stopping, open_pidfd, read_pid_file_number
 from .sessions import member_sql
 
-SYNCHRONOUS = ("sync_standby", "quorum_standby")
+SYNCHRONOUS_ROLES = ("sync_standby", "quorum_standby")
 # A leader finishes stopping only when every streaming replica has all its WAL, so a replica with more lag than this
 # would lengthen the interruption of writes.
 MAX_LAG_BYTES = 16 * 2**20
@@ -41,9 +41,9 @@ CHECKPOINT = "SET statement_timeout = '30s'; CHECKPOINT; CHECKPOINT;"
 SQL_TIMEOUT_S = 75.0
 # The WAL senders of all replicas but the candidate. They are ended early, so that only the candidate receives the
 # last WAL record, and therefore wins the election.
-OTHER_SENDERS = "SELECT pid FROM pg_stat_replication WHERE application_name <> :'candidate';"
+OTHER_SENDERS_SQL = "SELECT pid FROM pg_stat_replication WHERE application_name <> :'candidate';"
 # A server that stops archives its last segment first, and clients would wait for that.
-ARCHIVER = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver';"
+ARCHIVER_SQL = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver';"
 # How long to wait for a segment that is already being archived. Clients are still served meanwhile.
 ARCHIVER_TIMEOUT_S = 5.0
 # These rules refuse new connections while the leader stops; a router marks the server as down after three refusals.
@@ -75,7 +75,7 @@ def switchover(facts: MemberFacts, api: PatroniApi, candidate: str | None = None
         request = {"leader": own_name, "candidate": candidate or choose_candidate(api, own_name)}
         print(api.request("/switchover", "POST", request, timeout=60))
     else:
-        leave_to_election(facts, api, candidate)
+        stop_for_election(facts, api, candidate)
     wait_until("this member to follow a new leader", lambda: follows_new_leader(api, own_name), 60)
     leader = find_leader_name(api.request("/cluster")["members"])
     if candidate not in (None, leader):
@@ -102,7 +102,7 @@ def stop_archiver(facts: MemberFacts) -> None:
     The archiver finishes its current segment. Should the server not stop after all, it starts another archiver within
     a minute.
     """
-    for pid in map(int, try_sql(facts, ARCHIVER).split()):
+    for pid in map(int, try_sql(facts, ARCHIVER_SQL).split()):
         with suppress(FileNotFoundError, ProcessLookupError):
             signal.pidfd_send_signal(open_pidfd(pid, Path(facts.data)), signal.SIGTERM)
             holds_within(partial(is_childless, pid), ARCHIVER_TIMEOUT_S, 0.01)
@@ -123,7 +123,7 @@ def find_election_obstacle(cluster: Json, config: Json, own_name: str, candidate
     replicas = [member for member in cluster["members"] if member["name"] != own_name]
     streaming_replicas = [member for member in replicas if member["state"] == "streaming"]
     voters = (
-        [member for member in replicas if member["role"] in SYNCHRONOUS]
+        [member for member in replicas if member["role"] in SYNCHRONOUS_ROLES]
         if config.get("synchronous_mode")
         else streaming_replicas
     )
@@ -140,7 +140,7 @@ def find_election_obstacle(cluster: Json, config: Json, own_name: str, candidate
     return ""
 
 
-def leave_to_election(facts: MemberFacts, api: PatroniApi, candidate: str | None = None) -> None:
+def stop_for_election(facts: MemberFacts, api: PatroniApi, candidate: str | None = None) -> None:
     """Stop the leader cleanly, so that the replicas elect a successor.
 
     Patroni finds the server gone and releases the leader key at once, because primary_start_timeout is 0.
@@ -149,7 +149,7 @@ def leave_to_election(facts: MemberFacts, api: PatroniApi, candidate: str | None
     api.request("/config", "PATCH", WAKE_UP)
     time.sleep(LOOP_RUN_S)
     other_senders = (
-        [int(pid) for pid in try_sql(facts, OTHER_SENDERS, candidate=candidate).split()] if candidate else []
+        [int(pid) for pid in try_sql(facts, OTHER_SENDERS_SQL, candidate=candidate).split()] if candidate else []
     )
     print(f"stopped in {1000 * stop(Path(facts.data), other_senders):.0f} ms")
     api.request("/config", "PATCH", WAKE_UP)
@@ -190,7 +190,7 @@ def refusing_connections(port: int) -> Iterator[None]:
 
 def apply_nft_rules(text: str) -> None:
     """Apply nftables rules. An error is only printed, because it merely lengthens the interruption of writes."""
-    if not (result := commands.run(("nft", "-f", "-"), 5, feed=text)).ok:
+    if not (result := commands.run(("nft", "-f", "-"), 5, stdin_data=text)).ok:
         print(result.failure)
 
 

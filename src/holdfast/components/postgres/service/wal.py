@@ -27,7 +27,7 @@ class ControlData:
     - ``was_primary``: the server last ran as a primary, not in recovery.
     """
 
-    system: str
+    system_id: str
     timeline: int
     checkpoint_lsn: int
     was_primary: bool
@@ -50,12 +50,12 @@ def read_control(facts: MemberFacts) -> ControlData | None:
     path = Path(facts.data, "global/pg_control")
     if not path.exists() or path.stat().st_size < CONTROL_BYTES:
         return None
-    result = run(f"{facts.programs}/pg_controldata", facts.data, env=C_LOCALE_ENV)
+    result = run(f"{facts.bin_dir}/pg_controldata", facts.data, env=C_LOCALE_ENV)
     if "CRC checksum does not match" in result.stdout + result.stderr:
         return None
     fields = dict(re.findall(r"^(.+?): *(.*)$", result.stdout_or_raise(), re.MULTILINE))
     return ControlData(
-        system=fields["Database system identifier"],
+        system_id=fields["Database system identifier"],
         timeline=int(fields["Latest checkpoint's TimeLineID"]),
         checkpoint_lsn=parse_lsn(fields["Latest checkpoint location"]),
         was_primary=fields["Database cluster state"] not in ("in archive recovery", "shut down in recovery"),
@@ -76,7 +76,7 @@ def find_segments(facts: MemberFacts, lsn: int) -> list[Path]:
 
 def dump_wal(facts: MemberFacts, segment: Path, *options: str) -> str:
     """Return the records and errors that pg_waldump prints. Raises HostError if it did not run to its end."""
-    result = run(f"{facts.programs}/pg_waldump", *options, segment, env=C_LOCALE_ENV)
+    result = run(f"{facts.bin_dir}/pg_waldump", *options, segment, env=C_LOCALE_ENV)
     if result.exit_code not in (0, 1):
         raise HostError(result.failure)
     return result.stdout + result.stderr

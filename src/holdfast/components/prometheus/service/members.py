@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.probing import readings
+from holdfast.host.probing import collect_readings
 from holdfast.model.probes import SEVERITY, Reading, State
 
 # The value of the state metric for a member whose reading is not available.
@@ -19,10 +19,10 @@ UNAVAILABLE = -1
 NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 
 
-def metrics(member_readings: Mapping[str, Reading], vital: Mapping[str, bool]) -> Iterator[str]:
+def format_metrics(member_readings: Mapping[str, Reading], is_vital: Mapping[str, bool]) -> Iterator[str]:
     """Yield the lines of the exporter's text file."""
     for member, reading in member_readings.items():
-        labels = {"member": member, "vital": str(vital[member]).lower()}
+        labels = {"member": member, "vital": str(is_vital[member]).lower()}
         # A state's value is its rank by severity.
         yield format_sample("state", labels, SEVERITY.index(reading.state) if reading.available else UNAVAILABLE)
         if reading.role:
@@ -58,14 +58,15 @@ def list_complaints(member_readings: Mapping[str, Reading]) -> list[str]:
     ]
 
 
-def main(probes: str, target: str) -> None:
+def main(probes_path: str, textfile_path: str) -> None:
     """Probe once and write the metrics. Problems that are new since the last run also go to the journal."""
-    settings = json.loads(Path(probes).read_text())
-    member_readings = readings(settings)
+    settings = json.loads(Path(probes_path).read_text())
+    member_readings = collect_readings(settings)
     files.replace(
-        Path(target), "".join(metrics(member_readings, {entry["member"]: entry["vital"] for entry in settings}))
+        Path(textfile_path),
+        "".join(format_metrics(member_readings, {entry["member"]: entry["vital"] for entry in settings})),
     )
-    complaints_file = Path(f"{target}.complaints")
+    complaints_file = Path(f"{textfile_path}.complaints")
     previous_complaints = complaints_file.read_text().splitlines() if complaints_file.exists() else []
     for complaint in list_complaints(member_readings):
         if complaint not in previous_complaints:

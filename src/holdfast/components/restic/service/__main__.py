@@ -37,7 +37,7 @@ from .progress import application_lock, host_lock
 from .repair import repair
 from .restoring import restore, restore_initial_files
 from .room import serve
-from .rounds import LATE_S, back_up_all, run_maintenance
+from .rounds import OVERDUE_AFTER_S, back_up_all, run_maintenance
 from .settings import read_settings
 from .streams import download, list_streams, upload
 
@@ -98,10 +98,10 @@ def main(args: argparse.Namespace) -> None:
             restore_initial_files(args.application, args.empty)
     elif args.verb == "upkeep":
         sys.exit(not run_maintenance())
-    elif failures := back_up_all(read_settings().places, 0 if args.shared else LATE_S):
+    elif failures := back_up_all(read_settings().file_repositories, 0 if args.shared else OVERDUE_AFTER_S):
         print("; ".join(failures.values()))
         start_upkeep()
-        sys.exit(len(failures) == len(read_settings().places))
+        sys.exit(len(failures) == len(read_settings().file_repositories))
 
 
 if __name__ == "__main__":

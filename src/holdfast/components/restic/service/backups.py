@@ -55,7 +55,7 @@ def back_up(name: str, repositories: Sequence[Repository], *tags: str, lock_wait
     ``lock_wait`` is a ``--retry-lock`` option.
     """
     failures = prepare_all(repositories)
-    ready_repositories = [repository for repository in repositories if repository.place not in failures]
+    ready_repositories = [repository for repository in repositories if repository.label not in failures]
     return failures | {
         label: str(error) for label, error in back_up_to(name, ready_repositories, *tags, lock_wait=lock_wait).items()
     }
@@ -68,7 +68,7 @@ def prepare_all(repositories: Sequence[Repository]) -> dict[str, str]:
         try:
             prepare(repository)
         except HostError as error:
-            failures[repository.place] = str(error)
+            failures[repository.label] = str(error)
     return failures
 
 
@@ -83,10 +83,10 @@ def back_up_to(
     for repository in repositories:
         try:
             back_up_one(application, read_settings().host, repository, lock_wait, (name, *tags))
-            if application.standby and overdue_after_s is not None:
+            if application.standby_folders and overdue_after_s is not None:
                 back_up_as_standby(name, repository, lock_wait, overdue_after_s)
         except HostError as error:
-            failures[repository.place] = error
+            failures[repository.label] = error
     return failures
 
 
@@ -98,7 +98,7 @@ def back_up_one(
     if not folders:
         return
     tag_list = ",".join(tags)
-    if application.shared:
+    if application.shared_folders:
         tag_list += f",{INODES}={inode_fingerprint(application)}"
     # The scan only serves a progress bar.
     options = ("--no-scan", f"--exclude-larger-than={largest_disk_bytes(folders)}", "--host", host, "--tag", tag_list)
@@ -107,7 +107,11 @@ def back_up_one(
     parent_id_file = parent_file(repository, tags[0], host)
     # Shared folders are read from their copy on the local disk, which is faster. One backup a day reads through the
     # mount instead, so that backups do not depend on a single disk.
-    if application.shared and not local_copy.is_mount_due(parent_id_file) and (copy := current_copy(application)):
+    if (
+        application.shared_folders
+        and not local_copy.is_mount_due(parent_id_file)
+        and (copy := current_copy(application))
+    ):
         # The local copy has other inodes and times than the mount, so its snapshots need their own parent snapshot.
         started_at, local_parent_id_file = time.time(), parent_file(repository, tags[0], f"{host} local")
         wrapper = local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
@@ -132,7 +136,7 @@ def is_complete_read(repository: Repository, result: commands.Result) -> bool:
 
 def current_copy(application: Application) -> LocalCopy | None:
     """Return this host's copy of an application's shared folders, if it may be read in their place now."""
-    copy = read_settings().local_copy if application.shared else None
+    copy = read_settings().local_copy if application.shared_folders else None
     return copy if copy and local_copy.is_current(copy) else None
 
 
@@ -140,7 +144,7 @@ def make_snapshot(
     repository: Repository, arguments: Sequence[str], wrapper: tuple[str, ...], parent_id_file: Path
 ) -> tuple[commands.Result, str]:
     """Run a backup; return its result and snapshot id (or ""). Updates ``parent_id_file``. Raises HostError."""
-    run_backup = partial(run, repository, *arguments, by=wrapper)
+    run_backup = partial(run, repository, *arguments, wrapper=wrapper)
     # restic takes unchanged files from a parent snapshot. Name the parent, or restic might choose a forged one.
     parent = records.read_or(str, parent_id_file, "")
     # Drop the id's last digit. restic looks up a prefix in the repository, which reveals a lost snapshot, whereas it
@@ -206,7 +210,9 @@ def no_symlinks_wrapper(application: Application) -> tuple[str, ...]:
 
     Otherwise the application could make root read or write any path, by replacing a directory with a symlink.
     """
-    writable = [folder for folder in (f"/var/lib/{application.user}", *application.shared) if Path(folder).is_dir()]
+    writable = [
+        folder for folder in (f"/var/lib/{application.user}", *application.shared_folders) if Path(folder).is_dir()
+    ]
     return ("unshare", "--mount", "sh", "-ec", NO_SYMLINKS_SCRIPT, "-", *writable, "--")
 
 
@@ -217,19 +223,19 @@ def back_up_as_standby(name: str, repository: Repository, lock_wait: str, overdu
     still empty or half restored. Raises HostError.
     """
     application = read_settings().applications[name]
-    shared_part = Application(application.standby, application.user, application.standby)
+    shared_part = Application(application.standby_folders, application.user, application.standby_folders)
     all_snapshots = select_file_backups(list_snapshots(repository))
     regular_backups = [
         backup
         for backup in all_snapshots
-        if backup.application == name and not backup.undo and not backup.is_standby_backup
+        if backup.application == name and not backup.is_undo and not backup.is_standby_backup
     ]
     end_times = [
-        backup.ended for backup in regular_backups if backup.words.get(INODES) == inode_fingerprint(shared_part)
+        backup.ended_at for backup in regular_backups if backup.tags.get(INODES) == inode_fingerprint(shared_part)
     ]
     if not end_times and not overdue_after_s:
         raise HostError(
-            f"{repository.place}: only the first host of {name} can make the first backup of its shared files"
+            f"{repository.label}: only the first host of {name} can make the first backup of its shared files"
         )
     if end_times and max(end_times) <= time.time() - overdue_after_s:
         back_up_one(shared_part, read_settings().host + STANDBY_SUFFIX, repository, lock_wait, (name,))
@@ -238,19 +244,20 @@ def back_up_as_standby(name: str, repository: Repository, lock_wait: str, overdu
 def inode_fingerprint(application: Application) -> str:
     """Return a fingerprint that changes when a shared folder is recreated. It is the same on every host."""
     return "-".join(
-        str(Path(folder).stat().st_ino) if Path(folder).is_dir() else "none" for folder in sorted(application.shared)
+        str(Path(folder).stat().st_ino) if Path(folder).is_dir() else "none"
+        for folder in sorted(application.shared_folders)
     )
 
 
 def count_backed_up_files(all_snapshots: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
     """Return, by application, the file count of a host's newest backup and the highest count within a week."""
     host_backups = [
-        backup for backup in select_file_backups(all_snapshots) if backup.host == host and not backup.undo
+        backup for backup in select_file_backups(all_snapshots) if backup.host == host and not backup.is_undo
     ]
-    recent_backups = [backup for backup in host_backups if now - backup.ended < WEEK_S]
+    recent_backups = [backup for backup in host_backups if now - backup.ended_at < WEEK_S]
     return {
-        name: (file_count, max(backup.files for backup in recent_backups if backup.application == name))
-        for name, file_count in {backup.application: backup.files for backup in recent_backups}.items()
+        name: (file_count, max(backup.file_count for backup in recent_backups if backup.application == name))
+        for name, file_count in {backup.application: backup.file_count for backup in recent_backups}.items()
     }
 
 
@@ -271,17 +278,21 @@ def read_checks() -> dict[str, RestoreTest]:
 
 def verify_if_due() -> None:
     """Verify the repositories that this host maintains: once a week, and daily after a failure."""
-    for repository in (*read_settings().places, *read_settings().stores):
+    for repository in (*read_settings().file_repositories, *read_settings().database_repositories):
         previous = read_checks().get(repository.name, RestoreTest())
-        period_s = DAY_S if previous.why else WEEK_S
+        period_s = DAY_S if previous.failure_reason else WEEK_S
         # The week of the last success selects the sample of the data that is read. So a failed sample is repeated
         # until it passes; another sample would hide the damage.
-        check = partial(verify, repository, int(previous.proven // WEEK_S))
+        check = partial(verify, repository, int(previous.last_passed_at // WEEK_S))
         try:
-            if repository.kept and is_due(time.time(), previous.at, period_s) and exists(repository):
+            if (
+                repository.is_maintained_here
+                and is_due(time.time(), previous.started_at, period_s)
+                and exists(repository)
+            ):
                 result = record_attempt(check, previous)
                 # Check twice: restic reports a lost connection or a concurrent prune as damage.
-                if result.why and not previous.why and exists(repository):
+                if result.failure_reason and not previous.failure_reason and exists(repository):
                     result = record_attempt(check, previous)
                 records.write(CHECKS, read_checks() | {repository.name: result})
         except HostError as error:
@@ -318,17 +329,21 @@ def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
 def list_backups(folder: str = "") -> list[dict[str, object]]:
     """Return the backups of files in every repository."""
     checks = {} if folder else read_checks()
-    repositories = repositories_in_folder(read_settings().places, folder)
-    damage = {store.place: checks[store.name].why for store in read_settings().stores if store.name in checks}
+    repositories = repositories_in_folder(read_settings().file_repositories, folder)
+    damage = {
+        store.label: checks[store.name].failure_reason
+        for store in read_settings().database_repositories
+        if store.name in checks
+    }
     checked_listings = (
-        (listing, checks.get(listing.repository.place, RestoreTest())) for listing in list_repositories(repositories)
+        (listing, checks.get(listing.repository.label, RestoreTest())) for listing in list_repositories(repositories)
     )
     return [
         {
-            "place": listing.repository.place,
+            "place": listing.repository.label,
             "backups": select_file_backups(listing.snapshots),
-            "error": listing.error or check.why or damage.get(listing.repository.place, ""),
-            "proven": check.proven,
+            "error": listing.error or check.failure_reason or damage.get(listing.repository.label, ""),
+            "proven": check.last_passed_at,
         }
         for listing, check in checked_listings
     ]

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from holdfast.host import records
 from holdfast.host.errors import HostError
+from holdfast.model.stored_keys import stored_keys
 
 from .progress import ROOT, host_lock
 from .repository import QUERY_TIMEOUT_S, NoRepositoryError, exists, prepare, restic
@@ -18,9 +19,10 @@ from .settings import Repository, read_settings
 
 STATE = Path("/var/lib/holdfast/state")
 # An `Upload` for each storage.
-SENT = ROOT / "state.json"
+UPLOADS_FILE = ROOT / "state.json"
 
 
+@stored_keys(location="to", error="why", is_foreign="foreign")
 @dataclass(frozen=True, slots=True)
 class Upload:
     """The last successful upload to a storage.
@@ -32,9 +34,9 @@ class Upload:
     """
 
     version: float = 0
-    to: str = ""
-    why: str = ""
-    foreign: bool = False
+    location: str = ""
+    error: str = ""
+    is_foreign: bool = False
 
 
 def upload_state() -> None:
@@ -42,10 +44,10 @@ def upload_state() -> None:
     if not (STATE / "current").exists():
         return
     # Every change to the folder is a rename or a removal, so its mtime serves as the version.
-    version, uploads = STATE.stat().st_mtime, records.read_or(dict[str, Upload], SENT, {})
-    for storage in read_settings().places:
-        last_upload, new_upload = uploads.get(storage.place, Upload()), Upload(version, storage.state)
-        if not storage.state or last_upload == new_upload:
+    version, uploads = STATE.stat().st_mtime, records.read_or(dict[str, Upload], UPLOADS_FILE, {})
+    for storage in read_settings().file_repositories:
+        last_upload, new_upload = uploads.get(storage.label, Upload()), Upload(version, storage.state_location)
+        if not storage.state_location or last_upload == new_upload:
             continue
         try:
             # `exists` raises if our key does not open the storage's backups. The state there must not be replaced
@@ -53,11 +55,11 @@ def upload_state() -> None:
             if not exists(storage):
                 with host_lock():
                     prepare(storage)
-            upload(replace(storage, repository=storage.state, sealed=True))
-            uploads[storage.place] = new_upload
+            upload(replace(storage, location=storage.state_location, is_sealed=True))
+            uploads[storage.label] = new_upload
         except HostError as error:
-            uploads[storage.place] = replace(last_upload, why=str(error), foreign="wrong password" in str(error))
-        records.write(SENT, uploads)
+            uploads[storage.label] = replace(last_upload, error=str(error), is_foreign="wrong password" in str(error))
+        records.write(UPLOADS_FILE, uploads)
 
 
 def upload(repository: Repository) -> None:

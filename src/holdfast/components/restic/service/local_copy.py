@@ -27,7 +27,7 @@ WITHOUT_TRUSTED_ATTRIBUTES = ("setpriv", "--bounding-set=-sys_admin", "--inh-cap
 
 def is_current(copy: LocalCopy) -> bool:
     """Return whether the copy has every change that was acknowledged so far."""
-    result = commands.run(copy.is_current, CHECK_TIMEOUT_S)
+    result = commands.run(copy.check_command, CHECK_TIMEOUT_S)
     if not result.ok:
         print(f"the shared files are read through their mount: {result.failure}")
     return result.ok
@@ -35,7 +35,7 @@ def is_current(copy: LocalCopy) -> bool:
 
 def bind_mount_wrapper(copy: LocalCopy, wrapper: tuple[str, ...]) -> tuple[str, ...]:
     """Extend the command prefix ``wrapper`` so that the command sees the copy at the path of the mount."""
-    bind_mount = ("unshare", "--mount", "sh", "-ec", BIND_MOUNT_SCRIPT, "-", copy.path, copy.mounted)
+    bind_mount = ("unshare", "--mount", "sh", "-ec", BIND_MOUNT_SCRIPT, "-", copy.path, copy.mount_point)
     return (*bind_mount, *wrapper, *WITHOUT_TRUSTED_ATTRIBUTES)
 
 
@@ -57,7 +57,7 @@ def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, start
     """
     read_fd, write_fd = os.pipe()
     with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, "rb") as listing:
-        is_reused = pool.submit(has_reused_inode, listing, copy.mounted, started_at - CLOCK_TOLERANCE_S)
+        is_reused = pool.submit(has_reused_inode, listing, copy.mount_point, started_at - CLOCK_TOLERANCE_S)
         # Close the pipe when the reader ends. If the reader fails, restic would otherwise block on the full pipe.
         is_reused.add_done_callback(lambda _: listing.close())
         with os.fdopen(write_fd, "wb") as pipe:

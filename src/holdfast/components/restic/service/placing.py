@@ -123,7 +123,7 @@ def is_empty(folder: Path) -> bool:
 
 def space_shortage(size_bytes: int, *folders: Path) -> str:
     """Return why files of this size do not fit on each folder's disk, with a reserve for databases; else ""."""
-    needed_mib = size_bytes // disks.MIB + disks.ROOM_MIB
+    needed_mib = size_bytes // disks.MIB + disks.START_FREE_MIB
     for folder in folders:
         if size_bytes and (reason := disks.describe_full_disk(folder, needed_mib)):
             return f"the restore needs {needed_mib} MB in {folder}, but {reason}; free disk space, and run it again"
@@ -142,7 +142,7 @@ def list_differences(repository: Repository, *arguments: str) -> list[Difference
         entries = parser.result()
     errors = parse_differences(result.stderr.splitlines())
     if not result.ok and not errors:
-        raise HostError(f"{repository.place}: {(result.stderr.strip() or 'no answer').splitlines()[-1]}")
+        raise HostError(f"{repository.label}: {(result.stderr.strip() or 'no answer').splitlines()[-1]}")
     entries += errors
     return entries
 

@@ -7,16 +7,29 @@ from typing import Any
 
 from holdfast.host import files, locks, records
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.stored_keys import stored_keys
 
 from .settings import read_settings
 
 ROOT = Path("/var/lib/restic")
 PROGRESS, LOCK = ROOT / "note.json", ROOT / "lock"
 # Holds one file per application, which records whether its files are known to be on this host.
-KNOWN = ROOT / "known"
+RESTORE_STATUS_FOLDER = ROOT / "known"
 BEGUN = "begun"
 
 
+@stored_keys(
+    round_started_at="at",
+    newest_backup_at="newest",
+    errors="wrong",
+    pruned_at="thinned",
+    undo_saved_at="undo",
+    restored_at="restored",
+    interrupted_restore="unfinished",
+    file_counts="counts",
+    running_since="slow",
+    excluded_files="left_out",
+)
 @dataclass(frozen=True, slots=True)
 class BackupProgress:
     """The state of this host's backups and restores. Times are Unix times.
@@ -40,16 +53,16 @@ class BackupProgress:
     - ``excluded_files``: one oversized file that its last backup left out.
     """
 
-    at: float = 0
-    newest: dict[str, float] = field(default_factory=dict)
-    wrong: dict[str, str] = field(default_factory=dict)
-    thinned: dict[str, float] = field(default_factory=dict)
-    undo: dict[str, float] = field(default_factory=dict)
-    restored: dict[str, float] = field(default_factory=dict)
-    unfinished: str = ""
-    counts: dict[str, tuple[int, int]] = field(default_factory=dict)
-    slow: dict[str, float] = field(default_factory=dict)
-    left_out: dict[str, str] = field(default_factory=dict)
+    round_started_at: float = 0
+    newest_backup_at: dict[str, float] = field(default_factory=dict)
+    errors: dict[str, str] = field(default_factory=dict)
+    pruned_at: dict[str, float] = field(default_factory=dict)
+    undo_saved_at: dict[str, float] = field(default_factory=dict)
+    restored_at: dict[str, float] = field(default_factory=dict)
+    interrupted_restore: str = ""
+    file_counts: dict[str, tuple[int, int]] = field(default_factory=dict)
+    running_since: dict[str, float] = field(default_factory=dict)
+    excluded_files: dict[str, str] = field(default_factory=dict)
     folders: frozenset[str] = frozenset()
 
 
@@ -65,12 +78,16 @@ def update_progress(**changes: Any) -> None:
 
 def set_restore_status(name: str, *restoring_folders: str) -> None:
     """Record that an application's files are complete, or that ``restoring_folders`` are being restored."""
-    files.replace(KNOWN / name, "\n".join((BEGUN, *restoring_folders)) if restoring_folders else "here")
+    files.replace(
+        RESTORE_STATUS_FOLDER / name, "\n".join((BEGUN, *restoring_folders)) if restoring_folders else "here"
+    )
 
 
 def interrupted_folders(name: str) -> list[str]:
     """Return the folders whose first restore was interrupted."""
-    status, *folders = (KNOWN / name).read_text().split("\n") if (KNOWN / name).exists() else [""]
+    status, *folders = (
+        (RESTORE_STATUS_FOLDER / name).read_text().split("\n") if (RESTORE_STATUS_FOLDER / name).exists() else [""]
+    )
     # Older versions listed no folders, which meant all of them.
     return (folders or list(read_settings().applications[name].folders)) if status == BEGUN else []
 
@@ -80,7 +97,7 @@ def has_complete_files(name: str) -> bool:
 
     Until they are, no backup may be made: an empty folder would become the newest backup.
     """
-    return (KNOWN / name).exists() and not interrupted_folders(name)
+    return (RESTORE_STATUS_FOLDER / name).exists() and not interrupted_folders(name)
 
 
 def application_lock(name: str) -> Path:

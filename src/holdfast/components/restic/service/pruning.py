@@ -23,10 +23,10 @@ def prune(repository: Repository, *options: str) -> None:
     Raises HostError. If the prune has damaged the repository, the deleted packs are put back first.
     """
     arguments = (RETENTION_LOCK_WAIT, "prune", "--verbose", *options)
-    if not repository.here:
+    if not repository.is_local:
         restic(repository, *arguments)
         return
-    packs, held_packs = Path(repository.repository, "data"), Path(f"{repository.repository}.pruned")
+    packs, held_packs = Path(repository.location, "data"), Path(f"{repository.location}.pruned")
     was_interrupted = held_packs.exists()
     link_all(packs, held_packs)
     try:
@@ -42,7 +42,7 @@ def prune(repository: Repository, *options: str) -> None:
         except HostError as error:
             link_all(held_packs, packs)
             restic(repository, LONG_LOCK_WAIT, "repair", "index")
-            raise HostError(f"{repository.place} is damaged, and nothing is pruned: {error}") from None
+            raise HostError(f"{repository.label} is damaged, and nothing is pruned: {error}") from None
     shutil.rmtree(held_packs)
 
 

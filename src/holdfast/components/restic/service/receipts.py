@@ -23,13 +23,13 @@ def sign(application: str, snapshot_id: str, *, is_complete: bool) -> dict[str, 
     return tags | {"signature": hmac.new(key, " ".join(tags.values()).encode(), "sha256").hexdigest()}
 
 
-def is_genuine(application: str, tags: Mapping[str, str], *, without_key: bool) -> bool:
+def is_genuine(application: str, tags: Mapping[str, str], *, trust_without_key: bool) -> bool:
     """Return whether a receipt's signature is valid.
 
     If this host lacks the application's signing key, the result is ``trust_without_key``.
     """
     # The name comes from the snapshot, so it must be validated before it is used as a path.
     if application not in (path.name for path in KEYS.glob("*")):
-        return without_key
+        return trust_without_key
     expected = sign(application, tags["receipt"], is_complete=tags.get("complete") == "yes")
     return hmac.compare_digest(expected["signature"].encode(), tags.get("signature", "").encode())

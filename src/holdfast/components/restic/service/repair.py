@@ -17,23 +17,23 @@ from .repository import CACHE, SHORT_LOCK_WAIT, remove_stale_locks, restic
 from .settings import Repository, read_settings
 
 # The folder to which damaged files are moved.
-DAMAGED = ROOT / "damaged"
+QUARANTINE = ROOT / "damaged"
 # Exists while the repository's index must be rebuilt.
-OWED = ROOT / "index-owed"
+REINDEX_MARKER = ROOT / "index-owed"
 # A spare copy of the repository's config and keys, without which none of its data can be read.
-SPARE = ROOT / "spare"
+SPARE_KEYS = ROOT / "spare"
 # Every file but the config is named by the SHA-256 of its content. Small files are verified here. Data files are
 # only checked for being empty; the weekly verification finds other damage.
 METADATA_FOLDERS, DATA_FOLDER = ("keys", "locks", "snapshots", "index"), "data"
-INDEXED = ("index", DATA_FOLDER)
+INDEXED_FOLDERS = ("index", DATA_FOLDER)
 SHA256_NAME = re.compile("[0-9a-f]{64}")
 
 
 def repair(folder: str = "") -> None:
     """Quarantine damaged files and remove stale locks in all local repositories, or only the one in ``folder``."""
-    for repository in (*read_settings().places, *read_settings().stores):
-        root = Path(repository.repository)
-        if repository.here and folder in ("", repository.repository) and root.is_dir() and any(root.iterdir()):
+    for repository in (*read_settings().file_repositories, *read_settings().database_repositories):
+        root = Path(repository.location)
+        if repository.is_local and folder in ("", repository.location) and root.is_dir() and any(root.iterdir()):
             try:
                 repair_one(repository, root)
             except HostError as error:
@@ -51,21 +51,22 @@ def remove_unused_caches() -> None:
 def repair_one(repository: Repository, root: Path) -> None:
     """Repair one repository. Raises HostError."""
     rebuild_marker, spare = (
-        path.with_name(f"{path.name}-databases") if repository.is_store else path for path in (OWED, SPARE)
+        path.with_name(f"{path.name}-databases") if repository.is_store else path
+        for path in (REINDEX_MARKER, SPARE_KEYS)
     )
     quarantine_entry = None
     for file in find_damaged_files(root):
         if file.parent.name == "locks":
             file.unlink(missing_ok=True)
             continue
-        print(f"{file} is damaged: moved to {DAMAGED}")
-        if file.relative_to(root).parts[0] in INDEXED:
+        print(f"{file} is damaged: moved to {QUARANTINE}")
+        if file.relative_to(root).parts[0] in INDEXED_FOLDERS:
             files.replace(rebuild_marker, "")
-        quarantine_entry = quarantine_entry or quarantine.add_entry(DAMAGED)
+        quarantine_entry = quarantine_entry or quarantine.add_entry(QUARANTINE)
         with suppress(FileNotFoundError):
             files.move(file.resolve(), quarantine_entry / f"{file.parent.name}-{file.name}")
     if quarantine_entry:
-        quarantine.trim(DAMAGED)
+        quarantine.trim(QUARANTINE)
     if not sync_spare_keys(root, spare):
         return
     if any((root / "locks").glob("*")):

@@ -19,6 +19,7 @@ from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.host.waiting import polls
+from holdfast.model.stored_keys import stored_keys
 
 from . import receipts
 from .room import refusal_reason
@@ -35,10 +36,10 @@ NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
 UNDO = "undo"
 # Appended to the name of a host that backs up shared folders on behalf of their usual host.
 STANDBY_SUFFIX = " (shared)"
-VANISHED = "no such file or directory"
+VANISHED_FILE_ERROR = "no such file or directory"
 # Matches an ESTALE error, and captures its path. Paths with U+FFFD do not match: restic has replaced bytes that are
 # not UTF-8 in them, so the file would wrongly seem to be deleted.
-STALE = re.compile(
+STALE_HANDLE_ERROR = re.compile(
     r"error: (?:(?:incomplete metadata for|failed to save|readdirnames) /.+: |openfile for readdirnames failed: )?"
     r"(?:lstat|stat|open|read|readdirent|xattr\.list) (/[^\ufffd]+): stale NFS file handle"
 )
@@ -60,6 +61,16 @@ class LockedError(HostError):
     """Another process has locked the repository."""
 
 
+@stored_keys(
+    started_at="begun",
+    ended_at="ended",
+    is_undo="undo",
+    database="of",
+    kind="what",
+    tags="words",
+    file_count="files",
+    tested_at="tested",
+)
 @dataclass(frozen=True, slots=True)
 class Snapshot:
     """A snapshot: either the files of an ``application``, or a stream of a ``database`` (see `streams.py`).
@@ -74,20 +85,20 @@ class Snapshot:
 
     id: str
     host: str
-    begun: float
-    ended: float
+    started_at: float
+    ended_at: float
     paths: tuple[str, ...] = ()
     data_bytes: int = 0
     stored_bytes: int = 0
     application: str = ""
-    undo: bool = False
-    of: str = ""
-    what: str = ""
+    is_undo: bool = False
+    database: str = ""
+    kind: str = ""
     name: str = ""
-    words: dict[str, str] = field(default_factory=dict)
-    files: int = 0
+    tags: dict[str, str] = field(default_factory=dict)
+    file_count: int = 0
     fault: str = ""
-    tested: float = 0
+    tested_at: float = 0
     attachments: tuple[str, ...] = ()
 
     @property
@@ -109,7 +120,7 @@ def run(
     repository: Repository,
     *arguments: str,
     timeout_s: commands.Limit = DATA_STALL,
-    by: tuple[str, ...] = (),
+    wrapper: tuple[str, ...] = (),
     stdout: commands.Stream = commands.PIPE,
 ) -> commands.Result:
     """Run restic, with the command prefix ``wrapper``.
@@ -118,12 +129,12 @@ def run(
     """
     check_reachable(repository)
     key = f"--password-file={STORE_KEY if repository.is_store else KEY}"
-    key = "--insecure-no-password" if repository.sealed else key
+    key = "--insecure-no-password" if repository.is_sealed else key
     tls = map("{}={}".format, ("--cacert", "--tls-client-cert"), repository.certificates or ())
     # Each repository has its own cache. A copied repository has the same id as its original, so in a common cache
     # each would evict the files of the other.
-    flags = (key, f"--cache-dir={CACHE}/{repository.place}", *tls, *repository.options)
-    argv = (*by, ENGINE, "--repo", repository.repository, *flags, *arguments)
+    flags = (key, f"--cache-dir={CACHE}/{repository.label}", *tls, *repository.options)
+    argv = (*wrapper, ENGINE, "--repo", repository.location, *flags, *arguments)
     secrets = {name: Path(path).read_text().strip() for name, path in repository.secrets.items()}
     options = commands.Options(env=os.environ | repository.environment | secrets, stdout=stdout)
     try:
@@ -133,27 +144,27 @@ def run(
             else commands.run(argv, timeout_s, **options)
         )
     except disks.BackupSpaceError as error:
-        raise disks.BackupSpaceError(f"{repository.place}: {error}") from None
+        raise disks.BackupSpaceError(f"{repository.label}: {error}") from None
     if result.timed_out:
-        raise TimedOutError(f"{repository.place} does not answer")
+        raise TimedOutError(f"{repository.label} does not answer")
     if result.exit_code == NO_REPOSITORY:
-        raise NoRepositoryError(f"{repository.place} has no repository yet")
+        raise NoRepositoryError(f"{repository.label} has no repository yet")
     if result.exit_code == LOCKED:
         lines = extract_error_lines(result.stderr)
         lock_description = next(
             (line.partition("repository is ")[2] for line in lines if "already locked" in line), "locked"
         )
         raise LockedError(
-            f"{repository.place} is {lock_description}; the lock of a dead process expires within half an hour"
+            f"{repository.label} is {lock_description}; the lock of a dead process expires within half an hour"
         )
     return result
 
 
 def restic(
-    repository: Repository, *arguments: str, timeout_s: commands.Limit = DATA_STALL, by: tuple[str, ...] = ()
+    repository: Repository, *arguments: str, timeout_s: commands.Limit = DATA_STALL, wrapper: tuple[str, ...] = ()
 ) -> str:
     """Run restic and return its stdout. Raises HostError, NoRepositoryError, LockedError."""
-    return check_result(repository, run(repository, *arguments, timeout_s=timeout_s, by=by))
+    return check_result(repository, run(repository, *arguments, timeout_s=timeout_s, wrapper=wrapper))
 
 
 def check_result(repository: Repository, result: commands.Result) -> str:
@@ -165,7 +176,7 @@ def check_result(repository: Repository, result: commands.Result) -> str:
         subprocess_errors = (
             [line for line in lines if line.startswith("subprocess ")] if "command failed" in result.stderr else []
         )
-        raise HostError(f"{repository.place}: {(subprocess_errors or errors or lines or [result.failure])[-1]}")
+        raise HostError(f"{repository.label}: {(subprocess_errors or errors or lines or [result.failure])[-1]}")
     return result.stdout
 
 
@@ -188,8 +199,8 @@ def is_harmless(error: str) -> bool:
     A shared folder returns ESTALE for a file that another host has deleted. It also does so for an empty file whose
     creation has failed.
     """
-    if not (stale := STALE.fullmatch(error)):
-        return VANISHED in error
+    if not (stale := STALE_HANDLE_ERROR.fullmatch(error)):
+        return VANISHED_FILE_ERROR in error
     try:
         file_stat = Path(stale[1]).lstat()
     except OSError as failure:
@@ -199,7 +210,7 @@ def is_harmless(error: str) -> bool:
 
 def parent_file(repository: Repository, application: str, host: str) -> Path:
     """Return the file with the id of the last snapshot that was made here with this application and host name."""
-    return Path(CACHE, repository.place, f"parent {application} {host}")
+    return Path(CACHE, repository.label, f"parent {application} {host}")
 
 
 def check_reachable(repository: Repository) -> None:
@@ -208,7 +219,7 @@ def check_reachable(repository: Repository) -> None:
         try:
             socket.create_connection(repository.address, CONNECT_TIMEOUT_S).close()
         except OSError as error:
-            raise HostError(f"{repository.place} does not answer ({error.strerror or error})") from None
+            raise HostError(f"{repository.label} does not answer ({error.strerror or error})") from None
 
 
 def exists(repository: Repository) -> bool:
@@ -230,7 +241,7 @@ def check_data(repository: Repository, sample: int = 0) -> None:
     """
     subset = f"--read-data-subset={sample % SAMPLES + 1}/{SAMPLES}"
     # Without a lock, so that backups can continue.
-    restic(repository, "check", "--no-lock", "--read-data" if repository.here else subset)
+    restic(repository, "check", "--no-lock", "--read-data" if repository.is_local else subset)
 
 
 def lock_option(repository: Repository) -> str:
@@ -254,7 +265,7 @@ def remove_stale_locks(repository: Repository) -> None:
     wrapper = (
         () if ENGINE in map(read_process_name, Path("/proc").glob("[0-9]*/comm")) else ("unshare", "--pid", "--fork")
     )
-    restic(repository, "unlock", timeout_s=QUERY_TIMEOUT_S, by=wrapper)
+    restic(repository, "unlock", timeout_s=QUERY_TIMEOUT_S, wrapper=wrapper)
 
 
 def read_process_name(comm_file: Path) -> str:
@@ -271,11 +282,11 @@ def prepare(repository: Repository) -> None:
         try:
             remove_stale_locks(repository)
         except NoRepositoryError:
-            if not repository.kept:
+            if not repository.is_maintained_here:
                 continue
             restic(repository, "init")
         return
-    raise NoRepositoryError(f"{repository.place} has no repository yet")
+    raise NoRepositoryError(f"{repository.label} has no repository yet")
 
 
 def list_snapshots(repository: Repository) -> list[Snapshot]:
@@ -288,7 +299,7 @@ def list_snapshots(repository: Repository) -> list[Snapshot]:
     for entry in entries:
         if all(entry.get(key) for key in ("tags", "summary", "paths")):
             snapshot = parse_snapshot(entry)
-            if backup_id := snapshot.words.get("receipt", snapshot.name[:8] if snapshot.what == "test" else ""):
+            if backup_id := snapshot.tags.get("receipt", snapshot.name[:8] if snapshot.kind == "test" else ""):
                 attachments[backup_id].append(snapshot)
             else:
                 backups[entry["id"]] = snapshot
@@ -298,7 +309,7 @@ def list_snapshots(repository: Repository) -> list[Snapshot]:
         else with_tests(backup, attachments[backup.id])
         for full_id, backup in backups.items()
     )
-    return sorted(annotated, key=lambda backup: backup.begun)
+    return sorted(annotated, key=lambda backup: backup.started_at)
 
 
 def with_receipts(backup: Snapshot, attachments: Sequence[Snapshot], repository: Repository) -> Snapshot:
@@ -307,8 +318,8 @@ def with_receipts(backup: Snapshot, attachments: Sequence[Snapshot], repository:
     for receipt in attachments:
         # A host without the signing key trusts the receipts of a remote repository. It only lists those snapshots, or
         # expires them in an off-site storage, where a forger could delete them anyway.
-        if receipts.is_genuine(backup.application, receipt.words, without_key=not repository.here):
-            fault = "" if receipt.words.get("complete") == "yes" else receipts.INCOMPLETE
+        if receipts.is_genuine(backup.application, receipt.tags, trust_without_key=not repository.is_local):
+            fault = "" if receipt.tags.get("complete") == "yes" else receipts.INCOMPLETE
     return replace(backup, fault=fault, attachments=tuple(receipt.id for receipt in attachments))
 
 
@@ -316,9 +327,9 @@ def with_tests(backup: Snapshot, tests: Sequence[Snapshot]) -> Snapshot:
     """Return a database's stream with the result of its last restore test."""
     if not tests:
         return backup
-    last = max(tests, key=lambda test: test.ended)
-    fault = "" if last.words.get("passed") == "yes" else FAILED_TEST
-    return replace(backup, fault=fault, tested=last.ended, attachments=tuple(test.id for test in tests))
+    last = max(tests, key=lambda test: test.ended_at)
+    fault = "" if last.tags.get("passed") == "yes" else FAILED_TEST
+    return replace(backup, fault=fault, tested_at=last.ended_at, attachments=tuple(test.id for test in tests))
 
 
 def fetch_snapshots_json(repository: Repository) -> str:
@@ -355,13 +366,15 @@ def parse_snapshot(entry: dict[str, Any]) -> Snapshot:
     tag_values = dict(tag.partition("=")[::2] for tag in tags if "=" in tag)
     if "=" not in tags[0]:
         file_count = summary.get("total_files_processed", 0)
-        return replace(snapshot, application=tags[0], undo=UNDO in tags[1:], files=file_count, words=tag_values)
+        return replace(
+            snapshot, application=tags[0], is_undo=UNDO in tags[1:], file_count=file_count, tags=tag_values
+        )
     return replace(
         snapshot,
-        of=tag_values.pop("of", ""),
-        what=tag_values.pop("what", ""),
+        database=tag_values.pop("of", ""),
+        kind=tag_values.pop("what", ""),
         name=paths[0].lstrip("/"),
-        words=tag_values,
+        tags=tag_values,
     )
 
 

@@ -57,7 +57,7 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
         notes = [note for source in sources for note in restore_folders(*source, only_missing=False, was_empty=True)]
         notes += add_newer_files(name, sources, math.inf, only_missing=False)
         print(
-            f"the files of {name} are those of {format_utc_second(choice[1].begun)}, from {choice[0].place}",
+            f"the files of {name} are those of {format_utc_second(choice[1].started_at)}, from {choice[0].label}",
             *notes,
             sep="; ",
         )
@@ -71,7 +71,7 @@ def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snaps
     Raises HostError if a repository does not answer, unless ``may_be_empty`` is set.
     """
     for _ in polls(UNREACHABLE_TIMEOUT_S, 1.0):
-        repository_listings = list_repositories(read_settings().places)
+        repository_listings = list_repositories(read_settings().file_repositories)
         errors = [listing.error for listing in repository_listings if listing.error]
         if not errors or may_be_empty:
             # Also consider backups that seem to lie in the future, because the clock of a new server may be behind.
@@ -87,12 +87,18 @@ def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snaps
 
 def backup_rank(backup: Snapshot) -> tuple[bool, bool, float]:
     """Return the sort key for choosing a backup: signed over unsigned, complete over incomplete, then the newest."""
-    return backup.fault not in (UNSIGNED, REPAIRED), backup.undo or backup.fault in ("", UNSIGNED), backup.begun
+    return (
+        backup.fault not in (UNSIGNED, REPAIRED),
+        backup.is_undo or backup.fault in ("", UNSIGNED),
+        backup.started_at,
+    )
 
 
 def is_unverified(backup: Snapshot) -> bool:
     """Return whether a backup may be forged or damaged, and no operator has accepted it."""
-    may_be_forged = backup.fault == UNSIGNED and read_settings().applications[backup.application].has_outsiders
+    may_be_forged = (
+        backup.fault == UNSIGNED and read_settings().applications[backup.application].has_untrusted_writers
+    )
     return (may_be_forged or backup.fault == REPAIRED) and not (ROOT / f"accept-{backup.id}").exists()
 
 
@@ -101,7 +107,7 @@ def refuse_unverified(sources: Iterable[RestoreSource]) -> None:
     for repository, backup, _ in sources:
         if is_unverified(backup):
             raise HostError(
-                f"backup {backup.id} of {format_utc_second(backup.begun)} on {repository.place} {backup.fault}. "
+                f"backup {backup.id} of {format_utc_second(backup.started_at)} on {repository.label} {backup.fault}. "
                 f"If you trust it (version 1.0.0 signed none), run this on {read_settings().host}, and try again: "
                 f"touch {ROOT}/accept-{backup.id}; a new server starts empty after: touch {ROOT}/reject-{backup.id}"
             )
@@ -116,21 +122,27 @@ def add_newer_files(
     """
     for repository, restored_backup, application in sources:
         later_backups = (
-            backup for backup in list_snapshots(repository) if restored_backup.begun < backup.begun <= latest_time
+            backup
+            for backup in list_snapshots(repository)
+            if restored_backup.started_at < backup.started_at <= latest_time
         )
         expected_key = (name, restored_backup.host, False, INCOMPLETE)
         incomplete = [
             backup
             for backup in later_backups
-            if (backup.application, backup.host, backup.undo, backup.fault) == expected_key
+            if (backup.application, backup.host, backup.is_undo, backup.fault) == expected_key
         ]
         if incomplete:
             restore_folders(repository, incomplete[-1], application, only_missing, delete=False)
-            yield f"newer files are from the backup of {format_utc_second(incomplete[-1].begun)}, which {INCOMPLETE}"
+            yield f"newer files are from the backup of {format_utc_second(incomplete[-1].started_at)}, which {INCOMPLETE}"
 
 
 def find_best_backup(
-    name: str, repository_listings: Iterable[Listing], before: float, undo: bool = False, only_this_host: bool = False
+    name: str,
+    repository_listings: Iterable[Listing],
+    latest_time: float,
+    undo: bool = False,
+    only_this_host: bool = False,
 ) -> tuple[Repository, Snapshot] | None:
     """Return the best backup (see `backup_rank`) of an application that began before a time, and its repository.
 
@@ -138,31 +150,33 @@ def find_best_backup(
     backups of the shared folders count too, which another host may have made before the hosts changed.
     """
     host, application = read_settings().host, read_settings().applications.get(name)
-    shared = set(application.shared if application else ())
+    shared = set(application.shared_folders if application else ())
     candidates = (
         (listing.repository, snapshot)
         for listing in repository_listings
         for snapshot in listing.snapshots
-        if (snapshot.application, snapshot.undo) == (name, undo) and snapshot.begun <= before
+        if (snapshot.application, snapshot.is_undo) == (name, undo) and snapshot.started_at <= latest_time
         if snapshot.host == host or (not only_this_host and shared.intersection(snapshot.paths))
     )
     return max(candidates, key=lambda pair: backup_rank(pair[1]), default=None)
 
 
 def split_by_source(
-    name: str, choice: tuple[Repository, Snapshot], application: Application, before: float
+    name: str, choice: tuple[Repository, Snapshot], application: Application, latest_time: float
 ) -> Iterator[RestoreSource]:
     """Yield the backups to restore from, with their folders. Another host's backup supplies only shared folders."""
     if choice[1].host == read_settings().host:
         yield (*choice, application)
         return
-    shared_folders = tuple(folder for folder in application.folders if folder in application.shared)
+    shared_folders = tuple(folder for folder in application.folders if folder in application.shared_folders)
     yield (*choice, replace(application, folders=shared_folders))
-    local_folders = tuple(folder for folder in application.folders if folder not in application.shared)
+    local_folders = tuple(folder for folder in application.folders if folder not in application.shared_folders)
     if not local_folders:
         return
-    repository_listings = list_repositories(read_settings().places)
-    if local_choice := find_best_backup(name, repository_listings, before, choice[1].undo, only_this_host=True):
+    repository_listings = list_repositories(read_settings().file_repositories)
+    if local_choice := find_best_backup(
+        name, repository_listings, latest_time, choice[1].is_undo, only_this_host=True
+    ):
         yield (*local_choice, replace(application, folders=local_folders))
 
 
@@ -171,7 +185,7 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     application = read_settings().applications.get(name)
     if application is None:
         raise HostError(f"no files of {name} on this host")
-    undo_times = read_progress().undo
+    undo_times = read_progress().undo_saved_at
     target, _, folder = target.partition("@")
     if target == UNDO and name not in undo_times:
         raise HostError(f"the files of {name} were never restored here")
@@ -184,11 +198,12 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     undo_backup = save_undo_backup(name, repository, only_missing)
     saved_at = time.time()
     is_recent = saved_at - undo_times.get(name, 0) < REPEATED_WITHIN_S
-    is_resumed = read_progress().unfinished == name
+    is_resumed = read_progress().interrupted_restore == name
     if undo_backup and not folder and not is_resumed and not snapshots_differ(repository, undo_backup, backup):
         update_progress(undo_saved_at=undo_times if is_recent else undo_times | {name: saved_at})
         finish_restore(
-            name, f"nothing was restored: the files of {name} are those of {format_utc_second(backup.begun)} already"
+            name,
+            f"nothing was restored: the files of {name} are those of {format_utc_second(backup.started_at)} already",
         )
         return
     # For another site's backup, a dry run shows whether the files are in place: `restic diff` cannot compare
@@ -209,13 +224,13 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     if target == UNDO:
         update_progress(undo_saved_at=undo_times | {name: saved_at})
     relation = "were compared with" if only_missing else "are"
-    message = f"the files of {name} {relation} those of {format_utc_second(backup.begun)}"
-    finish_restore(name, "; ".join((f"{message}, from {repository.place}", *notes)))
+    message = f"the files of {name} {relation} those of {format_utc_second(backup.started_at)}"
+    finish_restore(name, "; ".join((f"{message}, from {repository.label}", *notes)))
 
 
 def resolve_target(name: str, target: str, latest_time: float, folder: str) -> tuple[Repository, Snapshot]:
     """Return the backup for a target. A time may also select a backup made before a restore. Raises HostError."""
-    repository_listings = list_repositories(repositories_in_folder(read_settings().places, folder))
+    repository_listings = list_repositories(repositories_in_folder(read_settings().file_repositories, folder))
     undo_flags = {"latest": (False,), UNDO: (True,)}.get(target, (False, True))
     if choices := [
         choice for undo in undo_flags if (choice := find_best_backup(name, repository_listings, latest_time, undo))
@@ -231,11 +246,11 @@ def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> S
     Raises HostError if all repositories fail. With ``only_missing`` that is no error, because the restore will
     overwrite nothing.
     """
-    repositories = read_settings().places
+    repositories = read_settings().file_repositories
     failures = back_up(name, repositories, UNDO, lock_wait=SHORT_LOCK_WAIT)
     if len(failures) == len(repositories) and not only_missing:
         raise HostError(f"the current files cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
-    if repository.place in failures:
+    if repository.label in failures:
         return None
     choice = find_best_backup(name, list_repositories([repository]), time.time(), True, only_this_host=True)
     return choice[1] if choice else None
@@ -255,13 +270,13 @@ def is_in_place(repository: Repository, backup: Snapshot, application: Applicati
 
 def finish_restore(name: str, message: str) -> None:
     """Record that a restore has ended, and print ``message``."""
-    update_progress(interrupted_restore="", restored_at=read_progress().restored | {name: time.time()})
+    update_progress(interrupted_restore="", restored_at=read_progress().restored_at | {name: time.time()})
     print(message)
 
 
 def path_before_sharing(folder: str, application: Application, paths: Iterable[str]) -> str:
     """Return the local path that a shared folder had before it was shared, or "". See `model/folders.py`."""
-    if folder not in application.shared:
+    if folder not in application.shared_folders:
         return ""
     state_dir = f"/var/lib/{application.user}/"
     name = PurePath(folder).name.partition("+")[2].replace("+", "/")
@@ -305,7 +320,7 @@ def restore_folders(
             changes = list_differences(repository, *restore_args, "--target", folder, *options)
             count = sum(not os.path.lexists(folder + item) for item in {change.item for change in changes})
             notes.append(f"restored in {folder}: {count}" if count else f"nothing was restored in {folder}")
-        bulk_load = application.bulk_load if folder in application.shared else ()
+        bulk_load = application.bulk_load_command if folder in application.shared_folders else ()
         if state_dir.exists() and (owner := state_dir.lstat()).st_uid:
             restore_via_staging(repository, restore_args, Path(folder), options, owner, bulk_load, backup.data_bytes)
             continue
@@ -319,7 +334,13 @@ def restore_folders(
         # Restore in place: a new server may lack the space for a staged copy of the whole folder.
         Path(folder).mkdir(parents=True, exist_ok=True)
         restic(
-            repository, *restore_args, "--quiet", "--target", folder, *options, by=no_symlinks_wrapper(application)
+            repository,
+            *restore_args,
+            "--quiet",
+            "--target",
+            folder,
+            *options,
+            wrapper=no_symlinks_wrapper(application),
         )
         # The user may have another UID on a new server. Before the application's first start the user does not
         # exist, and systemd changes the folder's owner at that start.

@@ -26,19 +26,19 @@ KEEP_ALL_S = 2 * DAY_S
 
 def expire(repository: Repository) -> None:
     """Forget expired snapshots; prune once a day, and whenever disk space is short. Raises HostError."""
-    now, all_snapshots, prune_times = time.time(), list_snapshots(repository), read_progress().thinned
+    now, all_snapshots, prune_times = time.time(), list_snapshots(repository), read_progress().pruned_at
     # Periods without backups usually do not count towards the retention. On a full disk they must count, because
     # backups can resume only after old ones have expired.
     clean_times = (
-        [] if refusal_reason(repository) else [snapshot.ended for snapshot in all_snapshots if not snapshot.fault]
+        [] if refusal_reason(repository) else [snapshot.ended_at for snapshot in all_snapshots if not snapshot.fault]
     )
-    keep_s = now - retention_start(clean_times, now, read_settings().days * DAY_S)
+    keep_s = now - retention_start(clean_times, now, read_settings().retention_days * DAY_S)
     expired_ids = find_expired(all_snapshots, arrival_times(repository), now, keep_s, is_store=repository.is_store)
     expired_ids += [
         attachment for snapshot in all_snapshots for attachment in snapshot.attachments if snapshot.id in expired_ids
     ]
     # In a damaged repository an old backup may be the only intact one.
-    if expired_ids and not read_checks().get(repository.name, RestoreTest()).why:
+    if expired_ids and not read_checks().get(repository.name, RestoreTest()).failure_reason:
         restic(repository, RETENTION_LOCK_WAIT, "forget", "--quiet", *expired_ids)
     if refusal_reason(repository):
         # Repacking would need free space first.
@@ -50,7 +50,7 @@ def expire(repository: Repository) -> None:
 
 def arrival_times(repository: Repository) -> dict[str, float]:
     """Return the arrival time of every snapshot by its short id; empty unless the repository is on this host."""
-    paths = Path(repository.repository, "snapshots").glob("*") if repository.here else ()
+    paths = Path(repository.location, "snapshots").glob("*") if repository.is_local else ()
     return {path.name[:8]: path.stat().st_mtime for path in paths}
 
 
@@ -62,41 +62,41 @@ def find_expired(
     plausible_snapshots = [
         snapshot
         for snapshot in all_snapshots
-        if has_plausible_times(snapshot, min(arrived_at.get(snapshot.id, snapshot.ended), now))
+        if has_plausible_times(snapshot, min(arrived_at.get(snapshot.id, snapshot.ended_at), now))
     ]
     # A snapshot with implausible times expires only once a plausible one is newer than its arrival. That protects a
     # repository that was copied to a new host, where all arrival times are wrong.
     if is_store:
-        base_times = stream_bases(plausible_snapshots, cutoff)
+        base_times = find_base_backup_times(plausible_snapshots, cutoff)
         implausible_streams = (stream for stream in all_snapshots if stream not in plausible_snapshots)
         suspect_ids = [
             stream.id
             for stream in implausible_streams
-            if arrived_at.get(stream.id, now) < base_times.get(stream.of, 0)
+            if arrived_at.get(stream.id, now) < base_times.get(stream.database, 0)
         ]
         return [*expired_streams(plausible_snapshots, cutoff), *suspect_ids]
     clean_snapshots = [snapshot for snapshot in plausible_snapshots if not snapshot.fault]
     newest_by_series = {
-        series_key(snapshot): snapshot.ended
-        for snapshot in sorted(clean_snapshots, key=lambda snapshot: snapshot.ended)
+        series_key(snapshot): snapshot.ended_at
+        for snapshot in sorted(clean_snapshots, key=lambda snapshot: snapshot.ended_at)
     }
     suspect_ids = [
         snapshot.id
         for snapshot in all_snapshots
         if snapshot.application and snapshot not in clean_snapshots
-        if arrived_at.get(snapshot.id, snapshot.ended) < min(cutoff, newest_by_series.get(series_key(snapshot), 0))
+        if arrived_at.get(snapshot.id, snapshot.ended_at) < min(cutoff, newest_by_series.get(series_key(snapshot), 0))
     ]
     return [*expired_files(clean_snapshots, keep_s), *suspect_ids]
 
 
 def has_plausible_times(snapshot: Snapshot, arrived_at: float) -> bool:
     """Return whether the times of a snapshot match the time of its arrival."""
-    return snapshot.begun <= snapshot.ended + SKEW_S and abs(snapshot.ended - arrived_at) <= SKEW_S
+    return snapshot.started_at <= snapshot.ended_at + SKEW_S and abs(snapshot.ended_at - arrived_at) <= SKEW_S
 
 
 def series_key(snapshot: Snapshot) -> tuple[str, ...]:
     """Return the key of a snapshot's series. Within a series, newer snapshots supersede older ones."""
-    return (snapshot.of,) if snapshot.of else (snapshot.application, snapshot.host, str(snapshot.undo))
+    return (snapshot.database,) if snapshot.database else (snapshot.application, snapshot.host, str(snapshot.is_undo))
 
 
 def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]:
@@ -105,55 +105,57 @@ def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]
     A backup's age is measured from the newest backup of its series, which therefore never expires. For the backups of
     a standby host, it is measured from the newest backup of the same folders, whichever host made it.
     """
-    backups = sorted((backup for backup in all_snapshots if backup.application), key=lambda backup: backup.ended)
-    newest_by_series = {series_key(backup): backup.ended for backup in backups}
-    newest_by_folder = {path: backup.ended for backup in backups if not backup.undo for path in backup.paths}
+    backups = sorted((backup for backup in all_snapshots if backup.application), key=lambda backup: backup.ended_at)
+    newest_by_series = {series_key(backup): backup.ended_at for backup in backups}
+    newest_by_folder = {path: backup.ended_at for backup in backups if not backup.is_undo for path in backup.paths}
     newest_by_series |= {
         series_key(backup): min(newest_by_folder.get(path, 0) for path in backup.paths)
         for backup in backups
         if backup.is_standby_backup
     }
-    last_of_day = {(series_key(backup), backup.ended // DAY_S): backup.id for backup in backups}
+    last_of_day = {(series_key(backup), backup.ended_at // DAY_S): backup.id for backup in backups}
     return [
         backup.id
         for backup in backups
-        if (age_s := newest_by_series[series_key(backup)] - backup.ended) > KEEP_ALL_S
-        and (age_s > keep_s or last_of_day[series_key(backup), backup.ended // DAY_S] != backup.id)
+        if (age_s := newest_by_series[series_key(backup)] - backup.ended_at) > KEEP_ALL_S
+        and (age_s > keep_s or last_of_day[series_key(backup), backup.ended_at // DAY_S] != backup.id)
     ]
 
 
-def stream_bases(streams: Iterable[Snapshot], cutoff: float) -> dict[str, float]:
+def find_base_backup_times(streams: Iterable[Snapshot], cutoff: float) -> dict[str, float]:
     """Return, by database, the start of the newest clean full backup that ended by ``cutoff``.
 
     A database whose last restore test failed is left out: it is unknown which of its untested backups are clean.
     """
-    full_backups = sorted((stream for stream in streams if stream.what == FULL), key=lambda backup: backup.begun)
+    full_backups = sorted((stream for stream in streams if stream.kind == FULL), key=lambda backup: backup.started_at)
     last_fault = {
-        backup.of: backup.fault for backup in sorted(full_backups, key=lambda backup: backup.tested) if backup.tested
+        backup.database: backup.fault
+        for backup in sorted(full_backups, key=lambda backup: backup.tested_at)
+        if backup.tested_at
     }
     return {
-        backup.of: backup.begun
+        backup.database: backup.started_at
         for backup in full_backups
-        if backup.ended <= cutoff and not (backup.fault or last_fault.get(backup.of))
+        if backup.ended_at <= cutoff and not (backup.fault or last_fault.get(backup.database))
     }
 
 
 def expired_streams(all_snapshots: Iterable[Snapshot], cutoff: float) -> list[str]:
     """Return the ids of the streams that are not needed to recover to any time after ``cutoff``.
 
-    Recovery needs the full backup that `stream_bases` names, and all binlog from its start on. A binlog file is
+    Recovery needs the full backup that `find_base_backup_times` names, and all binlog from its start on. A binlog file is
     uploaded again as it grows, and only its last upload counts.
     """
-    streams = sorted((stream for stream in all_snapshots if stream.of), key=lambda stream: stream.begun)
-    base_times = stream_bases(streams, cutoff)
+    streams = sorted((stream for stream in all_snapshots if stream.database), key=lambda stream: stream.started_at)
+    base_times = find_base_backup_times(streams, cutoff)
     last_uploads = {
-        (stream.of, stream.host, stream.name): stream.id
+        (stream.database, stream.host, stream.name): stream.id
         for stream in streams
-        if stream.what != FULL and not stream.fault
+        if stream.kind != FULL and not stream.fault
     }
     return [
         stream.id
         for stream in streams
-        if stream.begun < base_times.get(stream.of, 0)
-        or last_uploads.get((stream.of, stream.host, stream.name), stream.id) != stream.id
+        if stream.started_at < base_times.get(stream.database, 0)
+        or last_uploads.get((stream.database, stream.host, stream.name), stream.id) != stream.id
     ]

@@ -23,8 +23,8 @@ REQUEST_TIMEOUT_S = 2.0
 
 def refusal_reason(repository: Repository) -> str:
     """Return why a repository refuses backups now; "" if it accepts them or cannot be asked."""
-    if repository.here:
-        return disks.find_backup_obstacle(Path(repository.repository))
+    if repository.is_local:
+        return disks.find_backup_obstacle(Path(repository.location))
     if not (repository.certificates and repository.address):
         return ""
     ca_file, client_pem = repository.certificates

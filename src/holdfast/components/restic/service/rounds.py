@@ -26,7 +26,7 @@ from .room import refusal_reason
 from .settings import Repository, read_settings
 
 # After this long without a backup of a shared folder, the second host makes one.
-LATE_S = 1.5 * HOUR_S
+OVERDUE_AFTER_S = 1.5 * HOUR_S
 # The length of a turn. It exceeds `LONG_LOCK_WAIT`, so that a backup reports a locked repository within its turn, and
 # the remaining applications can skip that repository.
 TURN_S = 20 * 60.0
@@ -62,7 +62,7 @@ def start_backup(name: str, repositories: Sequence[Repository], overdue_after_s:
             backup.outcome.set_result(BackupOutcome(failures, excluded_file))
         except Exception as error:
             backup.outcome.set_result(
-                BackupOutcome({repository.place: HostError(f"{name}: {error}") for repository in repositories}, "")
+                BackupOutcome({repository.label: HostError(f"{name}: {error}") for repository in repositories}, "")
             )
 
     run_in_background(work)
@@ -70,7 +70,9 @@ def start_backup(name: str, repositories: Sequence[Repository], overdue_after_s:
 
 
 def run_round(
-    running_backups: dict[str, RunningBackup], repositories: Sequence[Repository], overdue_after_s: float = LATE_S
+    running_backups: dict[str, RunningBackup],
+    repositories: Sequence[Repository],
+    overdue_after_s: float = OVERDUE_AFTER_S,
 ) -> dict[str, str]:
     """Give each application its turn, and record the finished backups. Returns the failures, by repository.
 
@@ -78,7 +80,7 @@ def run_round(
     `host_lock`.
     """
     started_at, folders, failures = time.time(), folders_to_back_up(), prepare_all(repositories)
-    ready_repositories = [repository for repository in repositories if repository.place not in failures]
+    ready_repositories = [repository for repository in repositories if repository.label not in failures]
     for name in filter(has_complete_files, read_settings().applications):
         if ready_repositories and name not in running_backups:
             running_backups[name] = backup = start_backup(name, ready_repositories, overdue_after_s)
@@ -87,7 +89,7 @@ def run_round(
                 ready_repositories = [
                     repository
                     for repository in ready_repositories
-                    if not isinstance(errors.get(repository.place), LockedError)
+                    if not isinstance(errors.get(repository.label), LockedError)
                 ]
     outcomes = {
         name: running_backups.pop(name).outcome.result()
@@ -96,27 +98,29 @@ def run_round(
     }
     for outcome in outcomes.values():
         failures = {label: str(error) for label, error in outcome.failures.items()} | failures
-    succeeded = {repository.place: started_at for repository in repositories if repository.place not in failures}
+    succeeded = {repository.label: started_at for repository in repositories if repository.label not in failures}
     previous, names = read_progress(), read_settings().applications.keys()
-    not_succeeded = {repository.place for repository in read_settings().places} - succeeded.keys()
-    earlier_starts = {name: begun_at for name, begun_at in previous.slow.items() if name in names - outcomes.keys()}
-    excluded_files = previous.left_out | {name: result.excluded_file for name, result in outcomes.items()}
+    not_succeeded = {repository.label for repository in read_settings().file_repositories} - succeeded.keys()
+    earlier_starts = {
+        name: begun_at for name, begun_at in previous.running_since.items() if name in names - outcomes.keys()
+    }
+    excluded_files = previous.excluded_files | {name: result.excluded_file for name, result in outcomes.items()}
     update_progress(
         round_started_at=started_at,
-        newest_backup_at=previous.newest | succeeded,
-        errors={label: reason for label, reason in previous.wrong.items() if label in not_succeeded} | failures,
+        newest_backup_at=previous.newest_backup_at | succeeded,
+        errors={label: reason for label, reason in previous.errors.items() if label in not_succeeded} | failures,
         running_since={name: slow_backup.started_at for name, slow_backup in running_backups.items()}
         | earlier_starts,
         excluded_files={name: path for name, path in excluded_files.items() if path and name in names},
-        folders=folders if len(repositories) == len(read_settings().places) else previous.folders,
+        folders=folders if len(repositories) == len(read_settings().file_repositories) else previous.folders,
     )
-    updated_repositories = [repository for repository in repositories if repository.place in succeeded and names]
+    updated_repositories = [repository for repository in repositories if repository.label in succeeded and names]
     for listing in list_repositories(updated_repositories[:1]):
         update_progress(file_counts=count_backed_up_files(listing.snapshots, read_settings().host, time.time()))
     return failures
 
 
-def back_up_all(repositories: Sequence[Repository], overdue_after_s: float = LATE_S) -> dict[str, str]:
+def back_up_all(repositories: Sequence[Repository], overdue_after_s: float = OVERDUE_AFTER_S) -> dict[str, str]:
     """Back up all applications of this host, however long that takes. Returns the failures, by repository."""
     running_backups = dict[str, RunningBackup]()
     with host_lock():
@@ -151,15 +155,17 @@ def folders_to_back_up() -> frozenset[str]:
 
 def due_repositories() -> list[Repository]:
     """Return the repositories whose hourly backup is due; all of them if a folder is new."""
-    state, repositories = read_progress(), read_settings().places
+    state, repositories = read_progress(), read_settings().file_repositories
     if folders_to_back_up() - state.folders:
         return list(repositories)
     # A repository whose last backup failed is due at once; otherwise that failure would be forgotten.
-    backup_times = {label: begun_at for label, begun_at in state.newest.items() if label not in state.wrong}
+    backup_times = {
+        label: begun_at for label, begun_at in state.newest_backup_at.items() if label not in state.errors
+    }
     return [
         repository
         for repository in repositories
-        if is_due(time.time(), backup_times.get(repository.place, 0), HOUR_S)
+        if is_due(time.time(), backup_times.get(repository.label, 0), HOUR_S)
     ]
 
 
@@ -171,20 +177,20 @@ def run_due_work(running_backups: dict[str, RunningBackup]) -> bool:
     if not running_backups:
         repair()
         remove_unused_caches()
-    for store in read_settings().stores:
+    for store in read_settings().database_repositories:
         # Initialise the repositories of databases first, because database backups wait for them. Errors are ignored
         # here: the database hosts report a repository that they cannot reach.
         with suppress(HostError):
-            if store.kept:
+            if store.is_maintained_here:
                 prepare(store)
     failures = run_round(running_backups, due_repositories())
     is_ok = not failures
     # Expire the backups of databases first, because a long backup on any host keeps a repository of files locked.
-    for repository in (*read_settings().stores, *read_settings().places):
-        is_unlocked = repository.is_store or not (running_backups or repository.place in failures)
+    for repository in (*read_settings().database_repositories, *read_settings().file_repositories):
+        is_unlocked = repository.is_store or not (running_backups or repository.label in failures)
         try:
             # Retention always runs on a full repository, to free space.
-            if repository.kept and (is_unlocked or refusal_reason(repository)):
+            if repository.is_maintained_here and (is_unlocked or refusal_reason(repository)):
                 expire(repository)
         except HostError as error:
             print(error)

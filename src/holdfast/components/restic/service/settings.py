@@ -4,10 +4,19 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from holdfast.host import records
+from holdfast.model.stored_keys import stored_keys
 
 SETTINGS = Path("/etc/restic/files.json")
 
 
+@stored_keys(
+    label="place",
+    location="repository",
+    is_maintained_here="kept",
+    is_local="here",
+    state_location="state",
+    is_sealed="sealed",
+)
 @dataclass(frozen=True, slots=True)
 class Repository:
     """A restic repository, and how this host reaches it.
@@ -23,25 +32,31 @@ class Repository:
     - ``is_store``: it holds the backups of databases instead of files, and has its own key.
     """
 
-    place: str
-    repository: str
-    kept: bool = False
-    here: bool = False
+    label: str
+    location: str
+    is_maintained_here: bool = False
+    is_local: bool = False
     address: tuple[str, int] | None = None
     certificates: tuple[str, str] | None = None
     options: tuple[str, ...] = ()
     environment: dict[str, str] = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
-    state: str = ""
-    sealed: bool = False
+    state_location: str = ""
+    is_sealed: bool = False
     is_store: bool = False
 
     @property
     def name(self) -> str:
         """The unique name of the repository."""
-        return f"{self.place} (databases)" if self.is_store else self.place
+        return f"{self.label} (databases)" if self.is_store else self.label
 
 
+@stored_keys(
+    shared_folders="shared",
+    standby_folders="standby",
+    has_untrusted_writers="has_outsiders",
+    bulk_load_command="bulk_load",
+)
 @dataclass(frozen=True, slots=True)
 class Application:
     """An application whose ``folders`` are backed up. They belong to the system user ``user``.
@@ -54,12 +69,13 @@ class Application:
 
     folders: tuple[str, ...]
     user: str
-    shared: tuple[str, ...] = ()
-    standby: tuple[str, ...] = ()
-    has_outsiders: bool = False
-    bulk_load: tuple[str, ...] = ()
+    shared_folders: tuple[str, ...] = ()
+    standby_folders: tuple[str, ...] = ()
+    has_untrusted_writers: bool = False
+    bulk_load_command: tuple[str, ...] = ()
 
 
+@stored_keys(mount_point="mounted", check_command="is_current")
 @dataclass(frozen=True, slots=True)
 class LocalCopy:
     """A directory on this host's disk that has the same files as the shared folder at ``mount_point``.
@@ -68,19 +84,20 @@ class LocalCopy:
     """
 
     path: str
-    mounted: str
-    is_current: tuple[str, ...]
+    mount_point: str
+    check_command: tuple[str, ...]
 
 
+@stored_keys(retention_days="days", file_repositories="places", database_repositories="stores")
 @dataclass(frozen=True, slots=True)
 class ResticSettings:
     """This host's settings. ``database_repositories`` is empty on a host without access to database backups."""
 
     host: str
-    days: int
-    places: tuple[Repository, ...]
+    retention_days: int
+    file_repositories: tuple[Repository, ...]
     applications: dict[str, Application]
-    stores: tuple[Repository, ...] = ()
+    database_repositories: tuple[Repository, ...] = ()
     local_copy: LocalCopy | None = None
 
 
@@ -88,12 +105,12 @@ def repositories_in_folder(repositories: tuple[Repository, ...], folder: str) ->
     """Return the off-site repositories of the site that uses ``folder``; without a folder, ``repositories``."""
 
     def relocate(repository: Repository) -> Repository:
-        storage, _, name = repository.repository.rsplit("/", 2)
-        return replace(repository, repository=f"{storage}/{folder}/{name}", kept=False, state="")
+        storage, _, name = repository.location.rsplit("/", 2)
+        return replace(repository, location=f"{storage}/{folder}/{name}", is_maintained_here=False, state_location="")
 
     if not folder:
         return repositories
-    off_site = (repository for repository in repositories if not repository.here and not repository.certificates)
+    off_site = (repository for repository in repositories if not repository.is_local and not repository.certificates)
     return tuple(map(relocate, off_site))
 
 

@@ -49,17 +49,17 @@ def download(label: str, snapshot_id: str, name: str, folder: str = "") -> None:
 def list_streams(owner: str, folder: str = "") -> list[dict[str, object]]:
     """Return the streams of the database ``owner`` in every repository."""
     listings = list[dict[str, object]]()
-    for listing in list_repositories(repositories_in_folder(read_settings().stores, folder)):
-        streams = [snapshot for snapshot in listing.snapshots if snapshot.of == owner]
+    for listing in list_repositories(repositories_in_folder(read_settings().database_repositories, folder)):
+        streams = [snapshot for snapshot in listing.snapshots if snapshot.database == owner]
         # A binlog that a repair has shortened counts as missing, and is archived again.
-        streams = [stream for stream in streams if stream.what == FULL or not stream.fault]
-        listings.append({"place": listing.repository.place, "kept": streams, "error": listing.error})
+        streams = [stream for stream in streams if stream.kind == FULL or not stream.fault]
+        listings.append({"place": listing.repository.label, "kept": streams, "error": listing.error})
     return listings
 
 
 def find_store(name: str, folder: str = "") -> Repository:
     """Return the database repository with this name. Raises HostError."""
-    for repository in repositories_in_folder(read_settings().stores, folder):
-        if repository.place == name:
+    for repository in repositories_in_folder(read_settings().database_repositories, folder):
+        if repository.label == name:
             return repository
     raise HostError(f"there is no repository {name}")

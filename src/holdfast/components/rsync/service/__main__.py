@@ -20,7 +20,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model.site_state import Report, SiteView, Term
 
-from .copying import GROUP, TICK_S, MirrorSettings, PassHistory, SuspectSourceError, copy
+from .copying import GROUP, TICK_S, MirrorSettings, PassHistory, SuspectSourceError, mirror_folders
 from .steps import FolderState, Step, latest_generation, next_step, origin_of
 
 # At the top of the shared folder, where only root writes.
@@ -41,8 +41,8 @@ def save_state(state: FolderState) -> None:
 def report_and_read_view(settings: MirrorSettings) -> tuple[FolderState, SiteView]:
     """Report the folder's state; return that state and this host's view of both sites. Raises HostError, OSError."""
     state = records.parse(FolderState, STATE.read_text())
-    sites.report(settings.layer, state.report())
-    return state, sites.view()
+    sites.publish_report(settings.layer, state.report())
+    return state, sites.read_view()
 
 
 def set_mode(mode: int) -> None:
@@ -67,7 +67,7 @@ def take_step(
     place.
     """
     # Clearing the history forces a full pass. That matters most for the last pass before this site takes over.
-    if step is not Step.COPY or not state.follows:
+    if step is not Step.COPY or not state.is_following:
         passes.clear()
 
     def check_term_unchanged() -> None:
@@ -77,18 +77,18 @@ def take_step(
     if step is Step.CLOSE:
         set_mode(CLOSED)
         time.sleep(SETTLE_S)
-        return replace(state, term=term.number, is_open=False, follows=False)
+        return replace(state, term=term.number, is_open=False, is_following=False)
     started_at = time.time()
     if sources:
         host, source = random.choice(list(sources.items()))  # noqa: S311
         generation = latest_generation(sources.values())
-        lost_term = term.number if term.lost and state.opened and not state.until else 0
+        lost_term = term.number if term.lost and state.last_open_term and not state.copied_until else 0
         try:
             if not state.may_copy(source):
                 raise SuspectSourceError("the other site has another folder, perhaps an empty one")
             if generation < state.generation:
                 raise SuspectSourceError("the other site's folder was rolled back to an earlier state")
-            copy(settings, host, check_term_unchanged, passes, lost_term, may_empty=state.is_new())
+            mirror_folders(settings, host, check_term_unchanged, passes, lost_term, allow_empty_source=state.is_new())
         except SuspectSourceError as error:
             raise HostError(
                 f"{error}: this site's files are left unchanged. "
@@ -96,9 +96,9 @@ def take_step(
             ) from error
         state = replace(state, origin=origin_of(source), generation=generation)
     if step is Step.COPY:
-        return replace(state, follows=True, until=started_at)
+        return replace(state, is_following=True, copied_until=started_at)
     generation = (term.number, 0) if term.lost else state.generation
-    return FolderState(term.number, opened=term.number, origin=state.origin, generation=generation)
+    return FolderState(term.number, last_open_term=term.number, origin=state.origin, generation=generation)
 
 
 def find_due_step(
@@ -109,7 +109,7 @@ def find_due_step(
     Also reports the folder's state, and updates its mode and generation. Raises HostError, OSError.
     """
     state, view = report_and_read_view(settings)
-    remote_reports = view.reports(settings.layer, settings.far)
+    remote_reports = view.reports(settings.layer, settings.remote_hosts)
     step, sources = next_step(settings.site, view.term, state, remote_reports)
     if step is not Step.CLOSE:
         set_mode(OPEN if state.is_open else CLOSED)
@@ -118,8 +118,8 @@ def find_due_step(
         # A full disk must not stop the reports.
         with suppress(OSError):
             save_state(replace(state, generation=(lost_term, pass_count + 1)))
-    if step is Step.WAIT or (step is Step.COPY and state.follows and time.monotonic() - last_step_at < PAUSE_S):
-        Path(settings.run, "failure").unlink(missing_ok=True)
+    if step is Step.WAIT or (step is Step.COPY and state.is_following and time.monotonic() - last_step_at < PAUSE_S):
+        Path(settings.report_folder, "failure").unlink(missing_ok=True)
         return None
     return step, {host: remote_reports[host] for host in sources}, state, view.term
 
@@ -134,7 +134,7 @@ def run_steps(settings: MirrorSettings) -> None:
         try:
             state = take_step(step, sources, settings, state, term, passes)
         except (HostError, OSError):
-            save_state(replace(state, follows=False))
+            save_state(replace(state, is_following=False))
             raise
         save_state(state)
         last_step_at = time.monotonic()
@@ -157,7 +157,7 @@ def reconcile(settings: MirrorSettings) -> None:
         # The lock holder may be replacing the state file right now. A missing report is noticed anyway.
         with suppress(HostError, OSError):
             report_and_read_view(settings)
-        Path(settings.run, "failure").unlink(missing_ok=True)
+        Path(settings.report_folder, "failure").unlink(missing_ok=True)
 
 
 def main(settings: MirrorSettings) -> None:
@@ -167,7 +167,7 @@ def main(settings: MirrorSettings) -> None:
             reconcile(settings)
         except (HostError, OSError) as error:
             print(error)
-            files.replace(Path(settings.run, "failure"), str(error))
+            files.replace(Path(settings.report_folder, "failure"), str(error))
 
 
 if __name__ == "__main__":

@@ -15,15 +15,16 @@ from tempfile import NamedTemporaryFile, TemporaryFile
 from holdfast.host import commands, disks, quarantine
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
+from holdfast.model.stored_keys import stored_keys
 
 from .changes import OUT_FORMAT, Changes, file_list, include_rules, parse_changes
 
 # The group nogroup, as which rsync writes. This group may enter a closed folder, and no application belongs to it.
 GROUP = 65534
 # Files that the mirror deletes or overwrites are kept in this folder for `RETENTION_S`, in a subfolder for each hour.
-REPLACED, RETENTION_S = Path(".replaced"), 7 * 86400
+REPLACED_FOLDER, RETENTION_S = Path(".replaced"), 7 * 86400
 # The prefix of the subfolders with files that this site had when it was declared lost. They never expire.
-LOST = "lost-"
+LOST_PREFIX = "lost-"
 # Files replaced within this time are deleted only on a full disk, so that a mass deletion can be noticed first.
 MIN_RETENTION_S = 86400
 # If the source is empty while this site has at least this many files, the source has probably lost them. With fewer
@@ -53,6 +54,7 @@ class SuspectSourceError(HostError):
     """The other site seems to have lost files, so mirroring would destroy their only copy."""
 
 
+@stored_keys(report_folder="run", owner_uids="owners", remote_hosts="far", tls_options="tls")
 @dataclass(frozen=True, slots=True)
 class MirrorSettings:
     """The mirror's settings.
@@ -67,11 +69,11 @@ class MirrorSettings:
     site: str
     layer: str
     root: str
-    run: str
-    owners: Mapping[str, int]
-    far: Mapping[str, str]
+    report_folder: str
+    owner_uids: Mapping[str, int]
+    remote_hosts: Mapping[str, str]
     port: int
-    tls: str
+    tls_options: str
     local_copy: str
 
 
@@ -84,13 +86,13 @@ class PassHistory:
     - ``updated_paths``: the paths that the last pass of any kind updated.
     """
 
-    full_at: float
-    full_s: float
-    updated: frozenset[bytes]
+    full_pass_ended_s: float
+    full_pass_duration_s: float
+    updated_paths: frozenset[bytes]
 
     def allows_quick_pass(self) -> bool:
         """Return whether the next pass may be limited to the differences between both sites' local copies."""
-        return self.full_s >= SLOW_PASS_S and time.monotonic() - self.full_at < FULL_EVERY_S
+        return self.full_pass_duration_s >= SLOW_PASS_S and time.monotonic() - self.full_pass_ended_s < FULL_EVERY_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +123,7 @@ class Transfer:
     local_target: str
     environment: Mapping[str, str]
     on_tick: Callable[[], object]
-    may_empty: bool
+    allow_empty_source: bool
 
     def write(self, *options: str, tolerated: Collection[int] = ()) -> RsyncResult:
         """Run rsync between the mounted folders. Returns and raises as `_run`."""
@@ -131,17 +133,17 @@ class Transfer:
 
     def refuse_empty_source(self) -> None:
         """Raise SuspectSourceError if the source is empty while this folder has many files."""
-        if not self.may_empty and _has_many_files(self.name) and _is_empty(self.source, self.environment):
+        if not self.allow_empty_source and _has_many_files(self.name) and _is_empty(self.source, self.environment):
             raise SuspectSourceError(f"the other site's folder {self.name} is empty")
 
 
-def copy(
+def mirror_folders(
     settings: MirrorSettings,
     source: str,
     on_tick: Callable[[], object],
     passes: dict[str, PassHistory],
     lost_term: int = 0,
-    may_empty: bool = False,
+    allow_empty_source: bool = False,
 ) -> None:
     """Mirror every folder from ``source``, a host of the other site. Raises HostError, OSError.
 
@@ -151,14 +153,14 @@ def copy(
       received. Those files are kept until an operator deletes them.
     - ``allow_empty_source``: accept a source without any file, instead of raising SuspectSourceError.
     """
-    connect_command = (
-        f"socat - OPENSSL:{settings.far[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls}"
-    )
+    connect_command = f"socat - OPENSSL:{settings.remote_hosts[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls_options}"
     _prune_replaced(on_tick)
     # A second attempt must not overwrite the files that the first one has saved.
-    backup_root = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _format_hour(time.time()))
+    backup_root = REPLACED_FOLDER / (
+        f"{LOST_PREFIX}{lost_term}/{time.time():.0f}" if lost_term else _format_hour(time.time())
+    )
     errors = list[HostError]()
-    for name, owner in settings.owners.items():
+    for name, owner in settings.owner_uids.items():
         command = (
             *("rsync", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
             # A larger file is sparse, and its holes would travel as zeros. (--sparse spares only the disk, and
@@ -181,7 +183,7 @@ def copy(
             local_target=f"{settings.local_copy}/{name}/",
             environment=os.environ | {"RSYNC_CONNECT_PROG": connect_command},
             on_tick=on_tick,
-            may_empty=may_empty,
+            allow_empty_source=allow_empty_source,
         )
         try:
             if history := copy_folder(transfer, passes.pop(name, None)):
@@ -199,8 +201,8 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
         # A list of files can fail where a full pass does not, such as for a name with a backslash and a wildcard.
         with suppress(RsyncError):
             # Recopy the last pass's updates: the comparison misses a change within two seconds of another.
-            copied_changes = _copy_only(transfer, replace(changes, updated=changes.updated | history.updated))
-            return replace(history, updated=copied_changes.updated) if copied_changes else None
+            copied_changes = _copy_only(transfer, replace(changes, updated=changes.updated | history.updated_paths))
+            return replace(history, updated_paths=copied_changes.updated) if copied_changes else None
     started_s = time.monotonic()
     updated_paths = _copy_all(transfer)
     return (
@@ -302,13 +304,13 @@ def _make_backup_folder(folder: Path, owner: int) -> Path:
 
 
 def _prune_replaced(on_tick: Callable[[], object]) -> None:
-    for folder in REPLACED.glob("[0-9]*"):
+    for folder in REPLACED_FOLDER.glob("[0-9]*"):
         if folder.name < _format_hour(time.time() - RETENTION_S):
             shutil.rmtree(folder)
     # Only once an hour, because trimming examines every file there.
-    if not (REPLACED / _format_hour(time.time())).exists():
+    if not (REPLACED_FOLDER / _format_hour(time.time())).exists():
         _trim_replaced(on_tick)
-    for folder in (*REPLACED.glob(f"{LOST}*/*/*"), *REPLACED.glob(f"{LOST}*/*")):
+    for folder in (*REPLACED_FOLDER.glob(f"{LOST_PREFIX}*/*/*"), *REPLACED_FOLDER.glob(f"{LOST_PREFIX}*/*")):
         # Removes only the empty folders of attempts that saved no files.
         with suppress(OSError):
             folder.rmdir()
@@ -317,13 +319,13 @@ def _prune_replaced(on_tick: Callable[[], object]) -> None:
 def _trim_replaced(on_tick: Callable[[], object]) -> None:
     """Delete the oldest hourly folders until the rest fit the size limit of a quarantine."""
     sizes = {}
-    for folder in sorted(REPLACED.glob("[0-9]*")):
+    for folder in sorted(REPLACED_FOLDER.glob("[0-9]*")):
         on_tick()
         sizes[folder] = quarantine.disk_usage_bytes(folder)
     for folder in list(sizes)[:-1]:
         is_recent = folder.name >= _format_hour(time.time() - MIN_RETENTION_S)
         is_protected = is_recent and not disks.find_copy_obstacle(Path.cwd())
-        if is_protected or sum(sizes.values()) <= quarantine.limit_bytes(REPLACED):
+        if is_protected or sum(sizes.values()) <= quarantine.limit_bytes(REPLACED_FOLDER):
             return
         shutil.rmtree(folder)
         del sizes[folder]

@@ -6,12 +6,14 @@ from enum import Enum
 
 from holdfast.host import records
 from holdfast.model.site_state import Report, Term
+from holdfast.model.stored_keys import stored_keys
 
 Step = Enum("Step", "WAIT CLOSE COPY COPY_AND_OPEN OPEN")
 # The last term in which a site was declared lost, and the number of passes since.
 Generation = tuple[int, int]
 
 
+@stored_keys(is_following="follows", copied_until="until", last_open_term="opened")
 @dataclass(frozen=True, slots=True)
 class FolderState:
     """The state of a site's shared folder, common to all hosts of the site.
@@ -27,9 +29,9 @@ class FolderState:
 
     term: int = 0
     is_open: bool = True
-    follows: bool = False
-    until: float = 0.0
-    opened: int = 0
+    is_following: bool = False
+    copied_until: float = 0.0
+    last_open_term: int = 0
     origin: str = ""
     generation: Generation = (0, 0)
 
@@ -39,7 +41,9 @@ class FolderState:
         # A new folder is open until its first step, even at the standby site. It takes no writes then, because the
         # applications there do not serve.
         writes = self.is_open and self.term > 0
-        return Report(self.term, writes, not self.is_open, self.follows, [self.opened], self.until, details)
+        return Report(
+            self.term, writes, not self.is_open, self.is_following, [self.last_open_term], self.copied_until, details
+        )
 
     def may_copy(self, source: Report) -> bool:
         """Return whether ``source`` may replace these files. A lost and recreated folder has another origin."""
@@ -47,11 +51,11 @@ class FolderState:
 
     def is_new(self) -> bool:
         """Return whether the folder has neither been in charge nor received a complete copy."""
-        return not (self.until or self.opened)
+        return not (self.copied_until or self.last_open_term)
 
     def is_copied(self, remote_reports: Iterable[Report]) -> bool:
         """Return whether the folder is in charge, and the other site has copied its current generation."""
-        followers = [report for report in remote_reports if report.follows and origin_of(report) == self.origin]
+        followers = [report for report in remote_reports if report.is_following and origin_of(report) == self.origin]
         return self.is_open and bool(followers) and latest_generation(followers) == self.generation
 
 
@@ -82,7 +86,7 @@ def next_step(
         return Step.WAIT if state.is_open and state.term == term.number else Step.OPEN, ()
     current_reports = {host: report for host, report in remote_reports.items() if report.term == term.number}
     sources = tuple(
-        host for host, report in current_reports.items() if (report.fenced if is_in_charge else report.writes)
+        host for host, report in current_reports.items() if (report.fenced if is_in_charge else report.accepts_writes)
     )
     if not sources:
         return Step.WAIT, ()
@@ -90,4 +94,8 @@ def next_step(
         return Step.COPY, sources
     # The other site's position is its ``last_open_term``. If a switch was reverted halfway, that folder has not been
     # open since this one was closed, so no copy is needed.
-    return (Step.COPY_AND_OPEN, sources) if current_reports[sources[0]].position > [state.opened] else (Step.OPEN, ())
+    return (
+        (Step.COPY_AND_OPEN, sources)
+        if current_reports[sources[0]].position > [state.last_open_term]
+        else (Step.OPEN, ())
+    )

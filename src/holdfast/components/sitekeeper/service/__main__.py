@@ -15,18 +15,20 @@ from holdfast.host import files, records, sites
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model import site_state
 from holdfast.model.site_state import Message, SiteView, Term
+from holdfast.model.stored_keys import stored_keys
 
 from .gate import may_serve
 from .gossip import REPEAT_S, Gossip
 
 # The term that an operator has given this host. A reboot removes the file on purpose: the other site may have taken
 # over while this host was down.
-ORDER = Path(site_state.FOLDER, "order.json")
-KEPT, VIEW = Path(site_state.KEPT), Path(site_state.VIEW)
+OPERATOR_TERM_FILE = Path(site_state.FOLDER, "order.json")
+KEPT, VIEW = Path(site_state.TERM_FILE), Path(site_state.VIEW_FILE)
 IN_CHARGE, STANDBY = Path(site_state.IN_CHARGE), Path(site_state.STANDBY)
 TICK_S = 0.2
 
 
+@stored_keys(local_addresses="near", remote_addresses="far")
 class SitekeeperSettings(NamedTuple):
     """The service's settings.
 
@@ -39,8 +41,8 @@ class SitekeeperSettings(NamedTuple):
     host: str
     site: str
     sites: list[str]
-    near: dict[str, str]
-    far: dict[str, str]
+    local_addresses: dict[str, str]
+    remote_addresses: dict[str, str]
     layers: list[str]
     port: int
     tls: str
@@ -54,18 +56,18 @@ def read_term(path: Path) -> Term | None:
     return records.read(Term, path) if path.exists() else None
 
 
-def set_flag(path: Path, instead_of: Path, term: Term) -> None:
-    """Atomically replace the flag file ``instead_of`` with ``path``. systemd path units watch both."""
+def set_flag(path: Path, opposite_flag: Path, term: Term) -> None:
+    """Atomically replace the flag file ``opposite_flag`` with ``path``. systemd path units watch both."""
     if not path.exists():
         with suppress(FileNotFoundError):
-            files.move(instead_of, path)
+            files.move(opposite_flag, path)
         files.replace(path, f"{term.number}\n")
         print(f"{path.name} in term {term.number}")
 
 
 def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mapping[str, Message]) -> Message:
     """Adopt the highest known term, open or close the gate, and return this host's message for the others."""
-    operator_term = read_term(ORDER)
+    operator_term = read_term(OPERATOR_TERM_FILE)
     known_terms = (operator_term, *(message.term for message in messages.values()))
     term = max(
         [previous_term, *(candidate for candidate in known_terms if candidate and candidate.site in settings.sites)]
@@ -76,7 +78,14 @@ def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mappi
     if term != previous_term or not KEPT.exists():
         records.write(KEPT, term)
     all_messages = {**messages, settings.host: Message(term, IN_CHARGE.exists(), {})}
-    is_serving = may_serve(term, settings.site, list(settings.near), list(settings.far), all_messages, operator_term)
+    is_serving = may_serve(
+        term,
+        settings.site,
+        list(settings.local_addresses),
+        list(settings.remote_addresses),
+        all_messages,
+        operator_term,
+    )
     if is_serving:
         set_flag(IN_CHARGE, STANDBY, term)
     return Message(
@@ -88,7 +97,9 @@ def run(settings: SitekeeperSettings) -> None:
     """Reconcile and publish the view until the unit is stopped."""
     view = SiteView(0.0, read_term(KEPT) or Term(1, settings.sites[0]), IN_CHARGE.exists(), {})
     peer_addresses = {
-        name: address for name, address in (settings.near | settings.far).items() if name != settings.host
+        name: address
+        for name, address in (settings.local_addresses | settings.remote_addresses).items()
+        if name != settings.host
     }
     gossip = Gossip(peer_addresses, settings.port, settings.tls, Message(view.term, view.in_charge, {}))
     for _ in polls(FOREVER, TICK_S):
@@ -102,6 +113,6 @@ def run(settings: SitekeeperSettings) -> None:
 
 if __name__ == "__main__":
     if sys.argv[2:]:
-        records.write(ORDER, records.parse(Term, sys.argv[2]))
+        records.write(OPERATOR_TERM_FILE, records.parse(Term, sys.argv[2]))
     else:
         run(records.read(SitekeeperSettings, Path(sys.argv[1])))

@@ -8,16 +8,16 @@ from holdfast.model.site_state import Message, Term
 def may_serve(
     term: Term,
     site: str,
-    near: Sequence[str],
-    far: Sequence[str],
+    local_hosts: Sequence[str],
+    remote_hosts: Sequence[str],
     messages: Mapping[str, Message],
-    order: Term | None,
+    operator_term: Term | None,
 ) -> bool:
     """Return whether a host's ``site`` is certainly in charge.
 
-    - ``near``, ``far``: the hosts of that site, and those of the other site.
+    - ``local_hosts``, ``remote_hosts``: the hosts of that site, and those of the other site.
     - ``messages``: the latest message of each host, including this host's own.
-    - ``order``: the term that an operator has given this host since it booted, if any.
+    - ``operator_term``: the term that an operator has given this host since it booted, if any.
 
     The term on the host's disk proves nothing, because the other site may have taken over while this one was down.
     But a takeover needs a majority of the other site's hosts, so any majority of them includes a host that would know
@@ -30,6 +30,6 @@ def may_serve(
 
     if term.site != site:
         return False
-    if any(messages[host].in_charge for host in hosts_in_term.intersection(near)):
+    if any(messages[host].in_charge for host in hosts_in_term.intersection(local_hosts)):
         return True
-    return has_majority(near) and (has_majority(far) or (term.lost and order == term))
+    return has_majority(local_hosts) and (has_majority(remote_hosts) or (term.lost and operator_term == term))

@@ -17,12 +17,12 @@ class Gossip:
     ``peer_addresses`` maps their names to their addresses. ``tls`` is the folder of this host's certificates.
     """
 
-    def __init__(self, others: Mapping[str, str], port: int, tls: str, first_message: Message) -> None:
+    def __init__(self, peer_addresses: Mapping[str, str], port: int, tls: str, first_message: Message) -> None:
         self._port, self._tls, self._own_message = port, tls, first_message
         self._changed = threading.Condition()
         self._messages: dict[str, Message] = {}
         peers.TlsServer(tls, self._send_messages, FRESH_S).listen(("", port))
-        for name, address in others.items():
+        for name, address in peer_addresses.items():
             peers.run_in_background(self._receive_messages, name, address)
 
     def latest_messages(self) -> dict[str, Message]:
@@ -47,7 +47,7 @@ class Gossip:
         # A host that is down may return at any time.
         for _ in polls(FOREVER, REPEAT_S / 2):
             try:
-                with peers.dial(
+                with peers.open_tls_socket(
                     (address, self._port), name, peers.client_tls_context(self._tls), REPEAT_S
                 ) as connection:
                     for message in peers.receive(Message, connection, FRESH_S):

@@ -2,9 +2,9 @@
 """Manage a staging copy as root. Files of the copy or of production are accessed as their owner.
 
 tool SETTINGS fill [DUMP…]   replace code, files and database; DUMP is the command that prints the database dump
-tool SETTINGS list           print as JSON the digest and size of each code file: `now`, and `before` it was edited
+tool SETTINGS list           print as JSON the digest and size of each code file: `now`, and `baseline_file` it was edited
 tool SETTINGS send           print the files named on standard input (JSON) in base64, each followed by a line "."
-tool SETTINGS note           merge the digests on standard input (JSON) into `before`; null marks a deleted file
+tool SETTINGS note           merge the digests on standard input (JSON) into `baseline_file`; null marks a deleted file
 """
 
 import base64
@@ -28,6 +28,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.packing import retry_on_deleted_files
 from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.stored_keys import stored_keys
 
 START_TIMEOUT_S, STOP_TIMEOUT_S = 180.0, 300.0
 LINE_BYTES = 3 * 2**16
@@ -38,6 +39,14 @@ CERTIFICATE_ARGUMENTS = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -
 PACK_COMMAND = "{{ {} --create --hard-dereference --directory={} . || [ $? = 1 ]; }}"
 
 
+@stored_keys(
+    state_dir="state",
+    listen_addresses="listens",
+    production_user="original",
+    upload_folders="files",
+    uploads_in_code="files_in_code",
+    load_command="load",
+)
 @dataclass(frozen=True, slots=True)
 class StagingSettings:
     """The settings of one staging copy.
@@ -52,22 +61,22 @@ class StagingSettings:
 
     user: str
     folder: Path
-    state: Path
+    state_dir: Path
     units: tuple[str, ...]
-    listens: tuple[tuple[str, int], ...]
-    original: str
+    listen_addresses: tuple[tuple[str, int], ...]
+    production_user: str
     release: Path
-    files: dict[str, Path]
-    files_in_code: bool
-    load: tuple[str, ...]
+    upload_folders: dict[str, Path]
+    uploads_in_code: bool
+    load_command: tuple[str, ...]
 
     @property
-    def code(self) -> Path:
+    def code_dir(self) -> Path:
         """The folder with the copy's code."""
         return self.folder / "code"
 
     @property
-    def before(self) -> Path:
+    def baseline_file(self) -> Path:
         """The file with the digests of the code as it was copied or last promoted."""
         return self.folder / "before.json"
 
@@ -97,26 +106,28 @@ def run_shell(settings: StagingSettings, script: str) -> str:
 
 def copy_folder(settings: StagingSettings, source: Path, target: Path) -> None:
     """Copy a folder of production. Raises HostError."""
-    sizes = run_shell(settings, f"{as_user(settings.original, 'du', '--summarize', '--bytes', f'{source}/')} || true")
+    sizes = run_shell(
+        settings, f"{as_user(settings.production_user, 'du', '--summarize', '--bytes', f'{source}/')} || true"
+    )
     if reason := disks.find_copy_obstacle(settings.folder, int(next(iter(sizes.split()), 0))):
         raise HostError(reason)
-    pack = PACK_COMMAND.format(as_user(settings.original, "tar"), shlex.quote(str(source)))
+    pack = PACK_COMMAND.format(as_user(settings.production_user, "tar"), shlex.quote(str(source)))
     unpack = as_user(settings.user, "tar", "--extract", "--no-overwrite-dir", f"--directory={target}")
     run_shell(settings, f"{as_user(settings.user, 'mkdir', '--parents', target)}; {pack} | {unpack}")
 
 
 def copy_files(settings: StagingSettings) -> None:
     """Copy the uploads to where the application looks for them. Raises HostError."""
-    for name, source in settings.files.items():
+    for name, source in settings.upload_folders.items():
         print(f"copying {name}", flush=True)
-        in_code = settings.files_in_code and name != "."
-        target = (settings.code if in_code else settings.state) / name
+        in_code = settings.uploads_in_code and name != "."
+        target = (settings.code_dir if in_code else settings.state_dir) / name
         if name != ".":
-            run_shell(settings, as_user(settings.user, "rm", "-rf", "--", target, settings.state / name))
+            run_shell(settings, as_user(settings.user, "rm", "-rf", "--", target, settings.state_dir / name))
         copy_folder(settings, source, target)
         if in_code:
-            make_parent = as_user(settings.user, "mkdir", "--parents", (settings.state / name).parent)
-            make_link = as_user(settings.user, "ln", "-sfT", settings.release / name, settings.state / name)
+            make_parent = as_user(settings.user, "mkdir", "--parents", (settings.state_dir / name).parent)
+            make_link = as_user(settings.user, "ln", "-sfT", settings.release / name, settings.state_dir / name)
             run_shell(settings, f"{make_parent}; {make_link}")
 
 
@@ -130,15 +141,15 @@ def copy_database(settings: StagingSettings, dump: Sequence[str]) -> None:
     run_shell(
         settings, f"{create_certificate}; chgrp {settings.user} {key} {certificate}; chmod 640 {key} {certificate}"
     )
-    run_shell(settings, f"{shlex.join(dump)} | {as_user(settings.user, *settings.load)}")
+    run_shell(settings, f"{shlex.join(dump)} | {as_user(settings.user, *settings.load_command)}")
 
 
 def clear_copy(settings: StagingSettings) -> None:
     """Remove the copy's code, files and database."""
     user = pwd.getpwnam(settings.user)
     files.remove(settings.folder / "made")
-    files.remove(settings.before)
-    for folder in (settings.code, settings.folder / "database", settings.state):
+    files.remove(settings.baseline_file)
+    for folder in (settings.code_dir, settings.folder / "database", settings.state_dir):
         files.remove(folder)
         files.make_folder(folder, 0o700, user.pw_uid, user.pw_gid)
 
@@ -147,7 +158,7 @@ def copy_code_and_files(settings: StagingSettings, settings_path: str) -> str:
     """Empty the copy, then copy code and uploads into it. Return the code's digests as JSON. Raises HostError."""
     clear_copy(settings)
     # Resolve the link first, because a new release may change it meanwhile.
-    copy_folder(settings, settings.release.resolve(), settings.code)
+    copy_folder(settings, settings.release.resolve(), settings.code_dir)
     listing = json.loads(run_shell(settings, shlex.join((sys.executable, sys.argv[0], settings_path, "list"))))
     copy_files(settings)
     return json.dumps(listing["now"])
@@ -158,10 +169,10 @@ def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> 
     commands.systemctl("stop", *settings.units, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
     try:
         baseline = retry_on_deleted_files(partial(copy_code_and_files, settings, settings_path), HostError)
-        if settings.load:
+        if settings.load_command:
             copy_database(settings, dump)
-        files.flush(settings.folder, settings.state)
-        files.replace(settings.before, baseline, 0o600)
+        files.flush(settings.folder, settings.state_dir)
+        files.replace(settings.baseline_file, baseline, 0o600)
         files.replace(settings.folder / "made", str(time.time()))
     except BaseException:
         with suppress(OSError):
@@ -169,7 +180,7 @@ def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> 
         raise
     finally:
         commands.systemctl("start", *settings.units, timeout_s=START_TIMEOUT_S)
-    if not holds_within(lambda: all(map(is_listening, settings.listens)), START_TIMEOUT_S):
+    if not holds_within(lambda: all(map(is_listening, settings.listen_addresses)), START_TIMEOUT_S):
         journal = commands.run(
             ("journalctl", "-o", "cat", "-n", "8", *(f"--unit={unit}" for unit in settings.units)), 60.0
         )
@@ -186,15 +197,15 @@ def is_listening(address: tuple[str, int]) -> bool:
 
 def hash_code_files(settings: StagingSettings) -> Iterator[tuple[str, tuple[str, int]]]:
     """Yield each code file's name, digest and size. Links, special and oversized files get a marker as digest."""
-    uploads = {settings.code / entry for entry in settings.files if settings.files_in_code}
-    for parent, folders, file_names in os.walk(settings.code, onerror=reraise):
+    uploads = {settings.code_dir / entry for entry in settings.upload_folders if settings.uploads_in_code}
+    for parent, folders, file_names in os.walk(settings.code_dir, onerror=reraise):
         folders[:] = [entry for entry in folders if Path(parent, entry) not in uploads]
         for path in (Path(parent, entry) for entry in (*folders, *file_names)):
-            file_stat, name = path.lstat(), str(path.relative_to(settings.code))
+            file_stat, name = path.lstat(), str(path.relative_to(settings.code_dir))
             if stat.S_ISLNK(file_stat.st_mode):
                 yield name, (files.link_mark(str(path.readlink())), 0)
             elif stat.S_ISREG(file_stat.st_mode) and file_stat.st_size <= MAX_HASHED_BYTES:
-                with files.reading(path) as file:
+                with files.open_for_reading(path) as file:
                     yield name, (hashlib.file_digest(file, "sha256").hexdigest(), file_stat.st_size)
             elif not stat.S_ISDIR(file_stat.st_mode):
                 yield name, ("other", file_stat.st_size)
@@ -208,7 +219,7 @@ def reraise(error: OSError) -> None:
 def send(settings: StagingSettings, names: Sequence[str]) -> None:
     """Print the named code files in base64. Raises OSError."""
     for name in names:
-        with files.reading(settings.code / name) as file:
+        with files.open_for_reading(settings.code_dir / name) as file:
             while block := file.read(LINE_BYTES):
                 print(base64.b64encode(block).decode())
         print(".")
@@ -217,13 +228,15 @@ def send(settings: StagingSettings, names: Sequence[str]) -> None:
 def main(settings_path: str, verb: str, *dump: str) -> None:
     """Run a verb. Raises HostError, OSError."""
     settings = records.read(StagingSettings, Path(settings_path))
-    baseline = json.loads(settings.before.read_text()) if settings.before.exists() else {}
+    baseline = json.loads(settings.baseline_file.read_text()) if settings.baseline_file.exists() else {}
     if verb == "fill":
         fill(settings, settings_path, dump)
     elif verb == "note":
         new_baseline = baseline | json.load(sys.stdin)
         files.replace(
-            settings.before, json.dumps({name: digest for name, digest in new_baseline.items() if digest}), 0o600
+            settings.baseline_file,
+            json.dumps({name: digest for name, digest in new_baseline.items() if digest}),
+            0o600,
         )
     else:
         commands.become_user(settings.user)

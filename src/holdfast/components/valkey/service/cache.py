@@ -13,6 +13,7 @@ from typing import NamedTuple, TypeVar
 from holdfast.host import commands, files, records
 from holdfast.host.errors import HostError
 from holdfast.model.memory_budget import Claim
+from holdfast.model.stored_keys import stored_keys
 
 USER = "valkey"
 # A server or sentinel that takes longer than this counts as not answering.
@@ -22,6 +23,16 @@ ERROR_REPLY = re.compile(r"(ERR|NOAUTH|NOPERM|WRONGPASS|NOGOODSLAVE|INPROG|NOREP
 ResultT = TypeVar("ResultT")
 
 
+@stored_keys(
+    local_address="own",
+    servers="data",
+    tls_folder="tls",
+    config_folder="folder",
+    data_folder="state",
+    server_unit="server",
+    quarantine_program="put_aside",
+    memory_claims="claims",
+)
 @dataclass(frozen=True, slots=True)
 class CacheSettings:
     """The settings of one cache on one host.
@@ -37,21 +48,21 @@ class CacheSettings:
     """
 
     group: str
-    own: str
+    local_address: str
     port: int
     sentinel_port: int
-    data: list[str]
+    servers: list[str]
     sentinels: list[str]
     quorum: int
-    tls: str
+    tls_folder: str
     passwords: dict[str, str]
-    folder: str
-    state: str
-    server: str
+    config_folder: str
+    data_folder: str
+    server_unit: str
     sentinel_settings: str
-    put_aside: str
+    quarantine_program: str
     layer: str = ""
-    claims: dict[str, dict[str, Claim]] = field(default_factory=dict)
+    memory_claims: dict[str, dict[str, Claim]] = field(default_factory=dict)
 
 
 class Leadership(NamedTuple):
@@ -65,8 +76,8 @@ class Cache:
     """A client for the cache's servers and sentinels."""
 
     def __init__(self, settings: CacheSettings) -> None:
-        self.facts = settings
-        state = Path(settings.state)
+        self.settings = settings
+        state = Path(settings.data_folder)
         # The configuration files that the engines start with.
         self.server_file, self.sentinel_file = state / "valkey.conf", state / "sentinel.conf"
         # Exists from the start of an empty replica until it has saved its first copy.
@@ -74,7 +85,9 @@ class Cache:
 
     def has_copy(self) -> bool:
         """Return whether this host's disk has a copy of the cache's data, however old."""
-        return any(Path(self.facts.state).glob("appendonlydir/*.manifest")) and not self.no_copy_file.exists()
+        return (
+            any(Path(self.settings.data_folder).glob("appendonlydir/*.manifest")) and not self.no_copy_file.exists()
+        )
 
     def ask(
         self,
@@ -89,10 +102,10 @@ class Cache:
 
         The password is passed in the environment, to keep it out of the process list.
         """
-        tls = self.facts.tls
+        tls = self.settings.tls_folder
         credentials = ("--cert", f"{tls}/host.crt", "--key", f"{tls}/host.key", "--user", user, "--no-auth-warning")
         argv = ["valkey-cli", "-h", address, "-p", str(port), "--tls", "--cacert", f"{tls}/ca.crt"]
-        environment = {"PATH": "/usr/bin:/bin", "REDISCLI_AUTH": self.facts.passwords[user]}
+        environment = {"PATH": "/usr/bin:/bin", "REDISCLI_AUTH": self.settings.passwords[user]}
         result = commands.run([*argv, *credentials, *options, *command], timeout_s, env=environment)
         answer = result.stdout.strip()
         if not result.ok or ERROR_REPLY.match(answer):
@@ -103,16 +116,16 @@ class Cache:
         """Return the INFO fields of a server as a dictionary; an empty one when it does not answer."""
         try:
             sections = ("server", "replication", "persistence", "keyspace", "memory")
-            text = self.ask(address, self.facts.port, "probe", "INFO", *sections)
+            text = self.ask(address, self.settings.port, "probe", "INFO", *sections)
         except HostError:
             return {}
         return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
 
     def sentinel_fields(self, address: str) -> Mapping[str, str]:
         """Return one sentinel's fields about the primary; empty if the sentinel does not answer."""
-        command = ("SENTINEL", "PRIMARY", self.facts.group)
+        command = ("SENTINEL", "PRIMARY", self.settings.group)
         try:
-            lines = self.ask(address, self.facts.sentinel_port, "probe", *command).splitlines()
+            lines = self.ask(address, self.settings.sentinel_port, "probe", *command).splitlines()
         except HostError:
             return {}
         return dict(zip(lines[::2], lines[1::2], strict=False))
@@ -126,22 +139,22 @@ class Cache:
         """Return the primary that this host's sentinel last saved in its file, or None."""
         if not self.sentinel_file.exists():
             return None
-        text, group = self.sentinel_file.read_text(errors="replace"), self.facts.group
+        text, group = self.sentinel_file.read_text(errors="replace"), self.settings.group
         primary = re.search(rf"^sentinel monitor {group} (\S+) ", text, re.MULTILINE)
         epoch = re.search(rf"^sentinel config-epoch {group} (\d+)", text, re.MULTILINE)
         return Leadership(int(epoch.group(1)) if epoch else 0, primary.group(1)) if primary else None
 
     def find_primary(self) -> tuple[Leadership, str]:
         """Return the primary with the highest known epoch, and a description of the evidence."""
-        settings = self.facts
-        other_sentinels = [address for address in settings.sentinels if address != settings.own]
+        settings = self.settings
+        other_sentinels = [address for address in settings.sentinels if address != settings.local_address]
         live_answers = [
             leadership for leadership in query_all(self.sentinel_leadership, other_sentinels) if leadership
         ]
         candidates = [
             leadership
             for leadership in (*live_answers, self.saved_leadership())
-            if leadership and leadership.primary in settings.data
+            if leadership and leadership.primary in settings.servers
         ]
         if candidates:
             newest = max(candidates)
@@ -151,13 +164,13 @@ class Cache:
             )
         text = self.server_file.read_text(errors="replace") if self.server_file.exists() else ""
         replicaof_match = re.search(r"^replicaof (\S+) ", text, re.MULTILINE)
-        if replicaof_match and replicaof_match.group(1) in settings.data:
+        if replicaof_match and replicaof_match.group(1) in settings.servers:
             return Leadership(0, replicaof_match.group(1)), "the last primary that this server followed"
         # A cache that had a single server has no sentinel yet, and that server need not be the first in the list.
-        server_infos = zip(settings.data, query_all(self.info, settings.data), strict=True)
+        server_infos = zip(settings.servers, query_all(self.info, settings.servers), strict=True)
         if primaries := [address for address, answer in server_infos if answer.get("role") == "master"]:
             return Leadership(0, primaries[0]), "it is already the primary"
-        return Leadership(0, settings.data[0]), "the first host, as no primary is known"
+        return Leadership(0, settings.servers[0]), "the first host, as no primary is known"
 
     def write_file(self, path: Path, text: str) -> None:
         """Write a file atomically, accessible to the engine's user only."""

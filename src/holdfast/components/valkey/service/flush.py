@@ -7,7 +7,7 @@ from .cache import Cache, run_action
 
 def flush(cache: Cache) -> None:
     """Remove all keys: they would be out of date when this site takes over again. Raises HostError."""
-    cache.ask(cache.find_primary()[0].primary, cache.facts.port, "operator", "FLUSHALL", "ASYNC")
+    cache.ask(cache.find_primary()[0].primary, cache.settings.port, "operator", "FLUSHALL", "ASYNC")
 
 
 if __name__ == "__main__":

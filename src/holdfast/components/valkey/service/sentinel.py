@@ -23,15 +23,15 @@ SAVED_STATE_LINE = re.compile(
 # - min-link-reconnect-period: so long that the sentinel never replaces a silent connection. The kernel retries a new
 #   connection to a paused machine only after a second, which is too late for DOWN_AFTER_MS. On the old connection it
 #   retransmits the data until it arrives.
-TIMING = ("ping-period", "260", "info-period", "500", "min-link-reconnect-period", "2000000000")
+TIMING_OPTIONS = ("ping-period", "260", "info-period", "500", "min-link-reconnect-period", "2000000000")
 # This short timeout (ms) is safe only with those intervals, so the configuration file has a longer one.
 DOWN_AFTER_MS = "1150"
 
 
 def start(cache: Cache) -> None:
     """Write the configuration file that the sentinel starts with."""
-    settings, saved_leadership = cache.facts, cache.saved_leadership()
-    if saved_leadership and saved_leadership.primary in settings.data:
+    settings, saved_leadership = cache.settings, cache.saved_leadership()
+    if saved_leadership and saved_leadership.primary in settings.servers:
         # Keep the whole saved state even if it is outdated: the other sentinels correct it within two seconds. The
         # old list of replicas may include the new primary, which would then be made a replica of itself.
         primary, reason = saved_leadership.primary, "from the saved state"
@@ -53,14 +53,14 @@ def start(cache: Cache) -> None:
 def is_still_member(settings: CacheSettings, line: str) -> bool:
     """Return False if a saved line names a server or sentinel that has left the cluster."""
     fields = line.split()
-    addresses = {"known-replica": settings.data, "known-sentinel": settings.sentinels}.get(fields[1])
+    addresses = {"known-replica": settings.servers, "known-sentinel": settings.sentinels}.get(fields[1])
     return addresses is None or fields[3] in addresses
 
 
 def set_timing(cache: Cache) -> None:
     """Set the polling intervals of this host's sentinel, which it loses at each restart. Raises HostError."""
-    address, port, group = cache.facts.own, cache.facts.sentinel_port, cache.facts.group
-    cache.ask(address, port, "operator", "SENTINEL", "DEBUG", *TIMING, timeout_s=5)
+    address, port, group = cache.settings.local_address, cache.settings.sentinel_port, cache.settings.group
+    cache.ask(address, port, "operator", "SENTINEL", "DEBUG", *TIMING_OPTIONS, timeout_s=5)
     cache.ask(
         address, port, "operator", "SENTINEL", "SET", group, "down-after-milliseconds", DOWN_AFTER_MS, timeout_s=5
     )

@@ -33,45 +33,53 @@ PEERS_TIMEOUT_S, COPY_TIMEOUT_S = 30.0, 300.0
 # The append-only file has no replication offset, so copies are compared by the time of their last write. A replica
 # publishes that time in its option availability-zone, which accepts any text, appears in INFO, and cannot be set by
 # applications.
-WRITTEN_AT = "written-at-"
+WRITTEN_AT_PREFIX = "written-at-"
 # Servers that lose power together have written their files within this time of each other.
 WRITE_TOLERANCE_S = 5
 
 
 def start(cache: Cache) -> None:
     """Write the server's configuration file. Raises HostError if it must not start yet; systemd then tries again."""
-    settings = cache.facts
+    settings = cache.settings
     leadership, reason = cache.find_primary()
     primary = leadership.primary
-    if primary == settings.own:
+    if primary == settings.local_address:
         primary, reason = await_successor(cache, reason)
-    if primary == settings.own and not cache.has_copy():
+    if primary == settings.local_address and not cache.has_copy():
         require_empty_peers(cache)
         files.remove(cache.no_copy_file)
-    elif primary == settings.own:
+    elif primary == settings.local_address:
         require_current_copy(cache)
-    if primary != settings.own or settings.data == [settings.own]:
+    if primary != settings.local_address or settings.servers == [settings.local_address]:
         # Quarantine damaged data only on a replica, which can copy it again, or on a single server. A primary with
         # replicas must not start empty, because they would be emptied too.
-        argv = (settings.put_aside, settings.server, USER, settings.state, DAMAGE_PATTERN, "", "appendonlydir")
+        argv = (
+            settings.quarantine_program,
+            settings.server_unit,
+            USER,
+            settings.data_folder,
+            DAMAGE_PATTERN,
+            "",
+            "appendonlydir",
+        )
         commands.run(argv, DATA_STALL, stdout=None, stderr=None)
-    lines = [f"include {settings.folder}/holdfast.conf", *read_saved_maxmemory(cache)]
-    if primary != settings.own:
+    lines = [f"include {settings.config_folder}/holdfast.conf", *read_saved_maxmemory(cache)]
+    if primary != settings.local_address:
         lines.append(f"replicaof {primary} {settings.port}")
         if cache.has_copy():
-            lines.append(f"availability-zone {WRITTEN_AT}{last_write_time(cache)}")
+            lines.append(f"availability-zone {WRITTEN_AT_PREFIX}{last_write_time(cache)}")
         else:
             cache.write_file(cache.no_copy_file, "")
             lines.append("replica-priority 0")
     cache.write_file(cache.server_file, "\n".join(lines) + "\n")
-    print(f"starting as {'primary' if primary == settings.own else 'replica of ' + primary} ({reason})")
+    print(f"starting as {'primary' if primary == settings.local_address else 'replica of ' + primary} ({reason})")
 
 
 def read_saved_maxmemory(cache: Cache) -> list[str]:
     """Return the ``maxmemory`` line that `sizing.py` last saved; none if the cluster file sets the size."""
-    if not cache.facts.claims or not files.is_file(cache.server_file):
+    if not cache.settings.memory_claims or not files.is_file(cache.server_file):
         return []
-    with files.reading(cache.server_file) as file:
+    with files.open_for_reading(cache.server_file) as file:
         return re.findall(r"(?m)^maxmemory \w+$", file.read().decode(errors="replace"))
 
 
@@ -80,7 +88,7 @@ def require_empty_peers(cache: Cache) -> None:
 
     Raises HostError if another server has data or is the primary, or if half of all servers or more do not answer.
     """
-    peer_addresses = [address for address in cache.facts.data if address != cache.facts.own]
+    peer_addresses = [address for address in cache.settings.servers if address != cache.settings.local_address]
     silent_peers = peer_addresses
     for _ in polls(PEERS_TIMEOUT_S, interval_s=0.2):
         answers = dict(zip(peer_addresses, query_all(cache.info, peer_addresses), strict=True))
@@ -91,7 +99,7 @@ def require_empty_peers(cache: Cache) -> None:
         silent_peers = [address for address in peer_addresses if not answers[address]]
         if not silent_peers:
             return
-    if 2 * len(silent_peers) >= len(cache.facts.data):
+    if 2 * len(silent_peers) >= len(cache.settings.servers):
         raise HostError(
             f"this server is empty, and {', '.join(silent_peers)} may have the data: start the cache there"
         )
@@ -99,7 +107,9 @@ def require_empty_peers(cache: Cache) -> None:
 
 def last_write_time(cache: Cache) -> int:
     """Return the Unix time at which this server last wrote its append-only file; 0 without one."""
-    return int(max((path.lstat().st_mtime for path in Path(cache.facts.state).glob("appendonlydir/*")), default=0))
+    return int(
+        max((path.lstat().st_mtime for path in Path(cache.settings.data_folder).glob("appendonlydir/*")), default=0)
+    )
 
 
 def require_current_copy(cache: Cache) -> None:
@@ -108,7 +118,7 @@ def require_current_copy(cache: Cache) -> None:
     Its disk may have been reverted while all servers were off, when no sentinel could elect another primary. Raises
     HostError if a replica has later writes and no replica matches this server, or if no replica answers.
     """
-    peer_addresses = [address for address in cache.facts.data if address != cache.facts.own]
+    peer_addresses = [address for address in cache.settings.servers if address != cache.settings.local_address]
     written_at = last_write_time(cache)
     # Of two servers, one must be able to start while the other is dead.
     needs_answer = len(peer_addresses) > 1
@@ -136,14 +146,14 @@ def _seconds_ahead(replica: Mapping[str, str], written_at: int) -> float:
     if replica.get("master_link_down_since_seconds") != "-1":
         return 0
     zone = replica.get("availability_zone", "")
-    if zone.startswith(WRITTEN_AT):
-        return int(zone.removeprefix(WRITTEN_AT)) - written_at
+    if zone.startswith(WRITTEN_AT_PREFIX):
+        return int(zone.removeprefix(WRITTEN_AT_PREFIX)) - written_at
     return -math.inf
 
 
 def await_copy(cache: Cache) -> None:
     """Wait until this replica has saved the primary's data, then allow its promotion. Raises HostError."""
-    address, port = cache.facts.own, cache.facts.port
+    address, port = cache.settings.local_address, cache.settings.port
     for _ in polls(COPY_TIMEOUT_S, interval_s=0.3):
         fields = cache.info(address)
         is_current = fields.get("master_link_status") == "up" or fields.get("role") == "master"
@@ -156,7 +166,7 @@ def await_copy(cache: Cache) -> None:
 
 def await_successor(cache: Cache, reason: str) -> tuple[str, str]:
     """Wait while the sentinels may be electing another primary. Return the primary to use, and the reason."""
-    peer_addresses = [address for address in cache.facts.data if address != cache.facts.own]
+    peer_addresses = [address for address in cache.settings.servers if address != cache.settings.local_address]
     for _ in polls(ELECTION_TIMEOUT_S, interval_s=0.2):
         answers = zip(peer_addresses, query_all(cache.info, peer_addresses), strict=True)
         primaries = [address for address, answer in answers if answer.get("role") == "master"]
@@ -164,18 +174,18 @@ def await_successor(cache: Cache, reason: str) -> tuple[str, str]:
             return primaries[0], "it is already the primary"
         if not is_being_replaced(cache):
             break
-    return cache.facts.own, reason
+    return cache.settings.local_address, reason
 
 
 def is_being_replaced(cache: Cache) -> bool:
     """Return whether any sentinel considers the primary down or is failing it over."""
-    flags = [fields.get("flags", "") for fields in query_all(cache.sentinel_fields, cache.facts.sentinels)]
+    flags = [fields.get("flags", "") for fields in query_all(cache.sentinel_fields, cache.settings.sentinels)]
     return any("down" in primary_flags or "failover" in primary_flags for primary_flags in flags)
 
 
 def reload(cache: Cache) -> None:
     """Reload certificates and passwords. Setting a file name again makes the server reread it. Raises HostError."""
-    address, port, tls = cache.facts.own, cache.facts.port, f"{cache.facts.folder}/tls"
+    address, port, tls = cache.settings.local_address, cache.settings.port, f"{cache.settings.config_folder}/tls"
     tls_files = {"tls-cert-file": "host.crt", "tls-key-file": "host.key", "tls-ca-cert-file": "ca.crt"}
     arguments = [argument for option, name in tls_files.items() for argument in (option, f"{tls}/{name}")]
     # The server still presents its old certificate, which may have expired. No other server can answer here.

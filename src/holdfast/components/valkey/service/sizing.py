@@ -28,13 +28,14 @@ def common_size_mb(settings: CacheSettings, totals_mb: Mapping[str, int]) -> int
     ``totals_mb`` has the total memory of each host, by address.
     """
     return min(
-        divide_memory(totals_mb[address], claims)[settings.layer] for address, claims in settings.claims.items()
+        divide_memory(totals_mb[address], claims)[settings.layer]
+        for address, claims in settings.memory_claims.items()
     )
 
 
 def configure(cache: Cache, address: str, *arguments: str) -> str:
     """Send a CONFIG command to a server, and return its answer. Raises HostError."""
-    return cache.ask(address, cache.facts.port, "operator", "CONFIG", *arguments, timeout_s=TIMEOUT_S)
+    return cache.ask(address, cache.settings.port, "operator", "CONFIG", *arguments, timeout_s=TIMEOUT_S)
 
 
 def published_total_mb(cache: Cache, address: str) -> int:
@@ -56,21 +57,21 @@ def set_size(cache: Cache, address: str, size_mb: int) -> None:
 
 def resize(cache: Cache) -> None:
     """Wait until all servers answer, and set their ``maxmemory``. Raises HostError."""
-    settings = cache.facts
-    if not settings.claims:
+    settings = cache.settings
+    if not settings.memory_claims:
         return
-    configure(cache, settings.own, "SET", TITLE_OPTION, f"{TITLE}{memory.total_mb()}")
+    configure(cache, settings.local_address, "SET", TITLE_OPTION, f"{TITLE}{memory.total_mb()}")
     for _ in polls(FOREVER, POLL_S):
-        infos = dict(zip(settings.data, query_all(cache.info, settings.data), strict=True))
+        infos = dict(zip(settings.servers, query_all(cache.info, settings.servers), strict=True))
         sizes_mb = {address: int(info["maxmemory"]) // MIB for address, info in infos.items() if "maxmemory" in info}
         totals_mb = {address: published_total_mb(cache, address) for address in sizes_mb}
-        if all(totals_mb.get(address) for address in settings.data):
+        if all(totals_mb.get(address) for address in settings.servers):
             break
         # Until all servers answer, use at least the primary's size: this server may be promoted meanwhile, and must
         # not evict keys then.
         primary_mb = max((sizes_mb[address] for address in sizes_mb if infos[address]["role"] == "master"), default=0)
-        if sizes_mb.get(settings.own, primary_mb) < primary_mb:
-            set_size(cache, settings.own, primary_mb)
+        if sizes_mb.get(settings.local_address, primary_mb) < primary_mb:
+            set_size(cache, settings.local_address, primary_mb)
     size_mb = common_size_mb(settings, totals_mb)
     for address, current_mb in sizes_mb.items():
         if current_mb != size_mb:

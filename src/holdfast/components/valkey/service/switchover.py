@@ -23,19 +23,19 @@ def read_replica_offsets(server_info: dict[str, str]) -> dict[str, int]:
 def prefer_replica(cache: Cache, target: str) -> None:
     """Make the sentinels choose ``target`` by giving it the lowest priority number. Raises HostError."""
     command = ("CONFIG", "SET", "replica-priority", "1")
-    cache.ask(target, cache.facts.port, "operator", *command, timeout_s=ANSWER_TIMEOUT_S)
+    cache.ask(target, cache.settings.port, "operator", *command, timeout_s=ANSWER_TIMEOUT_S)
 
     def all_see_preference() -> bool:
-        return all(query_all(lambda sentinel: sees_preference(cache, sentinel, target), cache.facts.sentinels))
+        return all(query_all(lambda sentinel: sees_preference(cache, sentinel, target), cache.settings.sentinels))
 
     wait_until(f"all sentinels to see that {target} is preferred", all_see_preference, 15, POLL_S)
 
 
 def sees_preference(cache: Cache, sentinel: str, target: str) -> bool:
     """Return whether a sentinel has seen the new priority of ``target``. An unreachable one counts as True."""
-    command = ("SENTINEL", "REPLICAS", cache.facts.group)
+    command = ("SENTINEL", "REPLICAS", cache.settings.group)
     try:
-        lines = cache.ask(sentinel, cache.facts.sentinel_port, "operator", *command).splitlines()
+        lines = cache.ask(sentinel, cache.settings.sentinel_port, "operator", *command).splitlines()
     except HostError:
         return True
     if target not in lines:
@@ -46,7 +46,7 @@ def sees_preference(cache: Cache, sentinel: str, target: str) -> bool:
 
 def switch_over(cache: Cache, target: str = "") -> None:
     """Pause writes, let a replica catch up, have the sentinels promote it, and follow it. Raises HostError."""
-    own_address, port = cache.facts.own, cache.facts.port
+    own_address, port = cache.settings.local_address, cache.settings.port
     server_info = wait_until(
         "this host's server to answer", lambda: cache.info(own_address), ANSWER_TIMEOUT_S, POLL_S
     )
@@ -68,7 +68,7 @@ def switch_over(cache: Cache, target: str = "") -> None:
     def sentinels_agree() -> bool:
         return all(
             leadership.primary != own_address
-            for leadership in query_all(cache.sentinel_leadership, cache.facts.sentinels)
+            for leadership in query_all(cache.sentinel_leadership, cache.settings.sentinels)
             if leadership
         )
 
@@ -85,7 +85,7 @@ def promote(cache: Cache, target: str) -> None:
     mistake the role change for a failure and promote again (measured: writes stalled for 0.15 to 1.05 s, then for
     another 0.1 s).
     """
-    own_address, port = cache.facts.own, cache.facts.port
+    own_address, port = cache.settings.local_address, cache.settings.port
     cache.ask(own_address, port, "operator", "CLIENT", "PAUSE", "5000", "WRITE")
     offset = int(
         wait_until("the primary's offset", lambda: cache.info(own_address).get("master_repl_offset"), 1, POLL_S)
@@ -94,7 +94,7 @@ def promote(cache: Cache, target: str) -> None:
     wait_until(
         f"{target} to catch up", lambda: int(cache.info(target).get("slave_repl_offset", 0)) >= offset, 2, POLL_S
     )
-    ask_any_sentinel(cache, "SENTINEL", "FAILOVER", cache.facts.group)
+    ask_any_sentinel(cache, "SENTINEL", "FAILOVER", cache.settings.group)
     wait_until(f"{target} to be promoted", lambda: cache.info(target).get("role") == "master", 4, POLL_S)
     # Demote before the pause ends, so that pending writes are refused here instead of accepted and lost.
     cache.ask(own_address, port, "operator", "REPLICAOF", target, str(port), timeout_s=ANSWER_TIMEOUT_S)
@@ -104,9 +104,9 @@ def promote(cache: Cache, target: str) -> None:
 def ask_any_sentinel(cache: Cache, *command: str) -> str:
     """Send a command to each sentinel in turn until one accepts it. Raises the last HostError if none does."""
     last_error = HostError("there is no sentinel")
-    for address in sorted(cache.facts.sentinels, key=lambda address: address != cache.facts.own):
+    for address in sorted(cache.settings.sentinels, key=lambda address: address != cache.settings.local_address):
         try:
-            return cache.ask(address, cache.facts.sentinel_port, "operator", *command, timeout_s=2)
+            return cache.ask(address, cache.settings.sentinel_port, "operator", *command, timeout_s=2)
         except HostError as error:
             last_error = error
     raise last_error

@@ -17,8 +17,8 @@ class ServerConnection:
     """A persistent connection to this host's server. Starting a process for every query would cost too much."""
 
     def __init__(self, settings: CacheSettings, context: ssl.SSLContext) -> None:
-        connection = socket.create_connection((settings.own, settings.port), TIMEOUT_S)
-        self.connection = context.wrap_socket(connection, server_hostname=settings.own)
+        connection = socket.create_connection((settings.local_address, settings.port), TIMEOUT_S)
+        self.connection = context.wrap_socket(connection, server_hostname=settings.local_address)
         self.file = self.connection.makefile("rb")
         self.send_command(f"AUTH probe {settings.passwords['probe']}")
 
@@ -39,8 +39,8 @@ class ServerConnection:
 
 def main(path: str) -> None:
     """Answer until standard input ends; the connection is reopened after a failure."""
-    settings = read_cache(path).facts
-    context, session = client_tls_context(settings.tls), None
+    settings = read_cache(path).settings
+    context, session = client_tls_context(settings.tls_folder), None
     for _ in sys.stdin:
         try:
             session = session or ServerConnection(settings, context)

@@ -57,7 +57,7 @@ class LogServerClient:
         self._headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
         self._tls = ssl.create_default_context(cafile=str(folder / "tls/ca.crt"))
 
-    def lines(self, query: str) -> Iterator[bytes]:
+    def query_lines(self, query: str) -> Iterator[bytes]:
         """Yield the result of a query, one JSON line at a time. Raises OSError, HTTPException."""
         with self._post("/select/logsql/query", urlencode({"query": query}), FORM_CONTENT_TYPE) as response:
             yield from response
@@ -79,14 +79,14 @@ class LogServerClient:
         finally:
             connection.close()
 
-    def counts(self, condition: str, step_s: int) -> dict[tuple[Source, int], int]:
+    def count_lines(self, condition: str, step_s: int) -> dict[tuple[Source, int], int]:
         """Count the matching lines in intervals of ``step_s``. The keys are (source, start of the interval)."""
-        rows = map(json.loads, self.lines(f"{condition} | stats by (_time:{step_s}s, host, file) count() n"))
+        rows = map(json.loads, self.query_lines(f"{condition} | stats by (_time:{step_s}s, host, file) count() n"))
         return {(source_of(row), int(parse_timestamp(row["_time"]))): int(row["n"]) for row in rows}
 
-    def newest(self) -> dict[Source, float]:
+    def fetch_newest_times(self) -> dict[Source, float]:
         """Return when the newest line of each source was written."""
-        rows = map(json.loads, self.lines("* | stats by (host, file) max(_time) newest"))
+        rows = map(json.loads, self.query_lines("* | stats by (host, file) max(_time) newest"))
         return {source_of(row): parse_timestamp(row["newest"]) for row in rows}
 
 
@@ -123,24 +123,24 @@ def _normalize_line(line: bytes) -> str:
 
 def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_times: dict[Source, float]) -> int:
     """Copy missing lines from ``remote`` to ``local``, up to each source's end time. Return their number."""
-    local_hours, copied_count = local.counts("*", HOUR_S), 0
-    for (source, begin_s), count in sorted(remote.counts("*", HOUR_S).items()):
+    local_hours, copied_count = local.count_lines("*", HOUR_S), 0
+    for (source, begin_s), count in sorted(remote.count_lines("*", HOUR_S).items()):
         end_s = min(begin_s + HOUR_S, end_times.get(source, time.time() - SILENT_S))
         if local_hours.get((source, begin_s), 0) >= count or end_s <= begin_s:
             continue
         hour_condition = span_condition(source, begin_s, end_s)
         local_minutes, remote_minutes = (
-            local.counts(hour_condition, MINUTE_S),
-            remote.counts(hour_condition, MINUTE_S),
+            local.count_lines(hour_condition, MINUTE_S),
+            remote.count_lines(hour_condition, MINUTE_S),
         )
         if not local_minutes and remote_minutes:
-            local.insert(remote.lines(hour_condition))
+            local.insert(remote.query_lines(hour_condition))
             copied_count += sum(remote_minutes.values())
             continue
         for key in sorted(remote_minutes):
             if local_minutes.get(key, 0) < remote_minutes[key]:
                 minute_condition = span_condition(source, key[1], min(key[1] + MINUTE_S, end_s))
-                lines = list(find_missing(local.lines(minute_condition), remote.lines(minute_condition)))
+                lines = list(find_missing(local.query_lines(minute_condition), remote.query_lines(minute_condition)))
                 local.insert(lines)
                 copied_count += len(lines)
     return copied_count
@@ -148,10 +148,10 @@ def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_time
 
 def backfill(new_server: LogServerClient, old_server: LogServerClient) -> None:
     """Copy an old server's lines to a new one, after the hosts have sent it the lines that they still have."""
-    end_times, last_progress, changed_s = old_server.newest(), dict[Source, float](), 0.0
+    end_times, last_progress, changed_s = old_server.fetch_newest_times(), dict[Source, float](), 0.0
     # The loop ends because the journals are finite.
     for elapsed_s in polls(FOREVER, SETTLED_S / 3):
-        newest_times = new_server.newest()
+        newest_times = new_server.fetch_newest_times()
         if (
             progress := {source: min(end_s, newest_times.get(source, 0)) for source, end_s in end_times.items()}
         ) != last_progress:
@@ -166,7 +166,7 @@ def archive_hours(server: LogServerClient, folder: Path, now_s: float) -> None:
     """Write each finished hour to a file with the line count in its name. Rewrite it if lines arrived late."""
     end_s = now_s // HOUR_S * HOUR_S
     hours: Counter[int] = Counter()
-    for (_, begin_s), count in server.counts("_time:2d", HOUR_S).items():
+    for (_, begin_s), count in server.count_lines("_time:2d", HOUR_S).items():
         hours[begin_s] += count
     for begin_s, count in sorted(hours.items()):
         begin = datetime.fromtimestamp(begin_s, UTC)
@@ -181,7 +181,7 @@ def archive_hours(server: LogServerClient, folder: Path, now_s: float) -> None:
         if any(int(old_path.name.split(".")[1]) >= count for old_path in old_paths):
             continue
         with files.replacing(path, 0o640) as temporary, gzip.open(temporary, "wb") as file:
-            file.writelines(server.lines(f"_time:[{begin:%FT%TZ}, {begin + timedelta(hours=1):%FT%TZ})"))
+            file.writelines(server.query_lines(f"_time:[{begin:%FT%TZ}, {begin + timedelta(hours=1):%FT%TZ})"))
         for old_path in old_paths:
             old_path.unlink()
 
@@ -212,7 +212,7 @@ def main() -> None:
     for address in settings["others"]:
         other_server, host = LogServerClient(address, folder), address.partition(":")[0]
         try:
-            end_times = {source: newest_s - SETTLED_S for source, newest_s in server.newest().items()}
+            end_times = {source: newest_s - SETTLED_S for source, newest_s in server.fetch_newest_times().items()}
             if copied_count := copy_missing_lines(server, other_server, end_times):
                 print(f"{copied_count} lines that were missing here came from {host}", flush=True)
         except (OSError, HTTPException) as error:

@@ -40,7 +40,7 @@ def main(path: str, verb: str = "run") -> None:
 
     def on_sigterm(_signal_number: int, _frame: FrameType | None) -> None:
         watcher.is_stopping = True
-        watcher.changed.set()
+        watcher.wake_event.set()
 
     def on_sighup(_signal_number: int, _frame: FrameType | None) -> None:
         for peer, files in settings.tls.items():
@@ -54,7 +54,7 @@ def main(path: str, verb: str = "run") -> None:
         (exchange_heartbeats, heartbeats),
         (check_silent_peers, heartbeats),
         (check_silent_databases, heartbeats, settings, contexts["database"]),
-        (watch_changes, dcs, watcher.changed),
+        (watch_changes, dcs, watcher.wake_event),
         (guard_process, database),
         (guard_greetings, database),
         (guard_logins, database),

@@ -42,7 +42,7 @@ def guard_process(local: LocalDatabase) -> None:
         died_at = time.monotonic()
         os.close(pidfd)
         local.pid = 0
-        local.deaths += 1
+        local.death_count += 1
         wait_until_reaped(pid)
         _wake_manager(local, pid, died_at, connection)
 

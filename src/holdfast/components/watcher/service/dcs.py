@@ -40,16 +40,16 @@ class Dcs(DcsGateway):
     """A dcs client with one open connection, to the member that answered last. Used by a single thread."""
 
     def __init__(self, settings: WatcherSettings, context: ssl.SSLContext) -> None:
-        dcs = settings.store
+        dcs = settings.dcs
         super().__init__(dcs.endpoints, dcs.gateway, lambda: context, timeout_s=TIMEOUT_S, stays=True)
-        self.nearest = self.endpoints[0]
+        self.nearest_endpoint = self.endpoints[0]
         # An idle connection may have been closed, so its member gets a second try.
-        self.tries = len(self.endpoints) + 1
-        self.prefix, self.watcher_prefix = settings.database.prefix, settings.ours
+        self.max_attempts = len(self.endpoints) + 1
+        self.prefix, self.watcher_prefix = settings.database.prefix, settings.watcher_prefix
 
     def read_snapshot(self) -> Snapshot:
         """Return a linearizable snapshot. Raises DcsError."""
-        response = self.post("/kv/txn", snapshot_request(self.prefix, self.watcher_prefix), self.tries)
+        response = self.post("/kv/txn", snapshot_request(self.prefix, self.watcher_prefix), self.max_attempts)
         try:
             return parse_snapshot(response, self.prefix, self.watcher_prefix)
         except (KeyError, ValueError, TypeError) as error:
@@ -57,7 +57,9 @@ class Dcs(DcsGateway):
 
     def run(self, txn: Txn) -> bool:
         """Run a transaction and return whether its guards held. After a DcsError it may or may not have run."""
-        lease = str(self.post("/lease/grant", {"TTL": DOUBT_TTL_S}, self.tries)["ID"]) if txn.leased else ""
+        lease = (
+            str(self.post("/lease/grant", {"TTL": DOUBT_TTL_S}, self.max_attempts)["ID"]) if txn.uses_lease else ""
+        )
         # Never retry at another member: the guards would be compared with the first attempt's own writes.
         response = self.post("/kv/txn", txn_request(txn, self.prefix, self.watcher_prefix, lease), attempts=1)
         return bool(response.get("succeeded"))
@@ -67,7 +69,7 @@ class Dcs(DcsGateway):
 
         That member was paused too, and cannot answer until it has found the dcs leader again.
         """
-        if self.endpoints[0] == self.nearest:
+        if self.endpoints[0] == self.nearest_endpoint:
             self.switch_member()
 
 

@@ -32,18 +32,18 @@ def watch_request(watcher_prefix: str, prefix: str) -> tuple[Json, ...]:
     )
 
 
-def parse_snapshot(answer: Json, prefix: str, watcher_prefix: str) -> Snapshot:
+def parse_snapshot(txn_response: Json, prefix: str, watcher_prefix: str) -> Snapshot:
     """Parse the response to `snapshot_request`. Raises KeyError or ValueError if it is malformed."""
-    leader, sync, config, members, watcher_pairs = (_pairs(response) for response in answer["responses"])
+    leader, sync, config, members, watcher_pairs = (_pairs(response) for response in txn_response["responses"])
     pairs_by_name = {decode_base64(pair["key"]).removeprefix(watcher_prefix): pair for pair in watcher_pairs}
     return Snapshot(
-        lead=next((LeaderKey(decode_base64(pair["value"]), int(pair["mod_revision"])) for pair in leader), None),
+        leader=next((LeaderKey(decode_base64(pair["value"]), int(pair["mod_revision"])) for pair in leader), None),
         sync=next((_parse_sync(pair) for pair in sync), None),
         members={decode_base64(pair["key"]).rsplit("/", 1)[1]: _parse_member(pair) for pair in members},
         doubts=_parse_records(pairs_by_name, DOUBTS),
         answers=_parse_records(pairs_by_name, ANSWERS),
         promises=_parse_records(pairs_by_name, PROMISES),
-        paused=any(_parse_object(pair).get("pause") is True for pair in config),
+        is_paused=any(_parse_object(pair).get("pause") is True for pair in config),
     )
 
 
@@ -95,7 +95,7 @@ def txn_request(txn: Txn, prefix: str, watcher_prefix: str, lease: str = "") -> 
         kind, name = key.split(":", 1)
         return encode_base64(folders[kind] + name)
 
-    lease_field: Json = {"lease": lease} if txn.leased else {}
+    lease_field: Json = {"lease": lease} if txn.uses_lease else {}
     puts = [
         {"request_put": {"key": encode_key(key), "value": encode_base64(text), **lease_field}}
         for key, text in txn.puts

@@ -14,23 +14,25 @@ from typing import NamedTuple
 
 from holdfast.host import commands, files, records
 from holdfast.host.waiting import holds_within
+from holdfast.model.stored_keys import stored_keys
 
-from .settings import COMMAND_TIMEOUT_S, STATE, DatabaseSettings, table_name
+from .settings import COMMAND_TIMEOUT_S, STATE_DIR, DatabaseSettings, table_name
 from .values import Fence
 
 NFT = "/usr/sbin/nft"
 TABLE = table_name("fence")
-FENCE_FILE = STATE / "fence.json"
+FENCE_FILE = STATE_DIR / "fence.json"
 STOP_TIMEOUT_S = 0.4
 
 
+@stored_keys(leader_revision="under", promise_revision="asked", raised_at="since")
 class SavedFence(NamedTuple):
     """A `Fence` as it is stored on disk, with the Unix time at which it was raised."""
 
     target: str
-    under: int
-    asked: int
-    since: float
+    leader_revision: int
+    promise_revision: int
+    raised_at: float
 
 
 def load() -> tuple[Fence, float] | None:
@@ -41,13 +43,15 @@ def load() -> tuple[Fence, float] | None:
     """
     saved_fence = records.read_or(SavedFence, FENCE_FILE, None)
     return (
-        (Fence(saved_fence.target, saved_fence.under, saved_fence.asked), saved_fence.since) if saved_fence else None
+        (Fence(saved_fence.target, saved_fence.leader_revision, saved_fence.promise_revision), saved_fence.raised_at)
+        if saved_fence
+        else None
     )
 
 
-def save(fence: Fence, since: float) -> None:
+def save(fence: Fence, raised_at: float) -> None:
     """Save a fence so that it survives a power cut."""
-    records.write(FENCE_FILE, SavedFence(fence.target, fence.leader_revision, fence.asked, since))
+    records.write(FENCE_FILE, SavedFence(fence.target, fence.leader_revision, fence.promise_revision, raised_at))
 
 
 def enforce(address: str, database: DatabaseSettings) -> None:
@@ -87,7 +91,7 @@ def removal_rules(table: str) -> str:
 
 def load_rules(text: str) -> None:
     """Load rules into the kernel in one transaction. Raises HostError."""
-    commands.output((NFT, "-f", "-"), COMMAND_TIMEOUT_S, feed=text)
+    commands.output((NFT, "-f", "-"), COMMAND_TIMEOUT_S, stdin_data=text)
 
 
 def stop_receivers(keyword: str) -> bool:

@@ -16,9 +16,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from holdfast.host import commands, killing, records
+from holdfast.model.stored_keys import stored_keys
 
 from .local import LocalDatabase
-from .settings import COMMAND_TIMEOUT_S, STATE
+from .settings import COMMAND_TIMEOUT_S, STATE_DIR
 from .values import DatabaseRole
 
 # A process that answers no greeting for HUNG_S is suspected to hang. That is more than twice the stall of 2 s that an
@@ -29,34 +30,35 @@ SLICE_S = 0.25
 # Slow and refused logins count as answered. Only timeouts count as failures.
 LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, MAX_LOGIN_FAILURES = 10.0, 0.5, 5.0, 3
 # The host itself is slow if an empty low-priority program, or a tiny disk write, takes longer than this.
-SLOW_S, SLOW_DISK_S = 0.5, 1.0
+SLOW_CPU_S, SLOW_DISK_S = 0.5, 1.0
 # If the last dcs snapshot is older than this, the database is not killed, because no replica could take over without
 # the dcs.
 ROLE_MAX_AGE_S = 6.0
 # If the database hangs again within this time of being killed, another kill would not help.
-KILL_EVERY_S = 300.0
-KILL_FILE = STATE / "killed.json"
+MIN_KILL_INTERVAL_S = 300.0
+KILL_FILE = STATE_DIR / "killed.json"
 
 
+@stored_keys(killed_at="at", reason="why")
 class Kill(NamedTuple):
     """When (Unix time) and why the database was killed."""
 
-    at: float
-    why: str
+    killed_at: float
+    reason: str
 
 
 def reason_to_spare(role: DatabaseRole, now: float, killed_ago_s: float) -> str:
     """Return why a hung database must not be killed, or "" if it may be. ``now`` is on the monotonic clock."""
-    if not role.at or now - role.at > ROLE_MAX_AGE_S:
+    if not role.observed_at or now - role.observed_at > ROLE_MAX_AGE_S:
         return "the dcs does not answer, so nobody could take over"
-    if role.paused:
+    if role.is_paused:
         return "an operator has paused automatic failover"
     if not role.leader:
         return "there is no leader, and an election may need it"
-    if not role.spare:
-        return "no replica could take over" if role.leads else "commits depend on this replica"
-    if killed_ago_s < KILL_EVERY_S:
-        return f"it was killed already, which is done at most once in {KILL_EVERY_S:.0f} s"
+    if not role.is_dispensable:
+        return "no replica could take over" if role.is_leader else "commits depend on this replica"
+    if killed_ago_s < MIN_KILL_INTERVAL_S:
+        return f"it was killed already, which is done at most once in {MIN_KILL_INTERVAL_S:.0f} s"
     return ""
 
 
@@ -72,7 +74,7 @@ def seconds_since_last_kill() -> float:
     """Return the seconds since the last kill, including kills by an earlier process of this service."""
     previous_kill = read_last_kill()
     # A clock that was set back must not prevent kills forever.
-    return abs(time.time() - previous_kill.at) if previous_kill else KILL_EVERY_S
+    return abs(time.time() - previous_kill.killed_at) if previous_kill else MIN_KILL_INTERVAL_S
 
 
 # Greetings
@@ -100,7 +102,7 @@ def answers_greeting(local: LocalDatabase, pid: int, timeout_s: float) -> bool:
             try:
                 if not is_sent:
                     connection.connect(database.socket)
-                    connection.sendall(bytes.fromhex(database.knock))
+                    connection.sendall(bytes.fromhex(database.greeting_hex))
                     is_sent = True
                 connection.recv(1)
             except (BlockingIOError, TimeoutError):
@@ -124,7 +126,7 @@ def guard_logins(local: LocalDatabase) -> None:
     while True:
         time.sleep(LOGIN_RETRY_S if failures else LOGIN_EVERY_S)
         pid = local.pid
-        should_check = local.role.leads and pid and (pid == known_pid or not failures)
+        should_check = local.role.is_leader and pid and (pid == known_pid or not failures)
         failures = failures + 1 if should_check and not completes_login(local) else 0
         known_pid = pid
         if failures == 0:
@@ -140,7 +142,7 @@ def guard_logins(local: LocalDatabase) -> None:
 
 def completes_login(local: LocalDatabase) -> bool:
     """Return whether a login with a tiny write finishes in time, successfully or not."""
-    return not commands.run((local.settings.database.login,), LOGIN_TIMEOUT_S).timed_out
+    return not commands.run((local.settings.database.login_program,), LOGIN_TIMEOUT_S).timed_out
 
 
 # Reacting to a hang
@@ -148,7 +150,7 @@ def completes_login(local: LocalDatabase) -> bool:
 
 def record_success(local: LocalDatabase, check: str) -> None:
     """Record that a check has passed, and log the recovery if it was failing."""
-    if local.unanswered.pop(check, None):
+    if local.failing_checks.pop(check, None):
         local.log(f"the database answers again ({check})")
 
 
@@ -160,26 +162,26 @@ def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> b
         or describe_slow_host()
     )
     if reason:
-        failing_since, previous_message = local.unanswered.get(check, (time.time(), ""))
-        local.unanswered[check] = (failing_since, f"the database {symptom}, but is left alone: {reason}")
-        if previous_message != local.unanswered[check][1]:
-            local.log(local.unanswered[check][1])
+        failing_since, previous_message = local.failing_checks.get(check, (time.time(), ""))
+        local.failing_checks[check] = (failing_since, f"the database {symptom}, but is left alone: {reason}")
+        if previous_message != local.failing_checks[check][1]:
+            local.log(local.failing_checks[check][1])
         return False
     reason = f"the database (process {pid}) {symptom}: killing it, so that {_expected_outcome(local.role)}"
     # Record it first: if this service dies halfway, the next process must not kill again at once.
     _record_kill(reason)
-    local.kills += 1
+    local.kill_count += 1
     local.log(reason)
     local.log(killing.kill_with_children(pid, Path(local.settings.database.pid_file)))
     return True
 
 
 def _expected_outcome(role: DatabaseRole) -> str:
-    return "a replica takes over" if role.leads else "it is restarted"
+    return "a replica takes over" if role.is_leader else "it is restarted"
 
 
 def _record_kill(reason: str) -> None:
-    STATE.mkdir(parents=True, exist_ok=True)
+    STATE_DIR.mkdir(parents=True, exist_ok=True)
     # Not flushed, because the disk may be what hangs, and the record is only informational.
     KILL_FILE.write_text(records.to_json(Kill(time.time(), reason)))
 
@@ -189,7 +191,7 @@ def describe_slow_host() -> str:
     started_at = time.monotonic()
     # This service has a raised priority, so nice puts the test program below the database.
     commands.run(("nice", "-n", "15", "true"), COMMAND_TIMEOUT_S)
-    if time.monotonic() - started_at > SLOW_S:
+    if time.monotonic() - started_at > SLOW_CPU_S:
         return "this host's CPU is overloaded"
     started_at = time.monotonic()
     if not _can_write():
@@ -199,8 +201,8 @@ def describe_slow_host() -> str:
 
 def _can_write() -> bool:
     try:
-        STATE.mkdir(parents=True, exist_ok=True)
-        with (STATE / "probe").open("wb") as file:
+        STATE_DIR.mkdir(parents=True, exist_ok=True)
+        with (STATE_DIR / "probe").open("wb") as file:
             file.write(os.urandom(4096))
             file.flush()
             os.fsync(file.fileno())
@@ -211,10 +213,14 @@ def _can_write() -> bool:
 
 def hang_status(local: LocalDatabase) -> dict[str, Any]:
     """Return the status fields for a current hang and for the last kill."""
-    hang, previous_kill = next(iter(local.unanswered.copy().values()), None), read_last_kill()
+    hang, previous_kill = next(iter(local.failing_checks.copy().values()), None), read_last_kill()
     return {
         "hang": {"since": _format_time(hang[0]), "why": hang[1]} if hang else None,
-        "killed": {"at": previous_kill.at, "since": _format_time(previous_kill.at), "why": previous_kill.why}
+        "killed": {
+            "at": previous_kill.killed_at,
+            "since": _format_time(previous_kill.killed_at),
+            "why": previous_kill.reason,
+        }
         if previous_kill
         else None,
     }

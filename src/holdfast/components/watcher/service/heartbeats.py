@@ -24,7 +24,7 @@ CHECK_TIMEOUT_S = 0.3
 # A datagram lists the peers from which its sender has received one within this time, a little over two heartbeats.
 LISTED_WITHIN_S = 0.25
 GREETING = "holdfast-watch"
-ALONE, CONNECTED = "alone", "well"
+ISOLATED, CONNECTED = "alone", "well"
 
 
 class Heartbeats:
@@ -53,12 +53,12 @@ class Heartbeats:
         self.fenced_peer = ""
         self.peer_trouble = threading.Event()
 
-    def silent_peers(self, for_s: float) -> frozenset[str]:
-        """Return the peers silent for at least ``for_s``; none while this host's own heartbeat loop is late."""
+    def silent_peers(self, min_silence_s: float) -> frozenset[str]:
+        """Return the peers silent for at least ``min_silence_s``; none while this host's own heartbeat loop is late."""
         now = time.monotonic()
         if now - self.last_loop_at > HEARTBEAT_S + PAUSE_THRESHOLD_S:
             return frozenset()
-        return frozenset(name for name, seen_at in self.alive_at.items() if now - seen_at >= for_s)
+        return frozenset(name for name, seen_at in self.alive_at.items() if now - seen_at >= min_silence_s)
 
     def reaches_majority(self, within_s: float) -> bool:
         """Return whether a majority of hosts, including this one, was reached both ways within ``within_s``."""
@@ -79,23 +79,23 @@ class Heartbeats:
         """Record that a peer is alive and reachable both ways."""
         self.alive_at[name] = self.reached_at[name] = time.monotonic()
 
-    def record_datagram(self, name: str, text: str, late: bool) -> None:
-        """Record a datagram. ``late``: it may have been queued while this host was paused, and be outdated."""
+    def record_datagram(self, name: str, text: str, is_late: bool) -> None:
+        """Record a datagram. ``is_late``: it may have been queued while this host was paused, and be outdated."""
         now = time.monotonic()
         self.received_at[name] = now
         greeting, _, body = text.partition(" ")
         state, _, peer_list = body.partition(" ")
         heard_peers = peer_list.split()
-        if greeting == GREETING and state and state != ALONE:
+        if greeting == GREETING and state and state != ISOLATED:
             self.alive_at[name] = now
-        if self.name in heard_peers and not late:
+        if self.name in heard_peers and not is_late:
             self.reached_at[name] = now
 
     def build_datagram(self) -> str:
         """Return the text of a heartbeat: this host's state, and the peers that it receives from."""
         now = time.monotonic()
         heard_peers = [name for name, seen_at in self.received_at.items() if now - seen_at < LISTED_WITHIN_S]
-        return " ".join([GREETING, ALONE if self.is_isolated else CONNECTED, *heard_peers])
+        return " ".join([GREETING, ISOLATED if self.is_isolated else CONNECTED, *heard_peers])
 
     def discount_pause(self, gap_s: float) -> None:
         """Subtract a pause of this host from every peer's silence."""

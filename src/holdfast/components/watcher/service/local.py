@@ -28,8 +28,8 @@ class LocalDatabase:
         self.settings, self.contexts, self.log = settings, contexts, log
         self.role = DatabaseRole()
         self.pid = 0
-        self.unanswered: dict[str, tuple[float, str]] = {}
-        self.deaths = self.kills = self.dcs_leader_moves = self.manager_redirects = 0
+        self.failing_checks: dict[str, tuple[float, str]] = {}
+        self.death_count = self.kill_count = self.dcs_leader_moves = self.manager_redirects = 0
 
     def create_connection(self) -> ApiConnection:
         """Return an unopened connection to the local database's API."""

@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from holdfast.host import commands
-from holdfast.host.dcs import JsonObject, ask_once, encode_base64
+from holdfast.host.dcs import JsonObject, encode_base64, post_once
 from holdfast.host.errors import HostError
 from holdfast.host.peers import PEER_ERRORS
 
@@ -48,7 +48,7 @@ LEADER_EVERY_S, MOVE_EVERY_S = 4.0, 60.0
 
 def keep_manager_local(local: LocalDatabase) -> None:
     """Force the manager back to the local dcs member when it uses a remote one. Runs forever in its own thread."""
-    local_endpoint, remote_members = local.settings.store.near, _remote_members(local.settings)
+    local_endpoint, remote_members = local.settings.dcs.local_endpoint, _remote_members(local.settings)
     streak = 0
     while local_endpoint and remote_members:
         time.sleep(RECHECK_S if streak else CHECK_EVERY_S)
@@ -62,7 +62,7 @@ def keep_manager_local(local: LocalDatabase) -> None:
 
 
 def _remote_members(settings: WatcherSettings) -> frozenset[tuple[str, int]]:
-    urls = map(urlsplit, settings.store.far)
+    urls = map(urlsplit, settings.dcs.remote_endpoints)
     return frozenset((url.hostname or "", url.port or 0) for url in urls)
 
 
@@ -77,7 +77,7 @@ def _database_uid(local: LocalDatabase) -> int:
 def _has_leader(local: LocalDatabase) -> bool:
     """Return whether a recent snapshot shows a leader. No connections may be refused during an election."""
     role = local.role
-    return bool(role.leader) and time.monotonic() - role.at <= ROLE_MAX_AGE_S
+    return bool(role.leader) and time.monotonic() - role.observed_at <= ROLE_MAX_AGE_S
 
 
 def find_members_in_use(uid: int, remote_members: frozenset[tuple[str, int]]) -> frozenset[tuple[str, int]]:
@@ -159,7 +159,7 @@ def keep_dcs_leader_away(local: LocalDatabase) -> None:
     while True:
         time.sleep(LEADER_EVERY_S)
         try:
-            leader_id = _local_dcs_leader_id(local) if local.role.leads else ""
+            leader_id = _local_dcs_leader_id(local) if local.role.is_leader else ""
             streak = streak + 1 if leader_id else 0
             has_moved = streak >= CONSECUTIVE_CHECKS and _move_dcs_leader(local, leader_id)
         except (*PEER_ERRORS, KeyError):
@@ -172,7 +172,7 @@ def keep_dcs_leader_away(local: LocalDatabase) -> None:
 
 def _local_dcs_leader_id(local: LocalDatabase) -> str:
     """Return the member id of the dcs leader if it is this host's member, else ""."""
-    local_endpoint = local.settings.store.near
+    local_endpoint = local.settings.dcs.local_endpoint
     if not local_endpoint:
         return ""
     status = ask_dcs(local, local_endpoint, STATUS_PATH, {})
@@ -180,15 +180,15 @@ def _local_dcs_leader_id(local: LocalDatabase) -> str:
 
 
 def _move_dcs_leader(local: LocalDatabase, leader_id: str) -> bool:
-    dcs_settings = local.settings.store
-    for endpoint in dcs_settings.far:
+    dcs_settings = local.settings.dcs
+    for endpoint in dcs_settings.remote_endpoints:
         try:
             status = ask_dcs(local, endpoint, STATUS_PATH, {})
         except PEER_ERRORS:
             continue
         if status["leader"] == leader_id and not status.get("isLearner"):
             target = status["header"]["member_id"]
-            ask_dcs(local, dcs_settings.near, "/maintenance/transfer-leadership", {"targetID": target})
+            ask_dcs(local, dcs_settings.local_endpoint, "/maintenance/transfer-leadership", {"targetID": target})
             local.dcs_leader_moves += 1
             local.log(f"moved the dcs leader to {endpoint}, because this host leads the database")
             return True
@@ -199,4 +199,4 @@ def ask_dcs(
     local: LocalDatabase, endpoint: str, path: str, body: JsonObject, timeout_s: float = API_TIMEOUT_S
 ) -> Any:
     """Send a request to one dcs member. Raises one of `PEER_ERRORS`."""
-    return ask_once(endpoint, local.settings.store.gateway + path, body, local.contexts["store"], timeout_s)
+    return post_once(endpoint, local.settings.dcs.gateway + path, body, local.contexts["store"], timeout_s)

@@ -36,32 +36,32 @@ from .values import (
 REPLICA, RUNNING_STATES = "replica", ("running", "streaming")
 
 
-def decide(this_host: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observations) -> Decision:
+def decide(this_host: HostIdentity, view: Snapshot, fence: Fence | None, observations: Observations) -> Decision:
     """Return this host's next step. Call it again after every step, with a fresh snapshot."""
     if fence:
-        return _decide_with_fence(this_host, view, fence, observed)
-    if (promise := view.promises.get(this_host.name, MISSING_KEY)).about:
-        if promise.about not in this_host.hosts:
+        return _decide_with_fence(this_host, view, fence, observations)
+    if (promise := view.promises.get(this_host.name, MISSING_KEY)).leader_name:
+        if promise.leader_name not in this_host.hosts:
             return _retract_or_unfence(
                 this_host,
-                Fence(promise.about, promise.leader_revision),
+                Fence(promise.leader_name, promise.leader_revision),
                 promise,
-                f"{promise.about} has left the database",
+                f"{promise.leader_name} has left the database",
                 (),
             )
         # A promise without a fence means that the fence's state file was lost. The promise must still be kept.
         return Decision(
             "fence",
-            f"a promise to fence {promise.about} stands without a fence",
+            f"a promise to fence {promise.leader_name} stands without a fence",
             None,
-            promise.about,
+            promise.leader_name,
             promise.leader_revision,
         )
-    if view.lead is None:
+    if view.leader is None:
         return Decision("rest", "there is no leader: the database runs its own election")
-    if view.lead.name == this_host.name:
-        return _decide_as_leader(this_host, view, observed)
-    return _decide_as_replica(this_host, view, observed)
+    if view.leader.name == this_host.name:
+        return _decide_as_leader(this_host, view, observations)
+    return _decide_as_replica(this_host, view, observations)
 
 
 # The leader's own host
@@ -69,11 +69,11 @@ def decide(this_host: HostIdentity, view: Snapshot, fence: Fence | None, observe
 
 def _decide_as_leader(this_host: HostIdentity, view: Snapshot, observations: Observations) -> Decision:
     """Answer the peers' doubts through the dcs to prove that this host is alive. Resign if it stays isolated."""
-    leader, answer = view.lead, view.answers.get(this_host.name, MISSING_KEY)
+    leader, answer = view.leader, view.answers.get(this_host.name, MISSING_KEY)
     doubts = _current_doubts(this_host, view)
     if leader is None or not doubts:
         return Decision("rest", "this host leads and nobody doubts it")
-    if observations.isolated and _is_stuck(this_host, view, doubts):
+    if observations.is_isolated and _is_stuck(this_host, view, doubts):
         return _resign(
             this_host, view, f"reaches the dcs, but not {_join_names(doubts)}, without which no commit completes"
         )
@@ -110,15 +110,17 @@ def _is_stuck(this_host: HostIdentity, view: Snapshot, doubts: dict[str, Watcher
 
 
 def _decide_as_replica(this_host: HostIdentity, view: Snapshot, observations: Observations) -> Decision:
-    leader = view.lead
+    leader = view.leader
     assert leader is not None
     doubt = view.doubts.get(this_host.name, MISSING_KEY)
-    has_doubted = doubt.about == leader.name and doubt.leader_revision == leader.revision
-    if leader.name not in observations.silent:
-        if doubt.about:
+    has_doubted = doubt.leader_name == leader.name and doubt.leader_revision == leader.revision
+    if leader.name not in observations.silent_hosts:
+        if doubt.leader_name:
             key = f"our:{DOUBTS}{this_host.name}"
             return Decision(
-                "withdraw", f"{doubt.about} is reachable again", Txn((Compare(key, doubt.revision),), (), (key,))
+                "withdraw",
+                f"{doubt.leader_name} is reachable again",
+                Txn((Compare(key, doubt.revision),), (), (key,)),
             )
         return Decision("rest", f"{leader.name} leads and is reachable")
     if reason := _reason_to_await_lease(this_host, view):
@@ -127,7 +129,7 @@ def _decide_as_replica(this_host: HostIdentity, view: Snapshot, observations: Ob
         txn = Txn(
             (Compare("db:leader", leader.revision),),
             ((f"our:{DOUBTS}{this_host.name}", _encode_record(leader.name, leader.revision)),),
-            leased=True,
+            uses_lease=True,
         )
         return Decision("doubt", f"{leader.name}, which leads, gives no sign of life here", txn)
     if reason := _reason_to_wait(this_host, view, observations):
@@ -143,11 +145,11 @@ def _decide_as_replica(this_host: HostIdentity, view: Snapshot, observations: Ob
 
 def _reason_to_await_lease(this_host: HostIdentity, view: Snapshot) -> str:
     """Return why failover must wait for the leader's lease to expire, or "" if early failover is possible."""
-    leader, sync = view.lead, view.sync
+    leader, sync = view.leader, view.sync
     name = leader.name if leader else ""
-    if view.paused:
+    if view.is_paused:
         return f"{name} is silent, but an operator has paused automatic failover"
-    if not this_host.synchronous:
+    if not this_host.is_synchronous:
         return f"{name} is silent, but commits wait for no replica: failover is safe only after its lease expires"
     if sync is None or not sync.voters:
         return f"{name} is silent, but it wrote alone: no other host has all of its commits"
@@ -158,11 +160,11 @@ def _reason_to_await_lease(this_host: HostIdentity, view: Snapshot) -> str:
 
 def _reason_to_wait(this_host: HostIdentity, view: Snapshot, observations: Observations) -> str:
     """Return why the leader's silence is not yet enough to act on, or "" if it is."""
-    leader = view.lead
+    leader = view.leader
     assert leader is not None
     doubts = _current_doubts(this_host, view)
     answer = view.answers.get(leader.name, MISSING_KEY)
-    if leader.name not in observations.gone or not observations.waited:
+    if leader.name not in observations.gone_hosts or not observations.is_answer_overdue:
         return f"{leader.name} is doubted: it may still answer"
     if len(doubts) <= len(this_host.hosts) // 2:
         return f"only {_join_names(doubts)} of {len(this_host.hosts)} hosts cannot reach {leader.name}: no majority"
@@ -175,12 +177,12 @@ def _reason_to_wait(this_host: HostIdentity, view: Snapshot, observations: Obser
 
 def _current_doubts(this_host: HostIdentity, view: Snapshot) -> dict[str, WatcherKey]:
     """Return the doubts about the current leader at the current revision of its key, by host."""
-    leader = view.lead
+    leader = view.leader
     host_doubts = {name: doubt for name, doubt in sorted(view.doubts.items()) if name in this_host.hosts}
     return {
         name: doubt
         for name, doubt in host_doubts.items()
-        if leader and (doubt.about, doubt.leader_revision) == (leader.name, leader.revision)
+        if leader and (doubt.leader_name, doubt.leader_revision) == (leader.name, leader.revision)
     }
 
 
@@ -194,7 +196,7 @@ def _voters(view: Snapshot) -> tuple[str, ...]:
 def _decide_with_fence(this_host: HostIdentity, view: Snapshot, fence: Fence, observations: Observations) -> Decision:
     """Return the next step while a fence stands: promise it, depose the leader, or lift it."""
     promise = view.promises.get(this_host.name, MISSING_KEY)
-    leader = view.lead
+    leader = view.leader
     if leader is not None and (leader.name, leader.revision) == (fence.target, fence.leader_revision):
         return _decide_before_deposing(this_host, view, fence, observations, promise)
     if leader is None:
@@ -208,17 +210,17 @@ def _decide_before_deposing(
     this_host: HostIdentity, view: Snapshot, fence: Fence, observations: Observations, promise: WatcherKey
 ) -> Decision:
     leader_guard = Compare("db:leader", fence.leader_revision)
-    if fence.target not in observations.silent:
+    if fence.target not in observations.silent_hosts:
         return _retract_or_unfence(this_host, fence, promise, f"{fence.target} is reachable again", (leader_guard,))
-    if observations.expired:
+    if observations.is_fence_expired:
         return _retract_or_unfence(
             this_host, fence, promise, f"{fence.target} could not be deposed in time", (leader_guard,)
         )
     if reason := _reason_to_await_lease(this_host, view) or _reason_to_wait(this_host, view, observations):
         return Decision("rest", reason)
-    if (promise.about, promise.leader_revision) == (fence.target, fence.leader_revision):
+    if (promise.leader_name, promise.leader_revision) == (fence.target, fence.leader_revision):
         return _depose(this_host, view)
-    if not observations.secured:
+    if not observations.is_fence_verified:
         return Decision(
             "fence",
             f"the fence against {fence.target} is not verified yet",
@@ -234,13 +236,13 @@ def _decide_before_deposing(
 
 def _depose(this_host: HostIdentity, view: Snapshot) -> Decision:
     """Depose the leader when so many voters have promised that the others cannot acknowledge a commit."""
-    leader, sync = view.lead, view.sync
+    leader, sync = view.leader, view.sync
     assert leader is not None
     assert sync is not None
     promises = {
         name: promise
         for name, promise in sorted(view.promises.items())
-        if name in sync.voters and (promise.about, promise.leader_revision) == (leader.name, leader.revision)
+        if name in sync.voters and (promise.leader_name, promise.leader_revision) == (leader.name, leader.revision)
     }
     if len(promises) < fences_needed(sync):
         return Decision("rest", f"{len(promises)} of {fences_needed(sync)} needed voters have fenced {leader.name}")
@@ -265,21 +267,21 @@ def fences_needed(sync: SyncKey) -> int:
     return sync.quorum + 1
 
 
-def narrow_sync_key(sync: SyncKey, fenced: tuple[str, ...]) -> str:
+def narrow_sync_key(sync: SyncKey, fencing_voters: tuple[str, ...]) -> str:
     """Return a value for the sync key whose only voters are those that have fenced the leader.
 
     The vote of any other voter proves nothing, because it may receive and acknowledge more commits right after
     voting. (If commits wait for one replica, all voters must fence anyway, and the value is unchanged.)
     """
-    if set(fenced) == set(sync.voters):
+    if set(fencing_voters) == set(sync.voters):
         return sync.text
     sync_value = json.loads(sync.text) if sync.text else {"leader": sync.leader, "quorum": sync.quorum}
-    return json.dumps(sync_value | {"sync_standby": ",".join(sorted(fenced))}, separators=(",", ":"))
+    return json.dumps(sync_value | {"sync_standby": ",".join(sorted(fencing_voters))}, separators=(",", ":"))
 
 
 def _reason_to_unfence(this_host: HostIdentity, view: Snapshot, fence: Fence) -> str:
     """Return why the fenced host is now harmless, or "" if it may still be a leader on the old timeline."""
-    leader = view.lead
+    leader = view.leader
     assert leader is not None
     target_state, own_state = view.members.get(fence.target), view.members.get(this_host.name)
     if target_state is None or own_state is None:
@@ -308,7 +310,7 @@ def _retract_or_unfence(
     """Retract the promise, then lift the fence. Retracting also makes any in-flight promise request fail."""
     # If the key still has the revision at which a promise was requested, that request may yet arrive. The test is for
     # equality: revisions only grow, so a lower one means that the dcs has since lost its data.
-    if promise.about or promise.revision == fence.asked:
+    if promise.leader_name or promise.revision == fence.promise_revision:
         key = f"our:{PROMISES}{this_host.name}"
         txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_record("", 0)),))
         return Decision("retract", f"{reason}: retracting the promise", txn)
@@ -319,9 +321,9 @@ def _encode_record(leader_name: str, leader_revision: int) -> str:
     return json.dumps({"about": leader_name, "under": leader_revision}, separators=(",", ":"))
 
 
-def determine_role(this_host: HostIdentity, view: Snapshot, at: float) -> DatabaseRole:
-    """Return the role of this host's database in a snapshot taken at monotonic time ``at``."""
-    leader, sync = view.lead, view.sync
+def determine_role(this_host: HostIdentity, view: Snapshot, observed_at: float) -> DatabaseRole:
+    """Return the role of this host's database in a snapshot taken at monotonic time ``observed_at``."""
+    leader, sync = view.leader, view.sync
     is_leader = leader is not None and leader.name == this_host.name
     voters = _voters(view)
     # A commit waits for all voters except ``quorum`` of them. So with a quorum of 0, every voter is needed for
@@ -329,7 +331,7 @@ def determine_role(this_host: HostIdentity, view: Snapshot, at: float) -> Databa
     is_dispensable = (
         bool(voters) if is_leader else this_host.name not in voters or (sync is not None and sync.quorum > 0)
     )
-    return DatabaseRole(leader.name if leader else "", is_leader, is_dispensable, view.paused, at)
+    return DatabaseRole(leader.name if leader else "", is_leader, is_dispensable, view.is_paused, observed_at)
 
 
 def _join_names(records: dict[str, WatcherKey]) -> str:

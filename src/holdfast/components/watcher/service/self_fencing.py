@@ -19,18 +19,18 @@ from .settings import WatcherSettings, table_name
 TABLE = table_name("self_fence")
 # A leader blocks its clients after this long without a majority. That is shorter than the time after which its peers
 # may fence it (heartbeats.GONE_S), but longer than a few lost datagrams.
-ALONE_S = 0.8
+NO_MAJORITY_S = 0.8
 STEP_S, ROLE_POLL_S = 0.05, 0.5
 # The slower interval, used while all peers are reachable.
 IDLE_STEP_S = 0.2
 # A working manager stops its database within this time of losing the leader key, and an election takes longer. A host
 # that was paused meanwhile gets no such grace: another host already leads, so its database must stop at once.
-DEPOSED_S = 1.0
+DEPOSED_GRACE_S = 1.0
 # If clients have been blocked for this long, no peer was reached and this host was not paused, the peers are electing
 # a new leader. The database is then stopped.
 STOP_AFTER_S = 0.5
 # A leader that reaches the dcs but no majority resigns after 3 s in total, which is more than a transient fault.
-ISOLATED_S = 3.0 - ALONE_S
+ISOLATED_S = 3.0 - NO_MAJORITY_S
 # The role and state in which a former leader may serve clients again: it has rolled back the commits that only it
 # had, and its reads are not stale for long.
 STREAMING_REPLICA = ("replica", "streaming")
@@ -54,7 +54,7 @@ class SelfFencing:
         self, settings: WatcherSettings, heartbeats: Heartbeats, local: LocalDatabase, log: LogFunction
     ) -> None:
         self.settings, self.heartbeats, self.local, self.log = settings, heartbeats, local, log
-        self.leading = self.deposed = self.is_enabled = False
+        self.is_leading = self.is_deposed = self.is_enabled = False
         self.confirmed_at = self.blocked_since = self.role_polled_at = self.stop_at = 0.0
         self.majority_at = time.monotonic()
         self.block_count = self.pauses_at_block = self.pauses_seen = 0
@@ -63,28 +63,28 @@ class SelfFencing:
         """Record a dcs read that began at ``started_at`` and showed ``leader`` ("" for none)."""
         self.is_enabled = is_enabled
         if leader == self.heartbeats.name:
-            self.leading, self.deposed, self.confirmed_at = True, False, started_at
-        elif self.leading and not self.deposed:
+            self.is_leading, self.is_deposed, self.confirmed_at = True, False, started_at
+        elif self.is_leading and not self.is_deposed:
             was_replaced_in_pause = leader != "" and self.heartbeats.was_paused_since(self.confirmed_at)
-            self.deposed, self.confirmed_at = True, 0.0
-            self.stop_at = started_at if was_replaced_in_pause else started_at + DEPOSED_S
+            self.is_deposed, self.confirmed_at = True, 0.0
+            self.stop_at = started_at if was_replaced_in_pause else started_at + DEPOSED_GRACE_S
 
     def is_sole_leader(self, now: float) -> bool:
         """Return whether it is certain that no other host leads yet.
 
         Deposing this host takes a majority that has had no contact with it for longer than `NO_MAJORITY_S`.
         """
-        return self.heartbeats.reaches_majority(ALONE_S) or now - self.confirmed_at < ALONE_S
+        return self.heartbeats.reaches_majority(NO_MAJORITY_S) or now - self.confirmed_at < NO_MAJORITY_S
 
     def is_isolated(self, now: float) -> bool:
         """Return whether this leader has been without a majority for long enough to resign."""
-        return self.leading and now - self.majority_at >= ISOLATED_S
+        return self.is_leading and now - self.majority_at >= ISOLATED_S
 
     def step(self, now: float) -> None:
         """Block or unblock clients as needed, and stop a database that is deposed or cut off."""
-        if self.heartbeats.reaches_majority(ALONE_S) or self.heartbeats.pause_count != self.pauses_seen:
+        if self.heartbeats.reaches_majority(NO_MAJORITY_S) or self.heartbeats.pause_count != self.pauses_seen:
             self.majority_at, self.pauses_seen = now, self.heartbeats.pause_count
-        if self.deposed and self.is_enabled and 0.0 < self.stop_at <= now:
+        if self.is_deposed and self.is_enabled and 0.0 < self.stop_at <= now:
             self.stop_at = 0.0
             self._stop("the dcs says that this host no longer leads, but its database was not stopped")
         if (
@@ -95,15 +95,15 @@ class SelfFencing:
             self.pauses_at_block = -1
             if not self.heartbeats.reached_since(self.blocked_since):
                 self._stop("no peer is reachable any more")
-        if self.leading and (self.blocked_since or self.deposed) and now - self.role_polled_at >= ROLE_POLL_S:
+        if self.is_leading and (self.blocked_since or self.is_deposed) and now - self.role_polled_at >= ROLE_POLL_S:
             self.role_polled_at = now
             if self._query_role() == STREAMING_REPLICA:
-                self.leading = self.deposed = False
-        if self.blocked_since and not self.leading:
+                self.is_leading = self.is_deposed = False
+        if self.blocked_since and not self.is_leading:
             self._unblock_clients("the database here follows another leader now: clients are unblocked")
         elif self.blocked_since and self.confirmed_at > self.blocked_since:
             self._unblock_clients("the dcs says that this host still leads: clients are unblocked")
-        elif not self.blocked_since and self.leading and self.is_enabled and not self.is_sole_leader(now):
+        elif not self.blocked_since and self.is_leading and self.is_enabled and not self.is_sole_leader(now):
             self._block_clients(now)
 
     def _stop_delay_s(self) -> float:
@@ -131,7 +131,7 @@ class SelfFencing:
     def _stop(self, reason: str) -> None:
         """Stop the database if it is writable, as another host leads or soon will. Acknowledged commits are safe."""
         database = self.settings.database
-        if self.local.pid and not find_processes(database.recovering):
+        if self.local.pid and not find_processes(database.recovery_title):
             self.log(f"{reason}: stopping the database")
             self.log(kill_with_children(self.local.pid, Path(database.pid_file)))
 

@@ -7,9 +7,11 @@ import os
 from pathlib import Path
 from typing import NamedTuple
 
+from holdfast.model.stored_keys import stored_keys
+
 DEFAULT_SERVICE = "holdfast-watch"
-STATE = Path(os.environ.get("STATE_DIRECTORY", f"/var/lib/{DEFAULT_SERVICE}"))
-RUN = Path(os.environ.get("RUNTIME_DIRECTORY", f"/run/{DEFAULT_SERVICE}"))
+STATE_DIR = Path(os.environ.get("STATE_DIRECTORY", f"/var/lib/{DEFAULT_SERVICE}"))
+RUNTIME_DIR = Path(os.environ.get("RUNTIME_DIRECTORY", f"/run/{DEFAULT_SERVICE}"))
 # The timeout for nft, ss and other commands that normally end within milliseconds.
 COMMAND_TIMEOUT_S = 5.0
 
@@ -22,6 +24,7 @@ class Certificates(NamedTuple):
     key: str
 
 
+@stored_keys(local_endpoint="near", remote_endpoints="far")
 class DcsSettings(NamedTuple):
     """How the watcher reaches the dcs.
 
@@ -34,10 +37,11 @@ class DcsSettings(NamedTuple):
 
     gateway: str
     endpoints: list[str]
-    near: str
-    far: list[str]
+    local_endpoint: str
+    remote_endpoints: list[str]
 
 
+@stored_keys(receiver_title="receiver", recovery_title="recovering", login_program="login", greeting_hex="knock")
 class DatabaseSettings(NamedTuple):
     """The database's port, and its `FailoverTerms`, which `model/sql.py` explains.
 
@@ -54,13 +58,14 @@ class DatabaseSettings(NamedTuple):
     status_path: str
     wake_path: str
     pid_file: str
-    receiver: str
-    recovering: str
-    login: str
+    receiver_title: str
+    recovery_title: str
+    login_program: str
     socket: str
-    knock: str
+    greeting_hex: str
 
 
+@stored_keys(watcher_prefix="ours", dcs="store", is_synchronous="synchronous")
 class WatcherSettings(NamedTuple):
     """The settings of the watcher on the host ``name``.
 
@@ -73,13 +78,13 @@ class WatcherSettings(NamedTuple):
     name: str
     hosts: dict[str, str]
     port: int
-    synchronous: bool
-    ours: str
+    is_synchronous: bool
+    watcher_prefix: str
     tls: dict[str, Certificates]
-    store: DcsSettings
+    dcs: DcsSettings
     database: DatabaseSettings
 
 
-def table_name(purpose: str, service: str = STATE.name) -> str:
+def table_name(purpose: str, service: str = STATE_DIR.name) -> str:
     """Return the name of an nftables table. The unit file removes the table by the same name."""
     return f"holdfast_{purpose}{service.removeprefix(DEFAULT_SERVICE).replace('-', '_')}"

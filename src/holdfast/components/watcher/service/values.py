@@ -53,7 +53,7 @@ class WatcherKey:
     - ``revision``: the revision of this key.
     """
 
-    about: str
+    leader_name: str
     leader_revision: int
     revision: int
 
@@ -68,13 +68,13 @@ class Snapshot:
     The mappings are keyed by host. ``is_paused`` means that an operator has paused automatic failover.
     """
 
-    lead: LeaderKey | None = None
+    leader: LeaderKey | None = None
     sync: SyncKey | None = None
     members: Mapping[str, MemberKey] = field(default_factory=dict)
     doubts: Mapping[str, WatcherKey] = field(default_factory=dict)
     answers: Mapping[str, WatcherKey] = field(default_factory=dict)
     promises: Mapping[str, WatcherKey] = field(default_factory=dict)
-    paused: bool = False
+    is_paused: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +87,7 @@ class Fence:
 
     target: str
     leader_revision: int
-    asked: int = -1
+    promise_revision: int = -1
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,12 +103,12 @@ class Observations:
     - ``is_isolated``: this host leads, but has long been unable to reach a majority of the hosts.
     """
 
-    silent: frozenset[str] = frozenset()
-    gone: frozenset[str] = frozenset()
-    waited: bool = False
-    expired: bool = False
-    secured: bool = False
-    isolated: bool = False
+    silent_hosts: frozenset[str] = frozenset()
+    gone_hosts: frozenset[str] = frozenset()
+    is_answer_overdue: bool = False
+    is_fence_expired: bool = False
+    is_fence_verified: bool = False
+    is_isolated: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +117,7 @@ class HostIdentity:
 
     name: str
     hosts: tuple[str, ...]
-    synchronous: bool = True
+    is_synchronous: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,10 +132,10 @@ class DatabaseRole:
     """
 
     leader: str = ""
-    leads: bool = False
-    spare: bool = False
-    paused: bool = False
-    at: float = 0.0
+    is_leader: bool = False
+    is_dispensable: bool = False
+    is_paused: bool = False
+    observed_at: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +157,7 @@ class Txn:
     guards: tuple[Compare, ...] = ()
     puts: tuple[tuple[str, str], ...] = ()
     deletes: tuple[str, ...] = ()
-    leased: bool = False
+    uses_lease: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from .heartbeats import DOUBT_S, GONE_S, SUSPECT_S, Heartbeats
 from .local import LocalDatabase
 from .protocol import decide, determine_role
 from .self_fencing import SelfFencing
-from .settings import RUN, WatcherSettings
+from .settings import RUNTIME_DIR, WatcherSettings
 from .values import Decision, Fence, HostIdentity, Observations, Snapshot
 
 # The dcs is read every 2 s normally, and almost continuously while a decision is pending.
@@ -51,14 +51,14 @@ class Watcher:
     ) -> None:
         self.settings, self.dcs, self.heartbeats, self.local = settings, dcs, heartbeats, local
         self.self_fencing = self_fencing
-        self.me = HostIdentity(settings.name, tuple(sorted(settings.hosts)), settings.synchronous)
+        self.this_host = HostIdentity(settings.name, tuple(sorted(settings.hosts)), settings.is_synchronous)
         self.view = Snapshot()
-        self.changed = threading.Event()
+        self.wake_event = threading.Event()
         self.is_stopping = False
         self.fence: Fence | None = None
         self.fenced_since = self.backoff_until = self.fence_checked_at = self.dcs_read_at = self.reported_at = 0.0
-        self.secured = False
-        self.doubted: tuple[str, int] = ("", 0)
+        self.is_fence_verified = False
+        self.doubted_leader: tuple[str, int] = ("", 0)
         self.doubted_at = 0.0
         self.last_message, self.last_reason = "", ""
         self.action_counts = dict.fromkeys(("doubt", "fence", "promise", "depose", "unfence", "answer", "resign"), 0)
@@ -85,7 +85,7 @@ class Watcher:
     def run(self) -> None:
         """Run the loop until ``is_stopping`` is set, then lift a fence that deposed no leader."""
         while not self.is_stopping:
-            self.changed.wait(BUSY_POLL_S if self._is_busy() else TICK_S)
+            self.wake_event.wait(BUSY_POLL_S if self._is_busy() else TICK_S)
             self._run_once()
         deadline = time.monotonic() + SHUTDOWN_TIMEOUT_S
         while (
@@ -96,19 +96,19 @@ class Watcher:
             self.log(f"this service stops; the fence against {self.fence.target} stays, because it deposed a leader")
 
     def _is_busy(self) -> bool:
-        leader = self.view.lead
+        leader = self.view.leader
         silent_hosts = self.heartbeats.silent_peers(SUSPECT_S)
         has_recent_fence = self.fence is not None and time.time() - self.fenced_since < FENCE_TIMEOUT_S + BACKOFF_S
         # A leader without a majority needs the dcs to keep confirming that it leads.
-        leads_without_majority = self.self_fencing.leading and not self.heartbeats.reaches_majority(SUSPECT_S)
-        is_leader_silent = leader is not None and leader.name in silent_hosts and leader.name != self.me.name
+        leads_without_majority = self.self_fencing.is_leading and not self.heartbeats.reaches_majority(SUSPECT_S)
+        is_leader_silent = leader is not None and leader.name in silent_hosts and leader.name != self.this_host.name
         return has_recent_fence or leads_without_majority or (is_leader_silent and not self.dcs_silent_since)
 
     def _run_once(self) -> None:
         interval_s = IDLE_POLL_S if not self.fence else FENCED_POLL_S
         now = time.monotonic()
-        if self.changed.is_set() or self._is_busy() or now - self.dcs_read_at >= interval_s:
-            self.changed.clear()
+        if self.wake_event.is_set() or self._is_busy() or now - self.dcs_read_at >= interval_s:
+            self.wake_event.clear()
             if self.heartbeats.was_paused_since(self.dcs_read_at):
                 self.dcs.leave_nearest()
             self.dcs_read_at = now
@@ -127,10 +127,10 @@ class Watcher:
         return Observations(
             silent_hosts,
             gone_hosts,
-            waited=bool(self.doubted[0]) and now - self.doubted_at >= ANSWER_TIMEOUT_S,
-            expired=self._is_fence_expired(),
-            secured=self.secured,
-            isolated=self.self_fencing.is_isolated(now),
+            is_answer_overdue=bool(self.doubted_leader[0]) and now - self.doubted_at >= ANSWER_TIMEOUT_S,
+            is_fence_expired=self._is_fence_expired(),
+            is_fence_verified=self.is_fence_verified,
+            is_isolated=self.self_fencing.is_isolated(now),
         )
 
     def _is_fence_expired(self) -> bool:
@@ -143,12 +143,12 @@ class Watcher:
             self.view = self.dcs.read_snapshot()
             self.dcs_silent_since = 0.0
             self._track_own_doubt()
-            self.local.role = determine_role(self.me, self.view, time.monotonic())
-            is_enabled = not self.view.paused and self.me.synchronous
+            self.local.role = determine_role(self.this_host, self.view, time.monotonic())
+            is_enabled = not self.view.is_paused and self.this_host.is_synchronous
             self.self_fencing.record_dcs_read(started_at, self.local.role.leader, is_enabled)
-            if not observations.isolated:
+            if not observations.is_isolated:
                 record_success(self.local, PEERS_CHECK)
-            decision = decide(self.me, self.view, self.fence, observations)
+            decision = decide(self.this_host, self.view, self.fence, observations)
             self._act(decision)
         except DcsError as error:
             self.dcs_silent_since = self.dcs_silent_since or time.monotonic()
@@ -157,17 +157,17 @@ class Watcher:
             self.log("the dcs does not answer: no decision is made until it does")
         except HostError as error:
             # After a timeout, the state of the kernel's rules is unknown.
-            self.secured = False
+            self.is_fence_verified = False
             decision = Decision("rest", f"the fence could not be set: {error}")
             self.log(decision.reason)
         self.last_reason = decision.reason
         return decision
 
     def _track_own_doubt(self) -> None:
-        doubt = self.view.doubts.get(self.me.name)
-        doubted_leader = (doubt.about, doubt.leader_revision) if doubt else ("", 0)
-        if doubted_leader != self.doubted:
-            self.doubted, self.doubted_at = doubted_leader, time.monotonic()
+        doubt = self.view.doubts.get(self.this_host.name)
+        doubted_leader = (doubt.leader_name, doubt.leader_revision) if doubt else ("", 0)
+        if doubted_leader != self.doubted_leader:
+            self.doubted_leader, self.doubted_at = doubted_leader, time.monotonic()
 
     def _verify_fence_rules(self, now: float) -> None:
         """Reload the fence's rules if they are gone, for example because all tables were flushed."""
@@ -204,9 +204,11 @@ class Watcher:
         address = self.settings.hosts[decision.target]
         self.heartbeats.fenced_peer = decision.target
         fencing.enforce(address, self.settings.database)
-        self.secured = fencing.stop_receivers(self.settings.database.receiver) and fencing.is_enforced(address)
+        self.is_fence_verified = fencing.stop_receivers(
+            self.settings.database.receiver_title
+        ) and fencing.is_enforced(address)
         self.fence_checked_at = time.monotonic()
-        self.changed.set()
+        self.wake_event.set()
 
     def _resign(self, decision: Decision) -> None:
         """Kill the local database before letting the peers depose it, as a running one would retake its key."""
@@ -219,11 +221,11 @@ class Watcher:
         if (
             self.fence
             and time.time() - self.fenced_since > FENCE_TIMEOUT_S
-            and self.view.lead
-            and self.view.lead.name == decision.target
+            and self.view.leader
+            and self.view.leader.name == decision.target
         ):
             self.backoff_until = time.monotonic() + BACKOFF_S
-        self.fence, self.secured, self.heartbeats.fenced_peer = None, False, ""
+        self.fence, self.is_fence_verified, self.heartbeats.fenced_peer = None, False, ""
         self.log(decision.reason)
         self.report()
 
@@ -231,13 +233,13 @@ class Watcher:
         assert decision.txn is not None
         if decision.action == "promise" and self.fence:
             # Save before sending, because the request may reach the dcs arbitrarily late.
-            promise = self.view.promises.get(self.me.name)
-            promise_revision = max(self.fence.asked, promise.revision if promise else 0)
-            self.fence = replace(self.fence, asked=promise_revision)
+            promise = self.view.promises.get(self.this_host.name)
+            promise_revision = max(self.fence.promise_revision, promise.revision if promise else 0)
+            self.fence = replace(self.fence, promise_revision=promise_revision)
             fencing.save(self.fence, self.fenced_since)
         succeeded = self.dcs.run(decision.txn)
         self.log(f"{decision.reason}{'' if succeeded else ' (lost to a concurrent change)'}")
-        self.changed.set()
+        self.wake_event.set()
 
     # Reporting
 
@@ -245,8 +247,8 @@ class Watcher:
         """Write the status file and the metrics file."""
         self.reported_at = time.monotonic()
         with suppress(OSError):
-            files.replace(RUN / "status.json", json.dumps(self._status(), indent=1) + "\n")
-            files.replace(RUN / "metrics.prom", format_metrics(self._metrics()))
+            files.replace(RUNTIME_DIR / "status.json", json.dumps(self._status(), indent=1) + "\n")
+            files.replace(RUNTIME_DIR / "metrics.prom", format_metrics(self._metrics()))
 
     def _status(self) -> dict[str, Any]:
         """Return the contents of the status file, which `readings.py` interprets.
@@ -259,9 +261,9 @@ class Watcher:
         fence = self.fence
         return {
             "at": time.time(),
-            "name": self.me.name,
-            "leader": self.view.lead.name if self.view.lead else "",
-            "acts": not self.view.paused and self.me.synchronous,
+            "name": self.this_host.name,
+            "leader": self.view.leader.name if self.view.leader else "",
+            "acts": not self.view.is_paused and self.this_host.is_synchronous,
             "silent": sorted(self.heartbeats.silent_peers(DOUBT_S)),
             "dcs_silent_s": round(time.monotonic() - self.dcs_silent_since, 1) if self.dcs_silent_since else 0,
             "self_fenced_s": round(time.monotonic() - self.self_fencing.blocked_since, 1)
@@ -273,9 +275,9 @@ class Watcher:
                 "against": fence.target,
                 "under": fence.leader_revision,
                 "since": datetime.fromtimestamp(self.fenced_since, UTC).isoformat(timespec="seconds"),
-                "owner": f"holdfast-watch on {self.me.name}",
+                "owner": f"holdfast-watch on {self.this_host.name}",
                 "limit_s": FENCE_TIMEOUT_S,
-                "used": not (self.view.lead and self.view.lead.revision == fence.leader_revision),
+                "used": not (self.view.leader and self.view.leader.revision == fence.leader_revision),
             }
             if fence
             else None,
@@ -304,8 +306,8 @@ class Watcher:
                 self.self_fencing.block_count,
             ),
             ("stops_total", "counter", "Times this service itself was paused.", self.heartbeats.pause_count),
-            ("process_deaths_total", "counter", "Observed exits of the database's process.", local.deaths),
-            ("kills_total", "counter", "Databases killed: hung, or out of reach.", local.kills),
+            ("process_deaths_total", "counter", "Observed exits of the database's process.", local.death_count),
+            ("kills_total", "counter", "Databases killed: hung, or out of reach.", local.kill_count),
             ("store_leader_moves_total", "counter", "Times the dcs's leader was moved away.", local.dcs_leader_moves),
             (
                 "manager_turns_total",

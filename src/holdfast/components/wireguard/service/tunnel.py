@@ -14,12 +14,13 @@ from pathlib import Path
 
 from holdfast.host import commands, files, locks, records, waiting
 from holdfast.host.errors import HostError
+from holdfast.model.stored_keys import stored_keys
 
 SETTINGS, LOCK = Path("/etc/holdfast/wireguard.json"), Path("/run/holdfast-wireguard.lock")
 FOLDER = Path("/var/lib/holdfast/wireguard")
-KEY, NEXT_KEY, GREETED = FOLDER / "key", FOLDER / "next", FOLDER / "greeted"
+KEY_FILE, NEXT_KEY_FILE, PEERS_REACHED_MARKER = FOLDER / "key", FOLDER / "next", FOLDER / "greeted"
 # This file lists the hosts that the last apply skipped, as passed to `generate_keys`.
-LEFT_OUT = Path("/run/holdfast-wireguard.left-out")
+SKIPPED_HOSTS_FILE = Path("/run/holdfast-wireguard.left-out")
 COMMAND_TIMEOUT_S, REACH_TIMEOUT_S, FOLLOW_INTERVAL_S = 20.0, 30.0, 0.02
 # This is below the 30 s after which NAT routers and firewalls forget a UDP flow. The keepalives also cause the
 # regular handshakes that `status` reports.
@@ -30,6 +31,7 @@ PING_HEADERS_BYTES = 28
 Handshakes = Mapping[str, int]
 
 
+@stored_keys(public_address="public")
 @dataclass(frozen=True, slots=True)
 class TunnelHost:
     """One end of the tunnel.
@@ -41,7 +43,7 @@ class TunnelHost:
 
     name: str
     address: str
-    public: str
+    public_address: str
     keys: str
 
     def key_in_use(self, handshakes: Handshakes) -> str:
@@ -50,6 +52,7 @@ class TunnelHost:
         return keys[-1] if keys[-1] in handshakes else keys[0]
 
 
+@stored_keys(prefix_length="prefix")
 @dataclass(frozen=True, slots=True)
 class TunnelSettings:
     """The tunnel's settings. ``prefix_length`` is that of this site's network; ``routes`` lead to the other site."""
@@ -57,7 +60,7 @@ class TunnelSettings:
     interface: str
     port: int
     mtu_bytes: int
-    prefix: int
+    prefix_length: int
     routes: tuple[str, ...]
     host: TunnelHost
     peers: tuple[TunnelHost, ...]
@@ -80,7 +83,7 @@ def render_configuration(
     lines = ["[Interface]", f"PrivateKey = {private_key}", f"ListenPort = {settings.port}"]
     for peer in settings.peers:
         for key in peer.keys.split():
-            lines += ["[Peer]", f"PublicKey = {key}", f"Endpoint = {peer.public}:{settings.port}"]
+            lines += ["[Peer]", f"PublicKey = {key}", f"Endpoint = {peer.public_address}:{settings.port}"]
             if addresses[key]:
                 lines.append(f"AllowedIPs = {addresses[key]}")
             lines += [f"PersistentKeepalive = {KEEPALIVE_S if addresses[key] or keepalive_all else 'off'}"]
@@ -88,7 +91,7 @@ def render_configuration(
 
 
 def _run(*argv: str, feed: str | None = None) -> str:
-    return commands.run(argv, COMMAND_TIMEOUT_S, feed=feed).stdout_or_raise().strip()
+    return commands.run(argv, COMMAND_TIMEOUT_S, stdin_data=feed).stdout_or_raise().strip()
 
 
 def _read_peer_field(settings: TunnelSettings, field: str) -> dict[str, str]:
@@ -110,7 +113,7 @@ def _public_key(private_key_file: Path) -> str:
 
 def generate_keys(skipped_hosts: Sequence[str], *paths: Path) -> None:
     """Generate the private keys that are missing, and record the hosts that will not receive the public keys."""
-    files.replace(LEFT_OUT, " ".join(skipped_hosts))
+    files.replace(SKIPPED_HOSTS_FILE, " ".join(skipped_hosts))
     files.make_folder(FOLDER, 0o700)
     for path in paths:
         if not path.exists():
@@ -119,14 +122,14 @@ def generate_keys(skipped_hosts: Sequence[str], *paths: Path) -> None:
 
 def show() -> None:
     """Print the public keys, the current one first."""
-    print(*(_public_key(path) for path in (KEY, NEXT_KEY) if path.exists()))
+    print(*(_public_key(path) for path in (KEY_FILE, NEXT_KEY_FILE) if path.exists()))
 
 
 def configure(keepalive_all: bool = False) -> None:
     """Apply the private key and the peers to the interface, without interrupting sessions."""
     with locks.hold_lock(LOCK, COMMAND_TIMEOUT_S):
         settings = _read_settings()
-        text = render_configuration(settings, KEY.read_text(), _read_handshakes(settings), keepalive_all)
+        text = render_configuration(settings, KEY_FILE.read_text(), _read_handshakes(settings), keepalive_all)
         _run("wg", "syncconf", settings.interface, "/dev/stdin", feed=text)
 
 
@@ -143,7 +146,7 @@ def load() -> None:
     attempts = (("ip", "link", "show", name), ("ip", "link", "add", name, "type", "wireguard"))
     if not any(commands.run(argv, COMMAND_TIMEOUT_S).ok for argv in attempts):
         _run("wireguard-go", name)
-    _run("ip", "address", "replace", f"{settings.host.address}/{settings.prefix}", "dev", name)
+    _run("ip", "address", "replace", f"{settings.host.address}/{settings.prefix_length}", "dev", name)
     _run("ip", "link", "set", name, "mtu", str(settings.mtu_bytes), "up")
     for network in settings.routes:
         _run("ip", "route", "replace", network, "dev", name)
@@ -163,7 +166,7 @@ def start() -> None:
 def describe_difference(settings: TunnelSettings) -> str:
     """Describe how the interface differs from its settings, or return "". Raises HostError if it does not exist."""
     name, address = settings.interface, settings.host.address
-    if _run("wg", "show", name, "public-key") != _public_key(KEY):
+    if _run("wg", "show", name, "public-key") != _public_key(KEY_FILE):
         return f"{name} does not have the host's key"
     actual_addresses, expected_addresses = (
         _read_peer_field(settings, "allowed-ips"),
@@ -211,7 +214,7 @@ def wait_for_peers(skipped_hosts: Sequence[str] = ()) -> None:
         ]
         if not silent_peers:
             return
-    names = ", ".join(f"{peer.name} ({peer.public})" for peer in silent_peers)
+    names = ", ".join(f"{peer.name} ({peer.public_address})" for peer in silent_peers)
     raise HostError(
         f"no answer from {names} through the tunnel within {REACH_TIMEOUT_S:.0f} s: check the public addresses, and "
         f"allow {settings.port}/udp between them in the providers' firewalls"
@@ -220,14 +223,14 @@ def wait_for_peers(skipped_hosts: Sequence[str] = ()) -> None:
 
 def greet() -> None:
     """Wait until all peers that take part in this apply answer, and record the success."""
-    wait_for_peers(LEFT_OUT.read_text().split())
-    files.replace(GREETED, "")
+    wait_for_peers(SKIPPED_HOSTS_FILE.read_text().split())
+    files.replace(PEERS_REACHED_MARKER, "")
 
 
 def switch() -> None:
     """Replace the private key with the next one, and wait until all peers accept it."""
-    files.move(NEXT_KEY, KEY)
-    _wg_set(_read_settings(), "private-key", str(KEY))
+    files.move(NEXT_KEY_FILE, KEY_FILE)
+    _wg_set(_read_settings(), "private-key", str(KEY_FILE))
     wait_for_peers()
 
 
@@ -252,8 +255,8 @@ def follow() -> None:
 
 
 VERBS: Mapping[str, Callable[[], None]] = {
-    "make": lambda: generate_keys(sys.argv[2:], KEY),
-    "make-next": lambda: generate_keys(sys.argv[2:], KEY, NEXT_KEY),
+    "make": lambda: generate_keys(sys.argv[2:], KEY_FILE),
+    "make-next": lambda: generate_keys(sys.argv[2:], KEY_FILE, NEXT_KEY_FILE),
     **{verb.__name__: verb for verb in (show, start, load, check, status, greet, switch, follow)},
 }
 
