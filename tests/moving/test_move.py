@@ -244,7 +244,11 @@ def test_a_value_that_would_be_cut_off_keeps_the_old_address(desk: Desk, rows: s
     table = "CREATE TABLE `t` (`id` decimal(9,2), `short` varchar(12), `long` text, KEY (`id`,`short` DESC));\n"
     dump = f"{table}INSERT INTO `t` {rows};\n-- Dump completed\n".replace("U'", "http://a.b'")
     _, insert = DumpTranslator(edit=rewriting).translate([dump.encode()])
-    assert ("'äähttp://a.b'" in insert.text.decode(), rewriting.changed, rewriting.left) == (True, {"t": 3}, {"t": 1})
+    assert ("'äähttp://a.b'" in insert.text.decode(), rewriting.changed_counts, rewriting.skipped_counts) == (
+        True,
+        {"t": 3},
+        {"t": 1},
+    )
 
 
 def test_binary_values_stay_but_private_properties_move() -> None:

@@ -169,7 +169,7 @@ def _diff_style(line: str) -> str:
 
 
 def _takeover_line(change: Change) -> Line:
-    return make_line((f"✖ {change.member.host}", EFFECTS[Effect.TAKEOVER]), f": {clean(change.what)}", hang=2)
+    return make_line((f"✖ {change.member.host}", EFFECTS[Effect.TAKEOVER]), f": {clean(change.description)}", hang=2)
 
 
 def _unreachable_line(host: str, reason: str) -> Line:

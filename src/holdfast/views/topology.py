@@ -69,7 +69,7 @@ def _entry_lines(design: Design) -> list[str]:
         unique(member.component for member in public_members),
         unique(member.host for member in public_members),
     )
-    vip_hop = f" ──▶ {design.spec.entry.vip} (floating)" if design.spec.entry.vip else ""
+    vip_hop = f" ──▶ {design.spec.edge.vip} (floating)" if design.spec.edge.vip else ""
     return [f"clients{vip_hop} ──▶ {', '.join(names)} on {format_list(hosts)}"]
 
 

@@ -176,9 +176,13 @@ def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> It
         database_pick.choice
         for _, database_pick in sorted(zip(positions, database_picks, strict=True), key=lambda pair: pair[0])
     ]
-    configurable = [app_pick.name for app_pick in app_picks if not app_pick.choice.fixed]
+    configurable = [app_pick.name for app_pick in app_picks if not app_pick.choice.has_fixed_needs]
     for app_pick in app_picks:
-        if app_pick.choice.fixed and len(databases) > len(configurable) and app_pick.choice.database in databases:
+        if (
+            app_pick.choice.has_fixed_needs
+            and len(databases) > len(configurable)
+            and app_pick.choice.database in databases
+        ):
             databases.remove(app_pick.choice.database)
     if databases and not configurable:
         raise FieldError(f"{app_picks[0].name} is planned with the database {app_picks[0].choice.database} only")
@@ -188,7 +192,7 @@ def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> It
         )
     database_cycle = cycle(databases)
     for kind, name, count, _ in app_picks:
-        yield App(name, count, kind, kind.database if kind.fixed else next(database_cycle, kind.database))
+        yield App(name, count, kind, kind.database if kind.has_fixed_needs else next(database_cycle, kind.database))
 
 
 def _derive_default(key: str, earlier: Mapping[str, Any]) -> Any:

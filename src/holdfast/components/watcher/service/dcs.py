@@ -41,7 +41,7 @@ class Dcs(DcsGateway):
 
     def __init__(self, settings: WatcherSettings, context: ssl.SSLContext) -> None:
         dcs = settings.dcs
-        super().__init__(dcs.endpoints, dcs.gateway, lambda: context, timeout_s=TIMEOUT_S, stays=True)
+        super().__init__(dcs.endpoints, dcs.gateway, lambda: context, timeout_s=TIMEOUT_S, keep_alive=True)
         self.nearest_endpoint = self.endpoints[0]
         # An idle connection may have been closed, so its member gets a second try.
         self.max_attempts = len(self.endpoints) + 1
