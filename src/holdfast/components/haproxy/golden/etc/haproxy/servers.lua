@@ -1,9 +1,9 @@
 -- Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
--- What HAProxy's settings cannot say of application servers. Times are in milliseconds.
+-- Handling of application servers that HAProxy's configuration cannot express. Times are in milliseconds.
 local EDGES, HEALTH_PORT = { "10.77.0.11", "10.77.0.12", "10.77.0.13", }, 7902
 
--- Edge hosts without visitors seldom ask, so they are told when the health of an application here changes.
-local function tell(address)
+-- Idle edge hosts check rarely, so they are notified when the health of a local application changes.
+local function notify_edge(address)
   local link = core.tcp()
   link:settimeout(1)
   if link:connect(address, HEALTH_PORT) then
@@ -16,17 +16,17 @@ end
 core.event_sub({ "SERVER_STATE" }, function(_, server)
   if server.proxy_name:find("^here_") or server.proxy_name:find("^hang_") then
     for _, address in ipairs(EDGES) do
-      core.register_task(tell, address)
+      core.register_task(notify_edge, address)
     end
   end
 end)
 
--- A drain is a file, so that it outlives a reload.
+-- A drain is a file, so that it survives a reload.
 local MARKS = "/edge/drained/"
--- Hosts are checked at full rate while a request is under way, and for so long after one or after any change.
-local AWAKE_MS, LOOK_MS = 1000, 50
--- Otherwise once in a while, for just over the interval of their checks.
-local REST_MS, GLANCE_MS = 2000, 110
+-- Hosts are checked at full rate while a request is in flight, and for AWAKE_MS after a request or any change.
+local AWAKE_MS, POLL_MS = 1000, 50
+-- Otherwise checks are enabled every REST_MS, for just over one check interval.
+local REST_MS, CHECK_WINDOW_MS = 2000, 110
 
 local hosts, servers = {}, {}
 local is_awake, awake_until_ms = false, 0
@@ -49,7 +49,7 @@ local function now_ms()
   return now.sec * 1000 + now.usec // 1000
 end
 
-local function is_there(path)
+local function file_exists(path)
   local file = io.open(path)
   if file then
     file:close()
@@ -57,33 +57,33 @@ local function is_there(path)
   return file ~= nil
 end
 
--- Take servers out of use or put them back, and end requests that wait in vain. Returns whether any is under way.
-local function look()
+-- Drain or undrain servers, and close sessions on hung ones. Returns whether any request is in flight.
+local function update_servers()
   for _, host in pairs(hosts) do
     local stats = host.server:get_stats()
     host.is_down = stats.status:find("^DOWN") ~= nil
-    -- When only the balancer there is away, what has begun goes on.
+    -- If only that host's balancer is down, requests in flight continue.
     host.is_silent = host.is_down and (stats.check_status or ""):find("TOUT") ~= nil
     host.unwell = core.get_var(host.variable) or ""
   end
   local in_use, busy = {}, {}
-  for _, each in ipairs(servers) do
-    local host = hosts[each.host]
-    local out = host.unwell:find(" " .. each.application .. ":", 1, true) ~= nil or is_there(MARKS .. each.name)
-    if out ~= each.out then
-      each.out = out
-      each.server[out and "set_maint" or "set_ready"](each.server)
+  for _, entry in ipairs(servers) do
+    local host = hosts[entry.host]
+    local out = host.unwell:find(" " .. entry.application .. ":", 1, true) ~= nil or file_exists(MARKS .. entry.name)
+    if out ~= entry.out then
+      entry.out = out
+      entry.server[out and "set_maint" or "set_ready"](entry.server)
     end
-    in_use[each.application] = in_use[each.application] or not (out or host.is_down)
-    if each.server:get_cur_sess() > 0 then
-      busy[#busy + 1] = each
+    in_use[entry.application] = in_use[entry.application] or not (out or host.is_down)
+    if entry.server:get_cur_sess() > 0 then
+      busy[#busy + 1] = entry
     end
   end
-  -- Only when another server can have them. Again and again: a session that was just opening is not ended with others.
-  for _, each in ipairs(busy) do
-    local host = hosts[each.host]
-    if in_use[each.application] and (host.is_silent or host.unwell:find(" " .. each.application .. ":hangs", 1, true)) then
-      each.server:shut_sess()
+  -- Only if another server can take the requests. Repeated, because shut_sess misses sessions that are just opening.
+  for _, entry in ipairs(busy) do
+    local host = hosts[entry.host]
+    if in_use[entry.application] and (host.is_silent or host.unwell:find(" " .. entry.application .. ":hangs", 1, true)) then
+      entry.server:shut_sess()
     end
   end
   return #busy > 0
@@ -91,8 +91,8 @@ end
 
 local function watch()
   repeat
-    core.msleep(LOOK_MS)
-  until not look() and now_ms() >= awake_until_ms
+    core.msleep(POLL_MS)
+  until not update_servers() and now_ms() >= awake_until_ms
   for _, host in pairs(hosts) do
     host.server:check_disable()
   end
@@ -108,7 +108,7 @@ local function wake(for_ms)
     for _, host in pairs(hosts) do
       host.server:check_enable()
     end
-    look()
+    update_servers()
   end
 end
 
@@ -124,7 +124,7 @@ end)
 
 core.register_task(function()
   while true do
-    wake(GLANCE_MS)
+    wake(CHECK_WINDOW_MS)
     core.msleep(REST_MS)
   end
 end)

@@ -1,8 +1,8 @@
 -- Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
--- What HAProxy does not do for sessions of databases and caches by itself. Times are in milliseconds.
+-- Session handling for databases and caches that HAProxy lacks. Times are in milliseconds.
 
--- A new session waits until exactly one server of its farm leads: HAProxy has no queue for a farm without a server, it
--- refuses. Nothing is switched on or off for it: every session waits by its own clock.
+-- A new session waits until its backend has exactly one leader: HAProxy refuses, rather than queues, if no server is
+-- up. There is no shared state: every session has its own timeout.
 local LIMIT_MS, STEP_MS = 5000, 10
 
 core.register_action("wait_for_one", { "tcp-req" }, function(txn, farm)
@@ -13,8 +13,8 @@ core.register_action("wait_for_one", { "tcp-req" }, function(txn, farm)
   end
 end, 1)
 
--- The sessions of a server that is down end. `on-marked-down shutdown-sessions` would do it at once, but then HAProxy
--- 3.0.11 forgets those that are just being connected, and their clients wait for ever. After CONNECT_MS there are none.
+-- Close the sessions of a server that is down. `on-marked-down shutdown-sessions` would do it at once, but HAProxy
+-- 3.0.11 then misses those that are just being connected, and their clients wait for ever. After CONNECT_MS there are none.
 local CONNECT_MS = 300
 local FARMS = { "^sql_", "^cache_" }
 
@@ -30,15 +30,15 @@ core.event_sub({ "SERVER_DOWN" }, function(_, server)
 end)
 
 -- No session goes to a new leader before the old one has failed a check. So while the leader passes every check, the
--- others are asked only once in a round; from its first failure on they are asked at full rate.
--- A glance is just longer than the interval of any of their checks.
-local PAUSE_MS, GLANCE_MS = 1740, 260
-local led = {}
+-- others are checked only once per round; after its first failure they are checked at full rate.
+-- CHECK_WINDOW_MS is just longer than any of their check intervals.
+local PAUSE_MS, CHECK_WINDOW_MS = 1740, 260
+local leader_backends = {}
 
 core.register_init(function()
   for name, backend in pairs(core.backends) do
     if name:find("^sql_leader") or name:find("^cache_primary") then
-      led[name] = backend.servers
+      leader_backends[name] = backend.servers
     end
   end
 end)
@@ -67,16 +67,16 @@ local function pause_followers(servers)
 end
 
 core.event_sub({ "SERVER_CHECK", "SERVER_STATE" }, function(_, server)
-  resume(led[server.proxy_name] or {})
+  resume(leader_backends[server.proxy_name] or {})
 end)
 
 core.register_task(function()
   while true do
-    for _, servers in pairs(led) do
+    for _, servers in pairs(leader_backends) do
       resume(servers)
     end
-    core.msleep(GLANCE_MS)
-    for _, servers in pairs(led) do
+    core.msleep(CHECK_WINDOW_MS)
+    for _, servers in pairs(leader_backends) do
       pause_followers(servers)
     end
     core.msleep(PAUSE_MS)
@@ -86,7 +86,7 @@ end)
 -- Busy is not dead. HAProxy counts a check's TLS handshake as connecting, and a leader under load misses that limit
 -- (L6TOUT: its host has taken the connection). Load can last, so such checks never count unless another server leads.
 -- A program that accepts nothing at all fills its listen backlog; then its checks fail as those of a dead host do.
--- A handshake that ends just as HAProxy notices the limit is called L7TOUT, long before `timeout check` is over.
+-- A handshake that ends just as HAProxy notices the limit is reported as L7TOUT, long before `timeout check` is over.
 local EARLY_MS = 1800
 
 local function is_late_handshake(check)
@@ -95,7 +95,7 @@ end
 
 core.event_sub({ "SERVER_CHECK" }, function(_, server)
   local farm = server.proxy_name
-  if led[farm] and is_late_handshake(server.check) and core.backends[farm]:get_srv_act() == 1 then
+  if leader_backends[farm] and is_late_handshake(server.check) and core.backends[farm]:get_srv_act() == 1 then
     if server.reference:get_stats().status:find("^UP") then
       server.reference:check_force_up()
     end
@@ -103,7 +103,7 @@ core.event_sub({ "SERVER_CHECK" }, function(_, server)
 end)
 
 core.event_sub({ "SERVER_UP" }, function(_, server)
-  for _, other in pairs(led[server.proxy_name] or {}) do
+  for _, other in pairs(leader_backends[server.proxy_name] or {}) do
     if other:get_stats().check_status:find("L6TOUT") then
       other:check_force_down()
     end

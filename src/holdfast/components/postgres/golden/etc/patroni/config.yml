@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-# Only what differs from member to member is here; what all share is in dynamic.json and restart.json and kept in the dcs.
+# Per-member settings only. Shared settings are in dynamic.json and restart.json, and are stored in the dcs.
 scope: shop
 namespace: /holdfast/
 name: a
@@ -15,7 +15,7 @@ restapi:
   certfile: /etc/patroni/tls/host.crt
   keyfile: /etc/patroni/tls/host.key
   cafile: /etc/patroni/tls/api/clients.crt
-  # Whoever reaches it may ask for the role, as routers do. Nobody changes anything without a certificate for just that.
+  # Any client may read the role, as routers do. Changes require a client certificate issued for this API.
   verify_client: optional
   # The routers' checks fill the default of 5 within a second, and a busy leader would then look like a dead host.
   request_queue_size: 128
@@ -27,8 +27,8 @@ ctl:
 
 etcd3:
   protocol: https
-  # Asked in this order (use_proxies), the own host's member first: a member chosen at random may die with another
-  # host, and Patroni would live on a stale view until its next request there times out.
+  # Tried in this order (use_proxies), the local member first: a member chosen at random may die with another host,
+  # and Patroni would act on a stale view until its next request there times out.
   hosts:
   - 127.0.0.1:2379
   - 10.77.0.12:2379
@@ -39,8 +39,8 @@ etcd3:
   key: /etc/patroni/tls/dcs/host.key
 
 bootstrap:
-  # Until the whole of dynamic.json is set, right after the first start. (Patroni takes synchronous_mode quorum, but
-  # --validate-config of 4.0 knows only on and off here.)
+  # Applies until dynamic.json is stored, right after the first start. (Patroni accepts synchronous_mode quorum, but
+  # --validate-config of 4.0 accepts only on and off here.)
   dcs: {"failsafe_mode": true, "loop_wait": 1, "maximum_lag_on_failover": 1048576, "postgresql": {"parameters": {"checkpoint_completion_target": "0.9", "checkpoint_timeout": "5min", "client_connection_check_interval": "5s", "effective_cache_size": "1GB", "hot_standby": "on", "hot_standby_feedback": "on", "idle_in_transaction_session_timeout": "10min", "log_destination": "stderr", "log_line_prefix": "[%p] %q%u@%d %h ", "log_lock_waits": "on", "log_timezone": "UTC", "logging_collector": "off", "max_connections": "200", "max_replication_slots": "16", "max_slot_wal_keep_size": "1GB", "max_standby_archive_delay": "3s", "max_standby_streaming_delay": "3s", "max_wal_senders": "16", "max_wal_size": "2GB", "password_encryption": "scram-sha-256", "random_page_cost": "1.1", "shared_buffers": "256MB", "ssl": "on", "ssl_cert_file": "/etc/patroni/tls/host.crt", "ssl_key_file": "/etc/patroni/tls/host.key", "ssl_min_protocol_version": "TLSv1.2", "tcp_keepalives_count": "3", "tcp_keepalives_idle": "5", "tcp_keepalives_interval": "3", "tcp_user_timeout": "10s", "temp_file_limit": "5GB", "timezone": "UTC", "unix_socket_directories": "/var/run/postgresql", "wal_keep_size": "512MB", "wal_level": "replica", "wal_log_hints": "on", "wal_receiver_status_interval": "1s", "wal_receiver_timeout": "5s", "wal_retrieve_retry_interval": "1s", "wal_sender_timeout": "5s"}, "remove_data_directory_on_diverged_timelines": false, "remove_data_directory_on_rewind_failure": false, "use_pg_rewind": true, "use_slots": true}, "primary_start_timeout": 0, "primary_stop_timeout": 10, "retry_timeout": 5, "synchronous_mode": true, "synchronous_mode_strict": false, "synchronous_node_count": 1, "ttl": 20}
   initdb:
   - encoding=UTF8
@@ -58,7 +58,7 @@ postgresql:
   bin_dir: /usr/lib/postgresql/17/bin
   bin_name:
     pg_basebackup: /usr/local/lib/holdfast/postgres-clone
-    # Keeps what would be lost by it first.
+    # First saves the WAL that the rewind discards.
     pg_rewind: /usr/local/lib/holdfast/postgres-rewind
   data_dir: /var/lib/postgresql/17/shop
   pgpass: /var/lib/postgresql/.pgpass-patroni
@@ -69,7 +69,7 @@ postgresql:
   callbacks:
     on_role_change: /usr/local/lib/holdfast/postgres-promoted
   authentication:
-    # The superuser has no password: it enters by the local socket only.
+    # The superuser has no password: it connects only through the local socket.
     superuser:
       username: postgres
     replication:
@@ -84,10 +84,10 @@ postgresql:
       sslrootcert: /etc/patroni/tls/ca.crt
   pg_hba:
   - local all postgres peer
-  # Patroni asks its own PostgreSQL for the timeline, three or four times in an election: a password costs each of these
-  # logins 4096 rounds of SCRAM at both ends, the socket tells who it is for nothing.
+  # Patroni queries the local timeline three or four times in an election. With a password, each login would cost 4096
+  # SCRAM rounds at both ends; peer authentication costs nothing.
   - local replication replicator,replicator-rotation peer map=patroni
-  # What the server's own user does with the data of others, it does with their rights, not as the superuser.
+  # The server's system user handles an application's data as that data's owner, not as the superuser.
   - local all all peer map=owners
   # The stand-ins exist only during a rotation. They are always listed, as a peer may be a phase behind.
   - hostssl replication replicator,replicator-rotation 10.77.0.11/32 scram-sha-256

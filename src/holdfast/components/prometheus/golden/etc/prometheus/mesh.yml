@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-# Between the two that tell people.
+# TLS between the two Alertmanagers.
 tls_server_config:
   cert_file: /etc/prometheus/tls/client.crt
   key_file: /etc/prometheus/tls/client.key

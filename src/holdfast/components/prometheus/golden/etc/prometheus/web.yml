@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-# Read anew for each connection. Nobody without a certificate for metrics.
+# Reread for each connection. Clients need a certificate for metrics.
 tls_server_config:
   cert_file: /etc/prometheus/tls/host.crt
   key_file: /etc/prometheus/tls/host.key
