@@ -55,7 +55,7 @@ def _convert_numbers_to_text(data: dict[str, Any], errors: Iterable[Any]) -> boo
         for step in parents:
             container = container[step]
         if path and isinstance(container[last], WrittenInt | WrittenFloat):
-            container[last] = container[last].name_in_file
+            container[last] = container[last].written
             converted = True
     return converted
 
