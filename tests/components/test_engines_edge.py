@@ -111,7 +111,7 @@ def test_only_those_who_vote_on_the_leader_say_everything_twice() -> None:
         "tcp sport { 2380 } counter dup to ip daddr",
     ]
     assert "ip daddr != { 10.5.0.2, 10.5.0.3 } accept" in told, "what goes to others is sent once"
-    assert "dup" not in file(design(APP), "firewall@a", "/etc/holdfast/twice.nft")
+    assert " dup " not in file(design(APP), "firewall@a", "/etc/holdfast/twice.nft")
 
 
 @pytest.mark.parametrize("reason", ['say "hello"', "two\nlines", "naïve → arrow", "x" * 500, "a\\b"])

@@ -147,10 +147,12 @@ def test_a_dangling_link_is_not_taken_for_a_typo(tmp_path: Path) -> None:
         load(tmp_path / "cluster.yaml")
 
 
-@pytest.mark.parametrize(("risks", "engine"), [(postgres_risks, postgres), (galera_risks, galera)])
-def test_every_risk_is_about_parameters_that_exist_and_can_read_their_values(risks: Any, engine: Any) -> None:
+@pytest.mark.parametrize(
+    ("risks", "catalogue"), [(postgres_risks, postgres.catalogue), (galera_risks, galera.load_catalogue)]
+)
+def test_every_risk_is_about_parameters_that_exist_and_can_read_their_values(risks: Any, catalogue: Any) -> None:
     for risk in risks.RISKS:
-        kinds = {each.kind for name, each in engine.catalogue().items() if re.fullmatch(risk.names, name)}
-        assert kinds, risk.names
+        kinds = {each.kind for name, each in catalogue().items() if re.fullmatch(risk.name_pattern, name)}
+        assert kinds, risk.name_pattern
         for kind in kinds:
             risk.applies({"integer": "1", "real": "0.5"}.get(kind, "text"))

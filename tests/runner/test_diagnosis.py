@@ -76,7 +76,7 @@ FROZEN = lines(
         ),
         (
             lines("0 c haproxy Server here_app/first is DOWN, reason: Layer7 timeout, check duration: 900ms."),
-            "the application on c takes requests",
+            "the application on c accepts requests",
         ),
         (
             lines(

@@ -23,7 +23,7 @@ def operation(path: str, number: int, at_s: float) -> Request:
     return Request(kind, path, at_s, at_s, at_s + 0.01, Outcome.OK, key=f"{path}-{number}", order=number)
 
 
-def drill(back_s: float = 3.0, *, lost: int = 0, whole_after_s: float | None = 4.0, shop: bool = True) -> DrillRun:
+def drill(back_s: float = 3.0, *, lost: int = 0, recovery_s: float | None = 4.0, shop: bool = True) -> DrillRun:
     """Ten reads and ten orders a second; after the cut no order for ``back_s``; a machine that starts within 5 s."""
     moments_s = [tenths / 10 for tenths in range(1, int(END_S * 10))]
     orders = [each for each in moments_s if not CUT_S < each < CUT_S + back_s]
@@ -33,14 +33,14 @@ def drill(back_s: float = 3.0, *, lost: int = 0, whole_after_s: float | None = 4
     }
     there = tuple(each.key for each in operations[WRITE][lost:])
     ledger = LedgerHistory(operations[WRITE], (), {EDGE: there} if shop else {})
-    customers = SimpleNamespace(is_shop=True, histories=operations, history=ledger, present={WRITE: frozenset(there)})
+    customers = SimpleNamespace(is_shop=True, histories=operations, history=ledger, final_keys={WRITE: frozenset(there)})
     fault = InjectedFault("machine-power-off", "cut the power of a", "leader", ("a",), CUT_S, CUT_S + OFF_S + 5.0, ())
     seen = SimpleNamespace(
         scenario=Scenario("x", "x", (PlannedFault("machine-power-off", "leader", 0.0, OFF_S),)),
         faults=(fault,),
         healed_s=fault.to_s,
-        whole_after_s=whole_after_s,
-        unread={} if shop else {"edge": "HTTP 500"},
+        recovery_s=recovery_s,
+        read_errors={} if shop else {"edge": "HTTP 500"},
         loads=SimpleNamespace(
             begun_s=0.0,
             ended_s=END_S,
@@ -80,7 +80,7 @@ def test_a_lost_order_breaks_the_promise_and_is_named() -> None:
 
 
 def test_a_machine_that_does_not_come_back_breaks_the_promise() -> None:
-    result = told(whole_after_s=None)
+    result = told(recovery_s=None)
     assert result.healthy_after_s is None
     assert result.promises_kept is False
     assert "did not become a healthy member" in "\n".join(describe_demo(result))

@@ -156,6 +156,7 @@ def _parse_finding(data: Mapping[str, Any]) -> Finding:
     # Earlier versions stored another name for this check. Without translating it, every vulnerability of such an
     # audit would be reported as resolved.
     check = data["check"].replace("known holes", "known vulnerabilities")
+    fields = {"message" if key == "what" else key: value for key, value in data.items()}
     return Finding(
-        **{**data, "check": check, "severity": Severity[data["severity"].upper()], "hosts": tuple(data["hosts"])}
+        **{**fields, "check": check, "severity": Severity[data["severity"].upper()], "hosts": tuple(data["hosts"])}
     )

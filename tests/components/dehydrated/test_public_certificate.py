@@ -121,7 +121,7 @@ def edges(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Edges]:
     monkeypatch.setattr(authority, "_run_dehydrated", made.dehydrated)
     monkeypatch.setattr(commands, "systemctl", lambda *_: commands.Result("systemctl", 0))
     monkeypatch.setattr(renewal, "exists_in_dns", lambda _: True)
-    for name in ("SILENCE_S", "LOOK_S", "RETRY_S"):
+    for name in ("UNREACHABLE_WAIT_S", "SURVEY_INTERVAL_S", "RETRY_S"):
         monkeypatch.setattr(renewal, name, 0.1)
     for host, address in ADDRESSES.items():
         listeners.append(socket.create_server((address, port)))

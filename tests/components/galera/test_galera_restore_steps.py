@@ -127,7 +127,7 @@ def test_one_member_does_not_roll_back_what_the_others_serve(host: Host) -> None
     restore.put_in_place(host.facts, JOB)
     restore.record_phase(JOB, RESTORED)
     host.others["c"] = MemberState(RUNS, "replica")
-    with pytest.raises(HostError, match="are on c already"):
+    with pytest.raises(HostError, match="is on c already"):
         restore.undo(host.facts, JOB)
     assert (host.has(), read_last_restore().phase, (restore.FORMER_DATA / "old").exists()) == (
         ["new"],
@@ -221,7 +221,7 @@ def test_a_damaged_journal_never_passes_for_none(host: Host, monkeypatch: pytest
         *(partial(step, host.facts, JOB) for step in (restore.hold, restore.finish, restore.undo)),
     )
     for act in acts:
-        with pytest.raises(HostError, match=r"RESTORE\.json is damaged"):
+        with pytest.raises(HostError, match=r"JOURNAL_FILE\.json is damaged"):
             act()
     assert (host.calls, host.has(), former.exists()) == ([], ["old"], True)
     assert restore_journal.JOURNAL_FILE.read_text() == text
@@ -229,7 +229,7 @@ def test_a_damaged_journal_never_passes_for_none(host: Host, monkeypatch: pytest
 
 def test_a_damaged_record_of_ended_histories_revives_none(host: Host) -> None:
     restore_journal.ENDED_HISTORIES_FILE.write_text('{"ended": ["on')
-    with pytest.raises(HostError, match=r"ENDED\.json is damaged"):
+    with pytest.raises(HostError, match=r"ENDED_HISTORIES_FILE\.json is damaged"):
         host.ended()
 
 

@@ -165,8 +165,8 @@ ALONE = (
 @pytest.mark.parametrize(
     ("line", "what", "remedy"),
     [
-        (OWNER, "MariaDB on b may not use its own files", "holdfast host exec b -- chown"),
-        (ARIA, "MariaDB on b may not use its own files", "holdfast host exec b -- chown"),
+        (OWNER, "MariaDB on b cannot access its own files", "holdfast host exec b -- chown"),
+        (ARIA, "MariaDB on b cannot access its own files", "holdfast host exec b -- chown"),
         (FULL, "the disk of b is full", "holdfast host exec b -- du"),
         (TAKEN, "another program on b has taken a port", "holdfast host exec b -- ss"),
         (EXPIRED, "the certificate of MariaDB on b has expired", "holdfast apply"),

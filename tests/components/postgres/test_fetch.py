@@ -41,7 +41,7 @@ def replica(tmp_path: Path) -> Replica:
     for name, text in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
-    server = {"server": {"component": "postgres"}, "offer": {"terms": {"data": f"{tmp_path}/data"}}}
+    server = {"server": {"component": "postgres"}, "offer": {"terms": {"data_folder": f"{tmp_path}/data"}}}
     text = render(PACKAGE, "fetch.sh.j2", databases=[server], config="/etc/x.conf", spool=tmp_path)
     (tmp_path / "fetch").write_text(text)
     return Replica(tmp_path, tmp_path / "fetch")

@@ -168,6 +168,6 @@ def test_no_field_of_a_line_steers_the_terminal() -> None:
 def test_an_archived_hour_never_shrinks(tmp_path: Path, lines: int, kept: int) -> None:
     (day := tmp_path / "1970-01-01").mkdir()
     (day / "00.10.jsonl.gz").touch()
-    server = SimpleNamespace(counts=lambda *_: {(("a", ""), 0): lines}, lines=lambda _: ())
+    server = SimpleNamespace(count_lines=lambda *_: {(("a", ""), 0): lines}, query_lines=lambda _: ())
     archive_hours(cast(LogServerClient, server), tmp_path, 7200)
     assert [each.name for each in day.iterdir()] == [f"00.{kept}.jsonl.gz"]

@@ -32,7 +32,7 @@ from tests.support.archives import let_everybody_in, packed
 
 ME, MINE = os.geteuid(), os.getegid()
 AS_ROOT = pytest.mark.skipif(ME != 0, reason="only root can make devices and give files away")
-READERS = {"opened", "status", "is_file", "is_folder", "reading", "digest_of", "link_mark", "flush"}
+READERS = {"open_path", "stat_path", "is_file", "is_folder", "open_for_reading", "digest_of", "link_mark", "flush"}
 # For the operator's side, where it unpacks into a directory that it has just made.
 ELSEWHERE = {"extract_here"}
 
@@ -64,14 +64,14 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "hard_link": lambda place: files.hard_link(place, a_source(place)),
     "hard_link to": lambda place: files.hard_link(place.parent.parent / "name", place),
     "remove": files.remove,
-    "remove_empty": files.remove_empty_folder,
+    "remove_empty_folder": files.remove_empty_folder,
     "move": lambda place: files.move(a_source(place), place),
     "move away": lambda place: files.move(place, place.parent.parent / "moved"),
     "discard": files.discard,
-    "scratch": lambda place: entered(files.temporary_folder(place)),
-    "give": lambda place: archives.chown_tree(place, ME + 1 if ME == 0 else ME),
-    "locking": lambda place: entered(files.open_lock_file(place)),
-    "received": lambda place: entered(archives.receive_stdin(place, 0)),
+    "temporary_folder": lambda place: entered(files.temporary_folder(place)),
+    "chown_tree": lambda place: archives.chown_tree(place, ME + 1 if ME == 0 else ME),
+    "open_lock_file": lambda place: entered(files.open_lock_file(place)),
+    "receive_stdin": lambda place: entered(archives.receive_stdin(place, 0)),
     "extract": extracted,
 }
 

@@ -70,8 +70,14 @@ BUGS = (
         "unflushed-uploads",
         "After a power cut, the uploads of the last half minute could be empty.",
         (
-            Edit("components/gluster/service/volume.py", "    durability.make_synchronous(Path(facts().copy))\n"),
-            Edit("components/gluster/service/volume.py", " and not durability.needs_attribute(Path(facts().copy))"),
+            Edit(
+                "components/gluster/service/volume.py",
+                "    durability.make_synchronous(Path(read_settings().brick_path))\n",
+            ),
+            Edit(
+                "components/gluster/service/volume.py",
+                " and not durability.needs_attribute(Path(read_settings().brick_path))",
+            ),
             Edit("components/gluster/service/status.py", '"synchronous": not durability.needs_attribute(brick),'),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "postgres files"),
@@ -98,7 +104,7 @@ BUGS = (
     OldBug(
         "double-rollback",
         "An interrupted `release rollback`, given again, went back two releases.",
-        (Edit("workflows/release.py", "releases.before_rollback(layer)", "releases.line(layer)"),),
+        (Edit("workflows/release.py", "releases.history_before_rollback(layer)", "releases.history(layer)"),),
         SoakFile(PLAIN, 1, PROGRAM, "postgres"),
         seed=16059,
         steps=(Kind.ROLLBACK, Kind.ROLLBACK),
@@ -122,13 +128,13 @@ BUGS = (
         (
             Edit(
                 "components/galera/service/restore.py",
-                "archive_binlogs(facts, job.left, relist=True)\n    catalog,",
-                "pass\n    catalog,",
+                "archive_binlogs(facts, job.old_history, relist=True)\n        catalog,",
+                "pass\n        catalog,",
             ),
             Edit(
                 "workflows/restore.py",
                 "backups(thorough=True)",
-                "backups(thorough=options.beside or bool(options.table))",
+                "backups(thorough=options.as_copy or bool(options.table))",
             ),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "galera"),
@@ -153,7 +159,7 @@ BUGS = (
         "PostgreSQL's `max_connections` and similar limits could not be lowered with two sites.",
         (
             Edit("components/postgres/service/dynamic_config.py", 'STANDBY_KEY in api.request("/config")', "False"),
-            Edit("runner/converge.py", ", gate.recovering"),
+            Edit("runner/converge.py", ", gate.recovering_members"),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "postgres sites"),
         seed=2,
@@ -177,7 +183,7 @@ BUGS = (
         (
             Edit(
                 "runner/preflight/examine.py",
-                '            if f"{target.address}:{target.port}" not in identities[source].fenced\n',
+                '            if f"{target.address}:{target.port}" not in identities[source].fenced_endpoints\n',
             ),
         ),
         SoakFile(PLAIN, 3, PROGRAM, "postgres"),

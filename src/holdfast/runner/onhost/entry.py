@@ -43,7 +43,7 @@ def _answer(request: Data) -> None:
             answer = import_module(f"holdfast.runner.onhost.{request['ask']}").answer(request)
             emit_event(event="answer", answer=answer, seconds=round(time.monotonic() - started_s, 3))
         except (HostError, NoAnswerError) as failure:
-            emit_event(event="failed", why=str(failure))
+            emit_event(event="failed", reason=str(failure))
         except Exception as error:
             is_disk_full = isinstance(error, OSError) and error.errno == errno.ENOSPC
-            emit_event(event="failed", why=DISK_FULL if is_disk_full else f"{type(error).__name__}: {error}")
+            emit_event(event="failed", reason=DISK_FULL if is_disk_full else f"{type(error).__name__}: {error}")
