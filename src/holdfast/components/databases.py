@@ -53,9 +53,8 @@ def _check_migration_guard(spec: Spec, database: Layer, engine_guarantees: Guara
         return
     for layer in _applications_using(spec, database):
         if "longest_lock" in layer.options.model_fields_set:
-            message = f"longest_lock has no effect. {engine_guarantees.missing_features[Feature.MIGRATION_GUARD]}".removesuffix(
-                "."
-            )
+            explanation = engine_guarantees.missing_features[Feature.MIGRATION_GUARD]
+            message = f"longest_lock has no effect. {explanation}".removesuffix(".")
             yield Problem(("layers", layer.name, "longest_lock"), message, "remove it", on_key=True)
 
 
@@ -98,7 +97,8 @@ def _find_durability_weaknesses(spec: Spec, provided: Guarantees) -> Iterator[Fi
         spec.promises.durability is not Durability.AVAILABILITY
         and Feature.DURABILITY_MODES in provided.missing_features
     ):
-        message = f"durability {spec.promises.durability} has no effect. {provided.missing_features[Feature.DURABILITY_MODES]}"
+        explanation = provided.missing_features[Feature.DURABILITY_MODES]
+        message = f"durability {spec.promises.durability} has no effect. {explanation}"
         yield Finding(message.removesuffix("."), "promises", "choose durability availability, or another engine")
 
 

@@ -61,8 +61,8 @@ def begin_dump(folder: Path, backup_bytes: int) -> None:
 class RestoredCopy:
     """One restored copy. All methods raise HostError.
 
-    ``run_as_owner`` runs a command as the database's user, because root must not operate on paths in that user's folders.
-    ``stop_server`` stops the server that runs in a folder, if any.
+    ``run_as_owner`` runs a command as the database's user, because root must not operate on paths in that user's
+    folders. ``stop_server`` stops the server that runs in a folder, if any.
     """
 
     folder: Path

@@ -1,8 +1,8 @@
 """Make a machine run out of memory: `python -m holdfast.lab.memory VERB LAB HOST`.
 
-``set_limit`` caps a machine at the memory that it currently uses, not counting its page cache. The kernel then behaves
-as on a server: it reclaims memory, and the OOM killer kills processes of that machine. ``lift_limit`` lifts the limit.
-``format_counters`` prints how often the machine has hit the limit, and how many processes were killed.
+``set_limit`` caps a machine at the memory that it currently uses, not counting its page cache. The kernel then
+behaves as on a server: it reclaims memory, and the OOM killer kills processes of that machine. ``lift_limit`` lifts
+the limit. ``format_counters`` prints how often the machine has hit the limit, and how many processes were killed.
 """
 
 from collections.abc import Sequence

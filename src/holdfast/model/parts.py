@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 # The name prefix of secrets that operators have set.
-OPERATOR_SECRET_PREFIX = "given"
+OPERATOR_SECRET_PREFIX = "given"  # noqa: S105 (part of a name)
 # The prefix of the vault keys that record which applications an import has opened to visitors. They are in the vault
 # so that new hosts and other operators get them too.
 IMPORTED_PREFIX = "vault/imported/"

@@ -73,9 +73,8 @@ class ProgressMeter:
             parts.append(f"{format_decimal_size((last.done_bytes - first.done_bytes) / span_s)}/s")
         if first.remaining and last.remaining and last.remaining < first.remaining:
             amount = f"{last.remaining:,} {last.unit}" if last.unit else format_decimal_size(last.remaining)
-            parts.append(
-                f"{amount} and about {format_time_left(last.remaining * span_s / (first.remaining - last.remaining))} left"
-            )
+            time_left_s = last.remaining * span_s / (first.remaining - last.remaining)
+            parts.append(f"{amount} and about {format_time_left(time_left_s)} left")
         return ", ".join(parts)
 
     def _has_done_more(self, done_bytes: int, now_s: float) -> bool:

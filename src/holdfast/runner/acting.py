@@ -25,7 +25,7 @@ async def act_on_hosts(
     requests: Requests,
     units_to_restart: Mapping[Member, list[str]] = MappingProxyType({}),
 ) -> None:
-    """Apply parts on several hosts concurrently, and restart the units that ``units_to_restart`` lists for each member.
+    """Apply parts on several hosts concurrently, and restart each member's units in ``units_to_restart``.
 
     Failures raise RunError after all hosts have finished.
     """

@@ -33,7 +33,7 @@ class ReportedEvent:
 
 
 def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: datetime) -> Diagnosis:
-    """Diagnose the outage nearest to the time ``near_time``. The result has no first event if the lines show no outage.
+    """Diagnose the outage nearest to ``near_time``. The result has no first event if the lines show no outage.
 
     The cause is the symptom with the lowest rank. A failed machine ranks before a failed process, and a failed
     process before one that has merely fallen silent.

@@ -84,8 +84,8 @@ def non_interrupting_parts(
 ) -> list[Part]:
     """Return the changed parts of a member that need at most a reload, and the running units that may be reloaded.
 
-    If the member's group ``is_group_growing``, the units that it has yet to start are included. A single member runs no voting
-    service, so without them the first new member would wait in vain for a quorum.
+    With ``is_group_growing``, the units that the member has yet to start are included. A single member runs no
+    voting service, so without them the first new member would wait in vain for a quorum.
     """
     effects = {change.key: change.effect for change in changes}
 

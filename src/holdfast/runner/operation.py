@@ -109,8 +109,8 @@ def plan_backup(
 ) -> Operation:
     """Return the operation that makes a backup now in every repository, skipping the hosts in ``excluded_hosts``.
 
-    A backup is taken from one of the ``leaders`` only if no replica is available, and from a ``corrupt_members`` member only
-    as a last resort. Raises RunError if the cluster has no repository.
+    A backup is taken from one of the ``leaders`` only if no replica is available, and from one of the
+    ``corrupt_members`` only as a last resort. Raises RunError if the cluster has no repository.
     """
     if not (steps := backup_tasks(design, requested_at, excluded_hosts, only_files, leaders, corrupt_members)):
         raise RunError(NO_BACKUPS)

@@ -51,7 +51,10 @@ async def remove_site(ctx: RunContext) -> None:
 async def stop_member(
     ctx: RunContext, member: Member, kept_units: Iterable[str] = (), folders_to_delete: Iterable[str] = ()
 ) -> None:
-    """Stop and disable a member's units except ``kept_units``, then delete the folders in ``folders_to_delete``. Raises RunError."""
+    """Stop and disable a member's units except ``kept_units``, then delete the ``folders_to_delete``.
+
+    Raises RunError.
+    """
     await _request_retire(
         ctx, member.host, {"member": member.name, "keep": list(kept_units), "discard": list(folders_to_delete)}
     )

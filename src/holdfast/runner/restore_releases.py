@@ -18,8 +18,8 @@ def release_steps(
 ) -> tuple[MatchRelease, ...]:
     """Return the steps that match each application to its data in ``data_component``, restored to ``target_time``.
 
-    ``target_time`` is None for the newest state. With ``keep_release``, the live release is not rolled back; it migrates the data
-    again instead.
+    ``target_time`` is None for the newest state. With ``keep_release``, the live release is not rolled back; it
+    migrates the data again instead.
     """
     return tuple(
         MatchRelease(

@@ -273,9 +273,10 @@ async def pull_from_storage(
 
 
 async def pull_from_folder(source_folder: Path, key: str, folder: Path) -> JoinResult:
-    """Install the state from the folder ``source_folder``, such as one restored from backups after all servers were lost.
+    """Install the state from ``source_folder``, such as a folder restored from backups after all servers were lost.
 
-    Raises RunError if ``source_folder`` has no state, the key does not decrypt it, or the operator's folder has a newer one.
+    Raises RunError if ``source_folder`` has no state, the key does not decrypt it, or the operator's folder has a
+    newer one.
     """
     if not (source_folder / CURRENT).is_file():
         raise RunError(f"{source_folder} has no file {CURRENT}: it is not a copy of a cluster's state")

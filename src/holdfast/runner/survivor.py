@@ -5,8 +5,8 @@ The steps are:
 - `give_up_lost_hosts` records the operator's decision.
 - `detach` stops all members, locks the lost hosts out and makes the data independent of them.
 
-An ordinary apply then starts a cluster of one server. From `give_up_lost_hosts` to the end of `detach`, the layout names the
-survivor, and every other change is refused.
+An ordinary apply then starts a cluster of one server. From `give_up_lost_hosts` to the end of `detach`, the layout
+names the survivor, and every other change is refused.
 """
 
 import asyncio
@@ -49,7 +49,10 @@ def format_command(survivor: str) -> str:
 
 
 def make_departure_phase(layout: Layout, single_host_design: Design) -> Phase:
-    """Return the phase that shrinks a layout to the single host of ``single_host_design``. It releases all the lost hosts."""
+    """Return the phase that shrinks a layout to the single host of ``single_host_design``.
+
+    The phase releases all the lost hosts.
+    """
     return plan_phases(
         layout, single_host_design, frozenset(layout.host_names - {single_host_design.spec.hosts[0].name})
     )[0]

@@ -98,7 +98,8 @@ def describe_plan(proposal: Proposal) -> Iterator[str]:
     costs = ", ".join(f"{item} {prices.format_price(price)}" for item, price in cluster.costs) or "none"
     yield (
         f"Costs: {costs} (estimated at the prices of {prices.date}, without tax and traffic fees). With "
-        f"{cluster.labour_hours} hours of work, a month comes to {prices.format_price(cluster.monthly_with_wages(prices))}."
+        f"{cluster.labour_hours} hours of work, a month comes to "
+        f"{prices.format_price(cluster.monthly_with_wages(prices))}."
     )
     outage = "until it is repaired" if isinf(cluster.outage_s) else f"up to {format_rough_duration(cluster.outage_s)}"
     yield (

@@ -368,7 +368,8 @@ async def _import_files(cluster: Cluster, files: FilesImport, result: ImportResu
             wire, location = fleet.wires[target.member.host], f"in {target.folder} on {target.member.host}"
             changed_tree = await transfer.find_changed_files(wire, target, files.tree)
             say(
-                f"{changed_tree.size.file_count:,} of {counted(size.file_count, 'file')} are new or changed {location}"
+                f"{changed_tree.size.file_count:,} of {counted(size.file_count, 'file')} "
+                f"are new or changed {location}"
             )
             await transfer.deliver(wire, target, changed_tree, transfer.Reporter(_progress_callback, say))
             result.files[location] = size, await transfer.publish(wire, target, files.tree, changed_tree)

@@ -206,6 +206,5 @@ def _import_data(file: Path, site: OldSite, dump_import: DumpImport, rewriter: D
     say(f"the old address or folder was replaced in {counted(rewriter.changed_counts.total(), 'value')}")
     if rewriter.skipped_counts:
         values = counted(rewriter.skipped_counts.total(), "value")
-        say(
-            f"it was kept in {values} that a replacement would damage, in {format_list(tuple(rewriter.skipped_counts))}"
-        )
+        locations = format_list(tuple(rewriter.skipped_counts))
+        say(f"it was kept in {values} that a replacement would damage, in {locations}")

@@ -6,8 +6,10 @@ from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
 _STATUS_SCRIPT = (
-    f'echo "triggers=$(systemctl is-active {ANNOUNCE_UNIT}.path {ANNOUNCE_UNIT}.timer {DRY_RUN_UNIT}.timer | xargs)"; '
-    f'for verb in announce dry-run; do [ ! -f {STATE_DIR}/$verb ] || printf "%s=%s\\n" $verb "$(cat {STATE_DIR}/$verb)"; done'
+    f'echo "triggers=$(systemctl is-active {ANNOUNCE_UNIT}.path {ANNOUNCE_UNIT}.timer '
+    f'{DRY_RUN_UNIT}.timer | xargs)"; '
+    f"for verb in announce dry-run; do [ ! -f {STATE_DIR}/$verb ] || "
+    f'printf "%s=%s\\n" $verb "$(cat {STATE_DIR}/$verb)"; done'
 )
 
 

@@ -25,7 +25,8 @@ def client_layers(spec: Spec) -> tuple[Layer, ...]:
 def broker_parts(context: Context, member: str, member_tls: str) -> Iterator[Part]:
     """Yield the broker's parts for one host. A change to them never restarts etcd.
 
-    ``member`` is the endpoint of the local etcd member, and ``etcd_tls_folder`` the folder with the certificates for it.
+    ``member`` is the endpoint of the local etcd member, and ``etcd_tls_folder`` the folder with the certificates
+    for it.
     """
     spec, certificate_secret = context.spec, f"pki/{PURPOSE}/{context.host.name}"
     if not client_layers(spec):

@@ -21,9 +21,9 @@ def read_member(
 ) -> Reading:
     """Return the reading for the JSON of a member's `MemberState` (`service/state.py`).
 
-    ``force_command``, ``convert_command`` and ``rebuild_command`` are the command lines that remedies suggest. ``is_alone`` means that the
-    cluster has no other member. Such a member cannot be rebuilt, so its corruption is only a warning, and blocks no
-    health gate.
+    ``force_command``, ``convert_command`` and ``rebuild_command`` are the command lines that remedies suggest.
+    ``is_alone`` means that the cluster has no other member. Such a member cannot be rebuilt, so its corruption is
+    only a warning, and blocks no health gate.
     """
     state = parse_json_object(output.stdout)
     reading = _add_integrity(

@@ -139,7 +139,9 @@ def _finish_task(restorer: Context, job: Mapping[str, Any], contexts: tuple[Cont
     return Task(
         restorer.member,
         tool_argv("restore", "finish", json.dumps(job)),
-        description=f"{restorer.member.name} starts the cluster with the restored data; the others get a copy from it",
+        description=(
+            f"{restorer.member.name} starts the cluster with the restored data; the others get a copy from it"
+        ),
         reason="their previous data is obsolete from then on",
         interruption="",
         pending=_pending_until_serving(restorer, job, [context.member for context in contexts]),

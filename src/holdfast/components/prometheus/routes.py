@@ -16,8 +16,8 @@ def configuration(
     """Return the Alertmanager configuration of the host at ``address``.
 
     ``folder`` holds the files with URLs and passwords. Mail for a receiver that names no server of its own goes
-    directly to ``mail_service``. It bypasses the cluster's mail relay, because an alert must be able to report that the
-    relay is stuck.
+    directly to ``mail_service``. It bypasses the cluster's mail relay, because an alert must be able to report that
+    the relay is stuck.
 
     An alert that fires on several hosts within 10 s is sent as one message, and so is its resolution. Alerts that are
     a consequence of a dead host are inhibited.

@@ -21,8 +21,8 @@ def read_site(
 ) -> Reading:
     """Interpret the probe's output: the host's time on the first line, followed by its `SiteView`.
 
-    ``local_layers`` and ``remote_layers`` map each replicated layer to its hosts at this site and at the other site. ``file_layers`` names
-    the layers that hold shared folders.
+    ``local_layers`` and ``remote_layers`` map each replicated layer to its hosts at this site and at the other
+    site. ``file_layers`` names the layers that hold shared folders.
     """
     if output.exit_code:
         return Reading(State.DOWN, reason=f"does not run: {output.stderr.strip() or 'no answer'}")

@@ -33,8 +33,8 @@ WRITE_ONCE = (Verdict.PROTECTED, "the canary could be neither deleted nor overwr
 def answer(request: Data) -> Data:
     """Return the ``verdict`` on whether backups can be destroyed, and the ``reason`` for it. Raises HostError.
 
-    The request has the options of the ``storage``, the ``folder`` of the backups in it, and in ``key_prefix`` the path
-    prefix of the storage's key files on this server.
+    The request has the options of the ``storage``, the ``folder`` of the backups in it, and in ``key_prefix`` the
+    path prefix of the storage's key files on this server.
     """
     storage, key_prefix = request["storage"], request["keys"]
     name = f"{request['folder']}/canary-{secrets.token_hex(8)}"

@@ -175,7 +175,8 @@ def measure_flush_s(folder: str) -> float | None:
 def check_time_servers(configured_servers: tuple[str, ...], is_container: bool) -> dict[str, bool]:
     """Return, for each time server, whether it answers.
 
-    If none of the ``configured_servers`` servers does, those in chrony's configuration are tried too, except in a container.
+    If none of the ``configured_servers`` does, those in chrony's configuration are tried too, except in a
+    container.
     """
     with ThreadPoolExecutor(max_workers=8) as pool:
         answers = dict(zip(configured_servers, pool.map(serves_time, configured_servers), strict=True))

@@ -6,8 +6,8 @@ The request's ``id`` names the fault, and its ``do`` selects one of two actions:
 - ``heal`` runs the commands in ``heal``, or else those that were stored at the injection. The answer's ``by_switch``
   tells whether the switch had already fired.
 
-Both answers give their duration in ``took_s``. `FAULTS_DIR` has one folder for each fault. Neither the folders nor the
-switches survive a reboot.
+Both answers give their duration in ``took_s``. `FAULTS_DIR` has one folder for each fault. Neither the folders nor
+the switches survive a reboot.
 """
 
 import json

@@ -85,7 +85,7 @@ def is_live(folder: Path) -> bool:
 
 
 def find_missing_links(folder: Path, dependencies_dir: str) -> list[Path]:
-    """Return the subdirectories of ``dependencies_dir``, the dependencies' folder, to which a release has no link yet."""
+    """Return the subdirectories of ``dependencies_dir`` to which a release has no link yet."""
     entries = sorted(Path(dependencies_dir).glob("*")) if dependencies_dir else []
     return [entry for entry in entries if entry.is_dir() and not os.path.lexists(folder / entry.name)]
 

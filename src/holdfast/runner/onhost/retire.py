@@ -69,8 +69,8 @@ def stop_units(ledger: Ledger, units: list[str]) -> None:
 def clear_server(ledger: Ledger, system_members: list[str], masked_units: list[str]) -> list[str]:
     """Remove everything Holdfast put here, the ledger last; return the files kept because they were modified.
 
-    ``system_members`` lists the system members. Their units keep running if they come from Debian, since the server still
-    needs them, for example to set its clock. ``masked_units`` lists the units that Holdfast had masked.
+    ``system_members`` lists the system members. Their units keep running if they come from Debian, since the server
+    still needs them, for example to set its clock. ``masked_units`` lists the units that Holdfast had masked.
     """
     units = members_by_unit(ledger)
     stop_units(ledger, [name for name in units if units[name] not in system_members])

@@ -191,7 +191,10 @@ def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:
 
 
 def prune_archives(ledger: Ledger, releases_dir: Path, keep_count: int) -> None:
-    """Remove all but the newest ``keep_count`` archives in ``releases_dir``, sparing any that a link or another archive needs."""
+    """Remove all but the newest ``keep_count`` archives in ``releases_dir``.
+
+    An archive that a link or another archive needs is kept.
+    """
     archives = [path for path in ledger["archives"] if Path(path).is_relative_to(releases_dir)]
     linked = {entry["sha256"] for entry in ledger["files"].values()}
     inner_links = [link for path in archives for link in Path(path).glob("*") if link.is_symlink()]

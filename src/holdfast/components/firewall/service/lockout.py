@@ -33,7 +33,7 @@ MARKER = Path("/var/lib/holdfast/lockout/locked-out")
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 2.0, 10.0
 
 
-@stored_keys(revoked_tokens="revoked", multi_host_token="grown_token")
+@stored_keys(revoked_tokens="revoked", multi_host_token="grown_token")  # noqa: S106 (its key)
 @dataclass(frozen=True, slots=True)
 class LockoutSettings:
     """The lockout settings of one host.

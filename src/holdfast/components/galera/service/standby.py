@@ -44,7 +44,7 @@ class Heartbeat:
 
 @stored_keys(
     takeover_number="opened",
-    takeover_token="token",
+    takeover_token="token",  # noqa: S106 (its key)
     source_history="source",
     start_number="start",
     stale_number="stale",

@@ -61,7 +61,9 @@ def _isolation_reason(view: EdgeView) -> str:
     if not view.peer_reports and view.gateway_verdict is not GatewayVerdict.UNKNOWN:
         return {
             GatewayVerdict.SILENT: "this host reaches neither another edge host nor the gateway: it is cut off",
-            GatewayVerdict.ELSEWHERE: "this host reaches no other edge host, and the gateway routes the address elsewhere",
+            GatewayVerdict.ELSEWHERE: (
+                "this host reaches no other edge host, and the gateway routes the address elsewhere"
+            ),
         }.get(view.gateway_verdict, "")
     # Without a verdict from the gateway, a host may serve if it is among at least half of the hosts. Exactly half is
     # enough, because two holders are better than none.

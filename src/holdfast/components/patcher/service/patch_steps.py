@@ -88,9 +88,8 @@ def _carry_out(settings: PatcherSettings, saved_request: SavedRequest) -> None:
     if has_left := turn.phase is Phase.INSTALLING:
         _leave_service(settings, request)
         if turn.updates:
-            log_progress(
-                f"{'rolling back' if turn.is_rollback else 'installing'} {', '.join(update.name for update in turn.updates)}"
-            )
+            package_names = ", ".join(update.name for update in turn.updates)
+            log_progress(f"{'rolling back' if turn.is_rollback else 'installing'} {package_names}")
             apt.install(turn.updates, turn.is_rollback, request.timeout_s)
         turn = _enter_phase(turn, Phase.RESTARTING)
     if turn.phase is Phase.RESTARTING:

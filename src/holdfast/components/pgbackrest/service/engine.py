@@ -119,7 +119,10 @@ def query_info(config_path: Path, stanza: str, repo_number: int) -> list[Info]:
 
 
 def current_backups(stanza_infos: list[Info]) -> list[Info]:
-    """Return the backups in an `query_info`, oldest first, without those of a database that was since reinitialised."""
+    """Return the backups in a result of `query_info`, oldest first.
+
+    Those of a database that was since reinitialised are left out.
+    """
     current_ids = ((entry, entry["db"][-1]["id"]) for entry in stanza_infos if entry["db"])
     return [
         backup

@@ -328,7 +328,7 @@ def is_backed_up(data_dir: str, other_folder: str = "", *, require_all: bool = F
 
 
 def repositories_with_backups(stanza: str, path: Path) -> tuple[dict[int, Info], list[str]]:
-    """Return the `query_info` of the repositories that have a backup, and the errors of those whose state is unknown."""
+    """Return the info of the repositories that have a backup, and the errors of those whose state is unknown."""
     infos, errors = query_repositories(stanza, read_repo_numbers(path), path)
     healthy_infos = {number: entry for number, entry in infos.items() if entry["status"]["code"] == 0}
     return healthy_infos, errors + unreadable_errors(infos)

@@ -55,7 +55,8 @@ def lineage_options(heartbeats: Iterable[Heartbeat], target_s: float) -> tuple[s
 def check_lineage(lineage_json: str, query: Callable[[str], str]) -> None:
     """Raise HostError if a recovery has followed abandoned WAL.
 
-    ``lineage_json``: a `Lineage` as JSON, or "" for no check. ``query`` runs SQL in the restored database ``postgres``.
+    ``lineage_json`` is a `Lineage` as JSON, or "" for no check. ``query`` runs SQL in the restored database
+    ``postgres``.
     """
     if not lineage_json:
         return

@@ -195,9 +195,9 @@ def find_other_site_timelines(
 ) -> dict[int, float]:
     """Return the Unix time of the last heartbeat on each timeline that the other site wrote.
 
-    Such a timeline was written by none of this site's ``hosts``, and is in ``archived_timelines``, the timelines in the other
-    site's archive. The first test alone is not enough: the host may have been removed from this site, or may belong
-    to a third site.
+    Such a timeline was written by none of this site's ``hosts``, and is in ``archived_timelines``, the timelines in
+    the other site's archive. The first test alone is not enough: the host may have been removed from this site, or
+    may belong to a third site.
     """
     return {
         number: until_s

@@ -110,8 +110,8 @@ def compare_with_archive(local_segment: str, archived_segment: str) -> str:
             f"the archive may have more (WAL up to {archived_segment}, here {local_segment}): that is replayed first"
         )
     return (
-        f"THE ARCHIVE IS AHEAD: another member led later (WAL up to {archived_segment}, here {local_segment}). That is replayed if "
-        "this copy can follow it; otherwise it stays in the backups, for holdfast restore"
+        f"THE ARCHIVE IS AHEAD: another member led later (WAL up to {archived_segment}, here {local_segment}). "
+        "That is replayed if this copy can follow it; otherwise it stays in the backups, for holdfast restore"
     )
 
 

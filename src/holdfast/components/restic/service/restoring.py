@@ -134,7 +134,8 @@ def add_newer_files(
         ]
         if incomplete:
             restore_folders(repository, incomplete[-1], application, only_missing, delete=False)
-            yield f"newer files are from the backup of {format_utc_second(incomplete[-1].started_at)}, which {INCOMPLETE}"
+            backup_time = format_utc_second(incomplete[-1].started_at)
+            yield f"newer files are from the backup of {backup_time}, which {INCOMPLETE}"
 
 
 def find_best_backup(

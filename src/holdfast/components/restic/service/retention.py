@@ -143,8 +143,8 @@ def find_base_backup_times(streams: Iterable[Snapshot], cutoff: float) -> dict[s
 def expired_streams(all_snapshots: Iterable[Snapshot], cutoff: float) -> list[str]:
     """Return the ids of the streams that are not needed to recover to any time after ``cutoff``.
 
-    Recovery needs the full backup that `find_base_backup_times` names, and all binlog from its start on. A binlog file is
-    uploaded again as it grows, and only its last upload counts.
+    Recovery needs the full backup that `find_base_backup_times` names, and all binlog from its start on. A binlog
+    file is uploaded again as it grows, and only its last upload counts.
     """
     streams = sorted((stream for stream in all_snapshots if stream.database), key=lambda stream: stream.started_at)
     base_times = find_base_backup_times(streams, cutoff)

@@ -153,7 +153,10 @@ def mirror_folders(
       received. Those files are kept until an operator deletes them.
     - ``allow_empty_source``: accept a source without any file, instead of raising SuspectSourceError.
     """
-    connect_command = f"socat - OPENSSL:{settings.remote_hosts[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls_options}"
+    connect_command = (
+        f"socat - OPENSSL:{settings.remote_hosts[source]}:{settings.port},"
+        f"connect-timeout=3,commonname={source},{settings.tls_options}"
+    )
     _prune_replaced(on_tick)
     # A second attempt must not overwrite the files that the first one has saved.
     backup_root = REPLACED_FOLDER / (

@@ -2,9 +2,9 @@
 """Manage a staging copy as root. Files of the copy or of production are accessed as their owner.
 
 tool SETTINGS fill [DUMP…]   replace code, files and database; DUMP is the command that prints the database dump
-tool SETTINGS list           print as JSON the digest and size of each code file: `now`, and `baseline_file` it was edited
+tool SETTINGS list           print as JSON the digest and size of each code file, `before` and `now`
 tool SETTINGS send           print the files named on standard input (JSON) in base64, each followed by a line "."
-tool SETTINGS note           merge the digests on standard input (JSON) into `baseline_file`; null marks a deleted file
+tool SETTINGS note           merge the digests on standard input (JSON) into `before`; null marks a deleted file
 """
 
 import base64

@@ -54,7 +54,10 @@ class Heartbeats:
         self.peer_trouble = threading.Event()
 
     def silent_peers(self, min_silence_s: float) -> frozenset[str]:
-        """Return the peers silent for at least ``min_silence_s``; none while this host's own heartbeat loop is late."""
+        """Return the peers silent for at least ``min_silence_s``.
+
+        The result is empty while this host's own heartbeat loop is late.
+        """
         now = time.monotonic()
         if now - self.last_loop_at > HEARTBEAT_S + PAUSE_THRESHOLD_S:
             return frozenset()
