@@ -63,7 +63,11 @@ def test_one_server_talks_to_nobody_and_needs_no_tunnel() -> None:
         ("a: {public: 203.0.113.2}", "", "missing key 'address' in host a"),
         ("a: {address: 10.213.0.1}", "wireguard: true", "missing key 'public' in host a"),
         ("a: {address: 203.0.113.2, public: 203.0.113.2}", "wireguard: true", "must be private"),
-        (f"{THREE}, d: 203.0.113.2", "wireguard: true", "duplicate public address 203.0.113.2: host a already has it"),
+        (
+            f"{THREE}, d: 203.0.113.2",
+            "wireguard: true",
+            "duplicate public address 203.0.113.2: host a already has it",
+        ),
         (
             "a: {public: 203.0.113.2, address: 10.213.211.120}, b: 203.0.113.3, c: 203.0.113.4",
             "wireguard: true",

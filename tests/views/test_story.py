@@ -33,7 +33,9 @@ def drill(back_s: float = 3.0, *, lost: int = 0, recovery_s: float | None = 4.0,
     }
     there = tuple(each.key for each in operations[WRITE][lost:])
     ledger = LedgerHistory(operations[WRITE], (), {EDGE: there} if shop else {})
-    customers = SimpleNamespace(is_shop=True, histories=operations, history=ledger, final_keys={WRITE: frozenset(there)})
+    customers = SimpleNamespace(
+        is_shop=True, histories=operations, history=ledger, final_keys={WRITE: frozenset(there)}
+    )
     fault = InjectedFault("machine-power-off", "cut the power of a", "leader", ("a",), CUT_S, CUT_S + OFF_S + 5.0, ())
     seen = SimpleNamespace(
         scenario=Scenario("x", "x", (PlannedFault("machine-power-off", "leader", 0.0, OFF_S),)),

@@ -128,8 +128,8 @@ BUGS = (
         (
             Edit(
                 "components/galera/service/restore.py",
-                "archive_binlogs(facts, job.old_history, relist=True)\n        catalog,",
-                "pass\n        catalog,",
+                "archive_binlogs(facts, job.old_history, relist=True)\n    catalog,",
+                "pass\n    catalog,",
             ),
             Edit(
                 "workflows/restore.py",
@@ -147,7 +147,13 @@ BUGS = (
     OldBug(
         "named-layer",
         "A restore of Galera failed for a layer with a name of its own.",
-        (Edit("components/galera/archive.py", "Backups(\n        database,", 'Backups(\n        "galera",'),),
+        (
+            Edit(
+                "components/galera/archive.py",
+                "BackupListing(\n        database,",
+                'BackupListing(\n        "galera",',
+            ),
+        ),
         SoakFile(PLAIN, 1, PROGRAM, "postgres galera"),
         seed=1,
         steps=(Kind.RESTORE,),
