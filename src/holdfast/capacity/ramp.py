@@ -4,6 +4,7 @@ import math
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import ClassVar
 
 # The rate grows by GROWTH_FACTOR until a step fails. The search ends when the lowest rate that failed is at most
 # PRECISION times the highest rate that was served.
@@ -22,6 +23,8 @@ class RateStep:
     - ``failed``: the number of requests that failed.
     - ``asking``: the share of one processor that this computer needed to generate the load.
     """
+
+    JSON_KIND: ClassVar[str] = "step"
 
     rate_per_s: float
     kept: bool

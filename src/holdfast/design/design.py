@@ -176,7 +176,7 @@ _JSON_SCALARS = {str, int, float, bool, type(None)}
 
 
 def to_json_data(value: Any) -> Any:
-    """Convert a value to JSON data. A dataclass gets its class name under ``kind``."""
+    """Convert a value to JSON data. A dataclass gets its ``JSON_KIND``, or else its class name, under ``kind``."""
     if type(value) in _JSON_SCALARS:
         # Fast path: nearly all values in a design are scalars.
         return value
@@ -184,7 +184,7 @@ def to_json_data(value: Any) -> Any:
         return value.name.lower()
     if is_dataclass(value) and not isinstance(value, type):
         data = {field.name: to_json_data(getattr(value, field.name)) for field in fields(value)}
-        return {"kind": type(value).__name__.lower()} | data
+        return {"kind": getattr(value, "JSON_KIND", type(value).__name__.lower())} | data
     if isinstance(value, Mapping):
         return {str(key): to_json_data(item) for key, item in sorted(value.items())}
     return [to_json_data(item) for item in value] if isinstance(value, (tuple, list)) else value
