@@ -145,7 +145,7 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
             CHECK_NAME,
             f"end of the certificate of {endpoint}",
             Severity.HIGH if is_expired else Severity.MEDIUM,
-            f"the certificate of {endpoint} {'has is_expired' if is_expired else 'expires soon and was not renewed'}",
+            f"the certificate of {endpoint} {'has expired' if is_expired else 'expires soon and was not renewed'}",
             f"valid until {handshake.expires_at.astimezone(UTC):%Y-%m-%d %H:%M} UTC",
             "holdfast status names the reason; for your own certificate, replace its file and run holdfast apply",
             hosts,

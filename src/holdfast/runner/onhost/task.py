@@ -108,7 +108,8 @@ def follow_task() -> Data:
             reported_s = time.monotonic()
             last_line = "so far" if streaming else "".join(read_output_lines()[-1:])
             text = f"{reported_s - started_s:.0f} s  {last_line}".strip()
-            emit_event(event="progress", text=text, again=replaces_progress, disk_bytes=measure_disk_bytes([UNIT]))
+            disk_bytes = measure_disk_bytes([UNIT])
+            emit_event(event="progress", text=text, replaces_progress=replaces_progress, disk_bytes=disk_bytes)
             replaces_progress = True
     if streaming:
         forward_output(offset_bytes)
