@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 # Assumed: the operator has a link of 50 Mbit/s.
 LINK_BYTES_PER_S = 5e6
-# Measured, see "Real data sizes" in docs/measured.md. The rates of dumps are in `Dumps` of each engine.
-FILES_PER_S = 200.0
+# Measured at the reference size: see "Real data sizes" in docs/measured.md. Each engine has a rate for dumps.
+FILES_PER_S = 300.0
 # Assumed: the time to export and download the data, as a fraction of the time to import them. An export is faster,
 # because it builds no indexes and waits for no replica.
 FETCH_SHARE = 0.5
