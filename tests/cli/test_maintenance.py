@@ -42,7 +42,7 @@ class Fake:
 
     plan: Callable[[], Any]
     apply: Callable[..., Any]
-    tell: Callable[[Event], None] = lambda _: None
+    on_event: Callable[[Event], None] = lambda _: None
 
 
 class Cluster:
