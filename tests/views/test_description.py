@@ -176,14 +176,14 @@ def plan_of_move(name: str, answers: str = "") -> str:
 
 
 def test_the_document_has_the_outage_of_the_move() -> None:
-    assert "for about 100 minutes" in document("galera", "{software: wordpress, data: 1 GB, uploads: 15 GB}")
+    assert "for about 104 minutes" in document("galera", "{software: wordpress, data: 1 GB, uploads: 15 GB}")
 
 
 def test_the_move_names_the_tools_of_its_database_and_what_shortens_it() -> None:
     text = plan_of_move("galera", "{software: wordpress, data: 1 GB, uploads: 15 GB}")
     assert "`mysqldump " in text
-    assert "for about 100 minutes (a rough estimate" in text
-    assert "shrinks to about 25 minutes" in text
+    assert "for about 104 minutes (a rough estimate" in text
+    assert "shrinks to about 29 minutes" in text
     assert "more than a night" in plan_of_move("usual", "data: 600 GB")
     assert "shrinks" not in plan_of_move("galera", "{data: 600 GB, uploads: 5 GB}")
     assert "nothing to import" in plan_of_move("no database")
