@@ -42,8 +42,6 @@ SST_TIMEOUT_S = DAY_S
 # mariadb-backup is verbose on success, so only its errors are passed on.
 BACKUP_SCRIPT = f"""
 folder=$(mktemp -d) && trap 'rm -rf "$folder"' EXIT
-# It keeps the files of all tables open.
-ulimit -S -n hard
 # It succeeds even if it cannot open the system tables, without which no server starts.
 mariadb-backup --backup --stream=mbstream --galera-info --user={USER} --socket={SOCKET} \
     --datadir={DATA} --target-dir="$folder" --tmpdir="$folder" 2>"$folder/log" \

@@ -15,8 +15,10 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from .catalog import CatalogEntry, entry_from_stream
 from .facts import USER, GaleraFacts
 
+# mariadb-backup keeps the files of all tables open, in a backup and in a restore. The default limit is 1,024.
+_WITH_MAX_OPEN_FILES = ("bash", "-c", 'ulimit -S -n hard && exec "$@"', "-")
 # setpriv opens no login session, which the journal would report each time.
-AS_SERVER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", "--")
+AS_SERVER = (*_WITH_MAX_OPEN_FILES, "setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", "--")
 TOOL = "/usr/local/lib/holdfast/galera-tool"
 FACTS = "/etc/holdfast/galera.json"
 # The name under which the store files this database's backups.
