@@ -33,10 +33,10 @@ Inventory = Mapping[str, Entry]
 async def read_inventory(wire: Wire, folder: UploadFolder) -> Inventory:
     """List a folder. A shared one is read from the host's own copy if that is current. Raises WireError."""
     argv = folder.command_inside(_FIND)
-    if (local_copy := folder.local_copy) and not (
-        await wire.run(local_copy.freshness_check, timeout_s=FRESHNESS_TIMEOUT_S)
-    ).exit_code:
-        argv = ("env", f"--chdir={local_copy.path}", *_FIND)
+    if local_copy := folder.local_copy:
+        freshness = await wire.run(local_copy.freshness_check, timeout_s=FRESHNESS_TIMEOUT_S)
+        if freshness.exit_code == 0:
+            argv = ("env", f"--chdir={local_copy.path}", *_FIND)
     inventory, rest = {}, b""
     try:
         async for chunk in wire.pipe(argv, single_chunk(b"")):
