@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.model.member import Member
 from holdfast.moving import transfer
-from holdfast.moving.inventory import measure_folder
+from holdfast.moving.inventory import list_unwanted, measure_folder, read_inventory, select_changed
 from holdfast.moving.uploads import INCOMING, FileTree, LocalCopy, UploadFolder, examine_uploads, open_file_tree
 from holdfast.wire.base import WireError
 from holdfast.wire.local import LocalWire
@@ -42,10 +42,11 @@ def import_files(old: Path, live: Path, *, publishes: bool = True) -> list[str]:
     wire, place = LocalWire(), local_folder(live)
 
     async def run(tree: FileTree) -> list[str]:
-        changed = await transfer.find_changed_files(wire, place, tree)
+        inventory = await read_inventory(wire, place)
+        changed, unwanted = select_changed(tree, inventory), list_unwanted(inventory, tree.sizes)
         await transfer.deliver(wire, place, changed, transfer.Reporter(lambda *_: nullcontext(print), print))
         if publishes:
-            assert await transfer.publish(wire, place, tree, changed) == tree.size
+            assert await transfer.publish(wire, place, changed, unwanted) == tree.size
         return list(changed.sizes)
 
     with open_file_tree(examine_uploads(old, live.name), live.parent / "scratch") as tree:

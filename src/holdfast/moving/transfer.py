@@ -21,7 +21,7 @@ from tempfile import TemporaryFile
 
 from holdfast.model.errors import UsageError
 from holdfast.model.templates import program_source
-from holdfast.moving.inventory import list_unwanted, measure_folder, read_inventory, select_changed
+from holdfast.moving.inventory import measure_folder, read_inventory, select_changed
 from holdfast.moving.source import PIECE_BYTES
 from holdfast.moving.uploads import INCOMING, FileTree, Size, UploadFolder, free_bytes
 from holdfast.runner.errors import RunError
@@ -57,11 +57,6 @@ def require_copy_tool() -> None:
         raise UsageError("importing files needs the program rsync, which is not on this computer: install it")
 
 
-async def find_changed_files(wire: Wire, folder: UploadFolder, tree: FileTree) -> FileTree:
-    """Return the files that the folder lacks, or has with another size or time. Raises WireError."""
-    return select_changed(tree, await read_inventory(wire, folder))
-
-
 async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, FileTree]]) -> None:
     """Raise RunError unless each host has space for the changed files of all its folders, beside the existing files.
 
@@ -72,9 +67,8 @@ async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, File
         needed_bytes = sum(tree.size.size_bytes for _, tree in host_imports)
         available_bytes = min([await free_bytes(wire, folder) for folder, _ in host_imports], default=0)
         if needed_bytes > available_bytes:
-            needed_bytes = sum(
-                [(await find_changed_files(wire, folder, tree)).size.size_bytes for folder, tree in host_imports]
-            )
+            changes = [select_changed(tree, await read_inventory(wire, folder)) for folder, tree in host_imports]
+            needed_bytes = sum(changed_tree.size.size_bytes for changed_tree in changes)
         if needed_bytes > available_bytes:
             raise RunError(
                 f"the new files have {needed_bytes / 1e6:,.0f} MB, and {host} has room for "
@@ -147,14 +141,13 @@ async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Repor
         raise failures.exceptions[0] from None
 
 
-async def publish(wire: Wire, folder: UploadFolder, all_files: FileTree, sent_files: FileTree) -> Size:
-    """Put ``sent_files`` in place, and delete every file that is not among ``all_files``.
+async def publish(wire: Wire, folder: UploadFolder, sent_files: FileTree, unwanted: Sequence[str]) -> Size:
+    """Put ``sent_files`` in place, then delete the files and folders named in ``unwanted``.
 
     Returns the folder's resulting size. Raises WireError.
     """
     argv = folder.command_inside(("python3", "-I", "-c", program_source("holdfast.moving", "publish"), INCOMING))
     destinations = {sent_files.staged_name(name): name for name in sent_files.sizes}
-    unwanted = list_unwanted(await read_inventory(wire, folder), all_files.sizes)
     await _run_to_end(wire, argv, json.dumps({"sent": destinations, "unwanted": unwanted}).encode())
     return await measure_folder(wire, folder)
 

@@ -27,7 +27,7 @@ from holdfast.moving.database import (
     require_free_space,
     run_script,
 )
-from holdfast.moving.inventory import measure_folder
+from holdfast.moving.inventory import list_unwanted, measure_folder, read_inventory, select_changed
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import (
     FileTree,
@@ -366,13 +366,15 @@ async def _import_files(cluster: Cluster, files: FilesImport, result: ImportResu
         begun_s, size = time.monotonic(), files.tree.size
         for target in await find_distinct_folders(fleet, files.target_folders):
             wire, location = fleet.wires[target.member.host], f"in {target.folder} on {target.member.host}"
-            changed_tree = await transfer.find_changed_files(wire, target, files.tree)
+            # Only files in this inventory are deleted. One that the application writes later is in no backup yet.
+            inventory = await read_inventory(wire, target)
+            changed_tree, unwanted = select_changed(files.tree, inventory), list_unwanted(inventory, files.tree.sizes)
             say(
                 f"{changed_tree.size.file_count:,} of {counted(size.file_count, 'file')} "
                 f"are new or changed {location}"
             )
             await transfer.deliver(wire, target, changed_tree, transfer.Reporter(_progress_callback, say))
-            result.files[location] = size, await transfer.publish(wire, target, files.tree, changed_tree)
+            result.files[location] = size, await transfer.publish(wire, target, changed_tree, unwanted)
         result.files_s += time.monotonic() - begun_s
 
 
